@@ -2,7 +2,7 @@
  * Bundles the simulation with the real code: `node:fs` of src/ becomes the simulated disk, and what it reads of its
  * process becomes the simulated process. A mutant is a replacement of exact text in one file of src/.
  */
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { basename, dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -22,10 +22,8 @@ export interface Source {
   root: string;
   /** Verbs of `claudecluster node`, each with the flags that it takes. */
   verbs: Record<string, string[]>;
-  /** Where this version has what lies elsewhere now, paths from the root: by what came last first, one table after the other. */
-  moved: Record<string, string>[];
-  /** What stands in for modules that it does not have, or has in another form: a file of sim/, or one of src/ of now. */
-  standIns: Record<string, string>;
+  /** Rewrites the imports of a file of sim/, so that they lead to this version. Absent for the working tree. */
+  redirect?: (file: string, text: string) => string;
 }
 
 /** Several versions in one world (sim/mixed/bundle.ts): the world itself with the bundles of its sides, or one of those. */
@@ -34,7 +32,7 @@ export type Mixed = { sides: string[] } | { sideOf: Source };
 const { claudecluster } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
   claudecluster: Pick<Source, 'protocol'>;
 };
-const here: Source = { name: 'HEAD', ...claudecluster, root, verbs: {}, moved: [], standIns: {} };
+const here: Source = { name: 'HEAD', ...claudecluster, root, verbs: {} };
 
 /**
  * Writes the bundle to `outfile`; `exact`: without `quicker`; `entry`: what runs in it, sim/run.ts by default. Throws when a replacement's text is not there exactly once.
@@ -97,29 +95,17 @@ const sharedWorld: Plugin = {
   },
 };
 
-/** Where a version has what lies there now. */
-const placeIn = ({ moved }: Source, path: string): string => moved.reduce((at, table) => table[at] ?? at, path);
-
-/** Leads what the simulation imports from src/ to the src/ of another version, or to what stands in for it. */
-function sourceOf(source: Source): Plugin {
+/** Leads the simulation's imports from src/ to a released version. */
+function sourceOf({ redirect }: Source): Plugin {
   return {
     name: 'other-source',
     setup(setup) {
-      setup.onResolve({ filter: /^\.\.?\// }, ({ path, importer }) => {
-        const from = relative(root, importer);
-        if (!from.startsWith('sim/')) return undefined;
-        const wanted = relative(root, join(dirname(importer), path));
-        // A stand-in itself is made of what the version has.
-        const standIn = from.startsWith('sim/mixed/') ? undefined : source.standIns[wanted];
-        if (standIn !== undefined) return { path: join(root, standIn) };
-        if (!wanted.startsWith('src/')) return undefined;
-        const found = join(source.root, placeIn(source, wanted));
-        if (existsSync(found)) return { path: found };
-        const where = `${source.name} has no ${relative(source.root, found)}`;
-        return {
-          errors: [{ text: `${where}: say in sim/mixed/releases.ts where it has what ${from} takes from ${wanted}` }],
-        };
-      });
+      if (redirect === undefined) return;
+      setup.onLoad({ filter: /\.ts$/, namespace: 'file' }, async ({ path }) =>
+        relative(root, path).startsWith('sim/')
+          ? { contents: redirect(path, await readFile(path, 'utf8')), loader: 'ts' }
+          : undefined,
+      );
     },
   };
 }
@@ -147,7 +133,8 @@ function simulatedDisk(source: Source, { quick, replacements, used }: Changes): 
       setup.onLoad({ filter: /\/src\/.*\.[jt]s$/ }, async ({ path }) => {
         const isOf = (one: Replacement): boolean => join(source.root, one.file) === path;
         const mine = replacements.filter(isOf);
-        const quickOnes = quick.filter(({ file }) => join(source.root, placeIn(source, file)) === path);
+        // A released version may have the text in another file.
+        const quickOnes = source.root !== root && path.startsWith(source.root) ? quick : quick.filter(isOf);
         if (mine.length + quickOnes.length === 0) return undefined;
         let contents = await readFile(path, 'utf8');
         for (const one of quickOnes) {

@@ -7,6 +7,7 @@ import { promisify } from 'node:util';
 import { requireCommit } from '../../scripts/lib/history.js';
 import type { Source } from '../bundle.ts';
 import type { Replacement } from '../replacement.ts';
+import { createRedirect } from './imports.ts';
 import type { Release } from './releases.ts';
 
 const run = promisify(execFile);
@@ -16,12 +17,18 @@ const root = join(dirname(fileURLToPath(import.meta.url)), '../..');
 export async function sourceAt(release: Release): Promise<Source> {
   const dir = join(root, '.cache', 'sim', release.commit);
   if (!existsSync(dir)) await extract(release, dir);
-  return { ...release, protocol: protocolOf(dir), verbs: verbsOf(dir), root: dir };
+  return {
+    name: release.name,
+    protocol: protocolOf(dir),
+    verbs: verbsOf(dir),
+    root: dir,
+    redirect: createRedirect(release, dir, root),
+  };
 }
 
 /** The tree as it is now; `changes` are those to its commands. */
 export function sourceHere(changes: Replacement[]): Source {
-  return { name: 'HEAD', protocol: protocolOf(root), verbs: verbsOf(root, changes), root, moved: [], standIns: {} };
+  return { name: 'HEAD', protocol: protocolOf(root), verbs: verbsOf(root, changes), root };
 }
 
 async function extract({ name, commit }: Release, dir: string): Promise<void> {

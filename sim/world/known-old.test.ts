@@ -18,7 +18,7 @@ const byHand: Violation = { promise: 'P1', text: "n1 stops for hand-n1-0, the pl
 describe('what is known of old versions', () => {
   it('is that only where the very version acted', () => {
     expect(knownOld(worldWith('0.1.0-0a60ba1'), byHand)).toBe('two by hand');
-    expect(knownOld(worldWith('0.2.0-d5177e4'), byHand)).toBe(null);
+    expect(knownOld(worldWith('0.4.0-8e8ad94'), byHand)).toBe(null);
     expect(knownOld(worldWith('HEAD'), byHand)).toBe(null);
   });
 

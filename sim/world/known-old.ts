@@ -52,45 +52,43 @@ const known: Known[] = [
     promise: 'P1',
     text,
     by: byVerb,
-    why: 'an activation by hand held no place in the store, so two voters could be taken out at once; 0.2.0 has the place',
+    why: 'an activation by hand held no place in the store, so two voters could be taken out at once; 0.4.0 has the place',
   })),
-  ...['0.1.0', '0.2.0'].map((version) => ({
+  {
     name: 'a restart for nothing',
-    version,
+    version: '0.1.0',
     promise: 'P1',
     text: /^\S+ stops for u-\S+ while (\S+) is down by our doing$/,
     by: (host: Host | null): Side | null | undefined => host?.acted.needlessRestart,
-    why: 'a rollback restarted a node that ran its known-good release already, when the leader had gone on; mended after 0.2.0',
-  })),
-  ...['0.1.0', '0.2.0', '0.2.1'].map((version) => ({
+    why: 'a rollback restarted a node that ran its known-good release already, when the leader had gone on',
+  },
+  {
     name: 'rot where a committed release starts',
-    version,
+    version: '0.1.0',
     promise: 'liveness',
     // Whenever one looks: between two starts, or in the middle of one.
     text: /^(\S+) (?:runs no daemon|is not healthy: has not joined yet.*)$/,
     by: byCutGuard,
-    why: 'a guard did not hash a committed release that does not become healthy (mended after 0.2.0), and had code that is not whole run before what it last went back from (mended after 0.2.1)',
+    why: 'a guard did not hash a committed release that does not become healthy, and had code that is not whole run before what it last went back from',
+  },
+  ...[
+    { promise: 'P10', text: /^(\S+) went back from what rotted there, and its build is blamed for it$/ },
+    { promise: 'record', text: /^(\S+) runs \S+, the records say \S+$/ },
+  ].map((one) => ({
+    name: 'a build blamed for one bad disk',
+    version: '0.1.0',
+    ...one,
+    by: byCutFall,
+    why: 'a guard that went back on probation did not hash what it went back from',
   })),
-  ...['0.1.0', '0.2.0', '0.2.1'].flatMap((version) =>
-    [
-      { promise: 'P10', text: /^(\S+) went back from what rotted there, and its build is blamed for it$/ },
-      { promise: 'record', text: /^(\S+) runs \S+, the records say \S+$/ },
-    ].map((one) => ({
-      name: 'a build blamed for one bad disk',
-      version,
-      ...one,
-      by: byCutFall,
-      why: 'a guard that went back on probation did not hash what it went back from; mended after 0.2.1',
-    })),
-  ),
-  ...['0.1.0', '0.2.0', '0.2.1', '0.2.2', '0.3.0'].map((version) => ({
+  {
     name: 'a committed build that never stays up',
-    version,
+    version: '0.1.0',
     promise: 'liveness',
     text: /^(\S+) (?:runs no daemon|is not healthy: .*)$/,
     by: byLenientGuard,
-    why: 'a guard counted the starts since a build was last healthy, and one that gets healthy for a moment each time began anew; mended after 0.3.0',
-  })),
+    why: 'a guard counted the starts since a build was last healthy, and one that gets healthy for a moment each time began anew',
+  },
   {
     name: 'an update that waits for a voter with rot where it starts',
     version: '0.1.0',
@@ -105,23 +103,23 @@ const known: Known[] = [
     promise: 'P6',
     text: /^(\S+) took epoch \d+, which nobody had/,
     by: byVerb,
-    why: 'an epoch that a hand mistyped was kept; 0.2.0 keeps only those that the store has',
+    why: 'an epoch that a hand mistyped was kept; 0.4.0 keeps only those that the store has',
   },
-  ...['0.1.0', '0.2.0', '0.2.1'].map((version) => ({
+  {
     name: 'a revert waits for who went back by himself',
-    version,
+    version: '0.1.0',
     promise: 'liveness',
     text: /^update \S+ is reverting: .*"(?:kind":"commit"|what":"commit )/,
     by: byLeader,
-    why: 'a leader asked a node for a commit that had gone by itself to where the revert wants it; mended after 0.2.1',
-  })),
+    why: 'a leader asked a node for a commit that had gone by itself to where the revert wants it',
+  },
   {
     name: 'an epoch that nobody had is kept',
     version: '0.1.0',
     promise: 'liveness',
     text: /^update \S+ is \w+: .*"nodeId":"([^"]+)"/,
     by: byBelieved,
-    why: 'such an epoch shuts every leader out, for good; 0.2.0 lets go of it by itself',
+    why: 'such an epoch shuts every leader out, for good; 0.4.0 lets go of it by itself',
   },
   {
     name: 'damage not looked for before a commit',
@@ -129,7 +127,7 @@ const known: Known[] = [
     promise: 'P7',
     text: /^(\S+) commits \S+ .* is not what it should be$/,
     by: byVerb,
-    why: 'a commit did not ask whether its release is still what it was; 0.2.0 hashes it',
+    why: 'a commit did not ask whether its release is still what it was; 0.4.0 hashes it',
   },
   {
     name: 'damage that nobody looks for',
@@ -137,7 +135,7 @@ const known: Known[] = [
     promise: 'P7',
     text: /^(\S+) runs \S+, which is damaged/,
     by: byDaemon,
-    why: 'a node never looked at its own release; 0.2.0 does so every hour',
+    why: 'a node never looked at its own release; 0.4.0 does so every hour',
   },
   {
     name: 'damage gone back to',
@@ -145,7 +143,7 @@ const known: Known[] = [
     promise: 'P7',
     text: /^(\S+) starts \S+ .*; it went back, and /,
     by: byGuard,
-    why: 'the guard believed the name of the release that it went back to; 0.2.0 hashes it',
+    why: 'the guard believed the name of the release that it went back to; 0.4.0 hashes it',
   },
   {
     name: 'damage that its leader does not mend',
@@ -153,7 +151,7 @@ const known: Known[] = [
     promise: 'liveness',
     text: /^(\S+) is not healthy: releases\/\S+ is damaged/,
     by: byLeader,
-    why: 'a leader staged no release again that another node said to be damaged; 0.2.0 does',
+    why: 'a leader staged no release again that another node said to be damaged; 0.4.0 does',
   },
   {
     name: 'a fault of ours retried for ever',
@@ -161,32 +159,24 @@ const known: Known[] = [
     promise: 'P8',
     text: /^\S+ still runs after \d+ ms of a fault of ours$/,
     by: byLeader,
-    why: 'a fault of the code was taken for silence of the store or of a peer; 0.2.0 ends the update',
+    why: 'a fault of the code was taken for silence of the store or of a peer; 0.4.0 ends the update',
   },
   {
-    name: 'a build forgotten by a fault of ours',
-    version: '0.2.0',
-    promise: 'P10',
-    text: /^\S+ blames its build, and the build is not quarantined$/,
-    by: (host, world) => (world.ownFault === '' ? undefined : byLeader(host, world)),
-    why: 'a fault of ours that ended an update did not quarantine what a node was going back from; mended after 0.2.0',
-  },
-  ...['0.1.0', '0.2.', '0.3.0'].map((version) => ({
     name: 'a voter left in the middle by a fault of ours',
-    version,
+    version: '0.1.0',
     promise: 'P1',
     text: /^\S+ stops for hand-\S+ while \S+ is (?:down by our doing|on trial)$/,
     by: (_host: Host | null, world: World): Side | undefined =>
       world.ownFault === '' ? undefined : byLeader(null, world),
-    why: 'such a voter held no place, and another one could be taken out by hand before its guard took it back; mended after 0.3.0',
-  })),
+    why: 'such a voter held no place, and another one could be taken out by hand before its guard took it back',
+  },
   {
     name: 'a record that cannot be read',
     version: '0.1.0',
     promise: 'P8',
     text: /^an unreadable record is told as internal: the update's record is not JSON$/,
     by: byLeader,
-    why: 'it was told as a fault of the code, with nothing to do about it; 0.2.0 asks for an operator',
+    why: 'it was told as a fault of the code, with nothing to do about it; 0.4.0 asks for an operator',
   },
 ];
 

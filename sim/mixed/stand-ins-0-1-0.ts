@@ -1,11 +1,9 @@
 /**
- * What the daemon of the simulation asks for and 0.1.0 does not have, as it was there: nobody looked at releases, nobody
- * was told what is damaged or committed, the epoch was believed. Its own modules are imported by the names of now
- * (releases.ts has the table).
+ * Stand-ins for what the simulation imports and 0.1.0 lacks. Each behaves as 0.1.0 did: it verified no releases, accepted every
+ * epoch, promoted no learners and had no streams from workers. Imports from src/ lead to the code of 0.1.0 (imports.ts).
  */
-
 import { ClusterError } from '../../src/errors.ts';
-import * as own from '../../src/host/epoch.ts';
+import { admitEpoch as admitAnyEpoch } from '../../src/host/epoch.ts';
 import { completeReleases } from '../../src/trial/complete.ts';
 import { parseProbation } from '../../src/trial/probation-file.ts';
 import { parseTrial } from '../../src/trial/trial-file.ts';
@@ -20,12 +18,17 @@ export const noteCommitted = (): void => undefined;
 export const committedHere = (): string[] => [];
 export const presentEpoch = async (): Promise<number> => 0;
 
-export const { readEpoch } = own;
+export const supersedeOlderLeader = nothing;
+export const createAttached = (): null => null;
+export const agreedProtocol = (): number => 1;
+export const seeToVoters = (): void => undefined;
+export const workerMayFetch = (): boolean => true;
+
 type Admit = (base: string, epoch: number, nodeId: string) => void;
 
 /** It believed every epoch that is not older than the one it had. */
 export async function admitEpoch({ base, nodeId }: { base: string; nodeId: string }, epoch: number): Promise<void> {
-  (own.admitEpoch as unknown as Admit)(base, epoch, nodeId);
+  (admitAnyEpoch as unknown as Admit)(base, epoch, nodeId);
 }
 
 /** `damage` for who asks, and nothing of it in an answer. */
