@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { nodePaths } from '../../src/base/paths.ts';
 import type { ClusterStatus } from '../../src/cluster/control/status.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import { startTestEtcd, type TestEtcd } from '../cluster/support/etcd.ts';
+import { restrictToPrefix, startTestEtcd, type TestEtcd } from '../cluster/support/etcd.ts';
 import { type CliOptions, type CliResult, cli, cliOk } from './cli.ts';
 import { type ProcessInfo, processesUsing } from './processes.ts';
 import { removeDir, tempDir } from './temp.ts';
@@ -69,7 +69,10 @@ export async function startDevCluster(options: DevClusterOptions = {}): Promise<
   if (options.startMs !== undefined) args.push('--timeout', `${options.startMs}ms`);
   // The same suites, with an etcd that runs already and is somebody else's as well.
   const apart = process.env.CLUSTER_ETCD === 'external' ? await startTestEtcd(3) : undefined;
-  if (apart !== undefined) args.push('--etcd', sectionOf(apart));
+  if (apart !== undefined) {
+    await restrictToPrefix(apart, sharedPrefix);
+    args.push('--etcd', sectionOf(apart));
+  }
   const etcd = apart === undefined ? {} : { stopEtcd: apart.stop };
   try {
     const signal = options.signal ? { signal: options.signal } : {};
@@ -109,10 +112,12 @@ async function remaining(dir: string, ms: number): Promise<ProcessInfo[]> {
   );
 }
 
+const sharedPrefix = '/others/and/we';
+
 /** Names of its members are those of nodes, and mean nothing. */
 function sectionOf({ dir, endpoints, tlsFiles: tls }: TestEtcd): string {
   const file = join(dir, 'etcd.yaml');
-  writeFileSync(file, JSON.stringify({ endpoints, tls, prefix: '/others/and/we' }));
+  writeFileSync(file, JSON.stringify({ endpoints, tls, prefix: sharedPrefix }));
   return file;
 }
 

@@ -2,7 +2,7 @@
 import { mkdirSync, mkdtempSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { EtcdTls } from '../../../src/adapters/etcd/connect.ts';
+import { connectEndpoint, type EtcdTls } from '../../../src/adapters/etcd/connect.ts';
 import { systemClock } from '../../../src/adapters/system-clock.ts';
 import { freePorts } from '../../../src/cli/dev/ports.ts';
 import { etcdArgv } from '../../../src/daemon/etcd/argv.ts';
@@ -96,6 +96,22 @@ export async function startTestEtcd(count: number, flags: string[] = []): Promis
     throw error;
   }
   return { dir, tls, tlsFiles, clusterId, members, endpoints: plan.map((one) => one.client), stop };
+}
+
+/** Enables etcd's roles. The test certificate can then use the keys below `prefix`, and nothing that needs root. */
+export async function restrictToPrefix({ endpoints, tls }: TestEtcd, prefix: string): Promise<void> {
+  const { client } = connectEndpoint(endpoints[0] ?? '', tls);
+  try {
+    for (const name of ['root', 'test node']) {
+      await client.role(name).create();
+      await client.user(name).create(systemClock.randomId(16));
+      await client.user(name).addRole(name);
+    }
+    await client.role('test node').grant({ permission: 'Readwrite', range: client.range({ prefix }) });
+    await client.auth.authEnable();
+  } finally {
+    client.close();
+  }
 }
 
 /** Polls until the condition holds; fails with the words after `timeoutMs` (times `patience`). */
