@@ -3,8 +3,8 @@ import { type ErrorMeaning, errorCodes, errorMeanings, isPassing } from './error
 
 const of = (meaning: ErrorMeaning): string[] => errorCodes.filter((code) => errorMeanings[code] === meaning);
 
-describe('what a code says about trying again', () => {
-  it('is decided here alone, and every code has its place', () => {
+describe('the retry class of error codes', () => {
+  it('lists exactly the codes that are transient, blocking, superseded, for an operator, or internal', () => {
     expect(of('passing')).toEqual(['not-leader', 'no-leader', 'unavailable']);
     expect(of('held-up')).toEqual(['denied', 'disk']);
     expect(of('superseded')).toEqual(['stale-epoch']);

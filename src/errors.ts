@@ -4,44 +4,44 @@
  */
 
 export const errorCodes = [
-  'usage', // the call itself is wrong: a flag, a hash, a name
+  'usage', // an invalid flag, hash or name
   'config', // a configuration file that cannot be used
   'not-leader', // only the leader can do this; `leader` names it, where it is known
   'no-leader', // there is no leader at this moment
-  'unavailable', // a peer or the store did not answer; worth another try
+  'unavailable', // a peer or the store did not respond; a retry may succeed
   'denied', // the caller's certificate lacks the role
   'stale-epoch', // a command of a former leader (P6)
-  'conflict', // somebody else changed it first (compare-and-swap lost)
+  'conflict', // another writer changed it first (compare-and-swap lost)
   'update-running', // another update is under way
-  'refused', // preflight said no
+  'refused', // preflight refused the update
   'quorum-unsafe', // stopping this voter would cost the quorum (P1)
   'draining', // the node takes no new task
   'not-found',
-  'release-invalid', // not a release: shape, stamp, forbidden entry
-  'verify-failed', // the tree's hash is not its name (P7)
+  'release-invalid', // not a release: wrong layout, invalid version.json, or a forbidden entry
+  'verify-failed', // the tree's hash does not match its name (P7)
   'self-test-failed', // the build's own self-test failed
-  'transfer-failed', // rsync or its channel failed; says nothing against the build
+  'transfer-failed', // rsync or its channel failed; the release is not at fault
   'disk', // full, read-only or failing disk
   'quarantined', // the build was rolled back before (P10)
-  'trial-busy', // the node is on trial for something else
-  'service-manager', // the restart could not be asked for
-  'operator-needed', // no automatic way on
+  'trial-busy', // the node is on trial for another update or release
+  'service-manager', // the restart request failed
+  'operator-needed', // automatic recovery is not possible
   'internal',
 ] as const;
 export type ErrorCode = (typeof errorCodes)[number];
 
 /**
- * What a code says about doing the same thing again. This table is the one place where it is decided.
- * - `passing`: nobody answered, or the leadership is on its way: the same question may be answered in a moment.
- * - `held-up`: an answer from outside that lasts until somebody mends what it names; nothing is decided by it.
- * - `superseded`: another leader acts, and this one's part is over (P6).
- * - `operator`: there is no automatic way on, and the error says what to do.
- * - `answer`: a clear no to what was asked. Whoever asks expects it there and handles it; anywhere else it is a fault.
- * - `fault`: our own.
+ * Whether and when an operation that failed with a code can be retried. Only `errorMeanings` decides this.
+ * - `passing`: transient. A peer did not respond or the leader is changing, so a retry may succeed soon.
+ * - `held-up`: an external problem blocks the operation until an operator repairs it. It decides nothing.
+ * - `superseded`: another leader has taken over, and this one must stop (P6).
+ * - `operator`: automatic recovery is not possible, and the error says what to do.
+ * - `answer`: a definite refusal that the caller handles. Where it is not expected, it is an internal error.
+ * - `fault`: an internal error.
  */
 export type ErrorMeaning = 'passing' | 'held-up' | 'superseded' | 'operator' | 'answer' | 'fault';
 
-/** Complete by type: a new code without a meaning does not compile. */
+/** Exhaustive by type: a new code without a meaning does not compile. */
 export const errorMeanings: Record<ErrorCode, ErrorMeaning> = {
   unavailable: 'passing',
   'no-leader': 'passing',
@@ -68,7 +68,7 @@ export const errorMeanings: Record<ErrorCode, ErrorMeaning> = {
   internal: 'fault',
 };
 
-/** Is the same question worth asking again, a moment later? */
+/** True if the error is transient, so that a retry may succeed soon. */
 export function isPassing(code: ErrorCode): boolean {
   return errorMeanings[code] === 'passing';
 }
@@ -79,17 +79,17 @@ export interface ErrorDetail {
   seen?: string;
   wanted?: string;
   next?: string;
-  /** What a build wrote itself, line by line: data about it, and nobody else's words. */
+  /** Output lines of the release itself. They are untrusted data, kept separate from our own messages. */
   evidence?: string[];
-  /** gRPC addresses of nodes that can answer, where this one cannot. */
+  /** gRPC addresses of nodes that can answer if this one cannot. */
   voters?: string[];
-  /** nodeIds of those, where they are known: nobody else may answer there. */
+  /** The nodeIds of those nodes, if known. The client accepts no other node at these addresses. */
   voterIds?: string[];
   /** The quorum is lost: nodeIds of the voters that do not respond. */
   silentVoters?: string[];
-  /** Who can do what this node cannot, and its gRPC address. */
+  /** The leader and its gRPC address, for a request that only the leader can handle. */
   leader?: { nodeId: string; address: string };
-  /** Which founding of its cluster the refusing node belongs to (members/founding.ts), for one that was taken out meanwhile. */
+  /** The refusing node's generation of the cluster (members/founding.ts), for a caller that has since been removed. */
   founding?: string;
 }
 
@@ -104,13 +104,13 @@ export class ClusterError extends Error {
     this.detail = detail;
   }
 
-  /** JSON for `--json` and for verbs: `{code, message, …ErrorDetail}`. */
+  /** JSON for `--json` and for node commands: `{code, message, …ErrorDetail}`. */
   toJSON(): { code: ErrorCode; message: string } & ErrorDetail {
     return { code: this.code, message: this.message, ...this.detail };
   }
 }
 
-/** Any thrown value as a ClusterError; what is not one already becomes `internal` with the value as cause. */
+/** Converts any thrown value to a ClusterError. Other values get `code` and become the cause. */
 export function asClusterError(thrown: unknown, code: ErrorCode = 'internal'): ClusterError {
   if (thrown instanceof ClusterError) return thrown;
   const message = thrown instanceof Error ? thrown.message : String(thrown);

@@ -54,15 +54,15 @@ describe('flags of an update', () => {
     expect(Object.keys(options).sort()).toEqual(Object.keys(defaultOptions).sort());
   });
 
-  it('workers out of service may be a share of them', () => {
+  it('--max-unavailable-workers accepts a percentage', () => {
     expect(updateOptionsOf(parse(['--max-unavailable-workers', '10%']))).toEqual({ maxUnavailableWorkers: '10%' });
   });
 
-  it('a time for the canary asks for a canary', () => {
+  it('--canary-for implies --canary', () => {
     expect(updateOptionsOf(parse(['--canary-for', '20m']))).toEqual({ canary: true, canaryMs: 1_200_000 });
   });
 
-  it('what was not given is left to the cluster', () => expect(updateOptionsOf(parse([]))).toEqual({}));
+  it('omitted flags use the defaults of the cluster', () => expect(updateOptionsOf(parse([]))).toEqual({}));
 
   it.each([
     ['--trial', '120'],

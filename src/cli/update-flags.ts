@@ -1,4 +1,4 @@
-/** Every number of an update as a flag: one table, from which flags, help and parsing come. */
+/** The flags for the options of an update. One table defines name, help text and parsing of every numeric option. */
 import type { Command } from 'commander';
 import { type AskedOptions, defaultOptions, isShare, type UpdateOptions } from '../cluster/update/options.ts';
 import { ClusterError } from '../errors.ts';
@@ -13,49 +13,61 @@ interface Flag {
   help: string;
 }
 
-/** Complete by type: a number of UpdateOptions without a flag does not compile. */
+/** Exhaustive by type: a numeric option without a flag does not compile. */
 const flags: Record<NumberOption, Flag> = {
   healthTimeoutMs: {
     flag: 'health-timeout',
     unit: 'duration',
-    help: 'from the activation of a node to healthy on the new release',
+    help: 'time for a node to become healthy after its activation',
   },
-  stabilizeTimeoutMs: { flag: 'stabilize-timeout', unit: 'duration', help: 'from healthy to stable' },
-  trialMs: { flag: 'trial', unit: 'duration', help: "the node's own deadline for the commit, from the switch" },
-  bootsMax: { flag: 'boots', unit: 'count', help: 'starts of the new release before the node goes back' },
-  heartbeats: { flag: 'heartbeats', unit: 'count', help: 'consecutive heartbeats that stability needs' },
-  maxLagEntries: { flag: 'max-lag', unit: 'count', help: 'Raft entries behind the leader that count as caught up' },
+  stabilizeTimeoutMs: { flag: 'stabilize-timeout', unit: 'duration', help: 'time for a healthy node to become stable' },
+  trialMs: {
+    flag: 'trial',
+    unit: 'duration',
+    help: 'time after the switch at which an uncommitted node rolls back automatically',
+  },
+  bootsMax: { flag: 'boots', unit: 'count', help: 'starts of the new release allowed before the node rolls back' },
+  heartbeats: {
+    flag: 'heartbeats',
+    unit: 'count',
+    help: 'consecutive heartbeats required for a node to count as stable',
+  },
+  maxLagEntries: {
+    flag: 'max-lag',
+    unit: 'count',
+    help: 'Raft entries that a voter may lag and still count as caught up',
+  },
   stageTimeoutMs: {
     flag: 'stage-timeout',
     unit: 'duration',
-    help: 'staging one node: transfer, verification, self-test',
+    help: 'time to stage one node: transfer, verification and self-test',
   },
   stageConcurrency: {
     flag: 'stage-concurrency',
     unit: 'count',
-    help: 'nodes staged at once; 0: as many as there are sources for',
+    help: 'nodes to stage at once; 0 means as many as the sources can serve',
   },
-  drainTimeoutMs: { flag: 'drain-timeout', unit: 'duration', help: 'running tasks may finish for this long' },
+  drainTimeoutMs: { flag: 'drain-timeout', unit: 'duration', help: 'time for running tasks to finish' },
   gateTimeoutMs: {
     flag: 'gate-timeout',
     unit: 'duration',
-    help: 'wait for quorum, catching up or hand-over before the update stops',
+    help: 'time to wait for quorum, Raft catch-up or leader handover before the update stops',
   },
   rollbackTimeoutMs: {
     flag: 'rollback-timeout',
     unit: 'duration',
-    help: 'rolling back one node, until it is healthy again',
+    help: 'time for a node to roll back and become healthy again',
   },
   canaryMs: {
     flag: 'canary-for',
     unit: 'duration',
-    help: 'as --canary, but the update goes on by itself after this long; 0: an operator resumes it',
+    help: 'like --canary, but resume automatically after this time; 0 waits for an operator',
   },
-  max: { flag: 'max', unit: 'count', help: 'at most so many nodes; 0 is all of them' },
+  max: { flag: 'max', unit: 'count', help: 'maximum number of nodes to update; 0 means all' },
   maxUnavailableWorkers: {
     flag: 'max-unavailable-workers',
     unit: 'count|percent',
-    help: 'workers out of service at once; voters are always one at a time',
+    help: 'workers that may be out of service at once; voters are always updated one at a time',
   },
   maxFailedWorkers: {
     flag: 'max-failed-workers',
@@ -64,7 +76,7 @@ const flags: Record<NumberOption, Flag> = {
   },
 };
 
-/** Numbers for which 0 has a meaning of its own. */
+/** Counts that accept 0. */
 const mayBeZero: readonly NumberOption[] = ['maxLagEntries', 'max', 'stageConcurrency', 'maxFailedWorkers'];
 
 /** Adds the flags to a command. Only flags that were given are sent: the cluster has the defaults. */
@@ -76,14 +88,17 @@ export function addUpdateFlags(command: Command): Command {
   }
   return command
     .option('--on-failure <abort|revert>', 'what happens to nodes already updated when one fails (default abort)')
-    .option('--canary', 'stop after the first node until `updates resume` (default: go on)')
-    .option('--only <node...>', 'only these nodes (default: all)')
-    .option('--skip-offline', 'leave offline nodes for later, where the quorum allows (default: refuse)')
+    .option('--canary', 'pause after the first node until `updates resume` (default: no pause)')
+    .option('--only <node...>', 'update only these nodes (default: all)')
+    .option('--skip-offline', 'leave offline nodes for later if the quorum allows it (default: refuse)')
     .option(
       '--rehearse',
-      'check the way back on every node before the first one is touched (default: the cheap part only)',
+      'fully check the rollback target of every node before the first activation (default: quick checks only)',
     )
-    .option('--accept-downtime', 'let one or two voters be without quorum while one restarts (default: refuse)');
+    .option(
+      '--accept-downtime',
+      'allow a cluster of one or two voters to lose quorum during a restart (default: refuse)',
+    );
 }
 
 /** The options that were given, parsed. Throws ClusterError 'usage'. */
@@ -104,13 +119,13 @@ export function updateOptionsOf(given: Record<string, unknown>): AskedOptions {
   const { onFailure, acceptDowntime } = given;
   if (onFailure === 'abort' || onFailure === 'revert') options.onFailure = onFailure;
   else if (onFailure !== undefined) {
-    throw new ClusterError('usage', '--on-failure: not a choice', {
+    throw new ClusterError('usage', '--on-failure: invalid value', {
       seen: String(onFailure),
       wanted: 'abort or revert',
     });
   }
   if (acceptDowntime === true) options.acceptDowntime = true;
-  // Here as well: a leader of an older build takes the time alone for no canary.
+  // The client sets `canary` too, because an older leader ignores `canaryMs` without it.
   if (given.canary === true || options.canaryMs !== undefined) options.canary = true;
   if (given.skipOffline === true) options.skipOffline = true;
   if (given.rehearse === true) options.rehearse = true;

@@ -1,4 +1,4 @@
-/** A session through a voter, with real TLS: bytes are passed on, and nobody but the one who is meant reads them. */
+/** Sessions through a voter, with real TLS. The voter forwards bytes that only the target node can read. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -14,7 +14,7 @@ import type { Transfer } from '../ports/transfer.ts';
 import { connectSession } from './connect.ts';
 import type { Session } from './session.ts';
 
-/** Where nobody answers: the leader is reached through n2 only. */
+/** Nothing listens here, so the leader is reachable only through n2. */
 const unreachable = '127.0.0.1:1';
 let fixture: Fixture;
 const sessions: Session[] = [];
@@ -30,7 +30,7 @@ afterEach(async () => {
   await fixture.close();
 });
 
-/** n2, which can be reached and does not lead, and at the leader's place one who answers as `leader`. */
+/** Starts n2, a reachable voter, and a server at the leader's address that has the certificate of `leader`. */
 async function viaN2(leader: string, client: Tls, via = 'n2'): Promise<Session> {
   const start = async (request: StartRequest) => {
     asked.push(request);
@@ -95,7 +95,7 @@ const quiet = { stdout: async () => undefined, stderr: async () => undefined };
 const never = new AbortController().signal;
 const n1 = { nodeId: 'n1', address: unreachable };
 
-it("the leader that cannot be reached sees the client's own certificate", async () => {
+it("a leader reached with --via sees the client's own certificate", async () => {
   const session = await viaN2('n1', fixture.operator);
   await session.control.start({ by: '' });
   expect(asked).toMatchObject([{ by: 'operator/ann' }]);
@@ -103,13 +103,13 @@ it("the leader that cannot be reached sees the client's own certificate", async 
   await expect(session.exec(n1, task, quiet, never)).resolves.toMatchObject({ exitCode: 3 });
 });
 
-it('nobody else answers in its place, wherever the bytes are led', async () => {
+it('a session with --via rejects another node that answers for the leader', async () => {
   const session = await viaN2('w2', fixture.operator);
-  await expect(session.control.start({ by: '' })).rejects.toThrow('w2 answers there, not n1');
+  await expect(session.control.start({ by: '' })).rejects.toThrow('the server is w2, not n1');
   expect(asked).toEqual([]);
 });
 
-it('who only looks is led nowhere, and hears why', async () => {
+it('a viewer is denied a --via tunnel and gets the reason', async () => {
   const session = await viaN2('n1', await tlsFor(fixture.ca, 'viewer', 'tv'));
   await expect(session.control.start({ by: '' })).rejects.toMatchObject({ code: 'denied' });
   await expect(session.exec(n1, { argv: ['id'], timeoutMs: 1_000 }, quiet, never)).rejects.toThrow();
@@ -117,9 +117,9 @@ it('who only looks is led nowhere, and hears why', async () => {
 });
 
 it.each([
-  ['says who may answer hears nobody else there', ['n1'], 'w2 answers there, not n1'],
-  ['names nobody, as those of before, hears any node', undefined, null],
-])('a file that %s', async (_, nodes, refusal) => {
+  ['names its nodes rejects any other node', ['n1'], 'the server is w2, not n1'],
+  ['names no nodes, as older files do, accepts any node', undefined, null],
+])('a client configuration that %s', async (_, nodes, refusal) => {
   const status: Control['status'] = async () => ({ cluster: inCharge, nodes: [], update: null, release: null });
   const there = await fixture.serve({ tls: await tlsFor(fixture.ca, 'node', 'w2'), control: { status } });
   const session = await sessionBy({ addresses: [there.address], nodes }, fixture.operator);
@@ -128,7 +128,7 @@ it.each([
   else await expect(looked).rejects.toThrow(refusal);
 });
 
-it('a voter that does not exist is named', async () => {
+it('--via with an unknown node fails and lists the known nodes', async () => {
   await expect(viaN2('n1', fixture.operator, 'n7')).rejects.toMatchObject({
     code: 'not-found',
     detail: { seen: 'n1, n2' },

@@ -1,4 +1,4 @@
-/** A session over the wire: control, watch, push and exec with the certificate that the configuration names. */
+/** Implements a session over gRPC: control, watch, push and exec, with the certificate from the configuration. */
 
 import { type ClientConfig, loadClientConfig } from '../daemon/config.ts';
 import { ClusterError } from '../errors.ts';
@@ -15,23 +15,23 @@ import { pushRelease } from '../release/transfer.ts';
 import { rshCommand } from './rsh-command.ts';
 import type { NodePlace, Session } from './session.ts';
 
-/** A whole release over a slow line. */
+/** Long enough for a complete release over a slow connection. */
 const pushTimeoutMs = 3_600_000;
 
 /** What a session needs of the host that it runs on. */
 export interface SessionDeps {
-  /** What starts this program once more, as the first words of an argv. */
+  /** The argv prefix that starts this program again. */
   program: string[];
   clock: Clock;
-  /** What moves a release. */
+  /** Transfers releases. */
   transfer: Transfer;
-  /** Hears of keys of the configuration that this build does not know. */
+  /** Receives warnings, such as unknown configuration keys. */
   warn: (text: string) => void;
 }
 
 /**
- * Opens nothing yet: the first question dials. Throws ClusterError 'config' for a file that cannot be used.
- * @param via nodeId of a voter through which all others are reached: that one is looked for at once, and may be 'not-found'
+ * Creates a session, which connects on the first request. Throws ClusterError 'config' for an unusable file.
+ * @param via nodeId of a voter to tunnel through. It is resolved immediately, which may throw 'not-found'.
  */
 export async function connectSession(file: string, deps: SessionDeps, via?: string): Promise<Session> {
   const config = loadClientConfig(file);
@@ -41,7 +41,7 @@ export async function connectSession(file: string, deps: SessionDeps, via?: stri
 
 /** How the nodes of a cluster are reached from here. */
 interface Reach {
-  /** Who alone is asked first. Default: whom the configuration names. */
+  /** The only node to contact first. Default: the nodes in the configuration. */
   first?: NodePlace;
   to(node: NodePlace): Promise<string>;
   close(): void;
@@ -62,7 +62,7 @@ async function reachVia(config: ClientConfig, via: string, { warn }: SessionDeps
   const node = nodes.find(({ nodeId }) => nodeId === via);
   if (node === undefined) {
     const seen = nodes.map(({ nodeId }) => nodeId).join(', ');
-    throw new ClusterError('not-found', `--via: no node is called ${via}`, { seen, wanted: 'a voter of this cluster' });
+    throw new ClusterError('not-found', `--via: unknown node ${via}`, { seen, wanted: 'a voter of this cluster' });
   }
   const tunnels = createTunnels(createChannel(node.address, tls, { nodes: [via] }), proto, warn);
   return {

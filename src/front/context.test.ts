@@ -9,11 +9,11 @@ import { fakeWorld } from './testing/world.ts';
 const root = tempDir('host');
 afterAll(() => removeDir(root));
 
-it('a host with the package and without a cluster is told of init and join', () => {
+it('an installed host without a cluster gets an error that suggests init and join', () => {
   const places = hostPlaces(root);
   const { ctx } = fakeWorld(undefined, { env: {} });
   const file = (): string => configFile(ctx, {}, 'operator', places);
-  expect(file).toThrow('no configuration file was named');
+  expect(file).toThrow('no configuration file was specified');
   mkdirSync(places.package, { recursive: true });
   expect(file).toThrow(
     expect.objectContaining({

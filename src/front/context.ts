@@ -1,4 +1,4 @@
-/** All that a command may touch of the world, so that each one runs in a unit test with a fake of it. */
+/** Everything that a command uses of its environment, so that unit tests can run it against a fake. */
 import { existsSync } from 'node:fs';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { type HostPlaces, hostPlaces } from '../host/managers/systemd/places.ts';
@@ -8,29 +8,29 @@ import { jsonForTerminal } from './render/text.ts';
 import type { Session } from './session.ts';
 
 export interface OutputFailure {
-  /** The system's own words. */
+  /** The system's error message. */
   seen: string;
-  /** The reader ended first (`| head`), which is no error for most commands. */
+  /** The reader exited first (`| head`), which is not an error for most commands. */
   readerGone: boolean;
 }
 
 export interface Output {
-  /** Resolves when more may be written. Never rejects: a command ends its work also when nobody can read about it. */
+  /** Resolves when more may be written. Never rejects, so a command finishes its work even if its output is lost. */
   write(chunk: string | Uint8Array): Promise<void>;
-  /** Why a part of what was written did not arrive; null: all of it did. */
+  /** Why some output was lost, or null if all of it was written. */
   failure(): OutputFailure | null;
   readonly isTty: boolean;
   columns(): number;
   rows(): number;
 }
 
-/** A release directory that was looked at: shape, stamp and hash are right. */
+/** A verified release directory: layout, version.json and hash are valid. */
 export interface InspectedRelease {
   dir: string;
   version: VersionInfo;
-  /** Directory with the Nodes that came with it, `<sha256>/node`: for hosts that lack the one that it names. null: none did. */
+  /** Directory of the bundled Node.js runtimes (`<sha256>/node`), for hosts that lack one. Null if there are none. */
   runtimes: string | null;
-  /** Call it when `dir` is not needed any more: what came as an archive was unpacked for this only. */
+  /** Call this when `dir` is no longer needed. It removes the unpacked copy of an archive. */
   done(): Promise<void>;
 }
 
@@ -40,30 +40,30 @@ export interface Context {
   env: Record<string, string | undefined>;
   cwd: string;
   clock: Clock;
-  /** For the record: who asks. */
+  /** The user name that is recorded with requests. */
   user: string;
   /** The file that runs: dist/index.js, or src/cli/main.ts in development. */
   bundle: string;
-  /** What starts it once more, as the first words of an argv: Node, its options, the bundle. */
+  /** The argv prefix that starts this program again: Node.js, its options, and the bundle. */
   program: string[];
-  /** Is there a person who can answer a question? */
+  /** True if the user can answer a prompt. */
   canAsk: boolean;
-  /** Lowers this process's priority: a verb beside a running service must not disturb it. */
+  /** Lowers this process's priority, so that a node command does not slow down a running service. */
   yieldToServices(): void;
   /** Asks a yes-or-no question; anything but yes is no. */
   ask(question: string): Promise<boolean>;
-  /** All of standard input; on a terminal the line that is typed after the prompt, which is not shown. */
+  /** Reads all of standard input. On a terminal it prompts and reads one line without echo. */
   readInput(prompt: string): Promise<Buffer>;
   /**
-   * Aborts at the first SIGINT, SIGTERM or SIGHUP from now on, and when stdout cannot be written any more. A second signal
-   * ends the process, unless it is to be ignored: what must be cleaned up behind a command is not left to impatience.
+   * Returns a signal that aborts at the next SIGINT, SIGTERM or SIGHUP, or when stdout fails. A second signal ends the
+   * process, unless the command passes 'ignore' because its cleanup must finish.
    */
   interrupts(second?: 'leave' | 'ignore'): AbortSignal;
   /** @param via nodeId of a voter through which the others are reached */
   connect(configFile: string, via?: string): Promise<Session>;
-  /** Serves the tools for AI agents until it is interrupted: over this process's stdio, or where `http` says. */
+  /** Serves the MCP tools until interrupted, over stdio or at the address in `http`. */
   serveMcp(configFile: string, http?: McpListening): Promise<void>;
-  /** Serves the page on 127.0.0.1 until it is interrupted; `show` hears each address that opens it. */
+  /** Serves the page on 127.0.0.1 until interrupted. `show` receives each login URL. */
   serveUi(configFile: string, port: number, show: (url: string) => Promise<void>): Promise<void>;
   /** Verifies a release on this disk, a directory or an archive of one. Throws ClusterError 'release-invalid'. */
   inspectRelease(dir: string): Promise<InspectedRelease>;
@@ -72,10 +72,10 @@ export interface Context {
 export interface McpListening {
   /** HOST:PORT. */
   listen: string;
-  /** PEM files of what it shows its callers. Default: the certificate of the configuration. */
+  /** PEM files of the server certificate. Default: the certificate from the configuration. */
   cert?: string;
   key?: string;
-  /** Hears its address. */
+  /** Receives the server's URL. */
   show(url: string): Promise<void>;
 }
 
@@ -83,13 +83,13 @@ export interface McpListening {
 export interface GlobalOptions {
   config?: string;
   json?: boolean;
-  /** Of those that go to the leader or another node. */
+  /** The voter to tunnel through. Only for commands that contact the leader or another node. */
   via?: string;
 }
 
 /**
- * The configuration file to use: the flag, then the environment, then what an installed host has for its operator, or for its
- * node. Throws ClusterError 'usage' without any.
+ * Returns the configuration file from the flag, then the environment, then the installed host's operator or node
+ * configuration. Throws ClusterError 'usage' if there is none.
  */
 export function configFile(
   ctx: Context,
@@ -103,22 +103,22 @@ export function configFile(
   const installed = whose === 'node' ? nodeConfig : operatorConfig;
   if (existsSync(installed)) return installed;
   if (existsSync(nodeConfig) && process.getuid?.() !== 0) {
-    throw new ClusterError('usage', "this host's file for its operator is root's", {
+    throw new ClusterError('usage', "only root can read this host's operator configuration", {
       seen: operatorConfig,
-      next: 'with sudo; or a file of your own, which root gets from: claudecluster operator create NAME',
+      next: 'run the command with sudo, or have root create a configuration for you: claudecluster operator create NAME',
     });
   }
   if (existsSync(places.package) && !existsSync(nodeConfig)) {
     throw new ClusterError('usage', 'this host does not belong to a cluster yet', {
       seen: `no ${nodeConfig}`,
       next: [
-        'found a cluster with this host: claudecluster init --advertise ADDRESS',
-        'or join one, with a token of it: claudecluster join VOTER --token-file -',
-        'or name the configuration of another one: --config FILE, or CLAUDECLUSTER_CONFIG',
+        'create a cluster on this host: claudecluster init --advertise ADDRESS',
+        'or join one with a token: claudecluster join VOTER --token-file -',
+        'or connect to a remote cluster: --config FILE, or CLAUDECLUSTER_CONFIG',
       ].join('\n'),
     });
   }
-  throw new ClusterError('usage', 'no configuration file was named', {
+  throw new ClusterError('usage', 'no configuration file was specified', {
     wanted: '--config FILE, or CLAUDECLUSTER_CONFIG in the environment',
     next: 'for a local cluster: claudecluster dev up --detach, then --config .claudecluster-dev/config.yaml',
   });
@@ -138,7 +138,7 @@ export async function withSession<T>(
   }
 }
 
-/** One JSON document, one line. */
+/** Prints one JSON document on one line. */
 export function jsonLine(ctx: Context, value: unknown): Promise<void> {
   return ctx.stdout.write(`${jsonForTerminal(value)}\n`);
 }
@@ -149,11 +149,14 @@ export interface Delivery {
   undo(): Promise<unknown>;
   /** The state after `undo`, as a clause. */
   undone: string;
-  /** What a person does when `undo` fails. */
+  /** What the user must do if `undo` fails. */
   next(): string;
 }
 
-/** Writes what is shown only once, such as a new key. When it does not arrive, `undo` makes it worthless. Throws ClusterError 'disk'. */
+/**
+ * Writes a secret that is shown only once, such as a new key. If the write fails, it invalidates the secret with `undo`
+ * and throws ClusterError 'disk'.
+ */
 export async function deliver(output: Output, text: string, { what, undo, undone, next }: Delivery): Promise<void> {
   await output.write(text);
   const failure = output.failure();
@@ -167,11 +170,11 @@ export async function deliver(output: Output, text: string, { what, undo, undone
   }
   throw new ClusterError('disk', `${what} was not delivered: ${undone}`, {
     seen,
-    next: 'free some space or write to another place, and run the command again',
+    next: 'free some space or write to another location, and run the command again',
   });
 }
 
-/** Text for people on stdout; colours only for a terminal that wants them. */
+/** True if stdout is a terminal and colours are not disabled. */
 export function wantsColor(ctx: Context): boolean {
   return ctx.stdout.isTty && !ctx.env.NO_COLOR && ctx.env.TERM !== 'dumb';
 }

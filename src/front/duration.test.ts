@@ -8,10 +8,10 @@ describe('durations', () => {
     ['2m', 120_000],
     ['1.5h', 5_400_000],
     ['0s', 0],
-  ])('%s is read', (text, ms) => expect(parseDuration(text)).toBe(ms));
+  ])('%s is parsed', (text, ms) => expect(parseDuration(text)).toBe(ms));
 
   it.each(['60', '', 's', '-1s', '1d', '1s2m', '1e3s', '99999999999999999h'])(
-    '%j is refused, with what is wanted',
+    '%j is rejected with a usage error',
     (text) => {
       expect(() => parseDuration(text, '--trial')).toThrow(
         expect.objectContaining({ code: 'usage', message: '--trial: not a duration' }),
@@ -33,7 +33,7 @@ describe('durations', () => {
 });
 
 describe('counts and bytes', () => {
-  it('a count is a whole number above the least', () => {
+  it('a count is a whole number not below the minimum', () => {
     expect(parseCount('3', '--boots')).toBe(3);
     expect(parseCount('0', '--from', 0)).toBe(0);
     for (const text of ['0', '-1', '1.5', 'x', '', '1e2']) {

@@ -1,9 +1,9 @@
-/** Durations as people write them: "1500ms", "60s", "2m", "1h". */
+/** Parses and formats durations ("1500ms", "60s", "2m", "1h"), counts and byte sizes. */
 import { ClusterError } from '../errors.ts';
 
 const unitMs: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
 
-/** Milliseconds. Throws ClusterError 'usage': a number without a unit could mean anything, so it is refused. */
+/** Returns milliseconds. Throws ClusterError 'usage', also for a number without a unit, which would be ambiguous. */
 export function parseDuration(text: string, what = 'duration'): number {
   const match = /^(\d+(?:\.\d+)?)(ms|s|m|h)$/.exec(text.trim());
   const ms = match ? Math.round(Number(match[1]) * (unitMs[match[2] ?? ''] ?? Number.NaN)) : Number.NaN;

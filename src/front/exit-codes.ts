@@ -1,4 +1,4 @@
-/** Exit codes (docs/reference.md), and which error means which. */
+/** The exit codes (docs/reference.md), and how errors and update outcomes map to them. */
 
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/update-plan.ts';
@@ -15,7 +15,7 @@ export const exit = {
 } as const;
 export type ExitCode = number;
 
-/** Complete by type: a new error code without an exit code does not compile. */
+/** Exhaustive by type: a new error code without an exit code does not compile. */
 const byError: Record<ErrorCode, ExitCode> = {
   usage: exit.usage,
   config: exit.usage,
@@ -46,7 +46,7 @@ export function exitOfError(code: ErrorCode): ExitCode {
   return byError[code];
 }
 
-/** How an ended update reads as an exit code. An update that has no outcome yet was lost sight of. */
+/** The exit code for an update. A record without an outcome means that the command detached before the end. */
 export function exitOfRecord(record: Pick<UpdateRecord, 'outcome' | 'operatorMust'>): ExitCode {
   if (record.operatorMust !== null) return exit.operator;
   switch (record.outcome) {
@@ -71,5 +71,5 @@ export function exitOfPlan(plan: Pick<UpdatePlan, 'refusals'>): ExitCode {
 
 /** Text for `--help`. */
 export const exitCodesHelp = `
-Exit codes: 0 done · 1 unexpected · 2 usage · 3 refused by preflight · 4 failed, the cluster is on known releases
-            5 needs an operator · 6 lost sight of it (the update goes on)`;
+Exit codes: 0 done · 1 unexpected error · 2 usage · 3 refused by preflight · 4 failed, the cluster is on known releases
+            5 operator action required · 6 detached or connection lost (the update continues)`;

@@ -1,17 +1,22 @@
-/** Follows an update on the three kinds of output: live on a terminal, plain lines elsewhere, JSON lines for machines. */
+/**
+ * Shows the progress of an update: as a live view on a terminal, as a log elsewhere or with `--verbose`, or as JSON
+ * lines.
+ */
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { type Context, jsonLine, wantsColor } from './context.ts';
+import { formatDuration } from './duration.ts';
 import { type ExitCode, exit, exitOfRecord } from './exit-codes.ts';
 import { createLiveScreen } from './live.ts';
+import { createProgressLog } from './progress-log.ts';
 import { reportLines } from './render/report.ts';
 import { line, paintAll } from './render/text.ts';
 import { reportOf } from './report.ts';
 import type { Session } from './session.ts';
 import { type Followed, followUpdate, type Observer } from './update-flow.ts';
-import { eventLine, seeEvent, seeLooking, seeStatus, startView, type View, viewLines } from './view.ts';
+import { eventText, seeDisconnect, seeEvent, seeRecord, seeStatus, startView, type View, viewLines } from './view.ts';
 
 export interface FollowRequest {
-  /** '' = the running or last one. */
+  /** '' selects the running update, or else the latest one. */
   updateId: string;
   after: number;
   record: UpdateRecord | null;
@@ -19,18 +24,22 @@ export interface FollowRequest {
   pushedBytes: number;
   startedMs: number;
   json: boolean;
+  /** Prints every event and every reconnect. It has no effect on JSON. */
+  verbose: boolean;
 }
 
-/** Redraws per second are few: a terminal over a slow line must keep up. */
+export const verboseHelp = 'print every step, wait and reconnect on its own line';
+
+/** Redraws are infrequent, so that a terminal on a slow connection keeps up. */
 const redrawMs = 200;
 const statusEveryMs = 1000;
 
-/** Shows the update until it ended or the one who watches stops; returns the exit code. */
+/** Shows the update until it ends or the user interrupts. Returns the exit code. */
 export async function follow(ctx: Context, session: Session, request: FollowRequest): Promise<ExitCode> {
   const interrupted = ctx.interrupts();
-  const show = request.json ? showJson : ctx.stdout.isTty ? showLive : showPlain;
+  const show = request.json ? showJson : ctx.stdout.isTty && !request.verbose ? showLive : showPlain;
   const followed = seenToItsEnd(request) ?? (await show(ctx, session, request, interrupted));
-  // Nobody lost it: it waits for a person, who is told what to do.
+  // The connection is fine: the update needs an operator, and the error says what to do.
   if (followed.kind === 'lost' && followed.why.code === 'operator-needed') throw followed.why;
   if (followed.kind !== 'ended') return lostSight(ctx, request, followed);
   const elapsedMs = ctx.clock.nowMs() - request.startedMs;
@@ -40,7 +49,7 @@ export async function follow(ctx: Context, session: Session, request: FollowRequ
   return exitOfRecord(followed.record);
 }
 
-/** Its last event was heard before: no other one comes, and whoever waited for one would wait for ever. */
+/** Detects that the last event was already seen. Waiting for another one would never end. */
 function seenToItsEnd({ record, after }: FollowRequest): Followed | null {
   return record !== null && record.outcome !== null && after >= record.lastEvent ? { kind: 'ended', record } : null;
 }
@@ -58,7 +67,7 @@ async function lostSight(
   await ctx.stderr.write(
     paintAll(
       [
-        line(`${why}: the update goes on without this view.`),
+        line(`${why}: the update continues in the cluster.`),
         line(`  watch it:  ${next}`),
         line(`  stop it:   claudecluster updates abort   (or pause, revert)`),
       ],
@@ -76,16 +85,20 @@ const showJson: Show = (ctx, session, { updateId, after }, signal) =>
     looking: () => undefined,
   });
 
-const showPlain: Show = (ctx, session, { updateId, after, startedMs }, signal) => {
-  let looked = false;
+const showPlain: Show = (ctx, session, { updateId, after, record, startedMs, verbose }, signal) => {
+  const lineOf = verbose ? eventText : createProgressLog(record, after);
+  let isReconnecting = false;
   return followUpdate(ctx, session, updateId, after, signal, {
-    event: (event) => {
-      looked = false;
-      return ctx.stdout.write(paintAll([eventLine(event, ctx.clock.nowMs() - startedMs)], false));
+    event: async (event) => {
+      isReconnecting = false;
+      const text = lineOf(event);
+      if (text === null) return;
+      const elapsed = formatDuration(ctx.clock.nowMs() - startedMs).padStart(8);
+      await ctx.stdout.write(paintAll([line(`${elapsed}  ${text}`)], false));
     },
     looking: (why) => {
-      if (!looked) void ctx.stderr.write(paintAll([line(`looking for the leader: ${why}`)], false));
-      looked = true;
+      if (verbose && !isReconnecting) void ctx.stderr.write(paintAll([line(`looking for the leader: ${why}`)], false));
+      isReconnecting = true;
     },
   });
 };
@@ -94,13 +107,14 @@ const showLive: Show = async (ctx, session, request, signal) => {
   const screen = createLiveScreen(ctx.stdout, wantsColor(ctx));
   const ended = new AbortController();
   let view: View = { ...startView(request.updateId, request.record, ctx.clock.nowMs()), startedMs: request.startedMs };
-  const draw = (): Promise<void> => screen.draw(viewLines(view, ctx.clock.nowMs(), ctx.stdout.rows() - 1));
+  const draw = (): Promise<void> =>
+    screen.draw(viewLines(view, ctx.clock.nowMs(), ctx.stdout.rows() - 1, ctx.stdout.columns()));
   const observer: Observer = {
     event: async (event) => {
       view = seeEvent(view, event, ctx.clock.nowMs());
     },
     looking: (why) => {
-      view = seeLooking(view, why, ctx.clock.nowMs());
+      view = seeDisconnect(view, why, ctx.clock.nowMs());
     },
   };
   const repaint = async (): Promise<void> => {
@@ -111,7 +125,7 @@ const showLive: Show = async (ctx, session, request, signal) => {
   };
   const refresh = async (): Promise<void> => {
     while (!ended.signal.aborted) {
-      // The events say what happens; the status only fills in quorum and leader, so a missed one is no matter.
+      // Progress comes from the events. The status adds quorum and leader, so a failed poll does no harm.
       const status = await session.control.status().catch(() => null);
       if (status && !ended.signal.aborted) view = seeStatus(view, status, ctx.clock.nowMs());
       await ctx.clock.sleep(statusEveryMs, ended.signal);
@@ -122,8 +136,9 @@ const showLive: Show = async (ctx, session, request, signal) => {
   const followed = await followUpdate(ctx, session, request.updateId, request.after, signal, observer);
   ended.abort();
   await painting;
-  // The last status call may hang in a lost connection; its deadline ends it, and nobody waits for it.
+  // The last status call may hang on a lost connection. Its deadline ends it, so it is not awaited.
   void refreshing;
+  if (followed.kind === 'ended') view = seeRecord(view, followed.record, ctx.clock.nowMs());
   await draw();
   await screen.end();
   return followed;

@@ -9,7 +9,7 @@ const line = (what: string, at: string): AuditLine => ({
   ...{ what, at },
 });
 
-it('is of all voters, the newest first, and names those that did not say', async () => {
+it('recent audit entries of all voters are merged newest first, and unreachable voters are listed', async () => {
   const nodes = fakeStatus().nodes.map((node) => (node.nodeId === 'n1' ? { ...node, role: 'worker' as const } : node));
   const session = fakeSession(
     { status: async () => fakeStatus({ nodes: [...nodes, { ...nodes[1], nodeId: 'n4' } as never] }) },

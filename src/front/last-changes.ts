@@ -1,16 +1,16 @@
-/** Who changed what, last, on all voters: what changes the cluster goes to who leads, and that has been one or the other. */
+/** Merges the recent audit entries of all voters. Changes go to the leader, and any voter may have been the leader. */
 import { asClusterError } from '../errors.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import type { Session } from './session.ts';
 
 export interface LastChanges {
-  /** The newest first. */
+  /** Newest first. */
   lines: (AuditLine & { nodeId: string })[];
-  /** Voters that did not say, and why. */
+  /** Voters that could not be read, with the reason. */
   missing: { nodeId: string; why: string }[];
 }
 
-/** @param count at most so many, of all of them. Throws ClusterError when nobody says who the voters are. */
+/** Returns at most `count` entries in total. Throws ClusterError if the list of voters is unavailable. */
 export async function lastChanges(
   { control, lastChanges: of }: Pick<Session, 'control' | 'lastChanges'>,
   count: number,

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { createLiveScreen } from './live.ts';
 import { line } from './render/text.ts';
 
-/** As much of a terminal as a redraw needs: rows that wrap, a cursor, and the sequences that move it and erase. */
+/** A minimal terminal: wrapping rows, a cursor, and the escape sequences that move and erase. */
 function terminal(columns = 20) {
   const rows = [''];
   let [row, column] = [0, 0];
@@ -51,7 +51,7 @@ function terminal(columns = 20) {
 }
 
 describe('redrawing in place', () => {
-  it('puts each picture where the last one was, and leaves nothing of it', async () => {
+  it('replaces the previous frame completely', async () => {
     const { live, shown, cursor } = terminal();
     await live.draw([line('one', 'good'), line('two')]);
     expect(shown()).toBe('one\ntwo');
@@ -81,7 +81,7 @@ describe('redrawing in place', () => {
     expect(shown()).toBe('after');
   });
 
-  it('resolves when the terminal has taken the picture', async () => {
+  it('resolves when the terminal has accepted the frame', async () => {
     let take = (): void => undefined;
     const write = (): Promise<void> =>
       new Promise((done) => {

@@ -4,16 +4,16 @@ import type { Output } from './context.ts';
 import { fit, type Line, paint } from './render/text.ts';
 
 export interface LiveScreen {
-  /** Resolves when the terminal has taken the picture: over a slow line the next one waits. */
+  /** Resolves when the terminal has accepted the frame, so that frames do not pile up on a slow connection. */
   draw(lines: Line[]): Promise<void>;
-  /** Leaves the last picture standing and shows the cursor again. */
+  /** Leaves the last frame on the screen and shows the cursor again. */
   end(): Promise<void>;
 }
 
 const hideCursor = '\u001b[?25l';
 const showCursor = '\u001b[?25h';
 
-/** `color`: paint styles. Lines are cut to the terminal's width: what may be long comes last, and is not worth a row. */
+/** `color` enables styles. Lines are cut to the terminal's width, not wrapped, so callers put long details last. */
 export function createLiveScreen(output: Output, color: boolean): LiveScreen {
   let hidden = false;
   let taken = Promise.resolve();
@@ -30,7 +30,7 @@ export function createLiveScreen(output: Output, color: boolean): LiveScreen {
       return true;
     },
   };
-  // The cursor is ours: the library hides that of stderr.
+  // We hide the cursor ourselves, because the library would do it on stderr.
   const redraw = createLogUpdate(stream as NodeJS.WriteStream, { showCursor: true });
   return {
     draw(lines) {

@@ -8,7 +8,7 @@ import { paintAll } from './render/text.ts';
 import { reportOf } from './report.ts';
 import { seeRecord, startView, viewLines } from './view.ts';
 
-/** As a build of next year may write it: every word that can be new is. */
+/** A record from a future build, with an unknown value in every enumerated field. */
 const newer = {
   ...record({ n2: 'warming-up' as TaskPhase }),
   state: 'resting',
@@ -16,13 +16,13 @@ const newer = {
   requested: 'hold',
 } as unknown as UpdateRecord;
 
-describe('what a newer build recorded, shown by this one (P11)', () => {
-  it('is drawn with its own word for a phase', () => {
+describe('a record written by a newer build (P11)', () => {
+  it('shows an unknown phase unchanged in the live view', () => {
     const view = seeRecord(startView('', null, 0), newer, 0);
     expect(paintAll(viewLines(view, 1_000), false)).toMatch(/n2 +warming-up/);
   });
 
-  it('is listed and reported with its own word for an outcome, which is no success', () => {
+  it('shows an unknown outcome unchanged, and does not treat it as success', () => {
     expect(paintAll(reportLines(reportOf(newer, 0, 0)), false)).toContain('half-way');
     const row = { ...newer, target: newer.target, nodes: 3 };
     expect(paintAll(updatesTable([row]), false)).toContain('half-way');

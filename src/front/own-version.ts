@@ -1,10 +1,13 @@
-/** What is running: the stamp beside the bundle. */
+/** The version of the running program. */
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { VersionInfo } from '../ports/releases.ts';
 import { readVersion } from '../release/version.ts';
 
-/** The stamp beside `bundle`; null when it runs from source. Throws ClusterError 'release-invalid' for a stamp that is malformed. */
+/**
+ * Reads version.json next to `bundle`; null when running from source. Throws ClusterError 'release-invalid' if it is
+ * malformed.
+ */
 export async function ownVersion(bundle: string): Promise<VersionInfo | null> {
   const dir = dirname(bundle);
   return existsSync(join(dir, 'version.json')) ? readVersion(dir) : null;

@@ -1,4 +1,4 @@
-/** What an ended update comes to: the last JSON line of `update --json`, and the closing lines for people. */
+/** The final report of an update: the last line of `update --json`, and the source of the summary for people. */
 import type { Failure } from '../cluster/update/failure.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { Refusal } from '../cluster/update/refusal.ts';
@@ -9,7 +9,7 @@ import type { ReleaseRef } from '../ports/releases.ts';
 interface NodeReport {
   nodeId: string;
   before: ReleaseRef | null;
-  /** What it runs now, committed; null when that is not known (its rollback was not confirmed). */
+  /** The committed release that the node runs now. Null if unknown, because its rollback was not confirmed. */
   after: ReleaseRef | null;
   phase: string;
   /** Milliseconds by part: stage, drain, activate, health, stability, commit, rollback. */
@@ -18,7 +18,7 @@ interface NodeReport {
 }
 
 export interface UpdateReport {
-  /** null: the update still runs, or was lost sight of. */
+  /** Null if the update is still running, or the command detached from it. */
   outcome: Outcome | null;
   updateId: string | null;
   target: ReleaseRef | null;
@@ -26,9 +26,9 @@ export interface UpdateReport {
   raftLeaderChanges: number;
   leaderMoves: number;
   bytesTransferred: number;
-  /** Of the command that watched it. */
+  /** How long the watching command ran. */
   elapsedMs: number;
-  /** From the update's start to its end; null: it was never begun, or runs. */
+  /** The duration of the update. Null if it never started or is still running. */
   updateMs: number | null;
   failure: Failure | null;
   operatorMust: string | null;
@@ -41,11 +41,11 @@ export function reportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: n
   for (const task of record.tasks) {
     const earlier = nodes.get(task.nodeId);
     const settled = task.phase === 'committed' || task.phase === 'skipped';
-    // One that did not come back from its rollback in time has failed too: nobody knows what it runs.
+    // A node whose rollback timed out is also `failed`, but its release is unknown.
     const unconfirmed = task.phase === 'failed' && task.failure?.phase === 'rolling-back';
     const untouched = task.phase === 'pending' || task.phase === 'staged' || (task.phase === 'failed' && !unconfirmed);
     const to = task.to === target.buildHash ? target : namedAs(task.to, earlier?.before ?? null);
-    // A revert appends a task of its own: what ran before the update is what the first task of the node says.
+    // A revert appends a second task, so the node's first task has the release from before the update.
     nodes.set(task.nodeId, {
       nodeId: task.nodeId,
       before: earlier?.before ?? task.from,
@@ -72,7 +72,7 @@ export function reportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: n
   };
 }
 
-/** The report of an update that was never begun; `plan` null: it did not even come to a plan. Nothing was touched. */
+/** The report of an update that never started and changed nothing. `plan` is null if it failed before planning. */
 export function refusedReport(plan: UpdatePlan | null, pushedBytes: number, elapsedMs: number): UpdateReport {
   const nodes = (plan?.order ?? []).map((node) => ({
     nodeId: node.nodeId,
@@ -98,7 +98,7 @@ export function refusedReport(plan: UpdatePlan | null, pushedBytes: number, elap
   };
 }
 
-/** A revert goes back to what the node ran before; of anything else only the hash is known. */
+/** A revert targets the node's previous release. For any other release only the hash is known. */
 function namedAs(buildHash: string, before: ReleaseRef | null): ReleaseRef {
   return before?.buildHash === buildHash ? before : { buildHash, version: '', gitCommit: '' };
 }

@@ -1,9 +1,9 @@
-/** The words of `claudecluster rsh`, in one place for those who write them and the one who reads them. */
+/** Builds and parses the arguments of `claudecluster rsh`. */
 import { ClusterError } from '../errors.ts';
 
 /**
- * What rsync starts as its remote shell for a transfer with a node; rsync appends its own words.
- * @param place HOST:PORT, or NODE@HOST:PORT where only that node may answer
+ * The remote shell command that rsync starts for a transfer with a node. rsync appends its own arguments.
+ * @param place HOST:PORT, or NODE@HOST:PORT to accept only that node
  */
 export function rshCommand(program: string[], configFile: string, place: string): string[] {
   return [...program, 'rsh', configFile, place];
@@ -11,7 +11,7 @@ export function rshCommand(program: string[], configFile: string, place: string)
 
 export interface RshWords {
   configFile: string;
-  /** Who must answer; null: any node. */
+  /** The node that must answer, or null for any node. */
   nodeId: string | null;
   address: string;
   rsyncArgv: string[];
@@ -23,7 +23,7 @@ export function parseRshWords(argv: string[]): RshWords {
   const at = place.indexOf('@');
   const address = place.slice(at + 1);
   if (configFile && address) return { configFile, nodeId: at > 0 ? place.slice(0, at) : null, address, rsyncArgv };
-  throw new ClusterError('usage', 'claudecluster rsh is what rsync calls, not a command for people', {
-    wanted: 'rsh CONFIG [NODE@]HOST:PORT and what rsync appends',
+  throw new ClusterError('usage', 'claudecluster rsh is an internal command for rsync', {
+    wanted: 'rsh CONFIG [NODE@]HOST:PORT, followed by the arguments of rsync',
   });
 }

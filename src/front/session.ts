@@ -1,11 +1,11 @@
-/** What CLI and MCP hold of a cluster while they talk to it: the control port, and what goes beside it. */
+/** The connection of the CLI or MCP server to a cluster: the control API, event streams, transfers and tasks. */
 
 import type { Control } from '../cluster/control/control-api.ts';
 import type { UpdateEvent } from '../cluster/update/event.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import type { Task } from '../ports/agent.ts';
 
-/** Who is meant, and where: nobody else may answer there. */
+/** A node and its address. No other node is accepted at that address. */
 export interface NodePlace {
   nodeId: string;
   address: string;
@@ -19,7 +19,7 @@ export interface TaskEnd {
   timedOut: boolean;
 }
 
-/** Where the output of a task goes, as it comes; a pending promise holds the sender back. */
+/** Receives the output of a task as it arrives. A pending promise applies backpressure. */
 interface TaskSinks {
   stdout(chunk: Uint8Array): Promise<void>;
   stderr(chunk: Uint8Array): Promise<void>;
@@ -28,9 +28,9 @@ interface TaskSinks {
 export interface Session {
   control: Control;
   /**
-   * Events of an update ('' = the running or last one) after number `after`, through changes of leader and lost
-   * connections; ends after the event of kind 'ended', or when `signal` aborts. `onLooking` hears why no node answers.
-   * Throws ClusterError 'unavailable' when no node answered for longer than a change of leader takes.
+   * Streams the events of an update ('' = the running or latest one) after number `after`, across leader changes and
+   * reconnects. Ends after the 'ended' event, or when `signal` aborts. `onLooking` receives the reason for each
+   * reconnect. Throws ClusterError 'unavailable' if no node responds for longer than a leader change takes.
    */
   watch(
     updateId: string,
@@ -39,12 +39,13 @@ export interface Session {
     onLooking: (why: string) => void,
   ): AsyncIterable<UpdateEvent>;
   /**
-   * Brings a verified release directory into the store of that node, or the Node of one, named by its SHA-256. Throws ClusterError 'transfer-failed', 'verify-failed', …
+   * Uploads a verified release directory, or a Node.js runtime named by its SHA-256, to the node. Throws ClusterError
+   * 'transfer-failed', 'verify-failed', …
    */
   push(node: NodePlace, dir: string, hash: string): Promise<{ bytesTransferred: number }>;
   /** Runs a task on that node. Throws ClusterError when it could not be run or its end is not known. */
   exec(node: NodePlace, task: Task, sinks: TaskSinks, signal: AbortSignal): Promise<TaskEnd>;
-  /** What people changed on that node last, so many at most, the oldest first. */
+  /** The last `count` audit entries of the node, oldest first. */
   lastChanges(node: NodePlace, count: number): Promise<AuditLine[]>;
   close(): Promise<void>;
 }

@@ -1,4 +1,6 @@
-/** The parts of an update that CLI and MCP share: which release is meant, bringing it to the leader, following the walk. */
+/**
+ * The client side of an update, shared by CLI and MCP: resolve the release, push it to the leader, follow the events.
+ */
 import { statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { isBuildHash, isHashBeginning, wholeHash } from '../base/build-hash.ts';
@@ -9,21 +11,21 @@ import { asClusterError, ClusterError } from '../errors.ts';
 import type { Context, InspectedRelease } from './context.ts';
 import type { NodePlace, Session } from './session.ts';
 
-/** How often a push starts again because the leadership changed under it. */
+/** How often a push is attempted if the leader keeps changing. */
 const pushAttempts = 5;
-/** For how long an ended update's record is asked for: the leader may be changing at that very moment. */
+/** How long to poll for the record of a finished update. The leader may be changing at that moment. */
 const recordWaitMs = 20_000;
 
 export interface Target {
-  /** undefined: what the leader itself runs from. */
+  /** Undefined selects the leader's installed release. */
   buildHash?: string;
   bytesTransferred: number;
 }
 
 /**
- * The release that `named` means: nothing (the leader's own dist), a buildHash in the leader's store, or a directory or archive,
- * which is verified here (P7) and pushed into the leader's store. Throws ClusterError 'usage', 'release-invalid',
- * 'transfer-failed', …
+ * Resolves `named` to a release on the leader. It may be empty (the leader's installed release), a buildHash on the
+ * leader, or a directory or archive, which is verified here (P7) and pushed. Throws ClusterError 'usage',
+ * 'release-invalid', 'transfer-failed', …
  */
 export async function bringRelease(
   ctx: Pick<Context, 'cwd' | 'clock' | 'inspectRelease'>,
@@ -35,11 +37,11 @@ export async function bringRelease(
   const path = resolve(ctx.cwd, named);
   if (!isThere(path)) {
     if (isHashBeginning(named)) return { buildHash: await hashOnLeader(session, named), bytesTransferred: 0 };
-    throw new ClusterError('usage', `${named}: no release there`, {
-      seen: 'neither a directory, nor an archive, nor a buildHash',
+    throw new ClusterError('usage', `${named}: release not found`, {
+      seen: 'not a directory, an archive or a buildHash',
       wanted:
         'a directory with index.js, guard.js and version.json, a tar of one, or at least 8 hex digits of a release that the leader has',
-      next: 'npm run build makes one in dist/; claudecluster releases list shows what the nodes have',
+      next: 'npm run build creates one in dist/; claudecluster releases list shows the releases on the nodes',
     });
   }
   const release = await ctx.inspectRelease(path);
@@ -51,18 +53,18 @@ export async function bringRelease(
   }
 }
 
-/** What the beginning of a hash means is what the leader has, for there the plan is made. */
+/** Resolves a hash prefix against the leader's releases, because the leader makes the plan. */
 async function hashOnLeader(session: Session, given: string): Promise<string> {
   if (isBuildHash(given)) return given;
   const leader = leaderOf(await session.control.status())?.nodeId ?? '';
   const rows = await session.control.listReleases();
   const there = rows.filter((row) => row.onNodes.includes(leader)).map((row) => row.buildHash);
-  return wholeHash(given, there, `on ${leader || 'a leader that is not there'}`);
+  return wholeHash(given, there, `on ${leader || 'the leader (none is elected)'}`);
 }
 
 /**
- * Why a push failed. Where the build is not what it was when it was verified, somebody wrote into it meanwhile: then no node is at fault,
- * and none was changed.
+ * Explains a failed push. If the build differs from what was verified, another process wrote to it during the push. In
+ * that case no node is at fault, and none was changed.
  */
 async function whyNotPushed(
   { inspectRelease }: Pick<Context, 'inspectRelease'>,
@@ -73,7 +75,7 @@ async function whyNotPushed(
   const changed = await inspectRelease(dir).then(
     async ({ version: now, done }) => {
       await done();
-      return now.buildHash === version.buildHash ? '' : `it is build ${now.buildHash.slice(0, 12)} now`;
+      return now.buildHash === version.buildHash ? '' : `its hash is now ${now.buildHash.slice(0, 12)}`;
     },
     (thrown: unknown) => asClusterError(thrown).detail.seen ?? asClusterError(thrown).message,
   );
@@ -84,7 +86,7 @@ async function whyNotPushed(
     {
       seen: changed || (error.detail.seen ?? error.message),
       wanted: version.buildHash,
-      next: 'wait until nothing writes into it, then push again; no node was changed',
+      next: 'wait until the build has finished, then push again; no node was changed',
     },
     error,
   );
@@ -104,16 +106,16 @@ async function pushToLeader(
       const sent = await pushOnce(session, leader, release, say);
       bytes += sent.bytes;
       const after = leaderOf(await session.control.status());
-      // The release must be where the plan is made: when the leadership moved meanwhile, the new leader gets it too.
+      // The leader makes the plan and needs the release. After a leader change it is pushed to the new leader too.
       if (sent.error === null && after?.nodeId === leader.nodeId) return bytes;
       if (sent.error !== null && (after?.nodeId === leader.nodeId || attempt >= pushAttempts))
         throw await whyNotPushed(ctx, release, sent.error);
     }
     if (attempt >= pushAttempts) {
-      throw new ClusterError('no-leader', 'the release could not be brought to the leader', {
-        seen: leader ? `the leadership changed during each of ${attempt} attempts` : 'no node leads',
-        wanted: 'a leader that stays while the release is pushed',
-        next: 'look at claudecluster status, then try again',
+      throw new ClusterError('no-leader', 'cannot push the release to the leader', {
+        seen: leader ? `the leadership changed during each of ${attempt} attempts` : 'the cluster has no leader',
+        wanted: 'a stable leader during the push',
+        next: 'check claudecluster status, then try again',
       });
     }
     await ctx.clock.sleep(1000);
@@ -133,7 +135,7 @@ async function pushOnce(
   }
 }
 
-/** The release; and before it its Node, where an installed host says that it lacks that one and it came in the same archive. */
+/** Pushes the release. If an installed host lacks its Node.js and the archive includes it, pushes that first. */
 async function pushWithNode(
   session: Session,
   place: NodePlace,
@@ -148,7 +150,7 @@ async function pushWithNode(
     const { wanted = '' } = detail;
     const node = runtimes !== null && isBuildHash(wanted) ? join(runtimes, wanted) : '';
     if (code !== 'not-found' || !isThere(node)) throw thrown;
-    await say(`pushing the Node that it runs on, ${wanted.slice(0, 10)}`);
+    await say(`pushing its Node.js runtime ${wanted.slice(0, 10)}`);
     const { bytesTransferred } = await session.push(place, node, wanted);
     return bytesTransferred + (await push());
   }
@@ -168,7 +170,7 @@ function isThere(path: string): boolean {
   }
 }
 
-/** What a follower of an update hears. */
+/** Receives the events of an update, and the reason for each reconnect. */
 export interface Observer {
   event(event: UpdateEvent): Promise<void>;
   looking(why: string): void;
@@ -176,12 +178,12 @@ export interface Observer {
 
 export type Followed =
   | { kind: 'ended'; record: UpdateRecord }
-  /** The one who watched stopped it. */
+  /** The user stopped watching. */
   | { kind: 'stopped'; lastEvent: number }
-  /** No node answered for too long. */
+  /** No node responded in time. */
   | { kind: 'lost'; lastEvent: number; why: ClusterError };
 
-/** Follows an update to its end, through changes of leader. Never throws for the cluster's sake. */
+/** Follows an update to its end, across leader changes. Cluster errors are returned as `lost`, never thrown. */
 export async function followUpdate(
   ctx: Pick<Context, 'clock'>,
   session: Session,
@@ -196,7 +198,7 @@ export async function followUpdate(
   try {
     for await (const event of session.watch(updateId, after, signal, (why) => observer.looking(why))) {
       if (signal.aborted) break;
-      // A stream that was taken up again may repeat itself: what was heard is not said twice.
+      // A resumed stream may repeat events.
       if (event.number <= lastEvent && event.updateId === id) continue;
       lastEvent = event.number;
       id = event.updateId;
@@ -209,7 +211,7 @@ export async function followUpdate(
   }
   if (!ended) {
     if (signal.aborted) return { kind: 'stopped', lastEvent };
-    const why = new ClusterError('unavailable', 'the stream of events ended before the update did');
+    const why = new ClusterError('unavailable', 'the event stream closed before the update finished');
     return { kind: 'lost', lastEvent, why };
   }
   try {
@@ -220,7 +222,7 @@ export async function followUpdate(
   }
 }
 
-/** The record once it says that it ended. The event may be seen a moment before the record is. */
+/** Polls until the record has an outcome. The 'ended' event may arrive slightly earlier. */
 async function endedRecord(
   ctx: Pick<Context, 'clock'>,
   session: Session,
@@ -229,7 +231,7 @@ async function endedRecord(
 ): Promise<UpdateRecord> {
   const until = ctx.clock.nowMs() + recordWaitMs;
   for (;;) {
-    let failed: unknown = new ClusterError('unavailable', 'the record of the ended update does not say its outcome');
+    let failed: unknown = new ClusterError('unavailable', 'the update finished, but its record has no outcome');
     try {
       const record = await session.control.getUpdate(updateId);
       if (record.outcome !== null) return record;

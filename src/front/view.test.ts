@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { paintAll } from './render/text.ts';
+import { fit, paintAll } from './render/text.ts';
 import { fakeEvent, fakeRecord, fakeStatus, fakeTask } from './testing/documents.ts';
 import {
-  eventLine,
+  eventText,
+  seeDisconnect,
   seeEvent,
-  seeLooking,
   seeRecord,
   seeStatus,
   startView,
@@ -13,7 +13,14 @@ import {
   waitingLeftMs,
 } from './view.ts';
 
-const waiting = { nodeId: 'n2', what: 'n2 to be stable', seen: '2 of 3 heartbeats', waitedMs: 4000, atMostMs: 45_000 };
+const waiting = {
+  nodeId: 'n2',
+  code: 'stability' as const,
+  what: 'n2 to be stable',
+  seen: '2 of 3 heartbeats',
+  waitedMs: 4000,
+  atMostMs: 45_000,
+};
 const running = fakeRecord({
   state: 'running',
   outcome: null,
@@ -26,22 +33,22 @@ const running = fakeRecord({
 });
 const draw = (view: View, nowMs: number, rows?: number): string => paintAll(viewLines(view, nowMs, rows), false);
 
-describe('the live view', () => {
-  it('shows a line per node, with quorum, leader and what is waited for and for how much longer', () => {
+describe('the live view of an update', () => {
+  it('shows progress, quorum, and one line per node with phase, seconds and current wait', () => {
     let view = startView('u-1', running, 0);
     view = seeStatus(view, fakeStatus(), 1000);
     view = seeEvent(view, fakeEvent(6, { kind: 'waiting', waiting, text: 'waiting' }), 2000);
     expect(draw(view, 12_000)).toBe(
-      `update u-1 to 0.2.0 1f3c1f3c1f, running   elapsed 12.0s
+      `0 of 3 done, 12s elapsed   update u-1 to 0.2.0 1f3c1f3c1f
 quorum 3 of 3 voters healthy, 2 needed   leader n1 (epoch 3)   raft leader n1 (term 4)
-  ▸ n2  trial         waits for n2 to be stable, at most 31.0s more: 2 of 3 heartbeats
-  · n3  staged        stage 1.2s
+  ▸ n2  on trial      14s  2 of 3 heartbeats (31s left)
+  · n3  staged
   · n1  pending
 `,
     );
   });
 
-  it('what is waited for until somebody acts has no time that is over', () => {
+  it('shows no timeout while the update waits for an operator', () => {
     const paused = {
       nodeId: null,
       what: 'an operator to resume',
@@ -54,46 +61,97 @@ quorum 3 of 3 voters healthy, 2 needed   leader n1 (epoch 3)   raft leader n1 (t
       fakeEvent(6, { kind: 'waiting', nodeId: null, waiting: paused }),
       1,
     );
-    expect(draw(view, 9000)).toContain('  waits for an operator to resume: paused, 2 nodes to go\n');
+    expect(draw(view, 9000)).toContain('  waiting for an operator to resume: paused, 2 nodes to go\n');
     expect(waitingLeftMs(view, 9000)).toBeNull();
   });
 
-  it('while no node answers says for whom it looks, and forgets it with the next event', () => {
-    let view = seeLooking(startView('u-1', running, 0), 'connection refused', 1000);
-    view = seeLooking(view, 'still refused', 3000);
-    expect(draw(view, 4000)).toContain('looking for the leader for 3.0s: still refused\n');
-    expect(draw(seeEvent(view, fakeEvent(6), 5000), 5000)).not.toContain('looking');
+  it('hides a short disconnect, and warns of a long one until the cluster responds', () => {
+    let view = seeDisconnect(startView('u-1', running, 0), 'connection refused', 1000);
+    view = seeDisconnect(view, 'still refused', 3000);
+    expect(draw(view, 4000)).not.toContain('refused');
+    expect(draw(view, 13_000)).toContain('no response from the cluster for 12s: still refused\n');
+    expect(draw(seeEvent(view, fakeEvent(6), 14_000), 14_000)).not.toContain('refused');
+    expect(draw(seeStatus(view, fakeStatus(), 14_000), 14_000)).not.toContain('refused');
   });
 
-  it('an event moves its node on, and says what is being done to it', () => {
-    const view = seeEvent(
-      startView('u-1', running, 0),
-      fakeEvent(6, { nodeId: 'n3', phase: 'draining', text: 'drain n3' }),
-      1,
+  it('derives the phase of a node from steps and waits, whatever their texts', () => {
+    let view = startView('u-1', running, 0);
+    const after = (change: Parameters<typeof fakeEvent>[1]): string => {
+      view = seeEvent(view, fakeEvent(view.lastEvent + 6, { nodeId: 'n1', ...change }), 1000);
+      return draw(view, 3000);
+    };
+    const step = (kind: string) => after({ kind: 'step', step: { kind } as never });
+    expect(step('stage')).toContain('▸ n1  staging        2s\n');
+    expect(step('drain')).toContain('▸ n1  draining       2s\n');
+    expect(step('activate')).toContain('▸ n1  activating     2s\n');
+    expect(after({ kind: 'waiting', waiting: { ...waiting, code: 'health', nodeId: 'n1' } })).toContain(
+      '▸ n1  health check   6s',
     );
-    expect(draw(view, 1)).toContain('  ▸ n3  draining      drain n3\n');
+    expect(step('rollback')).toContain('↺ n1  rolling back   2s\n');
+    after({ kind: 'failure', failure: { seen: 'exit code 42' } as never });
+    expect(after({ phase: 'rolled-back' })).toMatch(/^0 of 3 done, 1 failed.*↺ n1 {2}rolled back +exit code 42\n/s);
   });
 
-  it('a record older than the events does not take anything back', () => {
+  it('keeps progress, node, phase and seconds on a terminal of 40 columns', () => {
+    const checked = fakeTask('production-database-host3', { phase: 'activating', durations: { activate: 80 } });
+    const view = startView('u-1', { ...running, tasks: [fakeTask('host1'), fakeTask('host2'), checked] }, 0);
+    const rows = viewLines(view, 12_000, 24, 40).map((row) => fit(row, 39));
+    expect(paintAll(rows, false)).toBe(
+      `2 of 3 done, 12s elapsed   update u-1 …
+  ✓ host1        committed      1s
+  ✓ host2        committed      1s
+  ▸ produ…host3  health check  12s
+`,
+    );
+  });
+
+  it('keeps counting down when it polls the same wait again', () => {
+    const record = { ...running, waiting };
+    expect(waitingLeftMs(seeRecord(startView('u-1', record, 0), record, 5000), 5000)).toBe(36_000);
+  });
+
+  it('does not move a node back for a replayed event', () => {
+    const view = seeEvent(startView('u-1', running, 0), fakeEvent(2, { phase: 'staged' }), 1);
+    expect(draw(view, 1)).toContain('▸ n2  on trial');
+  });
+
+  it('does not count a new leader that is not part of the update', () => {
+    const view = seeEvent(startView('u-1', running, 0), fakeEvent(6, { kind: 'leader', nodeId: 'n9' }), 1);
+    expect(draw(view, 1)).toMatch(/^0 of 3 done/);
+  });
+
+  it('counts only the updated nodes in a revert', () => {
+    let view = seeEvent(startView('u-1', running, 0), fakeEvent(6, { phase: 'committed' }), 1);
+    view = seeEvent(view, fakeEvent(7, { kind: 'step', nodeId: null, step: { kind: 'revert' } }), 1);
+    expect(draw(view, 1)).toMatch(/^0 of 1 reverted/);
+    view = seeEvent(view, fakeEvent(8, { phase: 'committed' }), 1);
+    expect(draw(view, 1)).toMatch(/^1 of 1 reverted.*✓ n2 {2}reverted/s);
+  });
+
+  it('ignores the phases of a record that is older than the events', () => {
     let view = startView('u-1', running, 0);
     view = seeEvent(view, fakeEvent(9, { phase: 'committed' }), 1);
     view = seeRecord(view, { ...running, lastEvent: 7 }, 2);
     expect(draw(view, 2)).toContain('✓ n2  committed');
     view = seeRecord(view, { ...running, lastEvent: 9 }, 3);
-    expect(draw(view, 3)).toContain('▸ n2  trial');
+    expect(draw(view, 3)).toContain('▸ n2  on trial');
   });
 
-  it('another update is not taken for this one', () => {
+  it('ignores the record of another update', () => {
     const view = startView('u-1', running, 0);
     expect(seeRecord(view, fakeRecord({ id: 'u-2' }), 1)).toBe(view);
   });
 
-  it('what concerns no node stands below', () => {
-    const view = seeEvent(startView('u-1', running, 0), fakeEvent(6, { nodeId: null, text: 'hand over to n2' }), 1);
+  it('shows a step of the whole update below the nodes', () => {
+    const view = seeEvent(
+      startView('u-1', running, 0),
+      fakeEvent(6, { kind: 'step', nodeId: null, text: 'hand over to n2' }),
+      1,
+    );
     expect(draw(view, 1)).toMatch(/pending\n {2}hand over to n2\n$/);
   });
 
-  it('of many nodes shows those that are next, and how many are left out', () => {
+  it('shows the next nodes if not all fit, and counts the rest', () => {
     const tasks = Array.from({ length: 30 }, (_, index) =>
       fakeTask(`n${index}`, { phase: index < 20 ? 'committed' : 'pending', durations: {} }),
     );
@@ -103,10 +161,20 @@ quorum 3 of 3 voters healthy, 2 needed   leader n1 (epoch 3)   raft leader n1 (t
     expect(shown).toContain('… 25 more nodes');
   });
 
-  it('an event as a plain line has the time since the start, and names its node', () => {
-    expect(paintAll([eventLine(fakeEvent(1, { text: 'committed' }), 12_300)], false)).toBe('   12.3s  n2: committed\n');
-    expect(paintAll([eventLine(fakeEvent(1, { text: 'n2 is committed' }), 5)], false)).toBe(
-      '     5ms  n2 is committed\n',
+  it('shows the failed and the active nodes among 1,000, and never exceeds the height', () => {
+    const phases = { 3: 'failed', 900: 'trial' } as Record<number, 'failed' | 'trial'>;
+    const tasks = Array.from({ length: 1000 }, (_, index) =>
+      fakeTask(`w${index}`, { phase: phases[index] ?? (index < 500 ? 'committed' : 'staged') }),
     );
+    const view = startView('u-1', { ...running, tasks }, 0);
+    expect(draw(view, 0, 5)).toMatch(
+      /^499 of 1000 done, 1 failed.*\n.*w3 .*\n.*w500 .*\n.*w900 .*\n.*997 more nodes\n$/,
+    );
+    for (const rows of [1, 2, 3, 24]) expect(viewLines(view, 0, rows)).toHaveLength(rows);
+  });
+
+  it('names the node of an event once', () => {
+    expect(eventText(fakeEvent(1, { text: 'committed' }))).toBe('n2: committed');
+    expect(eventText(fakeEvent(1, { text: 'n2 is committed' }))).toBe('n2 is committed');
   });
 });

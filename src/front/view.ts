@@ -1,23 +1,30 @@
 /**
- * The live view of an update: a plain value, changed by what arrives, drawn by a pure function. It holds what the last
- * status said, what events said since, and when by this machine's monotonic clock each of them arrived.
+ * The live view of an update on a terminal: a summary and one line per node. The view is a plain value that records and
+ * events change and a pure function draws. All times in it come from this machine's monotonic clock.
  */
 import type { ClusterStatus } from '../cluster/control/status.ts';
 import type { UpdateEvent } from '../cluster/update/event.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
-import type { TaskPhase } from '../cluster/update/states.ts';
-import type { Waiting } from '../cluster/update/step.ts';
+import { inFlightPhases, type TaskPhase } from '../cluster/update/states.ts';
+import type { StepKind, Waiting } from '../cluster/update/step.ts';
+import { describeWait, waitCode } from '../cluster/update/waits.ts';
 import { formatDuration } from './duration.ts';
-import { stepsText } from './render/report.ts';
 import { clusterLine } from './render/status.ts';
 import { type Line, line, releaseText, type Style, span } from './render/text.ts';
 
 interface NodeView {
   nodeId: string;
   phase: TaskPhase;
-  durations: Record<string, number>;
-  /** Last thing that an event said about it. */
-  said: string;
+  /** When the node was first seen in this phase. */
+  sinceMs: number;
+  /** Refines the phase: a `pending` node may be staging, and an `activating` one may be in its health check. */
+  activity: 'staging' | 'health check' | null;
+  /** The sum of its finished steps. */
+  tookMs: number;
+  /** True if the node is part of a revert. */
+  reverts: boolean;
+  /** Why the node failed, or ''. */
+  failure: string;
 }
 
 export interface View {
@@ -27,10 +34,10 @@ export interface View {
   record: UpdateRecord | null;
   nodes: NodeView[];
   waiting: { what: Waiting; atMs: number } | null;
-  /** Last thing that an event said about the update as a whole. */
-  said: string;
-  /** Why no node answers, and since when; null while one does. */
-  looking: { why: string; sinceMs: number } | null;
+  /** The text of the latest event, if it concerns the whole update. */
+  message: string;
+  /** Why no node responds, and since when. Null while connected. */
+  disconnected: { why: string; sinceMs: number } | null;
   lastEvent: number;
 }
 
@@ -42,115 +49,216 @@ export function startView(updateId: string, record: UpdateRecord | null, nowMs: 
     record: null,
     nodes: [],
     waiting: null,
-    said: '',
-    looking: null,
+    message: '',
+    disconnected: null,
     lastEvent: 0,
   };
   return record ? seeRecord(view, record, nowMs) : view;
 }
 
-/** A newer record: its tasks are the truth about phases and durations. An older one than the events is not taken. */
+/** Takes phases and durations from the record, unless the view has already seen newer events. */
 export function seeRecord(view: View, record: UpdateRecord, nowMs: number): View {
   if (record.id !== view.updateId && view.updateId !== '') return view;
   if (record.lastEvent < view.lastEvent) return { ...view, record };
+  const known = new Map(view.nodes.map((node) => [node.nodeId, node]));
   const tasks = new Map(record.tasks.map((task) => [task.nodeId, task]));
-  const nodes = [...tasks.values()].map((task) => ({
-    nodeId: task.nodeId,
-    phase: task.phase,
-    durations: task.durations,
-    said: view.nodes.find(({ nodeId }) => nodeId === task.nodeId)?.said ?? '',
-  }));
-  const waiting = record.waiting ? { what: record.waiting, atMs: nowMs } : null;
+  const nodes = [...tasks.values()].map(({ nodeId, phase, durations, direction, failure }): NodeView => {
+    const node = enterPhase(known.get(nodeId) ?? pendingNode(nodeId, nowMs), phase, nowMs);
+    return {
+      ...node,
+      activity: phase === 'activating' && 'activate' in durations ? 'health check' : node.activity,
+      tookMs: Object.values(durations).reduce((sum, ms) => sum + ms, 0),
+      reverts: direction === 'back',
+      failure: failure?.seen ?? '',
+    };
+  });
+  // A wait that is read again keeps its arrival time. Otherwise every poll would restart the countdown.
+  const isKnown = record.lastEvent === Math.max(view.lastEvent, view.record?.lastEvent ?? 0);
+  const kept = isKnown && view.waiting?.what.waitedMs === record.waiting?.waitedMs ? view.waiting : null;
+  const waiting = record.waiting ? { what: record.waiting, atMs: kept?.atMs ?? nowMs } : null;
   return { ...view, record, nodes, waiting, updateId: record.id };
 }
 
 export function seeStatus(view: View, status: ClusterStatus, nowMs: number): View {
-  const next = { ...view, status };
+  const next = { ...view, status, disconnected: null };
   return status.update ? seeRecord(next, status.update, nowMs) : next;
 }
 
 export function seeEvent(view: View, event: UpdateEvent, nowMs: number): View {
-  const next: View = { ...view, looking: null, lastEvent: event.number, updateId: event.updateId };
-  next.waiting = event.waiting ? { what: event.waiting, atMs: nowMs } : event.kind === 'waiting' ? view.waiting : null;
   const { nodeId } = event;
-  next.said = nodeId === null ? event.text : '';
-  if (nodeId === null) return next;
+  const next: View = { ...view, disconnected: null, lastEvent: event.number, updateId: event.updateId };
+  next.waiting = event.waiting ? { what: event.waiting, atMs: nowMs } : event.kind === 'waiting' ? view.waiting : null;
+  next.message = nodeId === null && event.kind === 'step' ? event.text : '';
+  // The record already includes a replayed event, which therefore must not move a node to an earlier phase.
+  const isReplay = event.number <= (view.record?.lastEvent ?? 0);
+  if (event.step?.kind === 'revert' && !isReplay) {
+    next.nodes = view.nodes.map((node) =>
+      node.phase === 'committed' ? { ...pendingNode(node.nodeId, nowMs), reverts: true } : node,
+    );
+  }
+  // A new leader need not be one of the nodes that are updated.
+  if (nodeId === null || event.kind === 'leader') return next;
   const known = view.nodes.find((node) => node.nodeId === nodeId);
-  const node: NodeView = known ?? { nodeId, phase: 'pending', durations: {}, said: '' };
-  const changed: NodeView = { ...node, phase: event.phase ?? node.phase, said: event.text };
+  const node = known ?? pendingNode(nodeId, nowMs);
+  const changed = withActivity(isReplay ? node : advanceNode(node, event, nowMs), event, nowMs);
   next.nodes = known ? view.nodes.map((each) => (each === known ? changed : each)) : [...view.nodes, changed];
   return next;
 }
 
-export function seeLooking(view: View, why: string, nowMs: number): View {
-  return { ...view, looking: { why, sinceMs: view.looking?.sinceMs ?? nowMs } };
+export function seeDisconnect(view: View, why: string, nowMs: number): View {
+  return { ...view, disconnected: { why, sinceMs: view.disconnected?.sinceMs ?? nowMs } };
 }
 
-const marks: Record<TaskPhase, { mark: string; style: Style }> = {
-  pending: { mark: '·', style: 'dim' },
-  staged: { mark: '·', style: 'plain' },
-  draining: { mark: '▸', style: 'warn' },
-  activating: { mark: '▸', style: 'warn' },
-  trial: { mark: '▸', style: 'warn' },
-  committed: { mark: '✓', style: 'good' },
-  'rolling-back': { mark: '↺', style: 'bad' },
-  'rolled-back': { mark: '↺', style: 'bad' },
-  failed: { mark: '✗', style: 'bad' },
-  skipped: { mark: '–', style: 'dim' },
+function pendingNode(nodeId: string, nowMs: number): NodeView {
+  return { nodeId, phase: 'pending', sinceMs: nowMs, activity: null, tookMs: 0, reverts: false, failure: '' };
+}
+
+function enterPhase(node: NodeView, phase: TaskPhase, nowMs: number): NodeView {
+  return node.phase === phase ? node : { ...node, phase, sinceMs: nowMs, activity: null };
+}
+
+/** These steps change the phase without an event of kind `phase`. */
+const phaseByStep: Partial<Record<StepKind, TaskPhase>> = {
+  drain: 'draining',
+  activate: 'activating',
+  rollback: 'rolling-back',
 };
 
-/** A phase of a newer build. */
-const unknownPhase = { mark: '▸', style: 'warn' } as const;
+function advanceNode(node: NodeView, { phase, step, failure }: UpdateEvent, nowMs: number): NodeView {
+  const next = enterPhase(node, phase ?? (step && phaseByStep[step.kind]) ?? node.phase, nowMs);
+  return failure ? { ...next, failure: failure.seen } : next;
+}
 
-const busyPhases: readonly TaskPhase[] = ['draining', 'activating', 'trial', 'rolling-back'];
+function withActivity(node: NodeView, { step, waiting }: UpdateEvent, nowMs: number): NodeView {
+  if (node.activity !== null) return node;
+  if (node.phase === 'pending' && step?.kind === 'stage') return { ...node, activity: 'staging', sinceMs: nowMs };
+  if (node.phase === 'activating' && waiting && waitCode(waiting) === 'health')
+    return { ...node, activity: 'health check' };
+  return node;
+}
 
-/** The picture at `nowMs`; at most `rows` lines (the middle of a long list of nodes is left out). */
-export function viewLines(view: View, nowMs: number, rows = Number.POSITIVE_INFINITY): Line[] {
+interface PhaseStyle {
+  mark: string;
+  label: string;
+  style: Style;
+  /** If the terminal is too short for all nodes, those with the lowest rank are shown. */
+  rank: number;
+}
+
+const phaseStyles: Record<TaskPhase, PhaseStyle> = {
+  pending: { mark: '·', label: 'pending', style: 'dim', rank: 3 },
+  staged: { mark: '·', label: 'staged', style: 'plain', rank: 3 },
+  draining: { mark: '▸', label: 'draining', style: 'warn', rank: 2 },
+  activating: { mark: '▸', label: 'activating', style: 'warn', rank: 2 },
+  trial: { mark: '▸', label: 'on trial', style: 'warn', rank: 2 },
+  committed: { mark: '✓', label: 'committed', style: 'good', rank: 4 },
+  'rolling-back': { mark: '↺', label: 'rolling back', style: 'bad', rank: 1 },
+  'rolled-back': { mark: '↺', label: 'rolled back', style: 'bad', rank: 1 },
+  failed: { mark: '✗', label: 'failed', style: 'bad', rank: 1 },
+  skipped: { mark: '–', label: 'skipped', style: 'dim', rank: 4 },
+};
+
+function styleOf({ phase, activity, reverts }: NodeView): PhaseStyle {
+  // A phase that only a newer build knows is shown under its own name (P11).
+  if (activity !== null || !(phase in phaseStyles)) return { ...phaseStyles.activating, label: activity ?? phase };
+  return reverts && phase === 'committed' ? { ...phaseStyles.committed, label: 'reverted' } : phaseStyles[phase];
+}
+
+/** Shorter interruptions are normal, because every update restarts the leader. */
+const disconnectWarningMs = 10_000;
+/** Columns of a node's line that hold mark, phase and time. The name gets the rest, but at least `minNameWidth`. */
+const fixedWidth = 29;
+const minNameWidth = 8;
+
+/** Draws the view at `nowMs` for a terminal of this size. Each line starts with what matters most, as its end may be cut. */
+export function viewLines(
+  view: View,
+  nowMs: number,
+  rows = Number.POSITIVE_INFINITY,
+  columns = Number.POSITIVE_INFINITY,
+): Line[] {
   const head = headLines(view, nowMs);
-  const nodes = view.nodes.map((node) => nodeLine(view, node, nowMs));
   const tail = tailLines(view, nowMs);
-  const room = Math.max(1, rows - head.length - tail.length);
-  if (nodes.length <= room) return [...head, ...nodes, ...tail];
-  const busy = view.nodes.findIndex(({ phase }) => !['committed', 'skipped'].includes(phase));
-  const from = Math.min(Math.max(0, busy), nodes.length - room + 1);
-  const shown = nodes.slice(from, from + room - 1);
-  return [...head, ...shown, line(`  … ${nodes.length - shown.length} more nodes`, 'dim'), ...tail];
+  const shown = visibleNodes(view, rows - head.length - tail.length);
+  const longest = shown.reduce((most, { nodeId }) => Math.max(most, nodeId.length), 0);
+  const nameWidth = Math.min(longest, Math.max(minNameWidth, columns - fixedWidth));
+  const hidden = view.nodes.length - shown.length;
+  const more = hidden === 0 ? [] : [line(`  … ${hidden} more nodes`, 'dim')];
+  const nodes = shown.map((node) => nodeLine(view, node, nameWidth, nowMs));
+  return [...head, ...nodes, ...more, ...tail].slice(0, Math.max(1, rows));
+}
+
+/** The nodes that fit into `rows` lines, in update order. The node that the update waits for is always among them. */
+function visibleNodes({ nodes, waiting }: View, rows: number): NodeView[] {
+  if (nodes.length <= rows) return nodes;
+  const rankOf = (node: NodeView): number => (node.nodeId === waiting?.what.nodeId ? 0 : styleOf(node).rank);
+  const chosen = new Set(nodes.toSorted((one, other) => rankOf(one) - rankOf(other)).slice(0, Math.max(1, rows - 1)));
+  return nodes.filter((node) => chosen.has(node));
 }
 
 function headLines(view: View, nowMs: number): Line[] {
-  const first: Line = [span('update '), span(view.updateId, 'bold')];
-  if (view.record) first.push(span(` to ${releaseText(view.record.target)}, ${view.record.state}`));
-  if (view.record?.requested) first.push(span(`, ${view.record.requested} asked for`, 'warn'));
-  first.push(span(`   elapsed ${formatDuration(nowMs - view.startedMs)}`, 'dim'));
-  if (view.looking) {
-    const since = formatDuration(nowMs - view.looking.sinceMs);
-    return [first, [span(`looking for the leader for ${since}: `, 'warn'), span(view.looking.why)]];
+  const { record, disconnected, status } = view;
+  const reverting = view.nodes.filter(({ reverts }) => reverts);
+  const counted = reverting.length > 0 ? reverting : view.nodes;
+  const done = counted.filter(({ phase }) => phase === 'committed' || phase === 'skipped').length;
+  const failed = view.nodes.filter(({ phase }) => phase === 'failed' || phase === 'rolled-back').length;
+  const summary = line(`${done} of ${counted.length} ${reverting.length > 0 ? 'reverted' : 'done'}`, 'bold');
+  if (failed > 0) summary.push(span(`, ${failed} failed`, 'bad'));
+  if (record && !['running', 'done', 'reverting', 'reverted'].includes(record.state)) {
+    summary.push(span(`, ${record.state}`, 'warn'));
   }
-  return view.status ? [first, clusterLine(view.status)] : [first];
+  if (record?.requested) summary.push(span(`, ${record.requested} requested`, 'warn'));
+  summary.push(span(`, ${wholeSeconds(nowMs - view.startedMs)} elapsed`));
+  summary.push(span(`   update ${view.updateId}${record ? ` to ${releaseText(record.target)}` : ''}`, 'dim'));
+  if (disconnected && nowMs - disconnected.sinceMs >= disconnectWarningMs) {
+    const since = wholeSeconds(nowMs - disconnected.sinceMs);
+    return [summary, [span(`no response from the cluster for ${since}: `, 'warn'), span(disconnected.why)]];
+  }
+  return status ? [summary, clusterLine(status)] : [summary];
 }
 
-function nodeLine(view: View, node: NodeView, nowMs: number): Line {
-  const { mark, style } = marks[node.phase] ?? unknownPhase;
-  const row: Line = [
+function nodeLine(view: View, node: NodeView, nameWidth: number, nowMs: number): Line {
+  const { mark, label, style } = styleOf(node);
+  const waiting = view.waiting?.what.nodeId === node.nodeId ? view.waiting : null;
+  // A view that attaches late has missed the start of the phase, but the leader reports how long it has waited.
+  const waitedMs = waiting ? waiting.what.waitedMs + nowMs - waiting.atMs : 0;
+  let time = '';
+  if (node.activity !== null || inFlightPhases.includes(node.phase)) {
+    time = wholeSeconds(Math.max(nowMs - node.sinceMs, waitedMs));
+  } else if (waiting) time = wholeSeconds(waitedMs);
+  else if (node.phase === 'committed' && node.tookMs > 0) time = wholeSeconds(node.tookMs);
+  // For these two waits the label already says what the update waits for.
+  const isCheck = waiting !== null && ['health', 'stability'].includes(waitCode(waiting.what));
+  let detail = node.failure;
+  if (waiting) detail = isCheck ? `${waiting.what.seen}${timeoutText(view, nowMs)}` : waitingText(view, nowMs);
+  return [
     span(`  ${mark} `, style),
-    span(node.nodeId.padEnd(Math.max(...view.nodes.map(({ nodeId }) => nodeId.length))), 'bold'),
-    span(`  ${node.phase.padEnd(12)}  `, style),
+    span(fitName(node.nodeId, nameWidth), 'bold'),
+    span(`  ${label.padEnd(12)}`, style),
+    span(`  ${time.padStart(3)}  ${detail}`.trimEnd()),
   ];
-  const waiting = view.waiting?.what.nodeId === node.nodeId ? waitingText(view, nowMs) : '';
-  if (waiting) return [...row, span(waiting)];
-  const steps = stepsText(node.durations);
-  // While something is being done to it, that is what is of interest; before and after, how long the steps took.
-  const text = busyPhases.includes(node.phase) ? node.said || steps : steps || node.said;
-  return [...row, span(text, 'dim')];
+}
+
+/** Shortens a name in the middle, because host names tend to differ at either end. */
+function fitName(name: string, width: number): string {
+  if (name.length <= width) return name.padEnd(width);
+  const end = Math.floor(width / 2);
+  return `${name.slice(0, width - end - 1)}…${name.slice(-end)}`;
+}
+
+/** "12s", "2m 05s". Fractions would change the line at every redraw. */
+function wholeSeconds(ms: number): string {
+  const seconds = Math.max(0, Math.floor(ms / 1000));
+  return seconds < 60 ? `${seconds}s` : formatDuration(seconds * 1000);
 }
 
 function tailLines(view: View, nowMs: number): Line[] {
-  const named = view.nodes.some(({ nodeId }) => nodeId === view.waiting?.what.nodeId);
-  if (view.waiting && !named) return [line(`  ${waitingText(view, nowMs)}`)];
-  return view.said && !view.waiting ? [line(`  ${view.said}`, 'dim')] : [];
+  const isOfNode = view.nodes.some(({ nodeId }) => nodeId === view.waiting?.what.nodeId);
+  if (view.waiting && !isOfNode) return [line(`  ${waitingText(view, nowMs)}`)];
+  return view.message && !view.waiting ? [line(`  ${view.message}`, 'dim')] : [];
 }
 
-/** For how much longer the present wait may last, in ms; null when nothing is waited for, or until somebody acts. */
+/** Time until the current wait times out. Null if there is no wait, or if it has no timeout. */
 export function waitingLeftMs({ waiting }: Pick<View, 'waiting'>, nowMs: number): number | null {
   if (!waiting) return null;
   const { what, atMs } = waiting;
@@ -158,23 +266,19 @@ export function waitingLeftMs({ waiting }: Pick<View, 'waiting'>, nowMs: number)
   return Math.max(0, what.atMostMs - what.waitedMs - (nowMs - atMs));
 }
 
-/** "waits for n2 to be stable, at most 31.0s more: 2 of 3 heartbeats": what may be long comes last, and is cut first. */
-export function waitingText(view: Pick<View, 'waiting'>, nowMs: number): string {
+function timeoutText(view: Pick<View, 'waiting'>, nowMs: number): string {
   const leftMs = waitingLeftMs(view, nowMs);
+  return leftMs === null ? '' : ` (${wholeSeconds(leftMs)} left)`;
+}
+
+/** "waiting for n2 to be stable (31s left): 2 of 3 heartbeats", or '' if there is no wait. */
+export function waitingText(view: Pick<View, 'waiting'>, nowMs: number): string {
   if (!view.waiting) return '';
-  const { what, seen } = view.waiting.what;
-  const atMost = leftMs === null ? '' : `, at most ${formatDuration(leftMs)} more`;
-  return `waits for ${what}${atMost}: ${seen}`;
+  const { what } = view.waiting;
+  return `waiting for ${describeWait(what)}${timeoutText(view, nowMs)}: ${what.seen}`;
 }
 
-/** One line of the story for an output that is no terminal. */
-export function eventLine(event: UpdateEvent, sinceStartMs: number): Line {
-  const when = formatDuration(sinceStartMs).padStart(8);
-  const style: Style = event.kind === 'failure' ? 'bad' : event.kind === 'ended' ? 'bold' : 'plain';
-  return [span(`${when}  `, 'dim'), span(eventText(event), style)];
-}
-
-/** What an event says, with the node that it is about. */
+/** The text of an event, prefixed with its node unless the text names it. */
 export function eventText({ nodeId, text }: UpdateEvent): string {
   return nodeId === null || text.includes(nodeId) ? text : `${nodeId}: ${text}`;
 }

@@ -1,11 +1,11 @@
-/** Which update is meant when none is named. */
+/** Selects the update for commands that are called without an ID. */
 import type { ControlAction } from '../cluster/control/control-api.ts';
 import { ClusterError } from '../errors.ts';
 import type { Session } from './session.ts';
 
 /**
- * The id of the update that runs; null when none does. Throws ClusterError 'operator-needed' when one runs whose record the
- * node that answers cannot read: no other one may be taken for it.
+ * The ID of the running update, or null. Throws ClusterError 'operator-needed' if the responding node cannot read its
+ * record, so that no other update is selected by mistake.
  */
 export async function runningUpdate(session: Session): Promise<string | null> {
   const { update, updateProblem } = await session.control.status();
@@ -14,7 +14,7 @@ export async function runningUpdate(session: Session): Promise<string | null> {
   throw new ClusterError('operator-needed', message, detail);
 }
 
-/** The id of the update that runs, or else of the last one; null when there never was one. */
+/** The ID of the running update, or else of the latest one. Null if there are no updates. */
 export async function runningOrLastUpdate(session: Session): Promise<string | null> {
   const running = await runningUpdate(session);
   if (running !== null) return running;
@@ -22,17 +22,19 @@ export async function runningOrLastUpdate(session: Session): Promise<string | nu
   return last?.id ?? null;
 }
 
-/** The id of the update that `action` is about. Throws ClusterError 'not-found'; `next` is in the words of the face that asks. */
+/**
+ * The ID of the update that `action` applies to. Throws ClusterError 'not-found' with the caller's advice in `next`.
+ */
 export async function updateToSteer(session: Session, action: ControlAction, next: string): Promise<string> {
-  // A revert of the last update is a wish that makes sense after its end, too.
+  // A revert also applies to an update that has finished.
   const id = action === 'revert' ? await runningOrLastUpdate(session) : await runningUpdate(session);
   if (id !== null) return id;
-  throw new ClusterError('not-found', `there is nothing to ${action}`, { seen: 'no update runs', next });
+  throw new ClusterError('not-found', `there is nothing to ${action}`, { seen: 'no update is running', next });
 }
 
-/** `runningOrLastUpdate`, or ClusterError 'not-found' in these words. */
+/** Like `runningOrLastUpdate`, but throws ClusterError 'not-found' with this message instead of returning null. */
 export async function updateToShow(session: Session, message: string, next: string): Promise<string> {
   const id = await runningOrLastUpdate(session);
   if (id !== null) return id;
-  throw new ClusterError('not-found', message, { seen: 'none runs, and none was ever recorded', next });
+  throw new ClusterError('not-found', message, { seen: 'no update is running or recorded', next });
 }

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import type { Control, StartRequest } from '../../cluster/control/control-api.ts';
-import { refuseNeeds } from '../../cluster/update/needs.ts';
 import { refusedBy } from '../../cluster/update/preflight.ts';
+import { refuseNeeds } from '../../cluster/update/refuse-needs.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Session } from '../../front/session.ts';
 import {
@@ -23,7 +23,7 @@ import {
 
 const refusal = { code: 'node-stale' as const, nodeId: 'n3', seen: 'silent', wanted: 'heartbeats', next: 'look at n3' };
 
-/** A session that keeps what was asked to start, and what was pushed where. */
+/** A session that records start requests and the addresses of pushes. */
 function watched(control: Partial<Control> = {}, change: Partial<Session> = {}) {
   const started: StartRequest[] = [];
   const pushed: string[] = [];
@@ -53,11 +53,11 @@ describe('update', () => {
     expect(code).toBe(0);
     expect(started).toEqual([{ by: 'op@host', options: {} }]);
     expect(pushed).toEqual([]);
-    expect(out()).toContain('n2 is committed\n');
+    expect(out()).toContain('n2 is committed (1 of 3 done)\n');
     expect(out()).toContain('update u-1 committed: every node runs the new release\n');
   });
 
-  it('to a build that cannot follow what a node runs is refused, and the operator reads the release in between (P11)', async () => {
+  it('is refused if a node is too old for the target, and names the intermediate release (P11)', async () => {
     const needs = { from: '>=0.3.0', through: '0.3.0' };
     const target = { ...newVersion, version: '0.4.0', needs };
     const old = { buildHash: 'c'.repeat(64), version: '0.1.0', gitCommit: '' };
@@ -72,7 +72,7 @@ describe('update', () => {
     expect([plain.code, plain.out() + plain.err()]).toEqual([3, expect.stringContaining(hop)]);
   });
 
-  it('takes the beginning of a hash that names one of the releases that the leader has', async () => {
+  it('accepts a hash prefix that matches one release on the leader', async () => {
     const row = { version: '', gitCommit: '', builtAt: '', runningOn: [], committed: false, quarantine: null };
     const there = { ...row, buildHash: newVersion.buildHash, onNodes: ['n1', 'n2'] };
     const elsewhere = { ...row, buildHash: `1f3c1f3c1f3c${'0'.repeat(52)}`, onNodes: ['n3'] };
@@ -85,7 +85,7 @@ describe('update', () => {
       await run(['update', '00000000', '--yes'], world()),
     ];
     expect([short.code, short.err()]).toEqual([2, expect.stringContaining('8 ')]);
-    expect([unknown.code, unknown.err()]).toEqual([2, expect.stringContaining('begins like this')]);
+    expect([unknown.code, unknown.err()]).toEqual([2, expect.stringContaining('no release with this prefix')]);
     const short2 = await run(['update', '--plan', 'c0dec0d', '--yes'], world());
     expect([short2.code, short2.err()]).toEqual([2, expect.stringContaining('8 to 64')]);
     expect(started).toHaveLength(1);
@@ -113,7 +113,7 @@ describe('update', () => {
     expect(pushed).toEqual(['127.0.0.1:21001', '127.0.0.1:21002']);
   });
 
-  it('brings the Node of a release along where the leader lacks it, and only there', async () => {
+  it('pushes the Node.js runtime of a release only if the leader lacks it', async () => {
     const runtimes = tempDir('runtimes');
     const wanted = 'd'.repeat(64);
     mkdirSync(join(runtimes, wanted));
@@ -133,7 +133,7 @@ describe('update', () => {
     removeDir(runtimes);
   });
 
-  it('a push that fails ends with 4, and the last JSON line says so; nothing was begun', async () => {
+  it('exits with 4 and starts nothing if the push fails, and reports it in the last JSON line', async () => {
     const push = async () => Promise.reject(new ClusterError('transfer-failed', 'cut off'));
     const { session, started } = watched({}, { push });
     const { code, json } = await run(['update', '/tmp', '--yes', '--json'], fakeWorld(session));
@@ -152,25 +152,22 @@ describe('update', () => {
     ['a file less', 'transfer-failed', () => Promise.reject(new ClusterError('release-invalid', 'another tree'))],
     ['a newer build', 'transfer-failed', () => ({ version: { ...newVersion, buildHash: 'e'.repeat(64) } })],
     ['what it was before', 'verify-failed', () => ({ version: newVersion })],
-  ])(
-    'a build that changes while it is pushed, to %s, ends with 3 and is to be pushed again',
-    async (_, code, after) => {
-      const session = fakeSession({}, { push: async () => Promise.reject(new ClusterError(code, 'another tree')) });
-      let looks = 0;
-      const inspectRelease = async (dir: string) => {
-        const seen = { version: newVersion, ...(looks++ === 0 ? {} : ((await after()) as object)) };
-        return { dir, runtimes: null, done: async () => undefined, ...seen };
-      };
-      const { code: exitCode, json } = await run(
-        ['update', '/tmp', '--yes', '--json'],
-        fakeWorld(session, { inspectRelease }),
-      );
-      expect(exitCode).toBe(3);
-      expect(json().at(-1)).toMatchObject({ error: { code: 'refused', next: expect.stringContaining('push again') } });
-    },
-  );
+  ])('exits with 3 and asks for another push if the build changes to %s during the push', async (_, code, after) => {
+    const session = fakeSession({}, { push: async () => Promise.reject(new ClusterError(code, 'another tree')) });
+    let looks = 0;
+    const inspectRelease = async (dir: string) => {
+      const seen = { version: newVersion, ...(looks++ === 0 ? {} : ((await after()) as object)) };
+      return { dir, runtimes: null, done: async () => undefined, ...seen };
+    };
+    const { code: exitCode, json } = await run(
+      ['update', '/tmp', '--yes', '--json'],
+      fakeWorld(session, { inspectRelease }),
+    );
+    expect(exitCode).toBe(3);
+    expect(json().at(-1)).toMatchObject({ error: { code: 'refused', next: expect.stringContaining('push again') } });
+  });
 
-  it('a directory that is no release ends with 3, and nothing is pushed', async () => {
+  it('exits with 3 and pushes nothing if the directory is not a release', async () => {
     const inspectRelease = async () => Promise.reject(new ClusterError('release-invalid', 'no version.json'));
     const { session, pushed } = watched();
     const { code, json } = await run(['update', '/tmp', '--yes', '--json'], fakeWorld(session, { inspectRelease }));
@@ -179,7 +176,7 @@ describe('update', () => {
     expect(pushed).toEqual([]);
   });
 
-  it('what is neither a directory nor a buildHash is a usage error', async () => {
+  it('reports a usage error for an argument that is neither a path nor a buildHash', async () => {
     expect((await run(['update', 'no-such-thing', '--yes'])).code).toBe(2);
   });
 
@@ -195,15 +192,16 @@ describe('update --dry-run', () => {
     const { session, started } = watched();
     const { code, out } = await run(['update', '--dry-run'], fakeWorld(session));
     expect(code).toBe(0);
-    expect(out()).toContain(`Plan ${planHash} can go.`);
+    expect(out()).toContain(`Plan hash: ${planHash}`);
     expect(started).toEqual([]);
   });
 
-  it('ends with 3 when the update would be refused', async () => {
+  it('exits with 3 and still prints the plan hash if the update would be refused', async () => {
     const { session, started } = watched({ plan: async () => fakePlan({ refusals: [refusal] }) });
     const plain = await run(['update', '--dry-run'], fakeWorld(session));
     expect(plain.code).toBe(3);
     expect(plain.out()).toContain('node-stale n3: silent');
+    expect(plain.out()).toContain(`Plan hash: ${planHash}`);
     const { code, json } = await run(['update', '--dry-run', '--json'], fakeWorld(session));
     expect(code).toBe(3);
     expect(json()).toEqual([fakePlan({ refusals: [refusal] })]);
@@ -211,8 +209,8 @@ describe('update --dry-run', () => {
   });
 });
 
-describe('asking before it begins', () => {
-  it('a person at a terminal is asked; no is no', async () => {
+describe('confirmation of an update', () => {
+  it('prompts on a terminal, and starts nothing if the user declines', async () => {
     const { session, started } = watched();
     const asked: string[] = [];
     const ask = async (question: string) => {
@@ -221,19 +219,19 @@ describe('asking before it begins', () => {
     };
     const { code, err } = await run(['update'], fakeWorld(session, { canAsk: true, ask }));
     expect(code).toBe(0);
-    expect(asked).toEqual(['Begin? [y/N] ']);
-    expect(err()).toContain('Nothing was begun.');
+    expect(asked).toEqual(['Start the update? [y/N] ']);
+    expect(err()).toContain('Update cancelled.');
     expect(started).toEqual([]);
   });
 
-  it('yes goes only as long as the plan is the one that was shown', async () => {
+  it('applies only to the plan that was shown', async () => {
     const { session, started } = watched();
     await run(['update'], fakeWorld(session, { canAsk: true, ask: async () => true }));
     expect(started[0]?.planHash).toBe(planHash);
   });
 
   it.each([[['--yes']], [['--plan', planHash]], [['--yes', '--json']], [['--dry-run']]])(
-    '%j is not asked: the answer was given',
+    'is not prompted for with %j',
     async (flags) => {
       const ask = async () => Promise.reject(new Error('asked'));
       expect((await run(['update', ...flags], fakeWorld(watched().session, { canAsk: true, ask }))).code).toBe(0);
@@ -242,8 +240,8 @@ describe('asking before it begins', () => {
 
   it.each([
     ['without a terminal', [], false],
-    ['with --json, which leaves no place for a question', ['--json'], true],
-  ])('%s it wants --yes or --plan before anything is done', async (_, flags, canAsk) => {
+    ['with --json', ['--json'], true],
+  ])('%s requires --yes or --plan before connecting', async (_, flags, canAsk) => {
     const { session, started, pushed } = watched();
     const touched: string[] = [];
     const connect = async (file: string) => {
@@ -291,7 +289,7 @@ describe('update --json', () => {
     expect(started).toEqual([]);
   });
 
-  it('so is one that came up between plan and start', async () => {
+  it('reports a refusal between plan and start in the last line', async () => {
     const start = async () => Promise.reject(new ClusterError('update-running', 'u-0 runs'));
     const { code, json } = await run(['update', '--yes', '--json'], fakeWorld(watched({ start }).session));
     expect(code).toBe(3);
@@ -299,7 +297,7 @@ describe('update --json', () => {
   });
 });
 
-describe('how an update ended', () => {
+describe('the result of an update', () => {
   it.each([
     ['committed', null, 0],
     ['refused', null, 3],
@@ -312,7 +310,7 @@ describe('how an update ended', () => {
     expect((await run(['update', '--yes'], fakeWorld(watched({ getUpdate }).session))).code).toBe(wanted);
   });
 
-  it('the record is asked for again while it does not say its outcome yet', async () => {
+  it('is polled until the record has an outcome', async () => {
     let asked = 0;
     const getUpdate = async () => {
       asked += 1;
@@ -324,8 +322,8 @@ describe('how an update ended', () => {
   });
 });
 
-describe('losing sight of an update', () => {
-  it('Ctrl-C is listened to before the update is begun: it cannot end the process in between', async () => {
+describe('detaching from an update', () => {
+  it('handles Ctrl-C before the update starts, so that it cannot kill the process in between', async () => {
     let listening = false;
     const start = async () => {
       expect(listening).toBe(true);
@@ -353,12 +351,12 @@ describe('losing sight of an update', () => {
     );
     const { code, err } = await run(['update', '--yes'], world);
     expect(code).toBe(6);
-    expect(err()).toContain('you stopped watching: the update goes on without this view.');
+    expect(err()).toContain('you stopped watching: the update continues in the cluster.');
     expect(err()).toContain('claudecluster updates watch u-1 --from 1');
     expect(controlled).toEqual([]);
   });
 
-  it('a record that no build here can read is not lost sight of: exit code 5, with what to do', async () => {
+  it('exits with 5 and the next step if the record is unreadable', async () => {
     const next = 'have another node lead';
     // biome-ignore lint/correctness/useYield: it fails before the first event
     const watch: Session['watch'] = async function* () {
@@ -368,7 +366,7 @@ describe('losing sight of an update', () => {
     expect([code, err()]).toEqual([5, expect.stringContaining(next)]);
   });
 
-  it('no node answers any more: the same, and JSON says so', async () => {
+  it('exits with 6 and reports it in JSON if no node responds', async () => {
     // biome-ignore lint/correctness/useYield: it fails before the first event
     const watch: Session['watch'] = async function* () {
       throw new ClusterError('unavailable', 'no node answered for 60 s');
@@ -378,20 +376,50 @@ describe('losing sight of an update', () => {
     expect(json().at(-1)).toMatchObject({ outcome: null, updateId: 'u-1', why: 'no node answered for 60 s' });
   });
 
-  it('a leader that restarts is waited for, and no event is shown twice', async () => {
+  it.each([
+    [[], ''],
+    [['--verbose'], 'looking for the leader: connection refused\n'],
+  ])('reconnects after a leader restart and prints no event twice, with flags %j', async (flags, stderr) => {
     const watch: Session['watch'] = async function* (_id, _after, _signal, onLooking) {
       yield* story.slice(0, 2);
       onLooking('connection refused');
       yield* story.slice(1);
     };
-    const { code, out, err } = await run(['update', '--yes'], fakeWorld(watched({}, { watch }).session));
+    const { code, out, err } = await run(['update', '--yes', ...flags], fakeWorld(watched({}, { watch }).session));
     expect(code).toBe(0);
-    expect(err()).toContain('looking for the leader: connection refused\n');
+    expect(err()).toBe(stderr);
     expect(out().match(/n2 is committed/g)).toHaveLength(1);
   });
 });
 
-describe('on a terminal', () => {
+describe('--verbose', () => {
+  const waiting = { nodeId: 'n2', what: 'n2 to be stable', seen: '', waitedMs: 0, atMostMs: 1000 };
+  const watch: Session['watch'] = async function* () {
+    for (const number of [1, 2]) yield fakeEvent(number, { kind: 'waiting', waiting, text: 'still waiting' });
+    yield* story.slice(2);
+  };
+  const outputOf = async (argv: string[], isTty = false): Promise<string> =>
+    (await run(argv, fakeWorld(watched({}, { watch }).session, { isTty }))).out();
+  const commands = [[['update', '--yes']], [['updates', 'watch', 'u-1']]];
+
+  it.each(commands)('makes %j print repeated waits, on a terminal too', async (argv) => {
+    const line = /^ +\d+ms {2}n2: still waiting$/gm;
+    expect((await outputOf(argv)).match(line)).toHaveLength(1);
+    expect((await outputOf([...argv, '--verbose'])).match(line)).toHaveLength(2);
+    expect((await outputOf([...argv, '--verbose'], true)).match(line)).toHaveLength(2);
+  });
+
+  it.each(commands)('does not change the JSON of %j', async (argv) => {
+    expect(await outputOf([...argv, '--json', '--verbose'])).toBe(await outputOf([...argv, '--json']));
+  });
+
+  it('makes update print the plan hash', async () => {
+    expect(await outputOf(['update', '--yes'])).not.toContain(planHash);
+    expect(await outputOf(['update', '--yes', '--verbose'])).toContain(planHash);
+  });
+});
+
+describe('update on a terminal', () => {
   it('redraws a line per node with quorum and leader above, and leaves the cursor as it was', async () => {
     const status = async () =>
       fakeStatus({ update: fakeRecord({ state: 'running', outcome: null, lastEvent: 2, tasks: [fakeTask('n2')] }) });

@@ -8,7 +8,7 @@ import type { UpdatePlan } from '../../cluster/update/update-plan.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
 import { type ExitCode, exit, exitCodesHelp, exitOfError, exitOfPlan } from '../../front/exit-codes.ts';
-import { follow } from '../../front/follow.ts';
+import { follow, verboseHelp } from '../../front/follow.ts';
 import { planLines } from '../../front/render/plan.ts';
 import { paintAll } from '../../front/render/text.ts';
 import { refusedReport } from '../../front/report.ts';
@@ -23,34 +23,36 @@ interface UpdateCommandOptions extends GlobalOptions, Record<string, unknown> {
   installed?: boolean;
   yes?: boolean;
   plan?: string;
+  verbose?: boolean;
 }
 
 export const register: Register = ({ program, ctx, run }) => {
   const command = withVia(withGlobals(program.command('update')))
-    .description('walk a release through the cluster, one voter at a time, under the quorum')
+    .description('roll out a release to the cluster, one voter at a time, without losing quorum')
     .argument(
       '[DIST]',
-      "a directory with a build, a tar of one, or a buildHash that the leader has, or its first 8 digits (default: the leader's own dist)",
+      "a build directory, a tar archive of one, or the buildHash (8 digits or more) of a release on the leader (default: the leader's installed release)",
     )
-    .option('--installed', "the release that this host's package brought (default: DIST)")
-    .option('--dry-run', 'preflight only: the plan, or the reasons to refuse; nothing is updated (default: go)')
-    .option('--yes', 'begin without a question, whatever the plan is (default: ask on a terminal, refuse without one)')
+    .option('--installed', "use the release from this host's package (default: DIST)")
+    .option('--dry-run', 'run preflight only: print the plan, its hash and any refusals (default: run the update)')
+    .option('--verbose', `${verboseHelp}, and the plan hash (default: short progress)`)
+    .option('--yes', 'start without confirmation (default: ask on a terminal, refuse without one)')
     .option(
       '--plan <hash>',
-      'begin without a question, only if the plan still has this hash, as --dry-run shows it (default: any)',
+      'start without confirmation, but only if the plan still has this hash from --dry-run (default: any plan)',
     );
   addUpdateFlags(command)
     .addHelpText(
       'after',
       examples(
-        'claudecluster update dist --dry-run        what would happen',
-        'claudecluster update dist                  ask, then go, and watch it live',
-        'claudecluster update dist --plan 03f4c3a7  go, if the plan is still the one that was shown',
-        'claudecluster update dist --yes --json     for machines; the last line is the report',
+        'claudecluster update dist --dry-run        show the plan',
+        'claudecluster update dist                  confirm, start and show progress',
+        'claudecluster update dist --plan 03f4c3a7  start if the plan has not changed',
+        'claudecluster update dist --yes --json     for scripts; the last line is the report',
         'claudecluster update dist --on-failure revert --health-timeout 30s',
       ),
     )
-    .addHelpText('after', `\nDurations take a unit: 1500ms, 60s, 2m, 1h. Ctrl-C stops watching, never the update.`)
+    .addHelpText('after', `\nDurations take a unit: 1500ms, 60s, 2m, 1h. Ctrl-C stops watching; the update continues.`)
     .addHelpText('after', exitCodesHelp)
     .action((dist: string | undefined, _: unknown, self) =>
       run(updateGiven(ctx, dist, optionsOf<UpdateCommandOptions>(self))),
@@ -59,7 +61,7 @@ export const register: Register = ({ program, ctx, run }) => {
 
 async function updateGiven(ctx: Context, dist: string | undefined, options: UpdateCommandOptions): Promise<ExitCode> {
   if (options.installed !== true) return update(ctx, dist, options);
-  if (dist !== undefined) throw new ClusterError('usage', 'either --installed or a release, not both');
+  if (dist !== undefined) throw new ClusterError('usage', 'pass either --installed or a release, not both');
   return update(ctx, join(hostPlaces().package, 'release'), options);
 }
 
@@ -76,30 +78,30 @@ export async function update(ctx: Context, dist: string | undefined, options: Up
     const error = asClusterError(thrown);
     const code = exitOfError(error.code);
     if (!options.json || so.began || (code !== exit.refused && code !== exit.failed)) throw error;
-    // The last JSON line has an outcome also when the release, the push or the start was what failed.
+    // The last JSON line always has an outcome, even if the release is invalid or the push or the start failed.
     const report = refusedReport(so.plan, so.pushedBytes, ctx.clock.nowMs() - so.startedMs);
     await jsonLine(ctx, { ...report, outcome: code === exit.refused ? 'refused' : 'failed', error });
     return code;
   }
 }
 
-/** An update begins when somebody said so: here and now at the question, or in the command itself (docs/adr/0017). */
+/** An update needs confirmation, either at the prompt or by a flag (docs/adr/0017). */
 function isAgreed({ yes, plan }: UpdateCommandOptions): boolean {
   return yes === true || plan !== undefined;
 }
 
-/** Throws ClusterError 'usage', before anything is pushed, when nobody has agreed and nobody can be asked. */
+/** Throws ClusterError 'usage', before anything is pushed, if no flag confirms the update and no prompt is possible. */
 function checkConsent(ctx: Context, dist: string | undefined, options: UpdateCommandOptions): void {
   if (options.dryRun || isAgreed(options) || (ctx.canAsk && !options.json)) return;
   const command = ['claudecluster update', ...(dist === undefined ? [] : [shellWord(dist)])].join(' ');
-  throw new ClusterError('usage', 'nobody can be asked whether the update may begin', {
-    seen: options.json ? '--json, which has no place for a question' : 'no terminal on standard input and output',
-    wanted: '--yes to begin whatever the plan is, or --plan HASH to begin that plan only',
+  throw new ClusterError('usage', 'cannot ask for confirmation of the update', {
+    seen: options.json ? '--json disables the prompt' : 'no terminal on standard input and output',
+    wanted: '--yes to accept any plan, or --plan HASH to accept only that plan',
     next: `${command} --dry-run shows the plan and its hash`,
   });
 }
 
-/** How far it came. */
+/** How far the command got, for the report after an error. */
 interface SoFar {
   startedMs: number;
   pushedBytes: number;
@@ -123,14 +125,14 @@ async function planAndGo(
   const enough = await showPlan(ctx, so.plan, options, so);
   if (enough !== null) return enough;
   if (!isAgreed(options)) {
-    if (!(await ctx.ask('Begin? [y/N] '))) {
-      await say('Nothing was begun.');
+    if (!(await ctx.ask('Start the update? [y/N] '))) {
+      await say('Update cancelled.');
       return exit.done;
     }
-    // What was shown is what was agreed to: it goes only as long as it is still the plan.
+    // The user confirmed this plan, so the update starts only if the plan is unchanged.
     request.planHash = so.plan.planHash;
   }
-  // From here on Ctrl-C is about the view: the update belongs to the cluster.
+  // From here on Ctrl-C stops only the view. The cluster runs the update.
   ctx.interrupts();
   const record = await session.control.start(request);
   so.began = true;
@@ -142,17 +144,19 @@ async function planAndGo(
     pushedBytes,
     startedMs,
     json: options.json === true,
+    verbose: options.verbose === true,
   });
 }
 
-/** Shows the plan; an exit code when that is all there is to do. */
+/** Prints the plan. Returns an exit code if the command ends here, otherwise null. */
 async function showPlan(
   ctx: Context,
   plan: UpdatePlan,
   options: UpdateCommandOptions,
   so: SoFar,
 ): Promise<ExitCode | null> {
-  if (!options.json) await ctx.stdout.write(paintAll(planLines(plan), wantsColor(ctx)));
+  const showHash = options.dryRun === true || options.verbose === true;
+  if (!options.json) await ctx.stdout.write(paintAll(planLines(plan, { showHash }), wantsColor(ctx)));
   if (options.dryRun) {
     if (options.json) await jsonLine(ctx, plan);
     return exitOfPlan(plan);

@@ -7,7 +7,7 @@ import { ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
 import { parseCount } from '../../front/duration.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { follow } from '../../front/follow.ts';
+import { follow, verboseHelp } from '../../front/follow.ts';
 import { recordHead, reportLines, updatesTable } from '../../front/render/report.ts';
 import { line, paintAll } from '../../front/render/text.ts';
 import { reportOf } from '../../front/report.ts';
@@ -19,6 +19,7 @@ interface ListOptions extends GlobalOptions {
 }
 interface WatchOptions extends GlobalOptions {
   from?: string;
+  verbose?: boolean;
 }
 interface ReportOptions extends GlobalOptions {
   html?: string;
@@ -29,34 +30,32 @@ interface ControlOptions extends GlobalOptions {
 }
 
 const actions: Record<ControlAction, string> = {
-  pause: 'stop between two nodes; a node on trial is finished first',
-  resume: 'go on after a pause',
-  abort: 'stop now: a node on trial goes back, what was updated stays',
-  revert: 'walk the updated nodes back to what each of them ran, in reverse order',
+  pause: 'pause before the next node; a node on trial finishes first',
+  resume: 'resume a paused update',
+  abort: 'stop now: a node on trial rolls back, and updated nodes keep the new release',
+  revert: 'return the updated nodes to their previous releases, in reverse order',
 };
 
 export const register: Register = ({ program, ctx, run }) => {
-  const updates = program
-    .command('updates')
-    .description('what was updated, what is being updated, and how to steer it');
+  const updates = program.command('updates').description('list, inspect, watch and control updates');
   withGlobals(updates.command('list'))
-    .description('updates, newest first')
-    .option('--limit <count>', 'how many (default 20)')
+    .description('list updates, newest first')
+    .option('--limit <count>', 'maximum number of updates (default 20)')
     .addHelpText('after', examples('claudecluster updates list', 'claudecluster updates list --limit 5 --json'))
     .action((_, self) => run(list(ctx, optionsOf<ListOptions>(self))));
   withGlobals(updates.command('show'))
-    .description('one update: its record, every node with the time of each step, what failed and why')
-    .argument('<ID>', 'as updates list shows it')
+    .description('show an update: its state, the step durations of each node, and any failure')
+    .argument('<ID>', 'an update ID from `updates list`')
     .addHelpText(
       'after',
       examples('claudecluster updates show u-3f9c0a51', 'claudecluster updates show u-3f9c0a51 --json'),
     )
     .action((id: string, _: unknown, self) => run(show(ctx, id, optionsOf(self))));
   withGlobals(updates.command('report'))
-    .description('one update as a picture of what each node did when: for a post-mortem, or a change ticket')
-    .argument('[ID]', 'default: the one that runs, or the last one')
-    .option('--html <file>', 'a page that needs nothing else (default: update-ID.html here)')
-    .option('--svg <file>', 'the picture alone (default: none)')
+    .description('write a timeline report of an update, for a post-mortem or a change ticket')
+    .argument('[ID]', 'default: the running update, or else the latest one')
+    .option('--html <file>', 'write a self-contained HTML page (default: ./update-ID.html)')
+    .option('--svg <file>', 'write only the timeline chart (default: none)')
     .addHelpText(
       'after',
       examples('claudecluster updates report u-3f9c0a51 --html incident.html', 'claudecluster updates report --json'),
@@ -64,9 +63,10 @@ export const register: Register = ({ program, ctx, run }) => {
     .addHelpText('after', exitCodesHelp)
     .action((id: string | undefined, _: unknown, self) => run(report(ctx, id ?? '', optionsOf<ReportOptions>(self))));
   withGlobals(updates.command('watch'))
-    .description('follow an update to its end')
-    .argument('[ID]', 'default: the one that runs, or the last one')
-    .option('--from <number>', 'only events after this number (default 0)')
+    .description('show the progress of an update until it ends')
+    .argument('[ID]', 'default: the running update, or else the latest one')
+    .option('--from <number>', 'show only events after this event number (default 0)')
+    .option('--verbose', `${verboseHelp} (default: short progress)`)
     .addHelpText(
       'after',
       examples('claudecluster updates watch', 'claudecluster updates watch u-3f9c0a51 --from 12 --json'),
@@ -76,8 +76,8 @@ export const register: Register = ({ program, ctx, run }) => {
   for (const [action, help] of Object.entries(actions) as [ControlAction, string][]) {
     withGlobals(updates.command(action))
       .description(help)
-      .argument('[ID]', 'default: the one that runs')
-      .option('--why <text>', 'for the record (default: none)')
+      .argument('[ID]', 'default: the running update')
+      .option('--why <text>', 'the reason, recorded with the update (default: none)')
       .addHelpText(
         'after',
         examples(`claudecluster updates ${action}`, `claudecluster updates ${action} --why 'maintenance'`),
@@ -120,7 +120,7 @@ export async function report(ctx: Context, id: string, options: ReportOptions): 
     import('../../front/story/page.ts'),
   ]);
   return withSession(ctx, options, async (session) => {
-    const next = 'claudecluster update DIST begins one';
+    const next = 'start one with: claudecluster update DIST';
     const updateId = id === '' ? await updateToShow(session, 'there is no update to report on', next) : id;
     const record = await session.control.getUpdate(updateId);
     const events = await eventsOf(session, record);
@@ -156,10 +156,18 @@ export async function watch(ctx: Context, id: string, options: WatchOptions): Pr
   return withSession(ctx, options, async (session) => {
     const updateId =
       id === ''
-        ? await updateToShow(session, 'there is no update to watch', 'claudecluster update DIST begins one')
+        ? await updateToShow(session, 'there is no update to watch', 'start one with: claudecluster update DIST')
         : id;
     const record = await session.control.getUpdate(updateId);
-    return follow(ctx, session, { updateId, after, record, pushedBytes: 0, startedMs, json: options.json === true });
+    return follow(ctx, session, {
+      updateId,
+      after,
+      record,
+      pushedBytes: 0,
+      startedMs,
+      json: options.json === true,
+      verbose: options.verbose === true,
+    });
   });
 }
 
@@ -171,11 +179,11 @@ export async function steer(
 ): Promise<ExitCode> {
   return withSession(ctx, options, async (session) => {
     const updateId =
-      id === '' ? await updateToSteer(session, action, 'claudecluster updates list shows those that ended') : id;
+      id === '' ? await updateToSteer(session, action, 'claudecluster updates list shows finished updates') : id;
     const record = await session.control.controlUpdate(updateId, action, ctx.user, options.why ?? '');
     if (options.json) await jsonLine(ctx, record);
     else {
-      const text = `${action} taken for ${record.id} (${record.state}). Watch it: claudecluster updates watch ${record.id}`;
+      const text = `${action} requested for ${record.id} (${record.state}). Watch it: claudecluster updates watch ${record.id}`;
       await ctx.stdout.write(paintAll([line(text)], false));
     }
     return exit.done;

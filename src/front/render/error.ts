@@ -1,4 +1,4 @@
-/** What went wrong, for people: which node, what was seen and wanted, what to do next (P8). */
+/** Renders an error: the node, what was seen and wanted, and what to do next (P8). */
 import type { ClusterError } from '../../errors.ts';
 import { type Line, line, span } from './text.ts';
 
@@ -14,7 +14,7 @@ export function errorLines(error: ClusterError): Line[] {
   };
   add('node', nodeId);
   add('seen', seen);
-  // As everywhere where a build's own words are shown.
+  // A bar marks the release's own output, here and in reports.
   for (const text of evidence) rows.push([span('          | ', 'dim'), span(text)]);
   add('wanted', wanted);
   add('next', next);

@@ -1,10 +1,10 @@
-/** A plan for people: what would happen, in which order, and every reason why it may not (P8). */
+/** Renders an update plan: the order of the nodes, and every refusal (P8). */
 import type { Refusal } from '../../cluster/update/refusal.ts';
 import type { UpdatePlan } from '../../cluster/update/update-plan.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { type Line, line, releaseText, short, span, table } from './text.ts';
 
-export function planLines(plan: UpdatePlan): Line[] {
+export function planLines(plan: UpdatePlan, { showHash = true } = {}): Line[] {
   const { target } = plan;
   const rows: Line[] = [
     [
@@ -14,16 +14,17 @@ export function planLines(plan: UpdatePlan): Line[] {
     ],
     line(
       `${plan.healthyVoters} of ${plan.voters} voters healthy, ${plan.quorum} needed · ` +
-        `best ${formatDuration(plan.bestMs)}, worst ${formatDuration(plan.worstMs)} · ` +
+        `estimated ${formatDuration(plan.bestMs)} to ${formatDuration(plan.worstMs)} · ` +
         `at most ${formatBytes(plan.bytesAtMost)} to each node`,
     ),
     [],
     ...orderTable(plan),
   ];
-  if (plan.leaderMoves.length > 0) rows.push([], line('Leader moves', 'bold'), ...bullets(plan.leaderMoves));
+  if (plan.leaderMoves.length > 0) rows.push([], line('Leader changes', 'bold'), ...bullets(plan.leaderMoves));
   if (plan.notes.length > 0) rows.push([], line('Notes', 'bold'), ...bullets(plan.notes));
   rows.push([]);
-  if (plan.refusals.length === 0) rows.push([span('Plan '), span(plan.planHash, 'bold'), span(' can go.')]);
+  if (showHash) rows.push([span('Plan hash: '), span(plan.planHash, 'bold')]);
+  if (plan.refusals.length === 0) rows.push(line('Preflight passed.'));
   else rows.push(line('Refused', 'bad'), ...plan.refusals.flatMap(refusalLines));
   return rows;
 }
@@ -37,12 +38,12 @@ function orderTable(plan: UpdatePlan): Line[] {
     thenCell(plan, node),
     line(node.address),
   ]);
-  return table(['#', 'NODE', 'ROLE', 'RUNS', 'THEN', 'ADDRESS'], rows, '  ');
+  return table(['#', 'NODE', 'ROLE', 'CURRENT', 'TARGET', 'ADDRESS'], rows, '  ');
 }
 
 function thenCell(plan: UpdatePlan, node: UpdatePlan['order'][number]): Line {
   if (node.left) return line(`left out: ${node.left}`, 'warn');
-  return node.skip ? line('there already', 'dim') : line(releaseText(plan.target));
+  return node.skip ? line('up to date', 'dim') : line(releaseText(plan.target));
 }
 
 function bullets(texts: string[]): Line[] {

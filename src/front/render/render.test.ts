@@ -22,7 +22,7 @@ n3    voter  healthy  0.1.0 09ab09ab09  -      400ms  127.0.0.1:21003
     );
   });
 
-  it('of hosts whose packages differ: which one has which, and whose guard is another', () => {
+  it('shows package and guard versions if they differ between hosts', () => {
     const status = fakeStatus();
     const of = (version: string, guard = version) => ({ package: version, helper: version, guard, contract: 1 });
     const [n1, n2, n3] = status.nodes;
@@ -36,7 +36,7 @@ n3    voter  healthy  0.1.0 09ab09ab09  -      400ms  127.0.0.1:21003
     expect(shown).toMatch(/21003 +0\.5\.0, guard 0\.4\.0\n/);
   });
 
-  it('in the middle of an update: trial, reservation, what is waited for, and why a node is not healthy', () => {
+  it('during an update shows the trial, the reservation, the current wait, and why a node is unhealthy', () => {
     const status = fakeStatus({
       update: fakeRecord({
         state: 'running',
@@ -67,13 +67,13 @@ n3    voter  healthy  0.1.0 09ab09ab09  -      400ms  127.0.0.1:21003
     }
     const shown = text(statusLines(status));
     expect(shown).toContain(
-      'update  u-1 running to 0.2.0 1f3c1f3c1f, 0 of 2 nodes done, pause asked for, down by us: n2\nwaits   for n2 to be stable: 2 of 3 heartbeats\n',
+      'update  u-1 running to 0.2.0 1f3c1f3c1f, 0 of 2 nodes done, pause requested\n        out of service for this update: n2\nwaiting for n2 to be stable: 2 of 3 heartbeats\n',
     );
     expect(shown).toContain('n2    voter  unhealthy  0.1.0 09ab09ab09  1m 01s to commit  never  127.0.0.1:21002\n');
     expect(shown).toContain('\nn2: etcd does not serve yet\nn2: its clock is 3 h 0 min behind the other nodes\n');
   });
 
-  it('of more nodes than there is room for keeps its head, and shows first who is not well', () => {
+  it('keeps its header and lists unhealthy nodes first if not all nodes fit', () => {
     const status = fakeStatus();
     const [some] = status.nodes;
     if (some === undefined) throw new Error('a status without nodes');
@@ -107,20 +107,21 @@ describe('plan', () => {
     if (third) third.left = 'not in --only';
     expect(text(planLines(plan))).toBe(
       `Update to 0.2.0 1f3c1f3c1f (commit bbbb222, built 2026-02-17T14:30:00Z)
-3 of 3 voters healthy, 2 needed · best 24.0s, worst 11m 00s · at most 12.3 MB to each node
+3 of 3 voters healthy, 2 needed · estimated 24.0s to 11m 00s · at most 12.3 MB to each node
 
-  #  NODE  ROLE   RUNS              THEN                     ADDRESS
-  1  n2    voter  0.1.0 09ab09ab09  there already            127.0.0.1:21002
+  #  NODE  ROLE   CURRENT           TARGET                   ADDRESS
+  1  n2    voter  0.1.0 09ab09ab09  up to date               127.0.0.1:21002
   2  n3    voter  0.1.0 09ab09ab09  0.2.0 1f3c1f3c1f         127.0.0.1:21003
   3  n1    voter  0.1.0 09ab09ab09  left out: not in --only  127.0.0.1:21001
 
-Leader moves
+Leader changes
   - n1 to n2
 
 Notes
   - n3 has the release already
 
-Plan ${plan.planHash} can go.
+Plan hash: ${plan.planHash}
+Preflight passed.
 `,
     );
   });
@@ -155,17 +156,17 @@ Plan ${plan.planHash} can go.
 });
 
 describe('report', () => {
-  it('of a committed update says how long the update took, however long somebody watched', () => {
+  it('of a committed update shows the duration of the update, not of the command', () => {
     expect(text(reportLines(reportOf(fakeRecord(), 5000, 99_000)))).toBe(
       `update u-1 committed: every node runs the new release
-took 30.0s, moved 8.0 kB, Raft leader changes 1, from 0.1.0 09ab09ab09
+took 30.0s, transferred 8.0 kB, Raft leader changes 1, from 0.1.0 09ab09ab09
 
-  NODE  PHASE      RUNS              STAGE  HEALTH
+  NODE  PHASE      RELEASE           STAGE  HEALTH
   n2    committed  0.2.0 1f3c1f3c1f  350ms  1.2s
   n3    committed  0.2.0 1f3c1f3c1f  350ms  1.2s
   n1    committed  0.2.0 1f3c1f3c1f  350ms  1.2s
 
-record: claudecluster updates show u-1
+details: claudecluster updates show u-1
 `,
     );
   });
@@ -177,21 +178,21 @@ record: claudecluster updates show u-1
       phase: 'trial' as const,
       seen: 'exit code 42, three times',
       wanted: 'a healthy node',
-      next: 'mend the build',
+      next: 'fix the build',
       evidence: ['boom\u001b[2J'],
     };
     const tasks = [fakeTask('n2', { phase: 'rolling-back' }), fakeTask('n3', { phase: 'pending' })];
     const record = fakeRecord({ outcome: 'failed', operatorMust: 'look at n2', failure, tasks });
     const shown = text(reportLines(reportOf(record, 0, 0)));
-    expect(shown).toContain('  n2    rolling-back  not known ');
+    expect(shown).toContain('  n2    rolling-back  unknown ');
     expect(shown).toContain('  n3    pending       0.1.0 09ab09ab09');
     expect(shown).toContain(
-      'n2 failed (start, while trial): exit code 42, three times\n  | boom [2J\n  wanted: a healthy node\n  next:   mend the build\n',
+      'n2 failed (start, in phase trial): exit code 42, three times\n  | boom [2J\n  wanted: a healthy node\n  next:   fix the build\n',
     );
-    expect(shown).toContain('An operator must: look at n2\n');
+    expect(shown).toContain('Action required: look at n2\n');
   });
 
-  it('of a node whose rollback nobody saw the end of does not say what it runs', () => {
+  it('shows no release for a node whose rollback is unconfirmed', () => {
     const failure = { nodeId: 'n2', kind: 'start' as const, seen: '', wanted: '', next: '', evidence: [] };
     const stuck = fakeTask('n2', { phase: 'failed', failure: { ...failure, phase: 'rolling-back' } });
     const refused = fakeTask('n3', { phase: 'failed', failure: { ...failure, phase: 'staged' } });
@@ -221,9 +222,9 @@ record: claudecluster updates show u-1
 });
 
 describe('lists', () => {
-  it('of nothing say so', () => {
-    expect(text(updatesTable([]))).toBe('No update was ever recorded.\n');
-    expect(text(releasesTable([]))).toBe('No release is known.\n');
+  it('print a message if they are empty', () => {
+    expect(text(updatesTable([]))).toBe('No updates recorded.\n');
+    expect(text(releasesTable([]))).toBe('No releases found.\n');
   });
 
   it('of updates', () => {
@@ -244,15 +245,15 @@ u-1     committed (straggler)  0.2.0 1f3c1f3c1f  3      op@host  2026-02-17 15:0
     expect(shown).toContain('1f3c1f3c1f quarantined by u-1 at noon: start failed\n');
   });
 
-  it('the head of a record says who, when and what was asked for', () => {
+  it('the header of a record shows user, times and the pending request', () => {
     const shown = text(recordHead(fakeRecord({ requested: 'abort', reservation: 'n2' })));
     expect(shown).toBe(
       `update u-1 done
 target 0.2.0 1f3c1f3c1f, plan c0dec0dec0
 by op@host, started 2026-02-17T15:00:00Z, ended 2026-02-17T15:00:30Z
 leader n2 (epoch 4), 3 events
-abort was asked for
-down by us: n2
+abort requested
+out of service for this update: n2
 `,
     );
   });
@@ -319,7 +320,7 @@ describe('text', () => {
     expect(paint(fit(row, 6), true)).toBe('\u001b[1mabc\u001b[0m\u001b[31mde…\u001b[0m');
   });
 
-  it('control characters and direction marks are taken out of what others say', () => {
+  it('control characters and direction marks are removed from untrusted text', () => {
     expect(paint(line('a\u0007b\u009bc\u202ed\r\ne'), true)).toBe('a b c d e');
   });
 

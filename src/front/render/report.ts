@@ -1,4 +1,4 @@
-/** The closing lines of an update, and `updates list|show`, for people. */
+/** Renders the final report of an update, `updates list`, `updates show` and `releases list`. */
 
 import type { ReleaseRow, UpdateSummary } from '../../cluster/control/control-api.ts';
 import type { Failure } from '../../cluster/update/failure.ts';
@@ -10,56 +10,56 @@ import { fit, type Line, line, releaseText, type Style, short, span, table } fro
 
 const outcomeText: Record<Outcome, { text: string; style: Style }> = {
   committed: { text: 'committed: every node runs the new release', style: 'good' },
-  refused: { text: 'refused: nothing was touched', style: 'bad' },
+  refused: { text: 'refused: nothing was changed', style: 'bad' },
   'rolled-back': { text: 'rolled back: the node that failed runs its known-good release', style: 'bad' },
-  reverted: { text: 'reverted: the updated nodes run what they ran before', style: 'warn' },
+  reverted: { text: 'reverted: the updated nodes run their previous releases', style: 'warn' },
   failed: { text: 'failed', style: 'bad' },
 };
 
-/** How a newer build says that an update ended. */
+/** An outcome that only a newer build knows is shown unchanged. */
 const unknownOutcome = (outcome: string): { text: string; style: Style } => ({ text: outcome, style: 'warn' });
 
 export function reportLines(report: UpdateReport): Line[] {
   const said = report.outcome
     ? (outcomeText[report.outcome] ?? unknownOutcome(report.outcome))
-    : { text: 'not ended when last seen', style: 'warn' as const };
+    : { text: 'still in progress', style: 'warn' as const };
   const allRan = ranBefore(report.nodes);
   const rows: Line[] = [
     [span(`update ${report.updateId ?? '(none)'} `), span(said.text, said.style)],
     line(
-      `took ${formatDuration(report.updateMs ?? report.elapsedMs)}, moved ${formatBytes(report.bytesTransferred)}, ` +
+      `took ${formatDuration(report.updateMs ?? report.elapsedMs)}, transferred ${formatBytes(report.bytesTransferred)}, ` +
         `Raft leader changes ${report.raftLeaderChanges}${allRan === null ? '' : `, from ${allRan}`}`,
     ),
     [],
     ...nodesTable(report.nodes),
   ];
   if (report.failure) rows.push([], ...failureLines(report.failure));
-  if (report.operatorMust) rows.push([], [span('An operator must: ', 'bad'), span(report.operatorMust)]);
+  if (report.operatorMust) rows.push([], [span('Action required: ', 'bad'), span(report.operatorMust)]);
   if (report.updateId) {
-    rows.push([], [span('record: ', 'dim'), span(`claudecluster updates show ${report.updateId}`)]);
+    rows.push([], [span('details: ', 'dim'), span(`claudecluster updates show ${report.updateId}`)]);
   }
   return rows;
 }
 
-/** What all of them ran before the update; null: not the same. */
+/** The release that all nodes ran before the update, or null if they differed. */
 function ranBefore(nodes: UpdateReport['nodes']): string | null {
   const [first, ...others] = new Set(nodes.map(({ before }) => releaseText(before)));
   return first === undefined || others.length > 0 ? null : first;
 }
 
-/** In the order of an update; what a newer build calls otherwise comes behind. */
+/** Steps in update order. Unknown steps of a newer build are listed after these. */
 const stepOrder = ['stage', 'drain', 'activate', 'health', 'stability', 'commit', 'rollback'];
 
-/** What each node runs now, and how long each step took there; what it ran before where they differ in it. */
+/** Each node's current release and step durations, and its previous release if those differ between nodes. */
 function nodesTable(nodes: UpdateReport['nodes']): Line[] {
   const mixed = ranBefore(nodes) === null;
   const taken = new Set(nodes.flatMap(({ durationsMs }) => Object.keys(durationsMs)));
   const steps = [...new Set([...stepOrder, ...taken])].filter((step) => taken.has(step));
-  const head = ['NODE', 'PHASE', 'RUNS', ...(mixed ? ['BEFORE'] : []), ...steps.map((step) => step.toUpperCase())];
+  const head = ['NODE', 'PHASE', 'RELEASE', ...(mixed ? ['BEFORE'] : []), ...steps.map((step) => step.toUpperCase())];
   const rows = nodes.map(({ nodeId, phase, before, after, durationsMs }) => [
     line(nodeId, 'bold'),
     line(phase),
-    line(after === null ? 'not known' : releaseText(after), after === null ? 'bad' : 'plain'),
+    line(after === null ? 'unknown' : releaseText(after), after === null ? 'bad' : 'plain'),
     ...(mixed ? [line(releaseText(before))] : []),
     ...steps.map((step) => line(durationsMs[step] === undefined ? '-' : formatDuration(durationsMs[step]))),
   ]);
@@ -75,8 +75,8 @@ export function stepsText(durationsMs: Record<string, number>): string {
 
 function failureLines(failure: Failure): Line[] {
   const rows: Line[] = [
-    [span(`${failure.nodeId} failed`, 'bad'), span(` (${failure.kind}, while ${failure.phase}): ${failure.seen}`)],
-    // The release's own last words say most: before ours.
+    [span(`${failure.nodeId} failed`, 'bad'), span(` (${failure.kind}, in phase ${failure.phase}): ${failure.seen}`)],
+    // The release's own output is the most useful part, so it comes before our advice.
     ...failure.evidence.map((text) => [span('  | ', 'dim'), span(text)]),
     [span('  wanted: ', 'dim'), span(failure.wanted)],
   ];
@@ -85,14 +85,17 @@ function failureLines(failure: Failure): Line[] {
 }
 
 const personMost = 11;
-/** "ann" of "operator/ann (as root@host1)", and of "root@host1 (operator/ann)", as it was written before; `--json` has all. */
+/**
+ * Extracts "ann" from "operator/ann (as root@host1)" or the older "root@host1 (operator/ann)". `--json` has the full
+ * value.
+ */
 const personOf = (by: string): string => {
   const [, certified = by] = /^(\w+\/[^ ]+) \(as /.exec(by) ?? /\((\w+\/[^ )]+)\)$/.exec(by) ?? [];
   return certified.replace(/^(operator|deployer|viewer)\//, '');
 };
 
 export function updatesTable(updates: UpdateSummary[]): Line[] {
-  if (updates.length === 0) return [line('No update was ever recorded.')];
+  if (updates.length === 0) return [line('No updates recorded.')];
   return table(
     ['UPDATE', 'OUTCOME', 'TARGET', 'NODES', 'BY', 'STARTED', 'TOOK'],
     updates.map((update) => [
@@ -116,7 +119,7 @@ function outcomeCell({ kind, state, outcome }: UpdateSummary): Line {
 /** "2026-02-17 15:00Z"; the seconds are in `--json`. */
 const minuteOf = (iso: string): string => (iso === '' ? '-' : `${iso.slice(0, 16).replace('T', ' ')}Z`);
 
-/** Of many nodes their number says more than their names; `--json` has all. */
+/** Longer lists of nodes are shown as a count. `--json` has all names. */
 const namesMost = 3;
 const namesText = (names: string[]): string =>
   names.length > namesMost ? `${names.length} nodes` : names.join(',') || '-';
@@ -133,15 +136,15 @@ export function recordHead(record: UpdateRecord): Line[] {
   ];
   if (record.writeGap) {
     const { ms, nodeId } = record.writeGap;
-    rows.push(line(`the longest time without a write to the store: ${formatDuration(ms)}, seen by ${nodeId}`));
+    rows.push(line(`longest gap between store writes: ${formatDuration(ms)}, seen by ${nodeId}`));
   }
-  if (record.requested) rows.push(line(`${record.requested} was asked for`, 'warn'));
-  if (record.reservation) rows.push(line(`down by us: ${record.reservation}`, 'warn'));
+  if (record.requested) rows.push(line(`${record.requested} requested`, 'warn'));
+  if (record.reservation) rows.push(line(`out of service for this update: ${record.reservation}`, 'warn'));
   return rows;
 }
 
 export function releasesTable(releases: ReleaseRow[]): Line[] {
-  if (releases.length === 0) return [line('No release is known.')];
+  if (releases.length === 0) return [line('No releases found.')];
   const rows = table(
     ['RELEASE', 'VERSION', 'COMMIT', 'BUILT', 'ON', 'RUNS ON', ''],
     releases.map((release) => [

@@ -1,12 +1,13 @@
-/** `claudecluster status` for people. */
+/** Renders `claudecluster status`. */
 import { isNearlyFull } from '../../base/store-limits.ts';
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { clockText } from '../../cluster/update/refuse-clocks.ts';
+import { describeWait } from '../../cluster/update/waits.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { type Line, line, releaseText, type Span, short, span, table } from './text.ts';
 
-/** In at most `rowsMost` lines, if that can be: of more nodes those that are not as they should be come first. */
+/** Uses at most `rowsMost` lines if possible. If not all nodes fit, those that need attention come first. */
 export function statusLines(status: ClusterStatus, rowsMost = Number.POSITIVE_INFINITY): Line[] {
   const rows: Line[] = [
     clusterLine(status),
@@ -23,13 +24,13 @@ export function statusLines(status: ClusterStatus, rowsMost = Number.POSITIVE_IN
     if (next) rows.push([span('next    ', 'dim'), span(next)]);
   }
   rows.push([]);
-  // The head of the table, and the line that counts the rest.
+  // Two lines are reserved for the table header and the count of hidden nodes.
   const shown = fitting(status.nodes, rowsMost - rows.length - 2);
   const left = status.nodes.length - shown.length;
   return [...rows, ...nodeTable(shown), ...(left === 0 ? [] : [line(`… ${left} more nodes`, 'dim')])];
 }
 
-/** All nodes, or as many as have room with their reasons, at least one. */
+/** The nodes that fit together with their notes, but at least one. */
 function fitting(nodes: NodeStatusView[], linesMost: number): NodeStatusView[] {
   const linesOf = (some: NodeStatusView[]): number => some.reduce((sum, node) => sum + 1 + notesOf(node).length, 0);
   if (linesOf(nodes) <= linesMost + 1) return nodes;
@@ -40,7 +41,7 @@ function fitting(nodes: NodeStatusView[], linesMost: number): NodeStatusView[] {
   return byNeed.slice(0, Math.max(1, past));
 }
 
-/** Quorum, leader and Raft leader in one line; also the head of the live view. */
+/** Quorum, leader and Raft leader in one line. The live view shows it too. */
 export function clusterLine({ cluster }: ClusterStatus): Line {
   const enough = cluster.healthyVoters >= cluster.quorum;
   const all = cluster.healthyVoters === cluster.voters;
@@ -55,14 +56,14 @@ export function clusterLine({ cluster }: ClusterStatus): Line {
   ];
 }
 
-/** A store that is full takes no more writes, and no update; null: there is room. */
+/** Warns of a nearly full store, because a full one rejects writes and updates. Null if there is enough space. */
 function storeLine({ cluster: { store } }: ClusterStatus): Line | null {
   if (store === undefined || !isNearlyFull(store)) return null;
   const full = `${formatBytes(store.bytes)} of ${formatBytes(store.quotaBytes)}`;
   return [
     span('store   '),
     span(full, 'bad'),
-    span(': make room before it is full: docs/troubleshooting.md, "The store is full"'),
+    span(': free space before it is full: docs/troubleshooting.md, "The store is full"'),
   ];
 }
 
@@ -73,22 +74,23 @@ function updateLines(update: UpdateRecord): Line[] {
     span(update.id, 'bold'),
     span(` ${update.state} to ${releaseText(update.target)}, ${done} of ${update.tasks.length} nodes done`),
   ];
-  if (update.requested) row.push(span(`, ${update.requested} asked for`, 'warn'));
-  if (update.reservation) row.push(span(`, down by us: ${update.reservation}`, 'warn'));
-  // In a line of its own, which a narrow terminal cuts last of all.
-  if (!update.waiting) return [row];
-  return [row, line(`waits   for ${update.waiting.what}: ${update.waiting.seen}`)];
+  if (update.requested) row.push(span(`, ${update.requested} requested`, 'warn'));
+  // These get their own lines, so that a narrow terminal does not cut them off.
+  const rows = [row];
+  if (update.reservation) rows.push(line(`        out of service for this update: ${update.reservation}`, 'warn'));
+  if (update.waiting) rows.push(line(`waiting for ${describeWait(update.waiting)}: ${update.waiting.seen}`));
+  return rows;
 }
 
-/** It keeps every update from beginning: whoever looks should see it. */
+/** A voter hold blocks all updates, so the status always shows it. */
 function byHandLine({ nodeId, updateId, at }: NonNullable<ClusterStatus['byHand']>): Line {
-  return [span('by hand '), span(nodeId, 'bold'), span(` is out of service for ${updateId} since ${at}`, 'warn')];
+  return [span('voter hold: '), span(nodeId, 'bold'), span(` is out of service for ${updateId} since ${at}`, 'warn')];
 }
 
-/** Only when there is something to do about it. */
+/** Backups are shown only if the last one failed. */
 function backupLines({ last, problem }: NonNullable<ClusterStatus['backup']>): Line[] {
   if (problem === null) return [];
-  const since = last === null ? 'there is none yet' : `the last one is of ${last.at}, on ${last.nodeId}`;
+  const since = last === null ? 'no backup exists yet' : `last successful backup: ${last.at} on ${last.nodeId}`;
   const failed: Line = [
     span('backup  '),
     span(`failed on ${problem.nodeId}`, 'warn'),
@@ -121,7 +123,7 @@ function nodeTable(nodes: NodeStatusView[]): Line[] {
   return lines;
 }
 
-/** Of a cluster that renews them; those that last for years are nothing to look at: empty. */
+/** Days until each certificate expires. Empty if all are valid for over a year, as in clusters without renewal. */
 function certificateCells(nodes: NodeStatusView[]): Line[] {
   const left = nodes.map(({ certificate }) => certificate?.daysLeft ?? null);
   if (!left.some((days) => days !== null && days < 366)) return [];
@@ -131,7 +133,7 @@ function certificateCells(nodes: NodeStatusView[]): Line[] {
   });
 }
 
-/** The package of each host, where one has another than the rest, or its guard is of another; empty: there is nothing to see. */
+/** Each host's package version. Empty if all packages and guards have the same version. */
 function packageCells(nodes: NodeStatusView[]): Line[] {
   const texts = nodes.map(({ host }) => {
     if (host === undefined) return '-';
@@ -141,13 +143,13 @@ function packageCells(nodes: NodeStatusView[]): Line[] {
   return new Set(known).size <= 1 ? [] : texts.map((text) => line(text));
 }
 
-/** How an active node is; of any other one what it is. */
+/** The health of an active node, or the status of any other node. */
 function statusCell({ status, healthy }: NodeStatusView): Line {
   if (status !== 'active') return line(status, 'warn');
   return healthy ? line('healthy', 'good') : line('unhealthy', 'bad');
 }
 
-/** What there is to say of it below the table. The first start on trial is as it should be. */
+/** Notes on a node below the table. The first start on trial is normal and gets no note. */
 function notesOf({ reasons, warnings = [], trial, clockAheadMs }: NodeStatusView): string[] {
   const clock = clockAheadMs === undefined ? [] : [`its clock is ${clockText(clockAheadMs)}`];
   const notes = [...reasons, ...clock, ...warnings];

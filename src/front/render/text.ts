@@ -1,4 +1,4 @@
-/** Text as lines of styled spans: pure, measured before it is painted, so that colours never disturb a width. */
+/** Text as lines of styled spans. Widths are measured before colours are applied, so escape codes never affect them. */
 
 export type Style = 'plain' | 'bold' | 'dim' | 'good' | 'bad' | 'warn';
 export interface Span {
@@ -17,22 +17,22 @@ export function line(text: string, style: Style = 'plain'): Line {
 }
 
 /**
- * Control characters out: what a node or a failed build says (log tails, error texts) must not move the cursor or
- * retitle the terminal of the one who reads it.
+ * Removes control characters. Text from a node or a failed release (log tails, error messages) must not move the cursor
+ * or retitle the user's terminal.
  */
 export function clean(text: string): string {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is looked for
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern must match them
   return text.replace(/[\u0000-\u001f\u007f-\u009f\u202a-\u202e\u2066-\u2069]+/g, ' ');
 }
 
-/** Whole output for a terminal: lines, tabs and our own colours stay, and nothing else that a terminal obeys. */
+/** Removes all control characters from complete output, except newlines, tabs and our own colours. */
 export function cleanOutput(text: string): string {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is looked for
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern must match them
   const obeyed = /(\u001b\[(?:0|1|2|31|32|33)m)|[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u202a-\u202e\u2066-\u2069]/g;
   return text.replace(obeyed, (_, colour?: string) => colour ?? ' ');
 }
 
-/** JSON of the same value, which moves no cursor either: it leaves some control characters as they are. */
+/** JSON that is safe for a terminal: it also escapes the control characters that JSON.stringify leaves as they are. */
 export function jsonForTerminal(value: unknown): string {
   const code = (letter: string): string => `\\u${letter.charCodeAt(0).toString(16).padStart(4, '0')}`;
   return JSON.stringify(value).replace(/[\u007f-\u009f\u202a-\u202e\u2066-\u2069]/g, code);
@@ -51,7 +51,7 @@ function widthOf(row: Line): number {
   return row.reduce((sum, part) => sum + [...part.text].length, 0);
 }
 
-/** Cuts a line to `columns`, the last place taken by an ellipsis. */
+/** Cuts a line to `columns`, with an ellipsis in the last column. */
 export function fit(row: Line, columns: number): Line {
   if (columns <= 0 || widthOf(row) <= columns) return row;
   const result: Line = [];

@@ -2,7 +2,10 @@ import type { UpdateEvent } from '../../cluster/update/event.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { Session } from '../session.ts';
 
-/** All events of an update until now, also of one that runs. @param known those that were read before. Throws ClusterError. */
+/**
+ * Reads all events of an update so far, even if it is still running. Throws ClusterError.
+ * @param known events that were already read
+ */
 export async function eventsOf(
   { control }: { control: Pick<Session['control'], 'watch'> },
   { id, lastEvent }: UpdateRecord,

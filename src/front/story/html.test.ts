@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { html, textOf } from './html.ts';
 
-it('a value is text, whatever it is: also an object that looks like what a template makes', () => {
+it('an HTML template escapes every value, including an object that looks like an element', () => {
   const evil = { tag: 'p', toString: '<b>' };
   expect(textOf(html`<i title=${'"'}>${[evil, '<u>', 7, null]}</i>`)).toBe(
     '<i title="&quot;">{&quot;tag&quot;:&quot;p&quot;,&quot;toString&quot;:&quot;&lt;b>&quot;}&lt;u>7</i>',
@@ -9,7 +9,7 @@ it('a value is text, whatever it is: also an object that looks like what a templ
   expect(textOf(html`${evil}`)).toContain('&lt;b>');
 });
 
-it('what a template has made stays that in another one', () => {
+it('nested HTML templates remain markup', () => {
   const parts = ['a', 'b'].map((text) => html`<li>${text}</li>`);
   expect(textOf(html`<ul>${parts}</ul>`)).toBe('<ul><li>a</li><li>b</li></ul>');
 });

@@ -1,15 +1,15 @@
-/** Templates of what people are shown. Whatever a node, a build or an operator has said goes in as a value, and stays text. */
+/** HTML templates. Text from a node, a release or an operator is inserted as a value and never becomes markup. */
 import htm from 'htm';
 import { Fragment, h } from 'preact';
 import { renderToString } from 'preact-render-to-string';
 import { clean } from '../render/text.ts';
 import { draw, type Shape, type Tree } from './tree.ts';
 
-/** An object can only come from somebody who sent it in the place of a text. */
+/** An object arrives here only if a peer sent one instead of a string. */
 const visible = (value: unknown): string =>
   (typeof value === 'object' ? JSON.stringify(value) : String(value)).split('\n').map(clean).join('\n');
 
-/** What a template has made. Whatever else looks like it came from somebody who would like to draw here. */
+/** An element that a template created. Any other object of the same shape is untrusted and is rendered as text. */
 class Made implements Shape {
   readonly tag: string;
   declare readonly attributes?: Record<string, unknown>;
@@ -39,17 +39,17 @@ function shapeOf(tag: string, given: Record<string, unknown> | null, ...values: 
   });
 }
 
-/** A template as htm reads it: every tag is closed (`<input />`), and several may stand side by side. */
+/** A template in htm syntax: every tag is closed (`<input />`), and several root elements are allowed. */
 export const html = (texts: TemplateStringsArray, ...values: unknown[]): Tree => treeOf(read(texts, ...values));
-/** Its types say that it is below `default`, for CommonJS; it is where it should be. */
+/** The CommonJS types of htm put the function under `default`, but at run time the import is the function. */
 const read = (htm as unknown as typeof htm.default).bind(shapeOf);
 
-/** Of our own: a style is no text for people, and stays as it is. */
+/** A style element. The CSS is not escaped, so it must be our own. */
 export const styled = (css: string): Shape =>
   new Made({ tag: 'style', attributes: { dangerouslySetInnerHTML: { __html: css } } });
 
-/** HTML, or SVG. */
+/** Renders a tree as HTML or SVG. */
 export const textOf = (tree: Tree): string => renderToString(h(Fragment, null, draw(tree)));
 
-/** A whole page. @param tree its `<html>` */
+/** Renders a complete document from its `<html>` element. */
 export const documentOf = (tree: Tree): string => `<!doctype html>\n${textOf(tree)}\n`;

@@ -1,4 +1,4 @@
-/** An update as one file that needs nothing else: for a ticket, or for who asks afterwards what happened. */
+/** Renders an update as a self-contained HTML report, for a ticket or a post-mortem. */
 import type { UpdateEvent } from '../../cluster/update/event.ts';
 import type { Failure } from '../../cluster/update/failure.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
@@ -28,19 +28,19 @@ export interface Story {
   report: UpdateReport;
 }
 
-/** Nothing in it can run or ask for anything: the first line of its head says so to every browser. */
+/** The page's Content-Security-Policy forbids all scripts and requests. */
 export function reportPage({ record, events, timeline, report }: Story): string {
   const outcome = record.outcome ?? record.state;
   const title = `Update ${record.id}: ${outcome}`;
   const rows = report.nodes.map(
     (node) =>
-      html`<tr><th scope="row">${node.nodeId}</th><td>${releaseText(node.before)}</td><td>${node.after === null ? 'not known' : releaseText(node.after)}</td><td>${node.phase}</td><td>${stepsText(node.durationsMs) || '-'}</td></tr>`,
+      html`<tr><th scope="row">${node.nodeId}</th><td>${releaseText(node.before)}</td><td>${node.after === null ? 'unknown' : releaseText(node.after)}</td><td>${node.phase}</td><td>${stepsText(node.durationsMs) || '-'}</td></tr>`,
   );
   return documentOf(html`<html lang="en"><head><meta charset="utf-8" /><meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'" /><meta name="viewport" content="width=device-width" /><title>${title}</title>${style}</head>
 <body><main><h1>${title}</h1>
-<p>To ${releaseText(record.target)}, by ${record.startedBy || 'nobody named'}, ${record.startedAt.slice(0, 19).replace('T', ' ')} UTC, ${formatDuration(timeline.totalMs)}. ${formatBytes(report.bytesTransferred)} moved; changes of leader: ${record.leaderMoves}.${record.writeGap === undefined ? '' : ` The longest time without a write to the store: ${formatDuration(record.writeGap.ms)}.`}</p>
-${record.operatorMust === null ? null : html`<p><strong>An operator must:</strong> ${record.operatorMust}</p>`}
-<div class="scroll" tabindex="0">${pictureOf(timeline, `What each node did during ${record.id}, and when`)}</div>
+<p>To ${releaseText(record.target)}, by ${record.startedBy || 'unknown'}, ${record.startedAt.slice(0, 19).replace('T', ' ')} UTC, ${formatDuration(timeline.totalMs)}. ${formatBytes(report.bytesTransferred)} transferred; leader changes: ${record.leaderMoves}.${record.writeGap === undefined ? '' : ` Longest gap between store writes: ${formatDuration(record.writeGap.ms)}.`}</p>
+${record.operatorMust === null ? null : html`<p><strong>Action required:</strong> ${record.operatorMust}</p>`}
+<div class="scroll" tabindex="0">${pictureOf(timeline, `Timeline of ${record.id} by node`)}</div>
 ${record.failure === null ? null : failureOf(record.failure)}
 <h2>Nodes</h2><div class="scroll" tabindex="0"><table><thead><tr><th>Node</th><th>Before</th><th>After</th><th>Phase</th><th>Steps</th></tr></thead><tbody>${rows}</tbody></table></div>
 <h2>Events</h2><div class="scroll" tabindex="0"><table><tbody>${events.map(eventRow)}</tbody></table></div>
@@ -51,8 +51,8 @@ function failureOf({ nodeId, kind, phase, seen, wanted, next, evidence }: Failur
   const lines =
     evidence.length === 0
       ? null
-      : html`<p>What it left behind (text of the build, not ours):</p><pre>${evidence.join('\n')}</pre>`;
-  return html`<h2>${nodeId} failed</h2><p>${kind}, while ${phase}: ${seen}. Wanted: ${wanted}.${next === '' ? '' : ` Next: ${next}.`}</p>${lines}`;
+      : html`<p>Last output of the release (untrusted text):</p><pre>${evidence.join('\n')}</pre>`;
+  return html`<h2>${nodeId} failed</h2><p>${kind}, in phase ${phase}: ${seen}. Wanted: ${wanted}.${next === '' ? '' : ` Next: ${next}.`}</p>${lines}`;
 }
 
 const eventRow = (event: UpdateEvent): Tree =>

@@ -1,4 +1,4 @@
-/** The timeline as an SVG that stands alone: a lane for each node, light and dark, and no state by its colour alone. */
+/** Draws the timeline as an SVG with one lane per node, in light and dark mode. No state is shown by colour alone. */
 import { formatDuration } from '../duration.ts';
 import { html, styled } from './html.ts';
 import { type Lane, type Mark, type Part, parts, type Stretch, type Timeline } from './timeline.ts';
@@ -9,9 +9,9 @@ const left = 120;
 const right = 24;
 const laneHigh = 26;
 const top = 34;
-/** A letter's width in the type that is used, px. */
+/** The width of one character in the chart's font, in px. */
 const letterWide = 6.6;
-/** Of the sign below a mark, px. */
+/** The width of the symbol below a mark, in px. */
 const signWide = 12;
 
 const names: Record<Part, string> = {
@@ -21,11 +21,11 @@ const names: Record<Part, string> = {
   health: 'health',
   stability: 'stability',
   commit: 'commit',
-  rollback: 'back',
+  rollback: 'rollback',
   wait: 'wait',
 };
 
-/** Contrast with white letters, and with each other in grey: 4.5 and more, by WCAG 2. */
+/** The colours have a WCAG 2 contrast of at least 4.5 with white text, and differ in greyscale. */
 export const pictureStyle = `
   .story { color: #1b1f24; background: #fff; font: 12px ui-monospace, monospace; max-width: 100%; height: auto; }
   .story text { fill: currentColor; }
@@ -37,7 +37,10 @@ export const pictureStyle = `
   .story .stability { fill: #0969da; } .story .wait { fill: #0b6e6e; } .story .commit { fill: #1a7f37; } .story .rollback { fill: #b42318; }
   @media (prefers-color-scheme: dark) { .story { color: #e6edf3; background: #0d1117; } }`;
 
-/** @param title of the whole picture, for who does not see it @param standsAlone it brings its own style */
+/**
+ * @param title the accessible name of the chart
+ * @param standsAlone whether to embed the style sheet
+ */
 export function pictureOf(timeline: Timeline, title: string, standsAlone = true): Tree {
   const { lanes, marks, totalMs } = timeline;
   const bottom = top + lanes.length * laneHigh;
@@ -46,7 +49,7 @@ export function pictureOf(timeline: Timeline, title: string, standsAlone = true)
   return html`<svg class="story" xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${wide} ${high}" width="${wide}" height="${high}" role="img" aria-label="${title}"><title>${title}</title>${standsAlone ? styled(pictureStyle) : null}${ticksOf(totalMs).map((ms) => tick(ms, x(ms), bottom))}${lanes.map((lane, at) => laneOf(lane, top + at * laneHigh, x))}${apart(marks, x).map((mark) => markOf(mark, x(mark.atMs), bottom))}${parts.map((part, at) => keyOf(part, left + at * 102, bottom + 32))}</svg>`;
 }
 
-/** Four to ten of them, at round times. */
+/** Four to ten ticks at round times. */
 function ticksOf(totalMs: number): number[] {
   const steps = [
     100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 30_000, 60_000, 120_000, 300_000, 600_000, 1_800_000, 3_600_000,
@@ -58,7 +61,7 @@ function ticksOf(totalMs: number): number[] {
 const tick = (ms: number, at: number, bottom: number): Tree =>
   html`<line class="grid" x1="${at}" x2="${at}" y1="${top - 8}" y2="${bottom + 4}"/><text x="${at}" y="${top - 14}" text-anchor="middle">${ms === 0 ? '0' : formatDuration(ms)}</text>`;
 
-/** What the update as a whole waited for is in a lane of nobody's. */
+/** Waits of the whole update have their own lane, with an empty nodeId. */
 export const laneName = (nodeId: string): string => nodeId || 'the update';
 
 function laneOf({ nodeId, phase, stretches }: Lane, y: number, x: (ms: number) => number): Tree {
@@ -79,7 +82,7 @@ function stretchOf(
   return html`<g><title>${nodeId}: ${part}, ${formatDuration(toMs - fromMs)}${waits}</title><rect class="${part}" x="${from}" y="${y + 2}" width="${Math.round(long * 10) / 10}" height="${laneHigh - 6}" rx="2"/><text class="in" x="${from + 4}" y="${y + 16}">${label}</text></g>`;
 }
 
-/** The lead and the Raft lead often move together: signs that would lie on each other are one, which says both. */
+/** Merges marks that would overlap. The leader and the Raft leader often change together. */
 function apart(marks: readonly Mark[], x: (ms: number) => number): Mark[] {
   const told: Mark[] = [];
   for (const mark of marks) {
@@ -95,7 +98,7 @@ function markOf({ kind, text }: Mark, at: number, bottom: number): Tree {
   return html`<g><title>${text}</title><line class="mark ${kind}" x1="${at}" x2="${at}" y1="${top - 4}" y2="${bottom + 4}"/><text x="${at}" y="${bottom + 18}" text-anchor="middle">${sign}</text></g>`;
 }
 
-/** What the colours say, in words. */
+/** One entry of the legend. */
 const keyOf = (part: Part, x: number, y: number): Tree =>
   html`<rect class="${part}" x="${x}" y="${y}" width="10" height="10"/><text x="${x + 16}" y="${y + 9}">${names[part]}</text>`;
 

@@ -10,7 +10,7 @@ import { timelineOf } from './timeline.ts';
 
 const began = Date.parse('2026-02-17T15:00:00.000Z');
 let number = 0;
-/** @param seconds since the update began, by the clock of who tells it */
+/** @param seconds since the start of the update, by the clock of the leader that wrote the event */
 function event(seconds: number, nodeId: string | null, change: Partial<UpdateEvent>): UpdateEvent {
   number += 1;
   return fakeEvent(number, { at: new Date(began + seconds * 1_000).toISOString(), kind: 'step', nodeId, ...change });
@@ -38,14 +38,14 @@ const events = [
   event(12, 'n2', step('commit')),
   event(13, 'n2', { kind: 'phase', phase: 'committed' }),
   event(14, 'n1', { kind: 'leader', text: 'n2 leads now' }),
-  // Its clock is behind.
+  // The new leader's clock is behind.
   event(2, 'n1', step('activate')),
   event(20, 'n1', { kind: 'failure', text: 'crashed' }),
   event(21, 'n1', step('rollback')),
 ];
 
 describe('the timeline of an update', () => {
-  it('has what each node did and when, and what was waited for last', () => {
+  it('has the steps of each node with their times and last waits', () => {
     const { lanes, marks, totalMs } = timelineOf(record, events);
     const told = lanes.map(({ stretches }) => stretches.map(({ part, fromMs, toMs }) => `${part} ${fromMs}-${toMs}`));
     expect(told).toEqual([
@@ -63,7 +63,7 @@ describe('the timeline of an update', () => {
     expect(totalMs).toBe(30_000);
   });
 
-  it('has the waits in which no node had anything to do, as for an operator', () => {
+  it('has a lane for waits during which no node is active, such as a pause', () => {
     const canary = [
       event(1, 'n2', step('commit')),
       event(2, 'n2', { kind: 'phase', phase: 'committed' }),
@@ -79,14 +79,14 @@ describe('the timeline of an update', () => {
     });
   });
 
-  it('is there for an update that has only begun', () => {
+  it('can be drawn for an update without events', () => {
     const fresh = timelineOf({ ...record, endedAt: '' }, []);
     expect(fresh).toMatchObject({ totalMs: 1, marks: [] });
     expect(textOf(pictureOf(fresh, 'x'))).not.toContain('NaN');
   });
 });
 
-it('what a build or an operator said is text in the page, whatever it looks like', () => {
+it('the HTML report escapes text from releases and operators', () => {
   const evil = `</title><script>alert(1)</script>" onload='x' \u202e`;
   const hostile = fakeRecord({
     ...record,

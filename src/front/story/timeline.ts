@@ -1,14 +1,15 @@
 /**
- * What happened to each node of an update, and when: from its record and its events, for every picture of it. A lane has no holes of
- * its own making: a part lasts until the next one begins.
+ * Computes the timeline of an update from its record and events, for reports and the page. A segment lasts until the
+ * next one begins, so a lane has gaps only where the node was idle.
  */
 import type { UpdateEvent } from '../../cluster/update/event.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { StepKind } from '../../cluster/update/step.ts';
+import { describeWait } from '../../cluster/update/waits.ts';
 
 /**
- * As the report names them. `health`: from the switch until the node is healthy on the new release · `stability`: until it has proved
- * itself · `wait`: no node has anything to do, as while a canary waits for an operator.
+ * The kinds of segments, named as in the report. `health` lasts from the switch until the node is healthy, and
+ * `stability` until it is stable. During `wait` no node is active, for example while a canary waits for an operator.
  */
 export const parts = ['stage', 'drain', 'activate', 'health', 'stability', 'commit', 'rollback', 'wait'] as const;
 export type Part = (typeof parts)[number];
@@ -18,14 +19,14 @@ export interface Stretch {
   /** Since the update began, ms. */
   fromMs: number;
   toMs: number;
-  /** What was waited for meanwhile, and what was seen last. */
+  /** The waits during this segment, each with its last observation. */
   waitedFor: string[];
 }
 
 export interface Lane {
-  /** '': what the update as a whole waited for. */
+  /** '' for the lane with the waits of the whole update. */
   nodeId: string;
-  /** As its last task says. */
+  /** The phase of the node's last task. */
   phase: string;
   stretches: Stretch[];
 }
@@ -52,7 +53,7 @@ const beginsWith: Partial<Record<StepKind, Part>> = {
   commit: 'commit',
   rollback: 'rollback',
 };
-/** A node waits for its turn, or is done, after these. */
+/** In these phases a node is idle or done. */
 const restPhases = ['staged', 'committed', 'skipped', 'rolled-back', 'failed'];
 
 const leastWaitMs = 1_000;
@@ -63,6 +64,8 @@ export function timelineOf(record: UpdateRecord, events: readonly UpdateEvent[])
   const lanes = new Map<string, Lane>();
   const open = new Map<string, Stretch>();
   const marks: Mark[] = [];
+  /** The last observation of each wait, by segment. */
+  const waits = new Map<Stretch, Map<string, string>>();
   let lastMs = 0;
 
   const end = (nodeId: string, atMs: number): void => {
@@ -71,25 +74,34 @@ export function timelineOf(record: UpdateRecord, events: readonly UpdateEvent[])
     open.delete(nodeId);
   };
   const begin = (nodeId: string, part: Part, atMs: number): void => {
-    // Tried again: it is the same part of its way.
+    // A retry continues the same segment.
     if (open.get(nodeId)?.part === part) return;
     end(nodeId, atMs);
     const stretch: Stretch = { part, fromMs: atMs, toMs: atMs, waitedFor: [] };
     open.set(nodeId, stretch);
     lanes.get(nodeId)?.stretches.push(stretch);
   };
+  const noteWait = (stretch: Stretch | undefined, waiting: NonNullable<UpdateEvent['waiting']>): void => {
+    if (stretch === undefined) return;
+    const latest = waits.get(stretch) ?? new Map<string, string>();
+    const what = describeWait(waiting);
+    // Deleting first moves a repeated wait to the end.
+    latest.delete(what);
+    waits.set(stretch, latest.set(what, `${what}: ${waiting.seen}`));
+    stretch.waitedFor = [...latest.values()];
+  };
 
   for (const [nodeId, phase] of phases) lanes.set(nodeId, { nodeId, phase, stretches: [] });
   const whole: Lane = { nodeId: '', phase: '', stretches: [] };
   lanes.set('', whole);
   for (const event of events) {
-    // Two leaders, two clocks: nothing happens before what was told before it.
+    // The clocks of two leaders may differ, so an event is never placed before its predecessor.
     lastMs = Math.max(lastMs, Date.parse(event.at) - beganMs || 0);
     const { nodeId, kind, text } = event;
     if (kind === 'leader') marks.push({ atMs: lastMs, kind, text });
     if (kind === 'failure') marks.push({ atMs: lastMs, kind, text: nodeId === null ? text : `${nodeId}: ${text}` });
     if (event.step?.kind === 'revert') marks.push({ atMs: lastMs, kind: 'asked', text });
-    // Whatever is done ends a wait in which nobody had anything to do.
+    // Any action ends a wait of the whole update.
     if (kind !== 'waiting') end('', lastMs);
     if (event.waiting !== undefined && open.size === 0) begin('', 'wait', lastMs);
     if (event.waiting !== undefined && open.has('')) noteWait(open.get(''), event.waiting);
@@ -103,15 +115,8 @@ export function timelineOf(record: UpdateRecord, events: readonly UpdateEvent[])
   }
   const endedMs = record.endedAt === '' ? lastMs : Math.max(lastMs, Date.parse(record.endedAt) - beganMs);
   for (const nodeId of [...open.keys()]) end(nodeId, endedMs);
-  // Moments between two nodes are no waits.
+  // Short gaps between two nodes do not count as waits.
   whole.stretches = whole.stretches.filter(({ fromMs, toMs }) => toMs - fromMs >= leastWaitMs);
   if (whole.stretches.length === 0) lanes.delete('');
   return { updateId: record.id, totalMs: Math.max(1, endedMs), lanes: [...lanes.values()], marks };
-}
-
-/** The last words on each thing that is waited for. */
-function noteWait(stretch: Stretch | undefined, { what, seen }: NonNullable<UpdateEvent['waiting']>): void {
-  if (stretch === undefined) return;
-  const others = stretch.waitedFor.filter((words) => !words.startsWith(`${what}: `));
-  stretch.waitedFor = [...others, `${what}: ${seen}`];
 }

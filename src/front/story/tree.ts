@@ -1,4 +1,4 @@
-/** What people are shown, as data: made where the cluster is asked, and drawn by Preact, there as text or in a browser. */
+/** Markup as plain data. The server builds it, and Preact renders it on the server or in the browser. */
 import { type ComponentType, h, type VNode } from 'preact';
 
 export interface Shape {
@@ -6,10 +6,10 @@ export interface Shape {
   attributes?: Record<string, unknown>;
   children?: Tree[];
 }
-/** Text is text: nothing in it is ever read as markup. */
+/** A string is always text and is never parsed as markup. */
 export type Tree = string | Shape | readonly Tree[] | null;
 
-/** @param instead by tag: draws those of that name its own way, or returns null for the usual one */
+/** @param instead returns a custom component for an element, or null to render it normally */
 export function draw(
   tree: Tree,
   instead: (shape: Shape) => ComponentType<Record<string, unknown>> | null = () => null,

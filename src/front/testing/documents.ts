@@ -1,4 +1,6 @@
-/** What a cluster answers in tests of the faces: three nodes, a plan, an update and its story. Change what a test is about. */
+/**
+ * Cluster responses for tests of the front ends: three nodes, a plan, an update and its events. Tests override fields.
+ */
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import type { UpdateEvent } from '../../cluster/update/event.ts';
 import { defaultOptions } from '../../cluster/update/options.ts';

@@ -1,4 +1,4 @@
-/** A world for one command or tool: outputs that are kept, a clock that jumps, a cluster that answers what the test says. */
+/** A fake environment for one command or tool: captured output, a fake clock, and a scripted cluster. */
 import type { Control } from '../../cluster/control/control-api.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -6,7 +6,7 @@ import type { Context, Output, OutputFailure } from '../context.ts';
 import type { Session } from '../session.ts';
 import { fakePlan, fakeRecord, fakeStatus, newVersion, story } from './documents.ts';
 
-/** Every method answers as for a good update; give those that shall not. */
+/** Every method responds as in a successful update, unless `change` overrides it. */
 function fakeControl(change: Partial<Control> = {}): Control {
   return {
     status: async () => fakeStatus(),
@@ -43,7 +43,7 @@ export function fakeSession(control: Partial<Control> = {}, change: Partial<Sess
   };
 }
 
-/** Time passes only in `sleep`, which takes none. */
+/** `sleep` advances the time and returns immediately. */
 export function fakeClock(): Clock & { advance(ms: number): void } {
   let now = 1000;
   let ids = 0;
