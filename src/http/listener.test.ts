@@ -22,7 +22,7 @@ async function certified(clusterId: string, ca = createCa(clusterId)) {
   return tlsFromPem({ ca: trusted, cert, key });
 }
 
-it('on loopback answers whoever is there, and says no more than it should', async () => {
+it('the HTTP listener on loopback needs no certificate, checks the Host header, and hides error details', async () => {
   const listener = await listenHttp({ listen: '127.0.0.1:0', tls: await certified('c'), revoked: good, routes });
   const ask = async (path: string, method = 'GET'): Promise<[number, string]> => {
     const response = await fetch(`http://${listener.address}${path}`, { method });
@@ -30,9 +30,9 @@ it('on loopback answers whoever is there, and says no more than it should', asyn
   };
   try {
     expect(await ask('/metrics?x=1')).toEqual([200, 'all is well']);
-    expect(await ask('/metrics', 'POST')).toEqual([405, 'only GET\n']);
-    expect(await ask('/../etc/passwd')).toEqual([404, 'there is: /metrics /broken\n']);
-    // A page of somebody else's, whose name he has made mean this host.
+    expect(await ask('/metrics', 'POST')).toEqual([405, 'method not allowed: use GET\n']);
+    expect(await ask('/../etc/passwd')).toEqual([404, 'not found; available paths: /metrics /broken\n']);
+    // DNS rebinding: another site points its own name at this host.
     const askAs = (host: string): Promise<number | undefined> =>
       new Promise((resolve) => {
         const headers = { host };
@@ -44,14 +44,14 @@ it('on loopback answers whoever is there, and says no more than it should', asyn
     for (const name of ['localhost', '127.0.0.1:80', '127.1.2.3', '[::1]:80']) {
       expect(await askAs(name), name).toBe(200);
     }
-    expect(await ask('/broken')).toEqual([500, 'it cannot be told now\n']);
+    expect(await ask('/broken')).toEqual([500, 'internal error\n']);
   } finally {
     listener.close();
   }
 });
 
-it('elsewhere answers certificates of the cluster, as long as they are not revoked', async () => {
-  // Loopback as well, in words that are not taken for it: what holds there holds for any other address.
+it('the HTTP listener on other addresses requires an unrevoked certificate of the cluster', async () => {
+  // This is loopback too, but in a notation that the listener treats like any other address.
   const host = '[::ffff:127.0.0.1]';
   const ca = await createCa('c');
   const tls = await certified('c', Promise.resolve(ca));

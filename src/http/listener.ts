@@ -1,4 +1,4 @@
-/** Serves what may be read over HTTP: on loopback to whoever is on the host, elsewhere to certificates of the cluster. */
+/** The daemon's HTTP listener. On loopback it serves any local client; elsewhere it requires a cluster certificate. */
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
@@ -18,9 +18,9 @@ export interface ListenerDeps {
   revoked: Pick<Revoked, 'refusal'>;
   /** By path. */
   routes: Readonly<Record<string, Route>>;
-  /** What answers at every other path, whatever the method. Default: nothing. */
+  /** Handles all other paths, with any method. Default: none. */
   others?: (request: IncomingMessage, response: ServerResponse) => Promise<void>;
-  /** Connections at once. Default 32: a scrape needs one. */
+  /** Maximum concurrent connections. Default 32; a scrape needs one. */
   connectionsMost?: number;
 }
 
@@ -30,7 +30,7 @@ export interface HttpListener {
   close(): void;
 }
 
-/** For a request to come and an answer to go, ms. */
+/** Time allowed for receiving a request. */
 const timeoutMs = 10_000;
 
 /** Throws ClusterError 'unavailable' when the address cannot be listened on. */
@@ -43,18 +43,19 @@ export async function listenHttp(deps: ListenerDeps): Promise<HttpListener> {
     const route = routes[path];
     if (refused !== null) return plain(response, 403, refused);
     if (route === undefined && others !== undefined) return others(request, response);
-    if (request.method !== 'GET') return plain(response, 405, 'only GET');
-    if (route === undefined) return plain(response, 404, `there is: ${Object.keys(routes).join(' ')}`);
+    if (request.method !== 'GET') return plain(response, 405, 'method not allowed: use GET');
+    if (route === undefined)
+      return plain(response, 404, `not found; available paths: ${Object.keys(routes).join(' ')}`);
     await route(response);
   };
   const serve = (request: IncomingMessage, response: ServerResponse): void => {
-    answer(request, response).catch(() => plain(response, 500, 'it cannot be told now'));
+    answer(request, response).catch(() => plain(response, 500, 'internal error'));
   };
   const server = isLoopback(host) ? createServer(serve) : secure(tls, serve);
   server.maxConnections = connectionsMost;
   server.requestTimeout = timeoutMs;
   server.headersTimeout = timeoutMs;
-  const port = await listenAt(server, listen, 'see who uses it, or choose another one in the configuration');
+  const port = await listenAt(server, listen, 'check which process uses the address, or configure another one');
   return {
     address: listen.replace(/\d+$/, String(port)),
     close: () => {
@@ -71,17 +72,17 @@ function secure(tls: Tls, serve: (request: IncomingMessage, response: ServerResp
   return server as unknown as Server;
 }
 
-/** Another name for this host's loopback is another site's, which has a browser here look for it. null: it was meant. */
+/** Refuses a Host header that is not loopback, to prevent DNS rebinding. Returns the reason, or null to accept. */
 function nameOf({ headers }: IncomingMessage): string | null {
   const name = (headers.host ?? '').replace(/:\d+$/, '');
-  return isLoopback(name.replace(/^\[|\]$/g, '')) ? null : 'ask by the address of this host, or by localhost';
+  return isLoopback(name.replace(/^\[|\]$/g, '')) ? null : 'invalid Host header: use localhost or a loopback address';
 }
 
-/** null: whoever has a certificate of this cluster may look. */
+/** Returns the reason to refuse, or null. Every valid certificate of this cluster has read access. */
 function refusalOf(socket: TLSSocket, tls: Tls, revoked: ListenerDeps['revoked']): string | null {
   const certificate = socket.getPeerCertificate();
   const identity = identityOfAltName(certificate.subjectaltname);
-  if (identity?.clusterId !== tls.identity.clusterId) return 'this certificate is of another cluster';
+  if (identity?.clusterId !== tls.identity.clusterId) return 'this certificate belongs to another cluster';
   return revoked.refusal(certificate)?.message ?? null;
 }
 

@@ -34,7 +34,7 @@ async function scrape(
 const began = '2026-02-01T00:00:00.000Z';
 
 describe('/metrics', () => {
-  it('of who leads has the whole cluster: margin, nodes by status, stragglers, quarantine', async () => {
+  it('of the leader covers the cluster: quorum margin, nodes by status, stragglers, quarantine', async () => {
     const old = { ...newVersion, buildHash: '0'.repeat(64) };
     const nodes = fakeStatus().nodes.map((node, at) => ({
       ...node,
@@ -53,7 +53,7 @@ describe('/metrics', () => {
     ]);
   });
 
-  it('says how far the nodes of the running update are', async () => {
+  it('counts the nodes of the running update by phase', async () => {
     const tasks = [fakeTask('n1'), fakeTask('n2', { phase: 'trial' }), fakeTask('n3', { phase: 'trial' })];
     const of = await scrape({ status: async () => fakeStatus({ update: fakeRecord({ tasks }) }) });
     expect(of('update_nodes').filter((line) => !line.endsWith(' 0'))).toEqual([
@@ -62,7 +62,7 @@ describe('/metrics', () => {
     ]);
   });
 
-  it('of any other node speaks of that node alone, and asks nobody', async () => {
+  it('of any other node covers only that node, and does not query the cluster', async () => {
     let asked = 0;
     const count = async (): Promise<never> => {
       asked += 1;
@@ -79,7 +79,7 @@ describe('/metrics', () => {
     ]);
   });
 
-  it('counts what has ended, by outcome and by what broke', async () => {
+  it('counts finished updates by outcome, and failures by kind', async () => {
     const failure = {
       nodeId: 'n2',
       kind: 'start',
@@ -97,14 +97,14 @@ describe('/metrics', () => {
     expect(of('updates_total')).toContain('claudecluster_updates_total{outcome="rolled-back"} 1');
     const failures = of('update_failures_total');
     expect(failures).toContain('claudecluster_update_failures_total{kind="start"} 1');
-    // There from the start, so that their first one is a growth.
+    // Counters start at 0, so that the first failure shows as an increase.
     expect(failures).toContain('claudecluster_update_failures_total{kind="health"} 0');
     expect(of('update_step_duration_seconds_count')).toContain(
       'claudecluster_update_step_duration_seconds_count{step="stage"} 1',
     );
   });
 
-  it('has what its probe saw of the store, where one runs', async () => {
+  it('includes the results of the write probe if it is enabled', async () => {
     const probe = { gapsMs: [200, 210, 3_000], lastMsAgo: 500, longestMs: 90_000 };
     const of = await scrape({}, { leads: false, probe });
     expect(of('probe_last')).toEqual([
@@ -118,7 +118,7 @@ describe('/metrics', () => {
     expect((await scrape())('probe_l')).toEqual([]);
   });
 
-  it('leaves out what the cluster does not say now, and is there all the same', async () => {
+  it('omits cluster metrics while the cluster is unavailable, and still responds', async () => {
     const silent = async (): Promise<never> => {
       throw new ClusterError('unavailable', 'no quorum');
     };
@@ -127,28 +127,25 @@ describe('/metrics', () => {
   });
 });
 
-it.each(['grafana/claudecluster.json', 'prometheus/alerts.yaml'])(
-  '%s asks for nothing that there is none of',
-  async (file) => {
-    const text = readFileSync(new URL(`../../contrib/${file}`, import.meta.url), 'utf8');
-    const asked = new Set(text.match(/(?<!externalLabels\.)\bclaudecluster_[a-z_]+\b(?!:)/g));
-    const { cluster } = fakeStatus();
-    const status = fakeStatus({
-      cluster: { ...cluster, store: { bytes: 1, quotaBytes: 2 } },
-      backup: { last: { id: 'b', nodeId: 'n1', at: began, revision: 1 }, problem: null },
-    });
-    for (const node of status.nodes.slice(0, 1)) node.clockAheadMs = -10_800_000;
-    const failed = fakeTask('n2', { durations: { drain: 50 }, failure: { kind: 'start' } as never });
-    const of = await scrape({
-      status: async () => status,
-      ended: async () => [fakeRecord({ tasks: [failed] })],
-    });
-    const other = await scrape(
-      {},
-      { trial: { healthyInMs: 500, commitInMs: 1_000 }, probe: { gapsMs: [], lastMsAgo: 1, longestMs: 1 } },
-    );
-    const all = [...of(''), ...other('')].map((line) => /^\w+/.exec(line)?.[0]);
-    expect([...asked].filter((name) => !all.includes(name))).toEqual([]);
-    expect(asked.size).toBeGreaterThan(8);
-  },
-);
+it.each(['grafana/claudecluster.json', 'prometheus/alerts.yaml'])('%s uses only metrics that exist', async (file) => {
+  const text = readFileSync(new URL(`../../contrib/${file}`, import.meta.url), 'utf8');
+  const asked = new Set(text.match(/(?<!externalLabels\.)\bclaudecluster_[a-z_]+\b(?!:)/g));
+  const { cluster } = fakeStatus();
+  const status = fakeStatus({
+    cluster: { ...cluster, store: { bytes: 1, quotaBytes: 2 } },
+    backup: { last: { id: 'b', nodeId: 'n1', at: began, revision: 1 }, problem: null },
+  });
+  for (const node of status.nodes.slice(0, 1)) node.clockAheadMs = -10_800_000;
+  const failed = fakeTask('n2', { durations: { drain: 50 }, failure: { kind: 'start' } as never });
+  const of = await scrape({
+    status: async () => status,
+    ended: async () => [fakeRecord({ tasks: [failed] })],
+  });
+  const other = await scrape(
+    {},
+    { trial: { healthyInMs: 500, commitInMs: 1_000 }, probe: { gapsMs: [], lastMsAgo: 1, longestMs: 1 } },
+  );
+  const all = [...of(''), ...other('')].map((line) => /^\w+/.exec(line)?.[0]);
+  expect([...asked].filter((name) => !all.includes(name))).toEqual([]);
+  expect(asked.size).toBeGreaterThan(8);
+});

@@ -1,4 +1,4 @@
-/** What Prometheus is told: of the node that is asked, and of the whole cluster by who leads it. No label grows with time. */
+/** Prometheus metrics. Every node reports on itself, and the leader also on the cluster. Label sets are bounded. */
 import { Counter, collectDefaultMetrics, Gauge, Histogram, type OpenMetricsContentType, Registry } from 'prom-client';
 import type { ClusterStatus } from '../cluster/control/status.ts';
 import { failureKinds } from '../cluster/update/failure.ts';
@@ -6,27 +6,30 @@ import type { UpdateRecord } from '../cluster/update/record.ts';
 import { type TaskPhase, taskTransitions } from '../cluster/update/states.ts';
 import type { VersionInfo } from '../ports/releases.ts';
 
-/** Of the node that is asked. */
+/** The state of the scraped node. */
 export interface NodeFacts {
   healthy: boolean;
-  /** Does it lead the cluster? Then it speaks for all of it. */
+  /** True on the leader, which also reports cluster metrics. */
   leads: boolean;
   /** ISO 8601. */
   certificateUntil: string;
-  /** What the guard gives the trial yet, ms: to be healthy (null: it was), and to be committed; null: there is none. */
+  /** Time until the guard's deadlines: to become healthy (null once it was) and to commit. Null without a trial. */
   trial: { healthyInMs: number | null; commitInMs: number } | null;
   /** ISO 8601, by the wall clock. */
   now: string;
-  /** Of its probe: times between two writes to the store that came through, since the last scrape, how long ago the last one was, and the longest time of the last five minutes; null: it has none. */
+  /**
+   * Results of the write probe, or null if it is disabled: the gaps between successful store writes since the last
+   * scrape, the age of the last write, and the longest gap of the last five minutes.
+   */
   probe: { gapsMs: number[]; lastMsAgo: number | null; longestMs: number | null } | null;
 }
 
 export interface MetricsDeps {
   version: Pick<VersionInfo, 'version' | 'buildHash'>;
   node(): NodeFacts;
-  /** This one and `quarantined` are asked of who leads. All throw ClusterError. */
+  /** This and `quarantined` are called only on the leader. All three queries throw ClusterError. */
   status(): Promise<ClusterStatus>;
-  /** Updates that have ended since the last call while this node led them. */
+  /** Updates that finished under this leader since the last call. */
   ended(): Promise<UpdateRecord[]>;
   quarantined(): Promise<number>;
 }
@@ -35,17 +38,17 @@ const statuses = ['active', 'draining', 'offline', 'pending_approval'] as const;
 const taskPhases = Object.keys(taskTransitions) as TaskPhase[];
 const outcomes = ['committed', 'rolled-back', 'reverted', 'failed'] as const;
 const timedSteps = ['stage', 'drain', 'activate', 'health', 'stability', 'commit', 'rollback'] as const;
-/** Of steps, s: from a drain to a large release over a slow line. */
+/** Buckets for step durations, from a quick drain to a large release over a slow connection. */
 const stepSeconds = [0.1, 0.5, 1, 2, 5, 10, 30, 60, 120, 300, 600];
 
-/** Without a write, s. */
+/** Buckets for gaps between writes. */
 const gapSeconds = [0.1, 0.25, 0.5, 1, 2, 5, 10, 30, 60];
 
 const seconds = (iso: string): number => Date.parse(iso) / 1_000;
 
 export interface Metrics {
   contentType: string;
-  /** The text of one scrape. Never rejects: what the cluster does not say now is left out. */
+  /** Renders one scrape. Never rejects: values that are unavailable are omitted. */
   render(): Promise<string>;
 }
 
@@ -60,50 +63,50 @@ export function createMetrics(deps: MetricsDeps): Metrics {
   const info = gauge('build_info', 'The release that this node runs; always 1.', ['version', 'build_hash']);
   info.set({ version: deps.version.version, build_hash: deps.version.buildHash.slice(0, 12) }, 1);
   const own = {
-    healthy: gauge('node_healthy', 'Does this node say that it is healthy?'),
-    leads: gauge('node_leads', 'Does this node lead the cluster? Only who does tells of the cluster as a whole.'),
-    certificate: gauge('certificate_expiry_timestamp_seconds', 'When the certificate of this node ends.'),
-    deadline: gauge('trial_deadline_timestamp_seconds', 'When the guard of this node ends the trial that is on.'),
+    healthy: gauge('node_healthy', 'Whether this node reports itself as healthy.'),
+    leads: gauge('node_leads', 'Whether this node is the leader. Only the leader reports cluster metrics.'),
+    certificate: gauge('certificate_expiry_timestamp_seconds', 'When the certificate of this node expires.'),
+    deadline: gauge(
+      'trial_deadline_timestamp_seconds',
+      'When the guard rolls back the current trial unless it is committed.',
+    ),
     healthyBy: gauge(
       'trial_health_deadline_timestamp_seconds',
-      'When the guard of this node ends the trial that is on, if the build is not healthy by then.',
+      'When the guard rolls back the current trial unless the node is healthy.',
     ),
   };
-  const nodes = gauge('nodes', 'Nodes by how they are.', ['status']);
-  const phases = gauge('update_nodes', 'Nodes of the running update, by how far they are.', ['phase']);
+  const nodes = gauge('nodes', 'Nodes by status.', ['status']);
+  const phases = gauge('update_nodes', 'Nodes of the running update by phase.', ['phase']);
   const cluster = {
     voters: gauge('voters', 'Voters of the Raft group.'),
     healthy: gauge('voters_healthy', 'Voters that are healthy.'),
     margin: gauge('quorum_margin', 'How many more voters may fail before the quorum is lost.'),
-    ill: gauge('nodes_unhealthy', 'Nodes that are there and not healthy.'),
-    stragglers: gauge(
-      'stragglers',
-      'Nodes that run another release than the one of the cluster, while no update runs.',
-    ),
-    running: gauge('update_running', 'Does an update run?'),
-    waited: gauge('update_wait_seconds', 'How long the update has waited for the present thing.'),
-    limit: gauge('update_wait_limit_seconds', 'How long it will wait for that at most; 0: until somebody acts.'),
-    quarantined: gauge('quarantined_releases', 'Builds that must not run.'),
-    storeBytes: gauge('store_size_bytes', 'The largest store of a voter.'),
-    storeQuota: gauge('store_quota_bytes', 'What a store may have at most.'),
+    ill: gauge('nodes_unhealthy', 'Nodes that are online but unhealthy.'),
+    stragglers: gauge('stragglers', "Nodes that do not run the cluster's release; 0 during an update."),
+    running: gauge('update_running', 'Whether an update is running.'),
+    waited: gauge('update_wait_seconds', "Duration of the update's current wait."),
+    limit: gauge('update_wait_limit_seconds', "Timeout of the update's current wait; 0 means no timeout."),
+    quarantined: gauge('quarantined_releases', 'Number of quarantined releases.'),
+    storeBytes: gauge('store_size_bytes', 'Largest store size among the voters.'),
+    storeQuota: gauge('store_quota_bytes', 'Maximum size of the store.'),
     backup: gauge('backup_last_success_timestamp_seconds', 'When the store was last backed up.'),
-    backupFailed: gauge('backup_failed', 'Did the last backup fail?'),
+    backupFailed: gauge('backup_failed', 'Whether the last backup failed.'),
   };
-  // Only of those that differ: no more series than there is something to do about.
+  // Only nodes with clock skew get a series, which keeps the number of series low.
   const clocks = gauge(
     'clock_difference_seconds',
-    'By how much the clock of a node is ahead of the other nodes; below 0: behind. Only of nodes that differ by more than a minute.',
+    "How far a node's clock is ahead of the other nodes; negative if behind. Reported only above one minute.",
     ['node'],
   );
   const updates = new Counter({
     name: 'claudecluster_updates',
-    help: 'Updates that have ended while this node led, by how.',
+    help: 'Updates that finished while this node was the leader, by outcome.',
     labelNames: ['outcome'],
     registers,
   });
   const failures = new Counter({
     name: 'claudecluster_update_failures',
-    help: 'Nodes that an update failed on, by what broke.',
+    help: 'Node failures during updates, by kind.',
     labelNames: ['kind'],
     registers,
   });
@@ -114,7 +117,7 @@ export function createMetrics(deps: MetricsDeps): Metrics {
     buckets: stepSeconds,
     registers,
   });
-  // Each update restarts who tells of it: a series that begins with its first value has not grown for anybody who asks.
+  // Every update restarts the daemon. Series start at 0, or Prometheus would not see their first value as an increase.
   for (const outcome of outcomes) updates.inc({ outcome }, 0);
   for (const kind of failureKinds) failures.inc({ kind }, 0);
   for (const step of timedSteps) steps.zero({ step });
@@ -122,12 +125,12 @@ export function createMetrics(deps: MetricsDeps): Metrics {
   lastWrite.remove();
   const longestGap = gauge(
     'probe_longest_write_gap_seconds',
-    "The longest time without a write of this node's probe in the last five minutes.",
+    "Longest gap between writes of this node's probe in the last five minutes.",
   );
   longestGap.remove();
   const writeGaps = new Histogram({
     name: 'claudecluster_probe_write_gap_seconds',
-    help: "Times between two writes of this node's probe that came through.",
+    help: "Gaps between successful writes of this node's probe.",
     buckets: gapSeconds,
     registers,
   });
@@ -161,7 +164,7 @@ export function createMetrics(deps: MetricsDeps): Metrics {
     cluster.ill.set(there.filter(({ healthy }) => !healthy).length);
     const behind = there.filter(({ release }) => status.release !== null && release?.buildHash !== status.release);
     cluster.stragglers.set(status.update === null ? behind.length : 0);
-    // A node that is walked back has a later task: that one counts.
+    // A reverted node has a second task, and the later one counts.
     const now = [...new Map(status.update?.tasks.map(({ nodeId, phase }) => [nodeId, phase])).values()];
     for (const phase of taskPhases) phases.set({ phase }, now.filter((one) => one === phase).length);
     cluster.running.set(Number(status.update !== null));
@@ -182,7 +185,7 @@ export function createMetrics(deps: MetricsDeps): Metrics {
       for (const [step, ms] of Object.entries(durations)) steps.observe({ step }, ms / 1_000);
     }
   };
-  /** Who does not lead any more says nothing of the cluster: what it knew is old. */
+  /** Removes the cluster metrics, so that a former leader does not report stale values. */
   const forgetCluster = (): void => {
     for (const one of Object.values(cluster)) one.remove();
     clocks.reset();

@@ -1,4 +1,4 @@
-/** What a browser gets beside the page itself: made from in-browser/ by scripts/build.js, and a part of the release. */
+/** The page's script and style sheet. scripts/build.js builds them from in-browser/ into the release. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -13,7 +13,7 @@ export interface Asset {
 }
 
 const read = (name: string): string => {
-  // Tests run from the source, beside the release that it was built to.
+  // Tests run from source and use the assets in dist/.
   const dir =
     typeof CLAUDECLUSTER_BUNDLED !== 'undefined'
       ? join(__dirname, 'page')
@@ -21,7 +21,7 @@ const read = (name: string): string => {
   return readFileSync(join(dir, name), 'utf8');
 };
 
-/** null: the page asks for nothing of that name. Throws where the release is not whole. */
+/** Returns null for an unknown path. Throws if the file is missing from the release. */
 export function assetAt(path: string): Asset | null {
   if (path === '/app.css') return { type: 'text/css', text: `${read('page.css')}${pictureStyle}` };
   return path === '/app.js' ? { type: 'text/javascript', text: read('page.js') } : null;

@@ -3,13 +3,13 @@ import { timingSafeEqual } from 'node:crypto';
 import type { Clock } from '../../ports/clock.ts';
 
 const codeMs = 60_000;
-/** Not yet used, at once. */
+/** The maximum number of unused codes. */
 const codesMost = 64;
 
 export interface Codes<T> {
-  /** @param value what it opens */
+  /** Creates a code that can be exchanged for `value`. */
   mint(value: T): string;
-  /** null: it was used, is over a minute old, or was never minted. */
+  /** Returns null if the code is used, expired or unknown. */
   redeem(code: string): T | null;
 }
 

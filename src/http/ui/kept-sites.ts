@@ -1,11 +1,11 @@
-/** The page as each person sees it, kept up as long as he looks, and a little longer. */
+/** Caches each user's site while the user has requests open, and for a short time afterwards. */
 import type { ServerResponse } from 'node:http';
 import { ClusterError } from '../../errors.ts';
 import type { Site } from './site.ts';
 
-/** After the last answer, ms. */
+/** How long a site stays after its last response. */
 const restMs = 60_000;
-/** Each asks the cluster for itself. */
+/** The number is limited, because each site has its own connection to the cluster. */
 const sitesMost = 64;
 
 export interface OwnSite {
@@ -14,14 +14,14 @@ export interface OwnSite {
 }
 
 interface Kept extends OwnSite {
-  /** Answers that are not over. */
+  /** The number of open responses. */
   open: number;
   ending: AbortController;
   rest?: NodeJS.Timeout;
 }
 
 export interface KeptSites {
-  /** The site of that key, made if there is none, for one answer. Throws ClusterError 'unavailable': too many look. */
+  /** Gets or creates the site for `key`, for one response. Throws ClusterError 'unavailable' if the cache is full. */
   use(key: string, make: () => OwnSite, response: ServerResponse): Site;
   end(key: string): void;
   close(): void;
@@ -39,7 +39,9 @@ export function createKeptSites(): KeptSites {
   };
   const add = (key: string, make: () => OwnSite): Kept => {
     if (all.size >= sitesMost) {
-      throw new ClusterError('unavailable', 'too many people look at this page', { next: "try another voter's" });
+      throw new ClusterError('unavailable', 'too many users have this page open', {
+        next: 'use the page of another voter',
+      });
     }
     const kept = { ...make(), open: 0, ending: new AbortController() };
     void kept.site.run(kept.ending.signal);

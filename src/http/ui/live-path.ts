@@ -1,5 +1,5 @@
 /**
- * Where the page hears what changes. A tab may be older than the voter that answers it, after an update: raise the number when an older
- * script could not draw what is sent, and that tab loads itself anew.
+ * The path of the page's event stream. After an update a tab may be older than its voter. Raise the number when an
+ * older script cannot render the messages; such a tab then reloads.
  */
 export const livePath = '/live/2';

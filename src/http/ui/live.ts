@@ -1,4 +1,4 @@
-/** What the visitors see, kept up for all of them by one who asks: it costs the cluster the same for one and for fifty. */
+/** Polls the cluster and streams changes to open pages. One poller serves them all, so fifty cost as much as one. */
 import type { ServerResponse } from 'node:http';
 import type { Control, ReleaseRow, UpdateSummary } from '../../cluster/control/control-api.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
@@ -16,22 +16,25 @@ export interface Picture {
   updates: UpdateSummary[];
   releases: ReleaseRow[];
   notices: Notice[];
-  /** Parts that are the same for all who may do the same: made once. */
+  /** Rendered sections, cached for all users with the same permissions. */
   made: Map<string, string>;
 }
 
-/** Between two looks while somebody looks, ms: while an update runs, whose events are looked at when they come; and else. */
+/** Poll intervals while a page is open, with and without a running update. An update event also triggers a poll. */
 const lookMs = { busy: 1_000, idle: 3_000 };
-/** And no sooner than this after the last one, ms: an update of a thousand nodes has many events. */
+/** The minimum time between polls. An update of a thousand nodes has many events. */
 const calmMs = 150;
-/** Every node is asked what it has on its disk, and whole records are read for the history: so often, and whenever an update begins or ends, ms. */
+/**
+ * The refresh interval for releases and history, which query every node and read whole records. They are also refreshed
+ * when an update starts or ends.
+ */
 const slowlyMs = 15_000;
 /** As many as are kept by default (`history.keep`). */
 const historyRows = 50;
-/** The page loads itself anew then, and says what is to be done, if anything is. */
+/** Makes the page reload. It then shows the login form if necessary. */
 export const over = 'event: over\ndata: \n\n';
 
-/** What is asked of the cluster for it. */
+/** The part of the control API that the poller uses. */
 export type LiveControl = Pick<
   Control,
   'status' | 'listNotices' | 'listUpdates' | 'listReleases' | 'getUpdate' | 'watch'
@@ -41,11 +44,11 @@ export interface Live {
   /** Throws ClusterError when the cluster does not answer. */
   look(): Promise<Picture>;
   /**
-   * Tells this visitor whatever changes, until he goes, or `isOver`: his login has ended.
-   * @param render makes his parts: by id, as they are sent
+   * Streams changes to a user until the connection closes or `isOver` reports that the login has ended.
+   * @param render returns the user's messages by section ID
    */
   follow(response: ServerResponse, render: (picture: Picture) => Record<string, string>, isOver?: () => boolean): void;
-  /** Until `signal` aborts. Never rejects. */
+  /** Polls until `signal` aborts. Never rejects. */
   run(signal: AbortSignal): Promise<void>;
 }
 
@@ -53,14 +56,14 @@ export function createLive({ control }: { control: LiveControl }, clock: Clock):
   const visitors = new Map<ServerResponse, (picture: Picture) => void>();
   let story: { id: string; events: UpdateEvent[] } = { id: '', events: [] };
   let slow: (Pick<Picture, 'updates' | 'releases' | 'record'> & { running: string; atMs: number }) | null = null;
-  /** Ends the pause between two looks. */
+  /** Ends the pause between two polls. */
   let wake = new AbortController();
   let watched: { id: string; stop: AbortController } | null = null;
 
   const look = async (): Promise<Picture> => {
     const [status, notices] = await Promise.all([
       control.status(),
-      // An older build keeps none.
+      // 0.1.0 has no notifications.
       control.listNotices(historyRows).catch(() => []),
     ]);
     const running = status.update?.id ?? '';
@@ -79,7 +82,7 @@ export function createLive({ control }: { control: LiveControl }, clock: Clock):
     return { status, updates, notices, releases, record, timeline: timelineOf(record, events), made };
   };
 
-  /** Its next event ends the pause. A watch that breaks is begun anew at the next look. */
+  /** Triggers a poll at each event of the update. A broken watch restarts at the next poll. */
   const watch = ({ id, lastEvent }: UpdateRecord): void => {
     if (watched?.id === id) return;
     watched?.stop.abort();
@@ -102,7 +105,7 @@ export function createLive({ control }: { control: LiveControl }, clock: Clock):
       response.once('close', () => visitors.delete(response));
       visitors.set(response, (picture) => {
         if (isOver()) return void response.end(over);
-        // Who does not read what he was sent gets no more until he has.
+        // A slow client gets no more data until it has caught up.
         if (response.writableNeedDrain) return;
         for (const [id, message] of Object.entries(render(picture))) {
           if (sent.get(id) === message) continue;
@@ -119,7 +122,7 @@ export function createLive({ control }: { control: LiveControl }, clock: Clock):
       while (!signal.aborted) {
         wake = new AbortController();
         if (visitors.size > 0) {
-          // Where nobody answers, the page says by itself that nothing is heard.
+          // If the cluster does not respond, the page shows its own warning about stale data.
           const picture = await look().catch(() => null);
           if (picture !== null) for (const tell of visitors.values()) tell(picture);
           isBusy = picture?.record?.endedAt === '';

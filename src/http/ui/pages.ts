@@ -1,8 +1,8 @@
-/** Whole pages around the parts, each good to read without a script. */
+/** The HTML documents around the sections. All are readable without JavaScript. */
 import { documentOf, html } from '../../front/story/html.ts';
 import type { Tree } from '../../front/story/tree.ts';
 
-/** Nothing but what this server sends runs, loads or is asked; no other site may frame it. */
+/** The Content-Security-Policy: scripts, styles and requests are limited to this server, and framing is forbidden. */
 export const policy =
   "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
@@ -13,7 +13,7 @@ const page = (title: string, body: Tree): string =>
 export const loginPage = (said: string): string =>
   page(
     'claudecluster: log in',
-    html`<main><h1>claudecluster</h1><p>${said || 'The command `claudecluster ui` prints an address that opens this page. Its code is good once.'}</p><form id="login" method="post" action="/login"><label>Code <input id="code" name="code" autocomplete="off" /></label> <button>Log in</button></form></main>`,
+    html`<main><h1>claudecluster</h1><p>${said || 'Run `claudecluster ui` to get a login link. Each link works once.'}</p><form id="login" method="post" action="/login"><label>Code <input id="code" name="code" autocomplete="off" /></label> <button>Log in</button></form></main>`,
   );
 
 export const overview = (
@@ -23,8 +23,8 @@ export const overview = (
 ): string =>
   page(
     `claudecluster ${cluster}`,
-    html`<header><h1>${cluster}</h1><p>As ${who}</p>${mayLeave ? html`<form method="post" action="/logout"><button>Log out</button></form>` : null}<p id="stale" class="stale" role="alert" hidden>Nothing was heard for 15 seconds: what is shown may be old.</p></header>
-<main><h2>Now</h2><section id="now">${parts.now}</section><h2>Update</h2><section id="update">${parts.update}</section><section id="story">${parts.story}</section><h2>History</h2><section id="history">${parts.history}</section><h2>Releases</h2><section id="releases">${parts.releases}</section></main>`,
+    html`<header><h1>${cluster}</h1><p>User: ${who}</p>${mayLeave ? html`<form method="post" action="/logout"><button>Log out</button></form>` : null}<p id="stale" class="stale" role="alert" hidden>No data received for 15 seconds. This page may be out of date.</p></header>
+<main><h2>Status</h2><section id="now">${parts.now}</section><h2>Update</h2><section id="update">${parts.update}</section><section id="story">${parts.story}</section><h2>History</h2><section id="history">${parts.history}</section><h2>Releases</h2><section id="releases">${parts.releases}</section></main>`,
   );
 
 export const onePage = (title: string, body: Tree): string =>

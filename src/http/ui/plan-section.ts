@@ -5,11 +5,14 @@ import { releaseText } from '../../front/render/text.ts';
 import { html } from '../../front/story/html.ts';
 import type { Tree } from '../../front/story/tree.ts';
 
-/** @param token goes with what the visitor asks; null: he begins no update here, and gets the command for it */
+/**
+ * An update plan, with the button or the command that starts exactly this plan.
+ * @param token the CSRF token, or null to show the command because the user cannot start updates here
+ */
 export function planSection(plan: UpdatePlan, token: string | null): Tree {
   const { target, order, refusals, leaderMoves, notes } = plan;
   const row = (node: UpdatePlan['order'][number], at: number): Tree => {
-    const then = node.left || (node.skip ? 'there already' : releaseText(target));
+    const then = node.left || (node.skip ? 'up to date' : releaseText(target));
     return html`<tr><td>${at + 1}</td><th scope="row">${node.nodeId}</th><td>${node.role}</td><td>${releaseText(node.from)}</td><td>${then}</td></tr>`;
   };
   const list = (title: string, texts: readonly string[]): Tree | null =>
@@ -20,9 +23,9 @@ export function planSection(plan: UpdatePlan, token: string | null): Tree {
   const command = `claudecluster update ${target.buildHash.slice(0, 12)} --plan ${plan.planHash.slice(0, 12)}`;
   const begin =
     token === null
-      ? html`<p>To begin exactly this update, on a machine with your certificate: <code>${command}</code></p>`
-      : html`<form method="post" action="/start"><input type="hidden" name="token" value="${token}" /><input type="hidden" name="release" value="${target.buildHash}" /><input type="hidden" name="plan" value="${plan.planHash}" /><button data-ask="Update ${order.length} nodes to ${releaseText(target)}?">Begin this update</button></form>`;
-  return html`<p>To <strong>${releaseText(target)}</strong>: ${plan.healthyVoters} of ${plan.voters} voters healthy, ${plan.quorum} needed. It takes ${formatDuration(plan.bestMs)} at best and ${formatDuration(plan.worstMs)} at worst, and moves at most ${formatBytes(plan.bytesAtMost)} to each node.</p>
-<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">#</th><th scope="col">Node</th><th scope="col">Role</th><th scope="col">Runs</th><th scope="col">Then</th></tr></thead><tbody>${order.map(row)}</tbody></table></div>
-${list('The leader moves', leaderMoves)}${list('Notes', notes)}${list('It may not begin', refused)}${refused.length === 0 ? begin : null}`;
+      ? html`<p>To start this plan, run this on a machine with your certificate: <code>${command}</code></p>`
+      : html`<form method="post" action="/start"><input type="hidden" name="token" value="${token}" /><input type="hidden" name="release" value="${target.buildHash}" /><input type="hidden" name="plan" value="${plan.planHash}" /><button data-ask="Update ${order.length} nodes to ${releaseText(target)}?">Start this update</button></form>`;
+  return html`<p>To <strong>${releaseText(target)}</strong>: ${plan.healthyVoters} of ${plan.voters} voters healthy, ${plan.quorum} needed. It takes ${formatDuration(plan.bestMs)} at best and ${formatDuration(plan.worstMs)} at worst, and transfers at most ${formatBytes(plan.bytesAtMost)} to each node.</p>
+<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">#</th><th scope="col">Node</th><th scope="col">Role</th><th scope="col">Current</th><th scope="col">Target</th></tr></thead><tbody>${order.map(row)}</tbody></table></div>
+${list('Leader changes', leaderMoves)}${list('Notes', notes)}${list('Refused', refused)}${refused.length === 0 ? begin : null}`;
 }

@@ -3,22 +3,27 @@ import { textOf } from '../../front/story/html.ts';
 import { fakeRecord, fakeStatus } from '../../front/testing/documents.ts';
 import { nowSection } from './sections.ts';
 
-const waiting = { nodeId: null, what: 'an operator to resume', seen: 'canary n2 is well', waitedMs: 0, atMostMs: 0 };
-const stuck = fakeRecord({ outcome: 'failed', operatorMust: 'the way back stopped at n2: see its log' });
+const waiting = { nodeId: null, what: 'an operator to resume', seen: 'canary n2 is healthy', waitedMs: 0, atMostMs: 0 };
+const stuck = fakeRecord({ outcome: 'failed', operatorMust: 'the revert stopped at n2: see its log' });
 const [first, ...others] = fakeStatus().nodes;
 
-describe('what needs somebody', () => {
-  it('is an update that waits for an operator, before anything else', () => {
+describe('the list of required actions on the page', () => {
+  it('includes an update that waits for an operator', () => {
     const running = fakeRecord({ state: 'running', outcome: null, endedAt: '', waiting });
     const text = textOf(nowSection(fakeStatus({ update: running }), running));
-    expect(text).toContain('waits for an operator to resume: canary n2 is well');
-    expect(text).not.toContain('Nothing needs anybody');
+    expect(text).toContain('is waiting for an operator to resume: canary n2 is healthy');
+    expect(text).not.toContain('No action required');
   });
 
-  it('is what the last update left to do, until it is done', () => {
+  it('recognises a wait for an operator by its code, whatever its text', () => {
+    const running = fakeRecord({ waiting: { ...waiting, code: 'operator', what: 'approval' } });
+    expect(textOf(nowSection(fakeStatus({ update: running }), running))).toContain('canary n2 is healthy');
+  });
+
+  it('includes the action that the last update requires, until the nodes are repaired', () => {
     const ill = { ...first, healthy: false, reasons: ['no quorum'] } as never;
     const text = textOf(nowSection(fakeStatus({ nodes: [ill, ...others] }), stuck));
-    expect(text).toContain('the way back stopped at n2');
-    expect(textOf(nowSection(fakeStatus(), stuck))).toContain('Nothing needs anybody');
+    expect(text).toContain('the revert stopped at n2');
+    expect(textOf(nowSection(fakeStatus(), stuck))).toContain('All healthy. No action required');
   });
 });

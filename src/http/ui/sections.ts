@@ -5,7 +5,7 @@ import type { ReleaseRow, UpdateSummary } from '../../cluster/control/control-ap
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
 import type { Notice } from '../../cluster/notices/notice.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import { anOperator } from '../../cluster/update/step.ts';
+import { describeWait, waitCode } from '../../cluster/update/waits.ts';
 import { formatDuration } from '../../front/duration.ts';
 import { releaseText, short } from '../../front/render/text.ts';
 import { html } from '../../front/story/html.ts';
@@ -17,16 +17,16 @@ import type { Tree } from '../../front/story/tree.ts';
 const lateDays = 7;
 
 /**
- * What the last update left for a person to do, while a node shows that it is not done: one is not well, or runs something else. Who has
- * mended it need not tell this page.
+ * The action that the last update requires, as long as a node is unhealthy or runs another release. It disappears after
+ * the repair, without an acknowledgement.
  */
 function leftToDo({ nodes, release, update }: ClusterStatus, last: UpdateRecord | null): string[] {
   if (update !== null || last === null || !last.operatorMust) return [];
   const isMended = nodes.every((node) => node.healthy && (release === null || node.release?.buildHash === release));
-  return isMended ? [] : [`Update ${last.id} left something to do: ${last.operatorMust}`];
+  return isMended ? [] : [`Update ${last.id} requires action: ${last.operatorMust}`];
 }
 
-/** What somebody has to do, or should know; none: all is well. */
+/** Problems that need an operator's attention. Empty if all is healthy. */
 function needs(status: ClusterStatus): string[] {
   const { cluster, nodes, byHand, backup, update, updateProblem } = status;
   const found: string[] = [];
@@ -35,60 +35,61 @@ function needs(status: ClusterStatus): string[] {
     found.push(
       `The quorum is lost: ${cluster.healthyVoters} of ${cluster.voters} voters are healthy, ${cluster.quorum} are needed.`,
     );
-  else if (margin === 0 && cluster.voters > 1) found.push('One more voter that fails costs the quorum.');
-  if (cluster.leader === null) found.push('Nobody leads the cluster.');
+  else if (margin === 0 && cluster.voters > 1) found.push('The cluster loses quorum if one more voter fails.');
+  if (cluster.leader === null) found.push('The cluster has no leader.');
   if (isNearlyFull(cluster.store))
     found.push(
-      'The store is nearly full: make room before it takes no more (docs/troubleshooting.md, "The store is full").',
+      'The store is nearly full: free space before it rejects writes (docs/troubleshooting.md, "The store is full").',
     );
-  if (update?.waiting?.what === anOperator)
-    found.push(`Update ${update.id} waits for ${anOperator}: ${update.waiting.seen}.`);
+  if (update?.waiting && waitCode(update.waiting) === 'operator')
+    found.push(`Update ${update.id} is waiting for ${describeWait(update.waiting)}: ${update.waiting.seen}.`);
   if (updateProblem !== undefined) found.push(`${updateProblem.message}. ${updateProblem.next ?? ''}`);
   for (const node of nodes) {
     const { nodeId, status: is, healthy, reasons, certificate } = node;
-    if (is === 'pending_approval') found.push(`${nodeId} waits for an operator: claudecluster nodes approve ${nodeId}`);
+    if (is === 'pending_approval')
+      found.push(`${nodeId} is waiting for approval: claudecluster nodes approve ${nodeId}`);
     else if (is === 'offline') found.push(`${nodeId} is offline.`);
     else if (!healthy && node.trial === null)
-      found.push(`${nodeId} is not healthy: ${reasons.join('; ') || 'it does not say why'}`);
+      found.push(`${nodeId} is not healthy: ${reasons.join('; ') || 'no reason reported'}`);
     if (certificate !== undefined && certificate.daysLeft < lateDays)
       found.push(`The certificate of ${nodeId} has ${Math.floor(certificate.daysLeft)} days left.`);
   }
   if (byHand !== undefined)
-    found.push(`${byHand.nodeId} is out of service by hand (${byHand.updateId}) since ${byHand.at}.`);
+    found.push(`Voter hold: ${byHand.nodeId} is out of service (${byHand.updateId}) since ${byHand.at}.`);
   if (backup?.problem) found.push(`The last backup failed on ${backup.problem.nodeId}: ${backup.problem.seen}`);
   return found;
 }
 
-/** @param last the update that runs, or the last one */
+/** @param last the running update, or else the latest one */
 export function nowSection(status: ClusterStatus, last: UpdateRecord | null): Tree {
   const { cluster, nodes, release } = status;
   const found = [...leftToDo(status, last), ...needs(status)];
   const list =
     found.length === 0
-      ? html`<p class="well">✓ Nothing needs anybody.</p>`
+      ? html`<p class="well">✓ All healthy. No action required.</p>`
       : html`<ul class="needs">${found.map((text) => html`<li>${text}</li>`)}</ul>`;
   return html`${list}
 <dl><dt>Quorum</dt><dd>${cluster.healthyVoters} of ${cluster.voters} voters healthy, ${cluster.quorum} needed</dd><dt>Leader</dt><dd>${cluster.leader ?? 'none'}</dd><dt>Raft leader</dt><dd>${cluster.raftLeader ?? 'none'}, term ${cluster.term}</dd><dt>Release</dt><dd>${release === null ? 'none committed by an update yet' : short(release)}</dd></dl>
-<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">Node</th><th scope="col">Role</th><th scope="col">Status</th><th scope="col">Health</th><th scope="col">Release</th><th scope="col">Trial</th><th scope="col">Behind</th><th scope="col">Certificate</th><th scope="col">Last heard</th></tr></thead><tbody>${nodes.map((node) => nodeRow(node, cluster.leader))}</tbody></table></div>`;
+<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">Node</th><th scope="col">Role</th><th scope="col">Status</th><th scope="col">Health</th><th scope="col">Release</th><th scope="col">Trial</th><th scope="col">Raft lag</th><th scope="col">Certificate</th><th scope="col">Last seen</th></tr></thead><tbody>${nodes.map((node) => nodeRow(node, cluster.leader))}</tbody></table></div>`;
 }
 
-/** What changes every second would be sent to everybody every second, and says nothing. */
+/** Younger heartbeats show as "just now". An exact age would resend the section to every user each second. */
 const freshMs = 15_000;
 const heard = (msAgo: number | null): string =>
   msAgo === null ? '-' : msAgo < freshMs ? 'just now' : `${formatDuration(msAgo)} ago`;
 
-/** Fewer entries are what a store that works has under way. */
+/** A smaller lag is normal in a busy store. */
 const lagLeast = 100;
 const behind = (lag: number | undefined): string =>
-  lag === undefined ? '-' : lag < lagLeast ? 'no' : `${lag} entries`;
+  lag === undefined ? '-' : lag < lagLeast ? 'none' : `${lag} entries`;
 
-/** How long the node has to be healthy, and to be committed, until it goes back by itself. */
+/** The time left to become healthy and to commit before the node rolls back automatically. */
 function trialCell(trial: NodeStatusView['trial']): Tree | string {
   if (trial === null) return '-';
   const left = (ms: number): Tree => html`<span data-left="${ms}">${formatDuration(ms)}</span>`;
   const { healthyInMs, commitInMs } = trial;
   const healthy = healthyInMs === null ? null : html`${left(healthyInMs)} to be healthy, `;
-  return html`${healthy}${left(commitInMs)} to prove itself`;
+  return html`${healthy}${left(commitInMs)} to commit`;
 }
 
 function nodeRow(node: NodeStatusView, leader: string | null): Tree {
@@ -99,34 +100,34 @@ function nodeRow(node: NodeStatusView, leader: string | null): Tree {
   return html`<tr><th scope="row">${nodeId}${nodeId === leader ? ' ★' : ''}</th><td>${role}</td><td>${status}</td><td>${status === 'offline' ? '-' : health}</td><td>${releaseText(release)}</td><td>${trialCell(trial)}</td><td>${behind(node.lag)}</td><td>${certificate === undefined ? '-' : `${Math.floor(certificate.daysLeft)} days`}</td><td>${heard(lastSeenMsAgo)}</td></tr>`;
 }
 
-/** @param may the visitor steer it? `token` goes with what he asks */
+/** @param may the CSRF token if the user may control the update, otherwise null */
 export function updateSection(record: UpdateRecord | null, may: { token: string } | null): Tree {
-  if (record === null) return html`<p>No update was ever recorded.</p>`;
+  if (record === null) return html`<p>No updates recorded.</p>`;
   const { id, state, outcome, target, waiting, requested, endedAt } = record;
   const waits =
     waiting === null || endedAt !== ''
       ? null
-      : html`<p>Waits for ${waiting.what}: ${waiting.seen}${waiting.atMostMs === 0 ? '' : html`, at most <span data-left="${waiting.atMostMs - waiting.waitedMs}">${formatDuration(waiting.atMostMs - waiting.waitedMs)}</span> more`}.</p>`;
+      : html`<p>Waiting for ${describeWait(waiting)}: ${waiting.seen}${waiting.atMostMs === 0 ? '' : html`, at most <span data-left="${waiting.atMostMs - waiting.waitedMs}">${formatDuration(waiting.atMostMs - waiting.waitedMs)}</span> more`}.</p>`;
   const buttons = may === null || endedAt !== '' ? null : steering(id, may.token, requested);
-  return html`<p data-event="${record.lastEvent}"><strong>${id}</strong> to ${releaseText(target)}: ${outcome ?? state}${requested === null ? '' : `, ${requested} asked for`}</p>${waits}${buttons}`;
+  return html`<p data-event="${record.lastEvent}"><strong>${id}</strong> to ${releaseText(target)}: ${outcome ?? state}${requested === null ? '' : `, ${requested} requested`}</p>${waits}${buttons}`;
 }
 
-/** Apart from what counts down: it changes with its events only, and is sent to everybody then. */
+/** The timeline is separate from the countdowns, so that it is sent only when an event changes it. */
 export function storySection(record: UpdateRecord | null, timeline: Timeline | null): Tree {
   if (record === null || timeline === null) return html``;
   const { id, startedBy, startedAt, endedAt, operatorMust } = record;
   const ended = endedAt === '' ? null : html`, ended ${whenOf(endedAt)}`;
-  const must = operatorMust ? html`<p><strong>An operator must:</strong> ${operatorMust}</p>` : null;
-  return html`<p>Begun by ${startedBy || 'nobody named'} ${whenOf(startedAt)}${ended}.</p>${must}<div class="scroll" tabindex="0">${pictureOf(timeline, `What each node does in ${id}, and when`, false)}</div>${inWords(timeline)}${gapOf(record)}${failureOf(record)}`;
+  const must = operatorMust ? html`<p><strong>Action required:</strong> ${operatorMust}</p>` : null;
+  return html`<p>Started by ${startedBy || 'unknown'} ${whenOf(startedAt)}${ended}.</p>${must}<div class="scroll" tabindex="0">${pictureOf(timeline, `Timeline of ${id} by node`, false)}</div>${inWords(timeline)}${gapOf(record)}${failureOf(record)}`;
 }
 
 function gapOf({ writeGap }: UpdateRecord): Tree | null {
   if (writeGap === undefined) return null;
   const { ms, nodeId, probes } = writeGap;
-  return html`<p>The longest time without a write to the store: ${formatDuration(ms)}, seen by ${nodeId} (of ${probes} that probe).</p>`;
+  return html`<p>Longest gap between store writes: ${formatDuration(ms)}, seen by ${nodeId} (probes: ${probes}).</p>`;
 }
 
-/** The picture for who has no mouse, or does not see it: what each node did, how long, and what was waited for. */
+/** The timeline as text for keyboards and screen readers: each node's steps, durations and waits. */
 function inWords({ lanes, marks }: Timeline): Tree {
   const lane = ({ nodeId, phase, stretches }: Timeline['lanes'][number]): Tree => {
     const did = stretches.map(({ part, fromMs, toMs, waitedFor }) => {
@@ -137,14 +138,14 @@ function inWords({ lanes, marks }: Timeline): Tree {
   };
   const mark = ({ atMs, text }: Timeline['marks'][number]): Tree =>
     html`<li>after ${formatDuration(atMs)}: ${text}</li>`;
-  return html`<details><summary>The same in words</summary><ul>${lanes.map(lane)}${marks.map(mark)}</ul></details>`;
+  return html`<details><summary>Timeline as text</summary><ul>${lanes.map(lane)}${marks.map(mark)}</ul></details>`;
 }
 
 const words = {
-  pause: 'Stop between two nodes',
-  resume: 'Go on',
-  abort: 'Stop now: a node on trial goes back',
-  revert: 'Walk the updated nodes back',
+  pause: 'Pause before the next node',
+  resume: 'Resume the update',
+  abort: 'Stop now and roll back any node on trial',
+  revert: 'Return the updated nodes to their previous releases',
 } as const;
 
 function steering(id: string, token: string, requested: UpdateRecord['requested']): Tree {
@@ -153,7 +154,7 @@ function steering(id: string, token: string, requested: UpdateRecord['requested'
       ? (['resume', 'abort', 'revert'] as const)
       : (['pause', 'resume', 'abort', 'revert'] as const);
   const button = (action: keyof typeof words): Tree =>
-    html`<button name="action" value="${action}" title="${words[action]}" data-ask="${words[action]}. Sure?">${action}</button> `;
+    html`<button name="action" value="${action}" title="${words[action]}" data-ask="${words[action]}?">${action}</button> `;
   return html`<form method="post" action="/steer"><input type="hidden" name="token" value="${token}" /><input type="hidden" name="update" value="${id}" />${able.map(button)}</form>`;
 }
 
@@ -163,18 +164,18 @@ function failureOf({ failure }: UpdateRecord): Tree | null {
   const lines =
     evidence.length === 0
       ? null
-      : html`<p>Its last words (text of the build, not ours):</p><pre>${evidence.join('\n')}</pre>`;
+      : html`<p>Last output of the release (untrusted text):</p><pre>${evidence.join('\n')}</pre>`;
   return html`<h3>${nodeId} failed</h3><p>${kind}: ${seen}. ${next}</p>${lines}`;
 }
 
-/** @param may the visitor see who changed what? */
+/** @param may whether the user may read the audit log */
 export function historySection(updates: readonly UpdateSummary[], notices: readonly Notice[], may: boolean): Tree {
   const line = ({ at, text }: Notice): Tree => html`<li>${whenOf(at)} ${text}</li>`;
   const list =
     notices.length === 0
       ? null
-      : html`<details><summary>What else happened</summary><ul>${notices.map(line)}</ul></details>`;
-  const who = may ? html`<p><a href="/changes">Who changed what</a></p>` : null;
+      : html`<details><summary>Notifications</summary><ul>${notices.map(line)}</ul></details>`;
+  const who = may ? html`<p><a href="/changes">Audit log</a></p>` : null;
   return html`${updatesTable(updates)}${list}${who}`;
 }
 
@@ -191,7 +192,7 @@ function outcomeOf(outcome: UpdateSummary['outcome']): Tree | null {
 const tookMs = ({ startedAt, endedAt }: UpdateSummary): number => Date.parse(endedAt) - Date.parse(startedAt);
 
 function updatesTable(updates: readonly UpdateSummary[]): Tree {
-  if (updates.length === 0) return html`<p>No update yet.</p>`;
+  if (updates.length === 0) return html`<p>No updates yet.</p>`;
   const row = (update: UpdateSummary): Tree => {
     const { id, outcome, state, target, startedBy, startedAt, endedAt, writeGapMs } = update;
     const [took, gap] = [endedAt === '' ? undefined : tookMs(update), writeGapMs].map((ms) =>
@@ -199,13 +200,13 @@ function updatesTable(updates: readonly UpdateSummary[]): Tree {
     );
     return html`<tr><th scope="row"><a href="/updates/${id}">${id}</a></th><td>${outcomeOf(outcome) ?? state}</td><td>${releaseText(target)}</td><td>${startedBy || '-'}</td><td>${whenOf(startedAt)}</td><td>${took}</td><td>${gap}</td></tr>`;
   };
-  return html`<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">Update</th><th scope="col">Outcome</th><th scope="col">Release</th><th scope="col">By</th><th scope="col">Began</th><th scope="col">Took</th><th scope="col">No write for</th></tr></thead><tbody>${updates.map(row)}</tbody></table></div>${plotOf(updates)}`;
+  return html`<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">Update</th><th scope="col">Outcome</th><th scope="col">Release</th><th scope="col">By</th><th scope="col">Started</th><th scope="col">Duration</th><th scope="col">Write gap</th></tr></thead><tbody>${updates.map(row)}</tbody></table></div>${plotOf(updates)}`;
 }
 
-/** With fewer there is no line to see. */
+/** Fewer points show no trend. */
 const plottedLeast = 3;
 
-/** What the table says, for who wants to see it grow; a browser draws it (in-browser/plot.ts). */
+/** The data of the table as a chart, which the browser draws (in-browser/plot.ts). */
 function plotOf(updates: readonly UpdateSummary[]): Tree {
   const ended = updates.filter(({ startedAt, endedAt }) => startedAt !== '' && endedAt !== '').toReversed();
   if (ended.length < plottedLeast) return null;
@@ -214,23 +215,23 @@ function plotOf(updates: readonly UpdateSummary[]): Tree {
     ended.map((update) => tookMs(update) / 1_000),
     ended.map(({ writeGapMs }) => (writeGapMs === undefined ? null : writeGapMs / 1_000)),
   ];
-  const says = 'How long updates took, and how long nobody could write to the store meanwhile';
-  return html`<figure><figcaption>${says}</figcaption><div role="img" aria-label="${says}: as in the table" data-points="${JSON.stringify(points)}"></div></figure>`;
+  const says = 'Duration of each update and its longest gap between store writes';
+  return html`<figure><figcaption>${says}</figcaption><div role="img" aria-label="${says}: same data as the table" data-points="${JSON.stringify(points)}"></div></figure>`;
 }
 
 const evidenceSchema = z.looseObject({ evidence: z.array(z.string()).min(1) });
 
-/** Why nobody may run it, and what it said last, where the visitor may read that. */
+/** The reason for a quarantine, and the release's last output if the user may read it. */
 function quarantineOf({ why, by, evidence }: NonNullable<ReleaseRow['quarantine']>): Tree {
   const { data } = evidenceSchema.safeParse(evidence);
   const words =
     data === undefined
       ? null
-      : html`<details><summary>Its last words</summary><pre>${data.evidence.join('\n')}</pre></details>`;
-  return html`<span class="bad">✗ in quarantine: ${why} (${by})</span>${words}`;
+      : html`<details><summary>Last output</summary><pre>${data.evidence.join('\n')}</pre></details>`;
+  return html`<span class="bad">✗ quarantined: ${why} (${by})</span>${words}`;
 }
 
-/** @param may the visitor update to one of them? */
+/** @param may whether the user may plan updates */
 export function releasesSection(
   releases: readonly ReleaseRow[],
   { backup, release }: ClusterStatus,
@@ -239,20 +240,20 @@ export function releasesSection(
   const row = (one: ReleaseRow): Tree => {
     const { buildHash, version, gitCommit, onNodes, runningOn, quarantine } = one;
     const why = quarantine === null ? null : quarantineOf(quarantine);
-    const now = buildHash === release ? html`<span class="good">✓ the cluster's</span>` : null;
-    const plan = may && quarantine === null ? html`<a href="/plan/${buildHash}">what an update would do</a>` : null;
+    const now = buildHash === release ? html`<span class="good">✓ current</span>` : null;
+    const plan = may && quarantine === null ? html`<a href="/plan/${buildHash}">show plan</a>` : null;
     return html`<tr><th scope="row">${version} ${short(buildHash)}</th><td>${gitCommit}</td><td>${runningOn.length}</td><td>${onNodes.length}</td><td>${why ?? now ?? '-'}</td><td>${plan}</td></tr>`;
   };
-  return html`<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">Release</th><th scope="col">Commit</th><th scope="col">Run by</th><th scope="col">On disk of</th><th scope="col">State</th><th scope="col">Plan</th></tr></thead><tbody>${releases.map(row)}</tbody></table></div>${backupsOf(backup)}`;
+  return html`<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">Release</th><th scope="col">Commit</th><th scope="col">Running on</th><th scope="col">Stored on</th><th scope="col">State</th><th scope="col">Plan</th></tr></thead><tbody>${releases.map(row)}</tbody></table></div>${backupsOf(backup)}`;
 }
 
 function backupsOf(backup: ClusterStatus['backup']): Tree {
   const { last = null, earlier = [] } = backup ?? {};
-  if (last === null) return html`<p>No backup of the store was made yet.</p>`;
+  if (last === null) return html`<p>The store has no backup yet.</p>`;
   const line = ({ at, nodeId }: typeof last): Tree => html`<li>${whenOf(at)} on ${nodeId}</li>`;
   const before =
     earlier.length === 0
       ? null
-      : html`<details><summary>Backups before that one</summary><ul>${earlier.map(line)}</ul></details>`;
+      : html`<details><summary>Earlier backups</summary><ul>${earlier.map(line)}</ul></details>`;
   return html`<p>Last backup of the store: ${whenOf(last.at)} on ${last.nodeId}.</p>${before}`;
 }

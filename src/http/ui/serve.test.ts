@@ -9,9 +9,9 @@ afterEach(() => {
   for (const ui of open.splice(0)) ui.close();
 });
 
-it('two pages in one browser leave each other logged in', async () => {
+it('two `claudecluster ui` pages in one browser keep separate logins', async () => {
   const session = fakeSession({ status: async () => fakeStatus() });
-  /** A browser has one jar for a host, whatever the port. */
+  /** A browser shares cookies between all ports of a host. */
   const jar = new Map<string, string>();
   const go = async (url: URL, code?: string): Promise<string> => {
     const cookie = [...jar].map(([name, value]) => `${name}=${value}`).join('; ');

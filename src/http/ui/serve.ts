@@ -1,6 +1,6 @@
 /**
- * The page of a cluster, on loopback, by whoever's certificate `claudecluster ui` was called with: what it asks and orders, that
- * person asks and orders, and the cluster judges it as ever.
+ * Serves the page on loopback for `claudecluster ui`. All requests to the cluster use the certificate of the user who
+ * ran the command, and the cluster authorises them as usual.
  */
 
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
@@ -14,16 +14,16 @@ import { createSite, guardHeaders, send, sendAsset, sendProblem } from './site.t
 import { createTickets } from './tickets.ts';
 
 export interface UiOptions {
-  /** Of 127.0.0.1; 0 takes a free one. */
+  /** The port on 127.0.0.1; 0 picks a free one. */
   port: number;
-  /** As the certificate says: "operator/ann". */
+  /** The identity from the certificate, such as "operator/ann". */
   who: string;
-  /** May he steer updates? The cluster asks itself as well. */
+  /** Whether the user may control updates. The cluster checks this too. */
   steers: boolean;
 }
 
 export interface Ui {
-  /** With a code that opens it once, within a minute. */
+  /** Returns a login URL that works once, within a minute. */
   url(): string;
   close(): void;
 }
@@ -34,13 +34,14 @@ export async function serveUi(session: Session, clock: Clock, { port, who, steer
   const site = createSite(session, clock, { who });
   const ending = new AbortController();
   let address = '';
-  /** Browsers tell cookies apart by host, not by port: each page has a name of its own. */
+  /** Browsers separate cookies by host, not by port, so each page uses its own cookie name. */
   let cookieName = '';
 
   const serve = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     const { pathname: path } = new URL(request.url ?? '/', 'http://localhost');
-    // Another name for this address is another site, which a browser lets ask in its visitor's name.
-    if (request.headers.host !== address) return send(response, 421, 'text/plain', `this is http://${address}\n`);
+    // Rejecting other host names prevents DNS rebinding.
+    if (request.headers.host !== address)
+      return send(response, 421, 'text/plain', `invalid Host header: use http://${address}\n`);
     if (sendAsset(path, response)) return;
     const form = request.method === 'POST' ? new URLSearchParams(await bodyOf(request)) : null;
     if (path === '/login' && form !== null) {
@@ -56,7 +57,7 @@ export async function serveUi(session: Session, clock: Clock, { port, who, steer
     guardHeaders(response);
     serve(request, response).catch((thrown: unknown) => sendProblem(response, thrown));
   });
-  address = `127.0.0.1:${await listenAt(server, `127.0.0.1:${port}`, 'another one: --port NUMBER')}`;
+  address = `127.0.0.1:${await listenAt(server, `127.0.0.1:${port}`, 'choose another port with --port NUMBER')}`;
   cookieName = `claudecluster-${hostAndPort(address).port}`;
   void site.run(ending.signal);
   return {

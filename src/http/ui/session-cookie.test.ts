@@ -25,19 +25,19 @@ async function open() {
   return { ca, tls, viewer, revoked, clock, session };
 }
 
-it('a session that is open ends when its certificate is revoked', async () => {
+it('a page session ends when its certificate is revoked', async () => {
   const { viewer, revoked, session } = await open();
   revoked.add(new X509Certificate(viewer.cert).serialNumber);
   expect(session.isGood()).toBe(false);
 });
 
-it('and with its certificate', async () => {
+it('a page session ends when its certificate expires', async () => {
   const { clock, session } = await open();
   clock.now = new Date(Date.now() + 86_400_000).toISOString();
   expect(session.isGood()).toBe(false);
 });
 
-it('and when this node trusts its CA no more, but not when it trusts new ones as well', async () => {
+it('a page session survives an added CA, and ends when its own CA is no longer trusted', async () => {
   const { ca, tls, session } = await open();
   const { certPem } = await createCa('c');
   tls.ca = Buffer.from(`${ca.certPem}\n${certPem}`);
@@ -46,7 +46,7 @@ it('and when this node trusts its CA no more, but not when it trusts new ones as
   expect(session.isGood()).toBe(false);
 });
 
-it('a certificate opens nothing without its own key, of whatever kind the other key is', async () => {
+it('a page session requires the key of its certificate, whatever the type of the other key', async () => {
   const { tls, viewer, clock } = await open();
   const keys = [
     generateKeyPairSync('ed25519'),

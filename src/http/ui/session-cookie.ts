@@ -1,4 +1,4 @@
-/** A session with a voter's page: a certificate that does not last, and its key. The cookie is nothing but these two. */
+/** The session cookie of a voter's page. It contains only a short-lived certificate and its key. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import type { PeerCertificate } from 'node:tls';
 import type { Revoked } from '../../grpc/revoked.ts';
@@ -12,7 +12,7 @@ export interface SessionPem {
   key: string;
 }
 
-/** '' for what is no certificate with a key. */
+/** Returns '' if the certificate or the key is malformed. */
 export function cookieFor({ certificate, key }: SessionPem): string {
   try {
     const der = createPrivateKey(key).export({ format: 'der', type: 'pkcs8' });
@@ -23,27 +23,29 @@ export function cookieFor({ certificate, key }: SessionPem): string {
 }
 
 export interface Judge {
-  /** Of this node: whom it trusts, which changes in place when it learns of other CAs, and which cluster it belongs to. */
+  /** This node's cluster identity and trusted CAs. The CAs change in place during a CA rotation. */
   tls: Tls;
   revoked: Pick<Revoked, 'refusal'>;
   clock: Pick<Clock, 'wallIso'>;
 }
 
 export interface PageSession {
-  /** What the cluster is asked with. The cluster judges it itself as well. */
+  /** The credentials for requests to the cluster, which validates them too. */
   tls: Tls;
-  /** Asked at every look of everybody who has the page open: it reads no certificate anew. */
+  /**
+   * Checks that the session is still valid. It runs at every poll for every user, so it avoids parsing certificates.
+   */
   isGood(): boolean;
 }
 
-/** null: that cookie is good for nothing, or not any more. */
+/** Returns null if the cookie is invalid, expired or revoked. */
 export function openSession(cookie: string, { tls, revoked, clock }: Judge): PageSession | null {
   try {
     const [certificate = '', key = ''] = cookie.split('.').map((part) => Buffer.from(part, 'base64url'));
     const shown = new X509Certificate(certificate);
     const cert = shown.toString();
     const own = createPrivateKey({ key: key as Buffer, format: 'der', type: 'pkcs8' });
-    // TLS compares the two only where both are of the same kind, and everybody may have somebody's certificate.
+    // TLS compares key and certificate only if their types match, and certificates are public.
     if (!shown.checkPrivateKey(own)) return null;
     const pem = own.export({ format: 'pem', type: 'pkcs8' });
     const session = tlsFromPem({ ca: tls.ca, cert, key: pem });

@@ -7,7 +7,7 @@ import { fakeStatus } from '../../front/testing/documents.ts';
 import { fakeSession } from '../../front/testing/world.ts';
 import { createSharedLives } from './shared-lives.ts';
 
-/** Somebody who looks, and how often the cluster was asked with his certificate. */
+/** A user of the page, with the number of requests that used this user's certificate. */
 function person() {
   const about = { asked: 0, isRevoked: false };
   const { control } = fakeSession({
@@ -23,7 +23,7 @@ function person() {
   return { control: control as Control, about, said, response };
 }
 
-it('the cluster is asked by one of those who may see the same; who is revoked hears no more, and the others go on', async () => {
+it('users of one role share a poller, which continues for the others when one user is revoked', async () => {
   const clock = steppedClock();
   const lives = createSharedLives(clock);
   const [ann, bob] = [person(), person()];
@@ -42,5 +42,7 @@ it('the cluster is asked by one of those who may see the same; who is revoked he
   await clock.pass(10_000);
   expect(bob.about.asked).toBeGreaterThan(1);
   expect(ann.said.at(-1)).toContain('event: over');
-  expect(lives.join('viewer', bob.control).live, 'who may see less').not.toBe(lives.join('deployer', bob.control).live);
+  expect(lives.join('viewer', bob.control).live, 'a role with fewer permissions').not.toBe(
+    lives.join('deployer', bob.control).live,
+  );
 });

@@ -8,7 +8,7 @@ import type { Clock } from '../../ports/clock.ts';
 import { createLive, type Live, type LiveControl } from './live.ts';
 
 export interface SharedLives {
-  /** @param role what he may see depends on it, and on nothing else */
+  /** @param role alone determines what the user may see */
   join(role: string, control: Control): { live: Live; leave(): void };
 }
 
@@ -43,7 +43,7 @@ export function createSharedLives(clock: Clock): SharedLives {
   };
 }
 
-/** By the first of them whom the cluster still hears. */
+/** Sends each request as the first user that the cluster still accepts. */
 function asked(members: Set<Control>): LiveControl {
   const ask = async <T>(question: (control: Control) => Promise<T>): Promise<T> => {
     for (const one of members) {
@@ -54,7 +54,7 @@ function asked(members: Set<Control>): LiveControl {
         members.delete(one);
       }
     }
-    throw new ClusterError('denied', 'the cluster hears none of those who look');
+    throw new ClusterError('denied', 'the cluster denied all users of this page');
   };
   return {
     status: () => ask((one) => one.status()),

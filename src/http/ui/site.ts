@@ -1,4 +1,4 @@
-/** What a visitor of the page sees and may order, whoever let him in: serve.ts for a person, daemon/compose/page.ts for a wall. */
+/** The routes of the page for an admitted user. serve.ts and voter-page.ts handle the login. */
 import type { ServerResponse } from 'node:http';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -18,37 +18,37 @@ import { planSection } from './plan-section.ts';
 import { historySection, nowSection, releasesSection, storySection, updateSection } from './sections.ts';
 
 export interface SiteOptions {
-  /** As the certificate says: "operator/ann". */
+  /** The identity from the certificate, such as "operator/ann". */
   who: string;
-  /** Is there a login that he may end? Default: no. */
+  /** Whether the user can log out. Default: false. */
   mayLeave?: boolean;
-  /** May he begin updates, where he may steer them? The cluster asks itself as well. Default: yes. */
+  /** Whether a user who may control updates may also start them. The cluster checks this too. Default: true. */
   begins?: boolean;
-  /** Has it ended meanwhile? Default: no. */
+  /** Whether the login has ended. Default: never. */
   isOver?(): boolean;
-  /** Kept up for others as well. Default: his own. */
+  /** A poller shared with other users. Default: a private one. */
   live?: Live;
 }
 
 export interface Asked {
   path: string;
-  /** What was posted; null: it only reads. */
+  /** The posted form, or null for a read. */
   form: URLSearchParams | null;
-  /** Goes with whatever changes something; null: this visitor may change nothing. */
+  /** The CSRF token that every change requires, or null for read-only access. */
   token: string | null;
 }
 
 export interface Site {
   /** Throws ClusterError. */
   answer(asked: Asked, response: ServerResponse): Promise<void>;
-  /** Keeps up what visitors see, until `signal` aborts. Never rejects. */
+  /** Keeps open pages up to date until `signal` aborts. Never rejects. */
   run(signal: AbortSignal): Promise<void>;
 }
 
 const changesShown = 100;
 const actions: readonly ControlAction[] = ['pause', 'resume', 'abort', 'revert'];
 
-/** For every answer: nothing runs, frames, caches or leaks it but what this server has sent. */
+/** Sets the security headers of every response: no foreign scripts, framing, caching or referrers. */
 export function guardHeaders(response: ServerResponse): void {
   response.setHeader('content-security-policy', policy);
   response.setHeader('x-content-type-options', 'nosniff');
@@ -67,22 +67,22 @@ export function send(
   response.end(text);
 }
 
-/** What went wrong, in words; a connection that has its head already is only ended. */
+/** Sends an error page, or closes the connection if the headers were already sent. */
 export function sendProblem(response: ServerResponse, thrown: unknown): void {
   const { message, detail, code } = asClusterError(thrown);
   if (response.headersSent) return void response.destroy();
   const said = html`<p>${message}. ${detail.seen ?? ''}</p><p>${detail.next ?? ''}</p>`;
-  send(response, code === 'denied' ? 403 : 503, 'text/html', onePage('That did not work', said));
+  send(response, code === 'denied' ? 403 : 503, 'text/html', onePage('Request failed', said));
 }
 
-/** Of the page's own, for everybody. true: it was one of them. */
+/** Serves a static asset, which needs no login. Returns false if the path is not an asset. */
 export function sendAsset(path: string, response: ServerResponse): boolean {
   const asset = assetAt(path);
   if (asset !== null) send(response, 200, asset.type, asset.text);
   return asset !== null;
 }
 
-/** Who asks the cluster for the visitor, and in whose name. */
+/** The connection to the cluster that is used on behalf of the user. */
 export type Asks = Pick<Session, 'control' | 'lastChanges'>;
 
 export function createSite(asks: Asks, clock: Clock, options: SiteOptions): Site {
@@ -101,7 +101,7 @@ export function createSite(asks: Asks, clock: Clock, options: SiteOptions): Site
       releases: () => releasesSection(releases, status, may !== null),
     });
   };
-  /** Only the buttons are each one's own, by his token. */
+  /** Only the update section differs per user, because its buttons carry the CSRF token. */
   const messagesFor = (picture: Picture, token: string | null): Record<string, string> => {
     const message = ([id, part]: [string, () => Tree]): [string, string] => {
       const key = `${id} ${id === 'update' ? token : token !== null}`;
@@ -139,21 +139,21 @@ export function createSite(asks: Asks, clock: Clock, options: SiteOptions): Site
         return live.follow(response, (picture) => messagesFor(picture, token), options.isOver);
       }
       if (path === '/') {
-        // His own question, which the leader judges.
+        // A page load uses the user's own certificate, so that the leader authorises it.
         const picture = await own.look();
         const { now, update, story, history, releases } = render(picture);
         const parts = { now: now(), update: update(), story: story(), history: history(), releases: releases() };
         return answerWith(overview(picture.status.cluster.id, options, parts));
       }
       if (path === '/changes' && token !== null) {
-        return answerWith(onePage('Who changed what', changesSection(await lastChanges(asks, changesShown))));
+        return answerWith(onePage('Audit log', changesSection(await lastChanges(asks, changesShown))));
       }
       const [, kind, id = ''] = /^\/(updates|plan)\/([\w-]+)$/.exec(path) ?? [];
       if (kind === 'plan' && token !== null) {
         const plan = await control.plan({ buildHash: id, by: who });
-        return answerWith(onePage('What an update would do', planSection(plan, begins ? token : null)));
+        return answerWith(onePage('Update plan', planSection(plan, begins ? token : null)));
       }
-      if (kind !== 'updates') return answerWith(onePage('There is nothing here', null), 404);
+      if (kind !== 'updates') return answerWith(onePage('Page not found', null), 404);
       const record = await control.getUpdate(id);
       const timeline = timelineOf(record, await eventsOf({ control }, record));
       answerWith(onePage(`Update ${id}`, html`${updateSection(record, null)}${storySection(record, timeline)}`));
@@ -161,4 +161,4 @@ export function createSite(asks: Asks, clock: Clock, options: SiteOptions): Site
   };
 }
 
-const notFromHere = (): ClusterError => new ClusterError('denied', 'this did not come from the page');
+const notFromHere = (): ClusterError => new ClusterError('denied', 'the request did not come from this page');

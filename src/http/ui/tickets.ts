@@ -7,16 +7,18 @@ export const cookieSeconds = cookieMs / 1_000;
 
 export interface Visitor {
   cookie: string;
-  /** Has to come with whatever changes something: another site can send the cookie, and does not know this. */
+  /**
+   * The CSRF token that every change requires. Another site can cause the cookie to be sent, but does not know this.
+   */
   token: string;
 }
 
 export interface Tickets {
   /** A code for the fragment of a URL. */
   mint(): string;
-  /** null: that code is good for nothing. */
+  /** Returns null if the code is invalid. */
   redeem(code: string): Visitor | null;
-  /** Whose cookie that is; null: nobody's any more. */
+  /** The user of a cookie, or null if it is unknown or expired. */
   visitor(cookie: string): Visitor | null;
 }
 

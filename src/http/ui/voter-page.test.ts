@@ -23,7 +23,7 @@ async function certify(ca: Ca, role: Role, { now = new Date(), days = 1 / 3 } = 
 
 const running = fakeRecord({ state: 'running', outcome: null, endedAt: '' });
 
-/** A voter's page, and a visitor with a browser's manners: he keeps his cookie. */
+/** A voter's page, and a client that keeps its cookie like a browser. */
 async function visit({ anonymous = false } = {}) {
   const ca = await createCa('c');
   const asked: string[] = [];
@@ -42,7 +42,7 @@ async function visit({ anonymous = false } = {}) {
       return { ...session, control, close: () => void asked.push('closed') };
     },
     refused: (_peer, why) => void asked.push(`refused: ${why}`),
-    anybody: anonymous ? { asks: session, who: 'whoever comes by' } : null,
+    anybody: anonymous ? { asks: session, who: 'anonymous' } : null,
   });
   const server = createServer((request, response) => void page.answer(request, response));
   const origin = `http://127.0.0.1:${await listenAt(server, '127.0.0.1:0', '')}`;
@@ -74,7 +74,7 @@ async function visit({ anonymous = false } = {}) {
   return { ca, go, bring, logIn, asked, revoked };
 }
 
-it('shows nothing before a login, and what that person may see and order after it, until he logs out', async () => {
+it("a voter's page shows the cluster and accepts actions only between login and logout", async () => {
   const { ca, go, logIn, asked } = await visit();
   const stranger = await go('/');
   expect([stranger.status, stranger.text]).toEqual([200, expect.stringContaining('claudecluster ui --at')]);
@@ -84,7 +84,7 @@ it('shows nothing before a login, and what that person may see and order after i
   const { code, status } = await logIn(await certify(ca, 'deployer'));
   expect(status).toBe(303);
   const { text } = await go('/');
-  expect(text).toContain('As deployer/ann');
+  expect(text).toContain('User: deployer/ann');
   expect(text).toContain('Quorum');
   expect((await go('/login', `code=${code}`)).status, 'that code once more').toBe(403);
 
@@ -96,7 +96,7 @@ it('shows nothing before a login, and what that person may see and order after i
   const order = `action=pause&update=u-1&token=${token}`;
   expect((await go('/steer', order, { 'sec-fetch-site': 'cross-site' })).status).toBe(403);
   expect((await go('/steer', order)).status).toBe(303);
-  const refused = 'refused: a code that was used, is too old, or never was one';
+  const refused = 'refused: used, expired or unknown login code';
   expect(asked).toEqual([refused, 'deployer/ann pause deployer/ann']);
 
   expect((await go('/logout', '')).status).toBe(303);
@@ -104,7 +104,7 @@ it('shows nothing before a login, and what that person may see and order after i
   expect((await go('/')).text).not.toContain('Quorum');
 });
 
-it('the cookie is for this page only, and behind a proxy for HTTPS only', async () => {
+it('the session cookie is HttpOnly and SameSite, and Secure behind an HTTPS proxy', async () => {
   const { ca, logIn } = await visit();
   const viewer = await certify(ca, 'viewer');
   const plain = (await logIn(viewer)).rules;
@@ -112,15 +112,15 @@ it('the cookie is for this page only, and behind a proxy for HTTPS only', async 
   expect((await logIn(viewer, { 'x-forwarded-proto': 'https' })).rules).toMatch(/; Secure$/);
 });
 
-it('a viewer has nothing to press', async () => {
+it("a viewer cannot control an update from a voter's page", async () => {
   const { ca, go, logIn, asked } = await visit();
   await logIn(await certify(ca, 'viewer'));
-  expect((await go('/')).text).toContain('As viewer/ann');
+  expect((await go('/')).text).toContain('User: viewer/ann');
   expect((await go('/steer', 'action=pause&update=u-1&token=')).status).toBe(403);
   expect(asked).toEqual([]);
 });
 
-it('a session ends with its certificate, and when that is revoked', async () => {
+it("a voter's page rejects expired and revoked session certificates", async () => {
   const { ca, go, bring, logIn, revoked } = await visit();
   const session = await certify(ca, 'deployer');
   await logIn(session);
@@ -132,7 +132,7 @@ it('a session ends with its certificate, and when that is revoked', async () => 
   expect((await bring(old)).status).toBe(403);
 });
 
-it('takes sessions of people of this cluster only', async () => {
+it("a voter's page accepts only user certificates of its own cluster", async () => {
   const { ca, go, bring } = await visit();
   expect((await bring(await certify(ca, 'node'))).status, "a node's").toBe(403);
   expect((await bring(await certify(await createCa('c'), 'deployer'))).status, 'of another CA').toBe(403);
@@ -140,17 +140,17 @@ it('takes sessions of people of this cluster only', async () => {
   expect((await go('/session', 'x'.repeat(9_000))).status, 'too much').toBe(403);
 });
 
-it('a tab that is older than the release of this voter loads itself anew', async () => {
+it("a tab that is older than the voter's release reloads", async () => {
   const { ca, go, logIn } = await visit();
   await logIn(await certify(ca, 'viewer'));
   expect((await go('/live')).text).toContain('event: over');
 });
 
-it('where the configuration says so, whoever comes by may read, and no more', async () => {
+it("a voter's page gives anonymous users read-only access if configured", async () => {
   const { go } = await visit({ anonymous: true });
   const { text } = await go('/');
-  expect(text).toContain('As whoever comes by');
-  expect((await go('/login')).text, 'for who has a code').toContain('id="login"');
+  expect(text).toContain('User: anonymous');
+  expect((await go('/login')).text, 'for users with a login code').toContain('id="login"');
   expect(text).not.toContain('<button');
   expect((await go('/steer', 'action=pause&update=u-1&token=')).status).toBe(403);
 });

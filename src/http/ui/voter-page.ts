@@ -1,6 +1,6 @@
 /**
- * The page that a voter serves. Who logs in brings a certificate of eight hours (`claudecluster ui --at`), which becomes his cookie:
- * what he asks, the cluster is asked with that, and judges. This node adds no right of its own.
+ * The page that a voter serves. A user logs in with an eight-hour certificate (`claudecluster ui --at`), which becomes
+ * the cookie. Requests to the cluster use that certificate, so the voter adds none of its own permissions.
  */
 import { createHash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
@@ -22,14 +22,14 @@ import { type Asks, createSite, guardHeaders, send, sendAsset, sendProblem } fro
 
 export interface VoterPageDeps {
   clock: Clock;
-  /** Of this node. */
+  /** This node's credentials. */
   tls: Tls;
   revoked: Pick<Revoked, 'refusal'>;
-  /** Asks the cluster in the name of who has that certificate. */
+  /** Connects to the cluster with a user's certificate. */
   connect(tls: Tls): Asks & { close(): void };
-  /** Somebody tried to log in with what opens nothing here. @param peer address:port */
+  /** Reports a failed login. `peer` is address:port. */
   refused(peer: string, why: string): void;
-  /** What whoever comes by is shown, and under which name; null: nothing without a login. */
+  /** The connection and display name for anonymous users, or null if a login is required. */
   anybody: { asks: Asks; who: string } | null;
 }
 
@@ -40,7 +40,8 @@ export interface VoterPage {
 }
 
 const sessionSchema = z.strictObject({ certificate: z.string(), key: z.string() });
-const howTo = 'To log in, on a machine with your certificate: `claudecluster ui --at` and the address of this page.';
+const howTo =
+  'To log in, run `claudecluster ui --at` with the address of this page on a machine that has your certificate.';
 
 export function createVoterPage({ clock, tls, revoked, connect, refused, anybody }: VoterPageDeps): VoterPage {
   const codes = createCodes<string>(clock);
@@ -62,7 +63,7 @@ export function createVoterPage({ clock, tls, revoked, connect, refused, anybody
     return { site, close };
   };
 
-  /** What `claudecluster ui --at` brings, for the code that it prints; null: that opens nothing here. */
+  /** Exchanges the session from `claudecluster ui --at` for a login code. Returns null if the session is invalid. */
   const admit = (body: string): string | null => {
     const parsed = parseAs(body, sessionSchema);
     const cookie = 'value' in parsed ? cookieFor(parsed.value) : '';
@@ -75,21 +76,21 @@ export function createVoterPage({ clock, tls, revoked, connect, refused, anybody
     const cookie = cookieOf(request, cookieName);
     const body = request.method === 'POST' ? await bodyOf(request) : null;
     if (body !== null) {
-      // Browsers say so when another site has them post.
+      // Browsers mark cross-site posts with this header.
       const from = request.headers['sec-fetch-site'] ?? 'same-origin';
-      if (from !== 'same-origin') throw new ClusterError('denied', 'this did not come from the page');
+      if (from !== 'same-origin') throw new ClusterError('denied', 'the request did not come from this page');
       if (path === '/session') {
         const code = admit(body);
-        if (code === null) refused(peerOf(request.socket), 'no session of this cluster');
+        if (code === null) refused(peerOf(request.socket), 'not a valid session for this cluster');
         return code === null
-          ? send(response, 403, 'text/plain', 'this is no session of this cluster\n')
+          ? send(response, 403, 'text/plain', 'not a valid session for this cluster\n')
           : send(response, 200, 'application/json', JSON.stringify({ code }));
       }
     }
     const form = body === null ? null : new URLSearchParams(body);
     if (path === '/login' && form !== null) {
       const opened = codes.redeem(form.get('code') ?? '');
-      if (opened === null) refused(peerOf(request.socket), 'a code that was used, is too old, or never was one');
+      if (opened === null) refused(peerOf(request.socket), 'used, expired or unknown login code');
       return sendCookie(response, cookieName, opened, howTo);
     }
     const challenge = searchParams.get('challenge') ?? '';

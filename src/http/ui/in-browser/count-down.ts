@@ -5,6 +5,7 @@ import { formatDuration } from '../../../front/duration.ts';
 
 const secondMs = 1_000;
 
+/** Counts down from the remaining time that the server sent. */
 export function CountDown(given: Record<string, unknown>): ComponentChildren {
   const left = Number(given['data-left']);
   const endsMs = useMemo(() => performance.now() + left, [left]);

@@ -3,6 +3,7 @@ import { type ComponentChildren, h } from 'preact';
 
 const minuteMs = 60_000;
 
+/** Shows local time followed by UTC, or only UTC if they are the same. */
 export function LocalTime(given: Record<string, unknown>): ComponentChildren {
   const at = new Date(String(given.datetime));
   const minutes = at.getTimezoneOffset();

@@ -1,6 +1,6 @@
 /**
- * The page in the browser. The server has drawn it; this takes it over as it stands, keeps it as new as the cluster, counts down what
- * runs out, and tells times by the reader's clock.
+ * The page's script. It takes over the server-rendered page, applies live updates, runs countdowns, and shows local
+ * times.
  */
 import { type ComponentType, Fragment, h, render } from 'preact';
 import { draw, type Shape, type Tree } from '../../../front/story/tree.ts';
@@ -9,7 +9,7 @@ import { CountDown } from './count-down.ts';
 import { LocalTime } from './local-time.ts';
 import { Plot } from './plot.ts';
 
-/** A proxy whose voter restarts answers in its own words, and a browser takes that for the end: so soon it is asked again, ms. */
+/** The reconnect delay. While a voter restarts its proxy returns an error, after which the browser does not retry. */
 const againMs = 3_000;
 const staleMs = 15_000;
 
@@ -21,7 +21,7 @@ function instead({ tag, attributes = {} }: Shape): ComponentType<Record<string, 
   return 'data-points' in attributes ? Plot : null;
 }
 
-/** What stays the same stays in its place: a reader's selection, his focus, and the row that he is about to click. */
+/** Keeps unchanged elements, and with them the user's selection, focus and click target. */
 const show = (part: Element, tree: Tree): void => render(h(Fragment, null, draw(tree, instead)), part);
 
 const asItStands = (node: Node): Tree => {
@@ -30,7 +30,7 @@ const asItStands = (node: Node): Tree => {
   return { tag: node.localName, attributes, children: [...node.childNodes].map(asItStands) };
 };
 
-/** The command `claudecluster ui` puts the code behind the address, where it is sent to nobody. */
+/** `claudecluster ui` puts the login code in the URL fragment, which the browser never sends. */
 function logIn(): void {
   const form = find<HTMLFormElement>('login');
   const code = find<HTMLInputElement>('code');
@@ -59,7 +59,7 @@ function follow(stale: HTMLElement): void {
     });
     live.addEventListener('over', () => {
       live.close();
-      // Behind one address there may be voters of two releases: not at once.
+      // The reload is delayed, because voters of two releases may share one address.
       setTimeout(() => location.reload(), againMs);
     });
   };

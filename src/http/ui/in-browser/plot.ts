@@ -6,6 +6,7 @@ import UPlot from 'uplot';
 const high = 180;
 const inSeconds = (_: unknown, value: number | null): string => (value === null ? '-' : `${value} s`);
 
+/** Plots the duration and the longest write gap of past updates. The history table has the same numbers. */
 export function Plot(given: Record<string, unknown>): ComponentChildren {
   const place = useRef<HTMLDivElement>(null);
   const points = String(given['data-points']);
@@ -27,13 +28,13 @@ export function Plot(given: Record<string, unknown>): ComponentChildren {
         scales: { gap: { range: (_, __, most) => [0, Math.max(most, 1)] }, y: { range: (_, __, most) => [0, most] } },
         series: [
           {},
-          { label: 'took', stroke: took, points: { show: true }, value: inSeconds },
-          { label: 'no write for', stroke: gap, dash: [4, 4], points: { show: true }, value: inSeconds, scale: 'gap' },
+          { label: 'duration', stroke: took, points: { show: true }, value: inSeconds },
+          { label: 'write gap', stroke: gap, dash: [4, 4], points: { show: true }, value: inSeconds, scale: 'gap' },
         ],
         axes: [
           axis,
-          { ...axis, label: 'took, s' },
-          { ...axis, label: 'no write for, s', scale: 'gap', side: 1, grid: { show: false } },
+          { ...axis, label: 'duration (s)' },
+          { ...axis, label: 'write gap (s)', scale: 'gap', side: 1, grid: { show: false } },
         ],
       },
       JSON.parse(points) as UPlot.AlignedData,
