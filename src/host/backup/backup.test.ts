@@ -49,16 +49,16 @@ function deps(change: Partial<SaveDeps> & { failAt?: number; at?: string } = {})
 const names = (): string[] => readdirSync(backupsDir(own)).sort();
 
 describe('a backup', () => {
-  it('is there with all that one needs to know of it, for its owner alone', async () => {
-    const made = await saveBackup(deps(), 'by hand', 1000);
-    expect(made).toMatchObject({ clusterId: 'cluster-1', revision: 42, why: 'by hand', sealed: false, bytes: 4128 });
+  it('has a complete manifest and is readable only by its owner', async () => {
+    const made = await saveBackup(deps(), 'manual', 1000);
+    expect(made).toMatchObject({ clusterId: 'cluster-1', revision: 42, why: 'manual', sealed: false, bytes: 4128 });
     expect(listBackups(own)).toEqual([made]);
     const path = join(backupsDir(own), made.file);
     expect(statSync(path).mode & 0o777).toBe(0o600);
     expect(readFileSync(path)).toEqual(snapshot());
   });
 
-  it('that could not be finished leaves nothing, and takes no older one with it', async () => {
+  it('that fails leaves no file and keeps older backups', async () => {
     const rules = { keep: 1, keepMs: 1 };
     const kept = await saveBackup(deps(), 'daily', 1000);
     await expect(saveBackup(deps({ failAt: 2000, rules }), 'daily', 1000)).rejects.toMatchObject({
@@ -69,7 +69,7 @@ describe('a backup', () => {
     expect(names()).toEqual([kept.file, `${kept.id}.json`]);
   });
 
-  it('is sealed for a key that the host has not; a key that is none is no reason to write it in the clear', async () => {
+  it('is sealed with a public key, and is never written in plaintext if the key is invalid', async () => {
     const { publicKey, privateKey } = generateKeyPairSync('ec', {
       namedCurve: 'P-256',
       publicKeyEncoding: { type: 'spki', format: 'pem' },
@@ -92,7 +92,7 @@ describe('a backup', () => {
     expect(names()).toHaveLength(2);
   });
 
-  it('that changed on the disk, was cut off, or lost its manifest is found', async () => {
+  it('fails verification if it is modified, truncated or without a manifest', async () => {
     const { file, id } = await saveBackup(deps(), 'daily', 1000);
     const path = join(backupsDir(own), file);
     const wrong = async (): Promise<string[]> =>
@@ -112,14 +112,14 @@ describe('a backup', () => {
   });
 
   it.each([
-    ['by an etcdctl that has no word for it any more', { etcdctl: '3.6.1' }, 'cannot be checked here: etcdctl 3.6.1'],
+    ['by an etcdctl without snapshot status', { etcdctl: '3.6.1' }, 'cannot be checked here: etcdctl 3.6.1'],
     ['without any tool', {}, 'cannot be checked here: neither'],
-    ['by one of before', { etcdctl: '3.5.16' }, 'etcdctl: {"hash":1}'],
+    ['by an older etcdctl', { etcdctl: '3.5.16' }, 'etcdctl: {"hash":1}'],
     ['by etcdutl beside a newer etcdctl', { etcdctl: '3.6.1', etcdutl: '3.6.1' }, 'etcdutl: {"hash":1}'],
-  ])('is not called damaged %s', async (_, tools, seen) => {
+  ])('is not reported as damaged %s', async (_, tools, seen) => {
     const { file } = await saveBackup(deps(), 'daily', 1000);
     for (const [tool, version] of Object.entries(tools)) {
-      // As 3.6 does it: help, and exit code 0.
+      // Like 3.6, print help and exit with code 0.
       const status = tool === 'etcdctl' && version.startsWith('3.6') ? 'Usage: etcdctl snapshot' : '{"hash":1}';
       const script = `#!/bin/sh\nif [ "$1" = version ]; then echo "${tool} version: ${version}"; else echo '${status}'; fi\n`;
       writeFileSync(join(own, tool), script, { mode: 0o755 });
@@ -130,8 +130,8 @@ describe('a backup', () => {
   });
 });
 
-describe('what is kept', () => {
-  it('are the newest ones, and of those that are too old as many as newer ones have not replaced', async () => {
+describe('backup retention', () => {
+  it('keeps the newest backups, and expired ones until newer ones replace them', async () => {
     const days = ['01', '02', '03', '04', '05'];
     for (const day of days) await saveBackup(deps({ at: `2026-02-${day}T00:00:00.000Z` }), 'daily', 1000);
     expect(listBackups(own).map(({ at }) => at.slice(8, 10))).toEqual(['05', '04', '03']);
@@ -141,26 +141,23 @@ describe('what is kept', () => {
     expect(names()).toHaveLength(4);
   });
 
-  it.each(['2026-04-06', '1970-01-01'])(
-    'are all earlier ones when one is made while the clock says %s',
-    async (day) => {
-      const days = ['2026-02-01', '2026-02-02', '2026-02-03', day];
-      for (const one of days) {
-        const rules = { keep: 4, keepMs: 30 * 86_400_000 };
-        await saveBackup(deps({ at: `${one}T00:00:00.000Z`, rules }), 'daily', 1000);
-      }
-      expect(listBackups(own).map(({ at }) => at.slice(0, 10))).toEqual(days.toReversed());
-    },
-  );
+  it.each(['2026-04-06', '1970-01-01'])('keeps all earlier backups when the clock jumps to %s', async (day) => {
+    const days = ['2026-02-01', '2026-02-02', '2026-02-03', day];
+    for (const one of days) {
+      const rules = { keep: 4, keepMs: 30 * 86_400_000 };
+      await saveBackup(deps({ at: `${one}T00:00:00.000Z`, rules }), 'daily', 1000);
+    }
+    expect(listBackups(own).map(({ at }) => at.slice(0, 10))).toEqual(days.toReversed());
+  });
 });
 
-describe("etcd's own tool", () => {
+describe('the selected etcd snapshot tool', () => {
   it.each([
     ['the one beside the etcd that runs, though PATH has an older one', '3.5.16', '3.5.16', '3.4.23', 'beside 3.5.16'],
     ['the one in PATH where that is newer', '3.5.16', '3.4.23', '3.5.1', 'path 3.5.1'],
-    ['none that is newer than the etcd which reads what it makes', '3.4.23', '3.4.23', '3.6.1', 'beside 3.4.23'],
+    ['not newer than the etcd that reads its output', '3.4.23', '3.4.23', '3.6.1', 'beside 3.4.23'],
     ['a newer one where there is no other', '3.4.23', '', '3.5.16', 'path 3.5.16'],
-    ['the newest where nobody knows what runs', null, '3.4.23', '3.5.16', 'path 3.5.16'],
+    ['the newest if the etcd version is unknown', null, '3.4.23', '3.5.16', 'path 3.5.16'],
   ])('is %s', async (_, etcd, beside, path, wanted) => {
     for (const [dir, version] of Object.entries({ beside, path })) {
       mkdirSync(join(own, dir));

@@ -1,30 +1,32 @@
 /**
- * Backups of the store on this node's disk: `data/backups/<id>.db`, `.db.sealed` where a key is configured, and beside each its
- * manifest, which is written last: a file without one was never finished.
+ * Backups of the store on this node's disk: `data/backups/<id>.db`, or `.db.sealed` if a key is configured. Each has a
+ * manifest, which is written last, so a file without a manifest is incomplete.
  */
+import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
+import { open } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { z } from 'zod';
-import { quietly, readTextOrNull, removeStrayTmp } from '../../base/files.ts';
+import { quietly, readTextOrNull, removeStrayTmp, renameDurable, tmpName } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 
 const manifestSchema = z.looseObject({
   id: z.string(),
-  /** Grows with every backup in its directory: a clock may have been wrong. Absent: an older build made it. */
+  /** Increases with every backup in the directory, because the clock may be wrong. Older builds omit it. */
   number: z.int().positive().optional(),
-  /** Name of the file beside it. */
+  /** The name of the backup file in the same directory. */
   file: z.string().regex(/^[A-Za-z0-9-]+\.db(\.sealed)?$/),
   clusterId: z.string(),
-  /** Whose member it is from. */
+  /** The node whose etcd member provided the snapshot. */
   nodeId: z.string(),
-  /** The store's; the snapshot may have a little more. */
+  /** The store revision. The snapshot may be slightly newer. */
   revision: z.number(),
   at: z.string(),
   why: z.string(),
   /** The build that made it. */
   by: z.looseObject({ buildHash: z.string(), version: z.string() }),
   engine: z.string(),
-  /** Of the file as it lies there. */
+  /** The size and hash of the file as stored. */
   bytes: z.number(),
   sha256: z.string(),
   sealed: z.boolean(),
@@ -39,7 +41,7 @@ export function makeBackupsDir(own: string): string {
   return dir;
 }
 
-/** null: none, or one that cannot be read. */
+/** Returns null if the manifest is missing or unreadable. */
 export function readManifest(path: string): BackupManifest | null {
   try {
     return manifestSchema.parse(JSON.parse(readTextOrNull(path) ?? 'null'));
@@ -48,7 +50,7 @@ export function readManifest(path: string): BackupManifest | null {
   }
 }
 
-/** The manifest that belongs to a backup's file, wherever both were copied to. */
+/** Returns the path of a backup's manifest, also after both were copied elsewhere. */
 export const manifestPathOf = (file: string): string =>
   join(dirname(file), basename(file).replace(/\.db(\.sealed)?$/, '.json'));
 
@@ -63,16 +65,16 @@ export function listBackups(own: string): BackupManifest[] {
 }
 
 export interface KeepRules {
-  /** The newest so many, at most. */
+  /** The maximum number of backups to keep. */
   keep: number;
-  /** Older ones go, ms, as newer ones take their place. */
+  /** Backups older than this, in ms, are removed as newer ones replace them. */
   keepMs: number;
 }
 
 /**
- * Removes backups that the rules no longer keep, and what a crash left half done. Their age is by the wall clock, for nothing else
- * outlives a boot. A clock that is wrong makes all earlier backups look old at once, so age alone removes nothing: fewer go than
- * there are backups that are young enough, the oldest first.
+ * Removes expired backups and the leftovers of crashes. Age uses the wall clock, because no other clock survives a
+ * reboot. A wrong clock makes all earlier backups look old at once, so age alone removes nothing: the number removed,
+ * oldest first, stays below the number of recent backups.
  */
 export function pruneBackups(own: string, { keep, keepMs }: KeepRules, nowIso: string): string[] {
   const dir = backupsDir(own);
@@ -82,8 +84,41 @@ export function pruneBackups(own: string, { keep, keepMs }: KeepRules, nowIso: s
   const old = kept.filter(({ at }) => nowMs - Date.parse(at) > keepMs);
   const mayGo = Math.max(0, kept.length - old.length - 1);
   const gone = [...all.slice(kept.length), ...old.slice(Math.max(0, old.length - mayGo))];
-  // The manifest first: what a crash leaves then is a file that nobody takes for a backup.
+  // Remove the manifest first, so that a crash leaves nothing that looks like a valid backup.
   for (const { id, file } of gone) for (const name of [`${id}.json`, file]) quietly(() => rmSync(join(dir, name)));
   removeStrayTmp(dir);
   return gone.map(({ id }) => id);
+}
+
+/**
+ * Writes a snapshot with mode 0600. It appears at `path` only when it is complete and on disk; a failure leaves no file.
+ * @param check receives the temporary path before the rename, and throws to reject the content
+ */
+export async function writeSnapshotFile(
+  path: string,
+  chunks: AsyncIterable<Uint8Array>,
+  check?: (partial: string) => Promise<void>,
+): Promise<{ bytes: number; sha256: string }> {
+  const partial = tmpName(path);
+  const hash = createHash('sha256');
+  let bytes = 0;
+  try {
+    const file = await open(partial, 'wx', 0o600);
+    try {
+      for await (const chunk of chunks) {
+        hash.update(chunk);
+        bytes += chunk.length;
+        await file.writeFile(chunk);
+      }
+      await file.sync();
+    } finally {
+      await file.close();
+    }
+    await check?.(partial);
+    renameDurable(partial, path);
+  } catch (error) {
+    quietly(() => rmSync(partial));
+    throw error;
+  }
+  return { bytes, sha256: hash.digest('hex') };
 }

@@ -1,9 +1,6 @@
-/** Makes one backup: the store's snapshot, through this node's own member, durable before anybody takes it for one. */
-import { createHash } from 'node:crypto';
-import { rmSync } from 'node:fs';
-import { open } from 'node:fs/promises';
+/** Saves a snapshot of the store from this node's etcd member. It is listed as a backup only once it is durable. */
 import { join } from 'node:path';
-import { quietly, renameDurable, tmpName, writeJsonAtomic } from '../../base/files.ts';
+import { writeJsonAtomic } from '../../base/files.ts';
 import { sealChunks } from '../../base/sealed-file.ts';
 import { keys } from '../../base/store-keys.ts';
 import { readPemText } from '../../base/written-text.ts';
@@ -13,7 +10,14 @@ import type { ReleaseRef } from '../../ports/releases.ts';
 import type { SnapshotSource } from '../../ports/snapshots.ts';
 import type { Store } from '../../ports/store.ts';
 import { diskRoom } from '../../release/room.ts';
-import { type BackupManifest, type KeepRules, listBackups, makeBackupsDir, pruneBackups } from './files.ts';
+import {
+  type BackupManifest,
+  type KeepRules,
+  listBackups,
+  makeBackupsDir,
+  pruneBackups,
+  writeSnapshotFile,
+} from './files.ts';
 
 export interface SaveDeps {
   /** Where the daemon writes. */
@@ -21,11 +25,11 @@ export interface SaveDeps {
   nodeId: string;
   /** The build that makes it. */
   release: ReleaseRef;
-  /** Through the same member as `source`: a linearizable read there means that the member has all that was written before. */
+  /** Uses the same etcd member as `source`, so a linearizable read proves that the member has all earlier writes. */
   store: Pick<Store, 'get'>;
   source: SnapshotSource;
   clock: Pick<Clock, 'wallIso' | 'randomId'>;
-  /** PEM of a P-256 key, or a file that has it; undefined: not sealed. */
+  /** A P-256 key in PEM, or the path of one. Without it the backup is not sealed. */
   publicKey?: string | undefined;
   /** Bytes of the disk that stay free. Default: as for releases. */
   reserveBytes?: number | undefined;
@@ -33,9 +37,9 @@ export interface SaveDeps {
 }
 
 /**
- * @param why for people who look at the list
- * @param timeoutMs for the snapshot
- * @throws ClusterError 'unavailable', 'disk', 'config' for a key that cannot be used
+ * @param why the reason, shown in the list of backups
+ * @param timeoutMs the time limit for the snapshot
+ * @throws ClusterError 'unavailable', 'disk', or 'config' for an unusable key
  */
 export async function saveBackup(deps: SaveDeps, why: string, timeoutMs: number): Promise<BackupManifest> {
   const { own, nodeId, clock, release, source, reserveBytes, rules } = deps;
@@ -48,7 +52,10 @@ export async function saveBackup(deps: SaveDeps, why: string, timeoutMs: number)
   try {
     const dir = makeBackupsDir(own);
     await needRoom(own, about, reserveBytes);
-    const written = await writeDurable(join(dir, file), publicKey === undefined ? chunks : seal(chunks, publicKey));
+    const written = await writeSnapshotFile(
+      join(dir, file),
+      publicKey === undefined ? chunks : seal(chunks, publicKey),
+    );
     const by = { buildHash: release.buildHash, version: release.version };
     const whose = { clusterId: clusterIdOf(cluster?.value), nodeId, revision, engine };
     const number = 1 + Math.max(0, ...listBackups(own).map((one) => one.number ?? 0));
@@ -58,13 +65,13 @@ export async function saveBackup(deps: SaveDeps, why: string, timeoutMs: number)
     return manifest;
   } catch (thrown) {
     if (thrown instanceof ClusterError) throw thrown;
-    const next = 'make room on this node, or look at its disk';
+    const next = 'free up disk space on this node, or check its disk';
     const seen = asClusterError(thrown).message;
     throw new ClusterError('disk', 'the backup cannot be written', { nodeId, seen, next }, thrown);
   }
 }
 
-/** As a bootstrap writes it; '' where the store has none. */
+/** Parses the value that bootstrap writes. Returns '' if the store has none. */
 function clusterIdOf(value = '{}'): string {
   const { clusterId = '' } = JSON.parse(value) as { clusterId?: string };
   return clusterId;
@@ -87,10 +94,10 @@ function seal(chunks: AsyncIterable<Uint8Array>, publicKey: string): AsyncIterab
   }
 }
 
-/** Nothing is written in the clear instead. */
+/** An unusable key fails the backup. There is no fallback to plaintext. */
 function badKey(cause: unknown): ClusterError {
   const seen = asClusterError(cause).message;
-  const next = 'docs/operating.md, "Backups", says how to make one';
+  const next = 'to create a key, see "Backups" in docs/operating.md';
   return new ClusterError(
     'config',
     'backup.publicKey cannot be used',
@@ -99,40 +106,13 @@ function badKey(cause: unknown): ClusterError {
   );
 }
 
-/** A backup must not take the room that the store itself needs to go on. */
+/** A backup must not use the disk space that the store needs to keep running. */
 async function needRoom(own: string, bytes: number, reserve: number | undefined): Promise<void> {
   const { freeBytes, reserveBytes } = await diskRoom(own, reserve);
   if (freeBytes - bytes >= reserveBytes) return;
-  throw new ClusterError('disk', 'the disk has no room for a backup', {
+  throw new ClusterError('disk', 'not enough disk space for a backup', {
     seen: `${freeBytes} bytes free`,
-    wanted: `${bytes} bytes for it, and ${reserveBytes} that stay free (diskReserveBytes)`,
-    next: 'make room on this node; fewer backups are kept with a lower backup.keep',
+    wanted: `${bytes} bytes for the backup, plus a reserve of ${reserveBytes} bytes (diskReserveBytes)`,
+    next: 'free up disk space on this node, or lower backup.keep to keep fewer backups',
   });
-}
-
-async function writeDurable(
-  path: string,
-  chunks: AsyncIterable<Uint8Array>,
-): Promise<{ bytes: number; sha256: string }> {
-  const partial = tmpName(path);
-  const hash = createHash('sha256');
-  let bytes = 0;
-  try {
-    const file = await open(partial, 'wx', 0o600);
-    try {
-      for await (const chunk of chunks) {
-        hash.update(chunk);
-        bytes += chunk.length;
-        await file.writeFile(chunk);
-      }
-      await file.sync();
-    } finally {
-      await file.close();
-    }
-    renameDurable(partial, path);
-  } catch (error) {
-    quietly(() => rmSync(partial));
-    throw error;
-  }
-  return { bytes, sha256: hash.digest('hex') };
 }

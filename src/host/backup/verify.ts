@@ -1,8 +1,9 @@
-/** Is a backup what it was when it was made, and a store that etcd would take? */
+/** Verifies that a backup is unchanged and is a valid etcd snapshot. */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { promisify } from 'node:util';
+import { hasMetaMagic, metaMagicEnd } from '../recover/database.ts';
 import { type BackupManifest, manifestPathOf, readManifest } from './files.ts';
 import { snapshotTool, toolEnv } from './tool.ts';
 
@@ -10,7 +11,7 @@ interface Check {
   name: 'manifest' | 'hash' | 'structure' | 'etcd';
   ok: boolean;
   seen: string;
-  /** Nothing on this host could look: that says nothing against the backup. */
+  /** This host has no tool for the check. This does not count as a failure. */
   unchecked?: true;
 }
 
@@ -18,19 +19,17 @@ export interface BackupFinding {
   file: string;
   manifest: BackupManifest | null;
   ok: boolean;
-  /** What was looked at, and what was wrong. */
+  /** The checks that ran, with their results. */
   checks: Check[];
 }
 
-/** etcd ends a snapshot with the SHA-256 of all before it. */
+/** etcd ends a snapshot with the SHA-256 of the preceding bytes. */
 const digestBytes = 32;
-/** Where the first page of its database (bbolt) says what it is. */
-const magic = { at: 16, value: 0xed0cdaed };
 
 interface Read {
   bytes: number;
   sha256: string;
-  /** What is wrong with it as a snapshot of etcd; '' for nothing. */
+  /** Why the file is not a valid etcd snapshot; '' if it is valid. */
   broken: string;
 }
 
@@ -44,22 +43,21 @@ export async function readSnapshot(file: string): Promise<Read> {
   for await (const chunk of createReadStream(file, { highWaterMark: 1 << 20 }) as AsyncIterable<Buffer>) {
     all.update(chunk);
     bytes += chunk.length;
-    if (head.length < magic.at + 4) head = Buffer.concat([head, chunk.subarray(0, magic.at + 4)]);
+    if (head.length < metaMagicEnd) head = Buffer.concat([head, chunk.subarray(0, metaMagicEnd)]);
     held = Buffer.concat([held, chunk]);
     const before = Math.max(0, held.length - digestBytes);
     body.update(held.subarray(0, before));
     held = held.subarray(before);
   }
-  const isDatabase = head.length >= magic.at + 4 && head.readUInt32LE(magic.at) === magic.value;
-  const broken = !isDatabase
-    ? 'no database of etcd'
+  const broken = !hasMetaMagic(head)
+    ? 'not an etcd database'
     : held.equals(body.digest())
       ? ''
-      : 'its own SHA-256 at the end is that of something else';
+      : 'the SHA-256 at the end of the file does not match its content';
   return { bytes, sha256: all.digest('hex'), broken };
 }
 
-/** Never throws: what cannot be read is a finding. */
+/** Never throws: a read error becomes a failed check. */
 export async function verifyBackup(file: string): Promise<BackupFinding> {
   const manifest = readManifest(manifestPathOf(file));
   const checks: Check[] = [];
@@ -68,13 +66,17 @@ export async function verifyBackup(file: string): Promise<BackupFinding> {
   };
   try {
     const read = await readSnapshot(file);
-    check('manifest', manifest === null ? 'there is none beside it, or it cannot be read' : '', 'there');
+    check('manifest', manifest === null ? 'missing or unreadable' : '', 'found');
     if (manifest !== null) {
       const isSame = read.sha256 === manifest.sha256 && read.bytes === manifest.bytes;
-      check('hash', isSame ? '' : `${read.bytes} bytes, SHA-256 ${read.sha256}: not what was written`, read.sha256);
+      check(
+        'hash',
+        isSame ? '' : `${read.bytes} bytes, SHA-256 ${read.sha256}: does not match the manifest`,
+        read.sha256,
+      );
     }
     if (!file.endsWith('.sealed')) {
-      check('structure', read.broken, 'a whole snapshot');
+      check('structure', read.broken, 'an intact snapshot');
       if (read.broken === '') {
         const { wrong, seen, ...more } = await askEtcd(file);
         check('etcd', wrong, seen, more);
@@ -86,7 +88,7 @@ export async function verifyBackup(file: string): Promise<BackupFinding> {
   return { file, manifest, ok: checks.every((one) => one.ok), checks };
 }
 
-/** What etcd's own tool says. */
+/** Runs `snapshot status` with etcd's own tool. */
 async function askEtcd(file: string): Promise<{ wrong: string; seen: string; unchecked?: true }> {
   const found = await snapshotTool();
   if ('none' in found) return { wrong: '', seen: `cannot be checked here: ${found.none}`, unchecked: true };

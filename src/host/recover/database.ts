@@ -4,31 +4,43 @@
  */
 import { closeSync, fsyncSync, openSync, readSync, writeSync } from 'node:fs';
 
-/** Bytes before what a page, and a bucket that has no page of its own, holds. */
+/** The size of a page header, and of the header of an inline bucket. */
 const headerBytes = 16;
 const elementBytes = 16;
 const kinds = { branch: 0x01, leaf: 0x02 };
+const metaMagic = 0xed0cdaed;
+/** How many bytes of a page `hasMetaMagic` needs. */
+export const metaMagicEnd = headerBytes + 4;
+
+/** Returns whether these bytes start a bbolt meta page, as the first bytes of every etcd database and snapshot do. */
+export function hasMetaMagic(page: Buffer): boolean {
+  return page.length >= metaMagicEnd && page.readUInt32LE(headerBytes) === metaMagic;
+}
 
 interface Open {
   fd: number;
   pageBytes: number;
-  /** Where the page of all buckets begins. */
+  /** The offset of the root page, which lists all buckets. */
   root: number;
 }
 
-/** Index of the last entry of etcd's log whose effect the database has. Throws errno errors, and an Error for what is no such database. */
+/**
+ * Returns the index of the last log entry applied to the database. Throws errno errors, or an Error for an invalid
+ * database.
+ */
 export function appliedIndexOf(file: string): number {
   return withDatabase(file, 'r', (db) => {
     const bucket = bucketIn(db, 'meta');
     const value = bucket === null ? null : find(db, bucket, 'consistent_index');
-    if (value === null) throw new Error(`${file} does not say how much of the log it holds`);
+    if (value === null) throw new Error(`${file} does not record its applied log index`);
     return Number(read(db.fd, value.at, 8).readBigUInt64BE());
   });
 }
 
 /**
- * Takes all members, former ones too, out of the database: etcd writes them anew from its log when it starts. `snapshot restore` of 3.4
- * leaves the former group there, and 3.6 would believe it. Returns whether there were any. Throws as `appliedIndexOf`.
+ * Removes all current and former members from the database; etcd rebuilds them from its log at startup. `snapshot
+ * restore` of 3.4 leaves the old members in place, and 3.6 would trust them. Returns whether there were any. Throws
+ * like `appliedIndexOf`.
  */
 export function forgetMembers(file: string): boolean {
   return withDatabase(file, 'r+', (db) => {
@@ -37,7 +49,7 @@ export function forgetMembers(file: string): boolean {
       const page = bucketIn(db, name);
       if (page === null) continue;
       were ||= read(db.fd, page, headerBytes).readUInt16LE(10) > 0;
-      // An empty leaf. Pages below it belong to nothing then, and etcd takes them as free when it opens the file.
+      // Write an empty leaf. Its child pages become unreachable, and etcd frees them when it opens the file.
       const empty = Buffer.alloc(4);
       empty.writeUInt16LE(kinds.leaf, 0);
       writeSync(db.fd, empty, 0, empty.length, page + 8);
@@ -56,20 +68,21 @@ function withDatabase<T>(file: string, flags: 'r' | 'r+', work: (db: Open) => T)
   }
 }
 
-/** Two pages take turns in saying where everything is: the later whole one counts. */
+/** bbolt alternates between two meta pages. The newer intact one is valid. */
 function openDatabase(fd: number, file: string): Open {
-  const first = metaAt(fd, headerBytes);
-  // With the first one torn the second is at the size of a page, which is the machine's.
-  const second = [first?.pageBytes ?? 4096, 16_384, 65_536].map((bytes) => metaAt(fd, bytes + headerBytes));
+  const first = metaAt(fd, 0);
+  // If the first meta page is torn, the page size is unknown, so try the common sizes.
+  const second = [first?.pageBytes ?? 4096, 16_384, 65_536].map((bytes) => metaAt(fd, bytes));
   const metas = [first, ...second].flatMap((meta) => (meta === null ? [] : [meta]));
   const [latest] = metas.toSorted((one, other) => Number(other.transaction - one.transaction));
-  if (latest === undefined) throw new Error(`${file} is no database of etcd`);
+  if (latest === undefined) throw new Error(`${file} is not an etcd database`);
   return { fd, pageBytes: latest.pageBytes, root: latest.root * latest.pageBytes };
 }
 
 function metaAt(fd: number, at: number): { pageBytes: number; root: number; transaction: bigint } | null {
-  const meta = read(fd, at, 64);
-  if (meta.readUInt32LE(0) !== 0xed0cdaed || meta.readBigUInt64LE(56) !== fnv1a(meta.subarray(0, 56))) return null;
+  const page = read(fd, at, headerBytes + 64);
+  const meta = page.subarray(headerBytes);
+  if (!hasMetaMagic(page) || meta.readBigUInt64LE(56) !== fnv1a(meta.subarray(0, 56))) return null;
   return {
     pageBytes: meta.readUInt32LE(8),
     root: Number(meta.readBigUInt64LE(16)),
@@ -83,14 +96,14 @@ function fnv1a(bytes: Uint8Array): bigint {
   return hash;
 }
 
-/** What is past the end reads as zeros. */
+/** Bytes past the end of the file read as zeros. */
 function read(fd: number, at: number, bytes: number): Buffer {
   const buffer = Buffer.alloc(bytes);
   readSync(fd, buffer, 0, bytes, at);
   return buffer;
 }
 
-/** Where the page of a bucket begins; a small bucket has it in its own value. null: there is none of that name. */
+/** Returns the offset of a bucket's page, or null if the bucket does not exist. A small bucket is stored inline. */
 function bucketIn(db: Open, name: string): number | null {
   const value = find(db, db.root, name);
   if (value === null) return null;
@@ -98,7 +111,7 @@ function bucketIn(db: Open, name: string): number | null {
   return page === 0 ? value.at + headerBytes : page * db.pageBytes;
 }
 
-/** Where the value of `key` begins, in the tree below the page that begins at `pageAt`. */
+/** Returns the offset of the value of `key` in the tree whose root page is at `pageAt`. */
 function find(db: Open, pageAt: number, key: string): { at: number } | null {
   const header = read(db.fd, pageAt, headerBytes);
   const [kind, count] = [header.readUInt16LE(8), header.readUInt16LE(10)];

@@ -1,17 +1,20 @@
 /** What a database of etcd says of the cluster that it is of, before it is one again: values stand in it as they were written. */
 import { createReadStream } from 'node:fs';
 
-/** Longer than what is looked for. */
+/** The overlap between chunks. It is longer than any match. */
 const overlap = 400;
 
 export interface Inside {
-  /** When the cluster was made, as its hosts said; two clusters may have one id. */
+  /** The creation times of the cluster. Two clusters may share an id. */
   created: string[];
-  /** Those of its foundings that have a name. */
+  /** The ids of its initialisation and recoveries, where they have one. */
   foundings: string[];
 }
 
-/** What it has seen of that cluster; null: it is not of that cluster. Throws errno errors. */
+/**
+ * Scans a database for the records of a cluster; bbolt stores values verbatim. Returns null if the database belongs to
+ * another cluster. Throws errno errors.
+ */
 export async function lookInside(file: string, clusterId: string): Promise<Inside | null> {
   const value = new RegExp(`"clusterId":"${clusterId}","createdAt":"([^"]*)"(?:,"founding":"([0-9a-f-]+)")?`, 'g');
   const [created, foundings] = [new Set<string>(), new Set<string>()];

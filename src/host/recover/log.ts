@@ -1,16 +1,17 @@
 /**
- * Writes that a member has in its log and not in its database. Without a quorum etcd applies none that it does not know to be agreed
- * on, and the last ones before an outage were acknowledged all the same: they go into the log of the new group, which applies them.
+ * Recovers writes that are in an etcd member's write-ahead log but not in its database. Without quorum, etcd applies
+ * only entries that it knows to be committed, yet the last writes before an outage may have been acknowledged. They are
+ * appended to the log of the recovered cluster, which applies them.
  */
 import { closeSync, fsyncSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 
 const records = { entry: 2, state: 3, crc: 4 };
-/** Of an entry: a request, and no change of the group. */
+/** The entry type of a request, as opposed to a membership change. */
 const normal = 0;
 /** Fields of etcd's InternalRaftRequest that change keys and leases: put, delete_range, txn, lease_grant, lease_revoke. */
 const writes = [4, 5, 6, 8, 9];
-/** Its header. What etcd 2 wrote has none, and what is written so still is about the former members. */
+/** The request header. Requests in the etcd 2 format have none, and they only concern the former members. */
 const headerField = 100;
 
 export interface LogEntry {
@@ -21,33 +22,34 @@ export interface LogEntry {
 }
 
 interface Log {
-  /** The one that etcd writes to. */
+  /** The file that etcd appends to. */
   file: string;
   entries: LogEntry[];
-  /** Where the next record belongs in that file, and the checksum that it goes on from. */
+  /** The offset of the next record in that file, and the running checksum. */
   end: number;
   crc: number;
 }
 
 /**
- * What only the log has, in order. Throws errno errors, and an Error for a log that does not reach back to `applied`.
+ * Returns the writes that exist only in the log, in order. Throws errno errors, or an Error if the log does not reach
+ * back to `applied`.
  * @param dir `member/wal`
- * @param applied index of the last entry that the database has
+ * @param applied the index of the last entry applied to the database
  */
 export function writesAfter(dir: string, applied: number): LogEntry[] {
   const after = readLog(dir, applied).entries.filter(({ index }) => index > applied);
   const [first] = after;
   if (first !== undefined && first.index !== applied + 1) {
-    throw new Error(`the log goes on at ${first.index}, the database ends at ${applied}`);
+    throw new Error(`the log continues at index ${first.index}, but the database ends at ${applied}`);
   }
   return after.filter(({ kind, data }) => kind === normal && isWrite(data));
 }
 
-/** Puts them behind what the log of a member that never started has. Throws errno errors. */
+/** Appends entries to the log of an etcd member that has never started. Throws errno errors. */
 export function appendWrites(dir: string, entries: readonly LogEntry[]): void {
   const log = readLog(dir, 0);
   const last = log.entries.at(-1);
-  if (last === undefined) throw new Error(`the log in ${dir} has no beginning`);
+  if (last === undefined) throw new Error(`the log in ${dir} has no entries`);
   let { crc } = log;
   const frames = entries.map(({ data }, number) => {
     const entry = encode([
@@ -75,7 +77,7 @@ export function appendWrites(dir: string, entries: readonly LogEntry[]): void {
   }
 }
 
-/** From the last file that begins at or before `from` on. A torn end is what etcd takes for the end, too. */
+/** Reads from the last file that begins at or before `from`. Like etcd, it stops at a torn record. */
 function readLog(dir: string, from: number): Log {
   const files = readdirSync(dir)
     .filter((name) => /^[0-9a-f]{16}-[0-9a-f]{16}\.wal$/.test(name))
@@ -113,7 +115,7 @@ function readFileInto(log: Log, file: string): void {
   }
 }
 
-/** An entry takes the place of those from its index on: a later leader had others. */
+/** An entry replaces all entries from its index on, because a later leader overwrote them. */
 function addEntry(entries: LogEntry[], bytes: Buffer): void {
   const { numbers, bytes: texts } = decode(bytes);
   const [kind = 0, term = 0, index = 0] = [1, 2, 3].map((field) => numbers.get(field));
@@ -126,7 +128,7 @@ function isWrite(data: Buffer): boolean {
   return bytes.has(headerField) && writes.some((field) => bytes.has(field));
 }
 
-/** etcd aligns records to 8 bytes, and notes by how many it did. */
+/** etcd aligns records to 8 bytes and stores the padding length in the header. */
 function frameOf(record: Buffer): Buffer {
   const padding = (8 - (record.length % 8)) % 8;
   const head = Buffer.alloc(8);
@@ -135,7 +137,7 @@ function frameOf(record: Buffer): Buffer {
   return Buffer.concat([head, record, Buffer.alloc(padding)]);
 }
 
-/** A message of protobuf by the numbers of its fields, those without a fixed width. Throws a RangeError for what is none. */
+/** Decodes the varint and length-delimited fields of a protobuf message. Throws a RangeError for invalid input. */
 function decode(message: Buffer): { numbers: Map<number, number>; bytes: Map<number, Buffer> } {
   const [numbers, bytes] = [new Map<number, number>(), new Map<number, Buffer>()];
   let at = 0;
@@ -155,7 +157,7 @@ function decode(message: Buffer): { numbers: Map<number, number>; bytes: Map<num
       const size = varint();
       bytes.set(field, message.subarray(at, at + size));
       at += size;
-    } else throw new RangeError(`field ${field} is of a kind that etcd does not write`);
+    } else throw new RangeError(`field ${field} has a wire type that etcd does not write`);
   }
   return { numbers, bytes };
 }
@@ -180,7 +182,7 @@ function encode(fields: [field: number, value: number | Buffer][]): Buffer {
   return Buffer.concat(parts);
 }
 
-/** Castagnoli's. */
+/** The CRC-32C (Castagnoli) lookup table. */
 const table = Uint32Array.from({ length: 256 }, (_, byte) => {
   let value = byte;
   for (let bit = 0; bit < 8; bit += 1) value = value & 1 ? (value >>> 1) ^ 0x82f63b78 : value >>> 1;

@@ -10,37 +10,38 @@ import { parseAs } from '../../base/parse-as.ts';
 import { ClusterError } from '../../errors.ts';
 
 const schema = z.looseObject({
-  /** Names the directory of what is put aside. */
+  /** Names the directory that keeps the previous data. */
   id: z.string().regex(/^[0-9A-Za-z-]+$/),
-  /** Words for people: the survivor's own data, or the file. */
+  /** Describes the source for display: the surviving voter's data, or a backup file. */
   from: z.string(),
   /**
-   * making: what is here may be half, and is made anew · switching: all of it is whole, and takes the place of the old · starting:
-   * the node runs on it, or may.
+   * - making: the new data may be incomplete, and a retry builds it again.
+   * - switching: the new data is complete and is replacing the old data.
+   * - starting: the node may run on the new data.
    */
   phase: z.enum(['making', 'switching', 'starting']),
 });
 export type Recovery = Pick<z.infer<typeof schema>, 'id' | 'from' | 'phase'>;
 
 const fileOf = (data: string): string => join(data, 'recovery.json');
-/** Of what is made. */
+/** The working directory of a recovery. */
 export const recoveryDir = (data: string): string => join(data, 'recovery');
-/** Of what takes the place of data/ piece by piece. */
+/** Holds the new entries that replace those in data/ one by one. */
 export const freshDir = (data: string): string => join(recoveryDir(data), 'fresh');
 export const asideDir = (data: string, id: string): string => join(data, `before-${id}`);
 
-/** null: none was begun, or the last one has ended. Throws ClusterError 'operator-needed' for a file that makes no sense. */
+/** Returns null if no recovery is in progress. Throws ClusterError 'operator-needed' if the file is invalid. */
 export function readRecovery(data: string): Recovery | null {
   const file = fileOf(data);
   const text = readTextOrNull(file);
   if (text === null) return null;
   const parsed = parseAs(text, schema);
   if ('value' in parsed) return parsed.value;
-  const next = `remove ${file}, and begin anew: claudecluster recover`;
-  throw new ClusterError('operator-needed', 'how far the recovery came cannot be read', { seen: parsed.problem, next });
+  const next = `remove ${file} and start again: claudecluster recover`;
+  throw new ClusterError('operator-needed', 'cannot read the recovery progress', { seen: parsed.problem, next });
 }
 
-/** Is the store half the former one? */
+/** Returns whether the data may still be partly from before the recovery. */
 export function isHalfRecovered(data: string): boolean {
   const recovery = readRecovery(data);
   return recovery !== null && recovery.phase !== 'starting';

@@ -21,12 +21,12 @@ const put = (path: string, text: string): void => {
 const at = (path: string): string | null =>
   existsSync(join(dir, path)) ? readFileSync(join(dir, path), 'utf8') : null;
 
-describe('what is new takes the place of what was', () => {
+describe('swapping in recovered data', () => {
   const names = ['etcd', 'tls/peer', 'trust.json', 'founding.json'];
   const swap = (disk = createDisk()): void =>
     swapIn({ place: join(dir, 'data'), fresh: join(dir, 'fresh'), aside: join(dir, 'aside') }, names, disk);
 
-  it('wherever it is stopped: the next try ends it, and nothing of the old is lost', () => {
+  it('resumes after an interruption at any step and keeps all old data', () => {
     for (let step = 0; ; step += 1) {
       rmSync(dir, { recursive: true });
       for (const [name, text] of [
@@ -66,8 +66,8 @@ describe('what is new takes the place of what was', () => {
   });
 });
 
-describe('how far it came', () => {
-  it('keeps etcd from starting on half of it, and not any more when all is in its place', () => {
+describe('recovery progress', () => {
+  it('prevents etcd from starting until all data is in place', () => {
     expect(isHalfRecovered(dir)).toBe(false);
     noteRecovery(dir, { id: '20260217', from: 'x', phase: 'making' });
     expect(isHalfRecovered(dir)).toBe(true);
@@ -76,12 +76,12 @@ describe('how far it came', () => {
     endRecovery(dir);
     expect(readRecovery(dir)).toBeNull();
     writeFileSync(join(dir, 'recovery.json'), '{');
-    expect(() => isHalfRecovered(dir)).toThrow('cannot be read');
+    expect(() => isHalfRecovered(dir)).toThrow('cannot read the recovery progress');
   });
 });
 
-describe('a database of etcd', () => {
-  it('says of which cluster it is, and how often that was founded, also across what is read at once', async () => {
+describe('an etcd database', () => {
+  it('reveals its cluster and recoveries, even across chunk boundaries', async () => {
     const value = (founding: string): string => `{"clusterId":"c1","createdAt":"2026-02-17T15:00:00Z"${founding}}`;
     const before = 'x'.repeat((1 << 20) - 20);
     put('db', `${before}${value('')}${before}${value(',"founding":"2-aaaaaaaa"')}`);
@@ -89,7 +89,7 @@ describe('a database of etcd', () => {
     expect(await lookInside(join(dir, 'db'), 'c')).toBeNull();
   });
 
-  it('becomes a group of one, under a token of its own', () => {
+  it('is restored as a single-member cluster with a new token', () => {
     const wishes = { snapshot: 's.db', hashed: false, dataDir: 'd', name: 'n1', peer: 'h1:2380', token: 'c1-2' };
     expect(restoreArgv(wishes, 'd.partial')).toEqual([
       'snapshot',

@@ -1,4 +1,4 @@
-/** Makes a data directory of etcd out of a snapshot: a group of one member, with ids that no former member knows. */
+/** Restores a snapshot into an etcd data directory: a single-member cluster with ids that no former member knows. */
 import { execFile } from 'node:child_process';
 import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,23 +11,23 @@ import { appendWrites, type LogEntry } from './log.ts';
 export interface RestoreWishes {
   /** A snapshot, or the database of a member that was stopped. */
   snapshot: string;
-  /** Has it etcd's own hash at its end? A member's database has none. */
+  /** Whether the file ends with etcd's hash. A member's database does not. */
   hashed: boolean;
-  /** To be made; what is there from a try before goes. */
+  /** The directory to create. Leftovers of an earlier attempt are removed. */
   dataDir: string;
   /** The member's name, and its host:port for other members. */
   name: string;
   peer: string;
-  /** Of the new group: etcd makes the ids of group and members out of it. */
+  /** The new cluster token, from which etcd derives the cluster and member ids. */
   token: string;
-  /** Writes that the snapshot does not have, in order (log.ts): the new group begins with them. */
+  /** Writes missing from the snapshot, in order (log.ts). The new cluster applies them first. */
   later: readonly LogEntry[];
 }
 
-/** For two gigabytes on a slow disk, ms. */
+/** Enough for two gigabytes on a slow disk, in ms. */
 const timeoutMs = 600_000;
 
-/** The same words for either tool. Pure. */
+/** Returns the arguments, which are the same for etcdutl and etcdctl. Pure. */
 export function restoreArgv(
   { snapshot, hashed, name, peer, token }: Omit<RestoreWishes, 'later'>,
   dataDir: string,
@@ -46,20 +46,20 @@ export function restoreArgv(
 }
 
 /**
- * What a recovery on this host restores with. Throws ClusterError 'operator-needed' where there is nothing.
- * @param etcd that is to run on what is restored
+ * Finds the tool to restore with. Throws ClusterError 'operator-needed' if none is installed.
+ * @param etcd the binary that will run on the restored data
  */
 export async function needSnapshotTool(etcd: { path: string; version: string | null }): Promise<SnapshotTool> {
   const found = await snapshotTool(etcd);
   if (!('none' in found)) return found;
-  throw new ClusterError('operator-needed', "etcd's own tool for snapshots is missing", {
+  throw new ClusterError('operator-needed', "etcd's snapshot tool is missing", {
     seen: found.none,
-    wanted: `etcdutl or etcdctl of ${etcd.version === null ? 'the etcd that this host runs' : `etcd ${etcd.version}`}`,
-    next: `apt-get install etcd-client, or put etcdutl beside ${etcd.path}; then the same command again`,
+    wanted: `etcdutl or etcdctl for ${etcd.version === null ? 'the etcd that this host runs' : `etcd ${etcd.version}`}`,
+    next: `apt-get install etcd-client, or put etcdutl next to ${etcd.path}; then run the same command again`,
   });
 }
 
-/** Throws ClusterError 'verify-failed' when etcd's tool takes it for no snapshot. */
+/** Throws ClusterError 'verify-failed' if etcd's tool rejects the snapshot. */
 export async function restoreSnapshot({ tool, version }: SnapshotTool, wishes: RestoreWishes): Promise<void> {
   const { dataDir, snapshot, later } = wishes;
   const partial = `${dataDir}.partial`;

@@ -4,17 +4,17 @@ import { dirname, join } from 'node:path';
 import { createDisk, type Disk, renameDurable } from '../../base/files.ts';
 
 export interface Swap {
-  /** Where the old ones are. */
+  /** The directory with the old entries. */
   place: string;
-  /** Where the new ones are, each under the same name. */
+  /** The directory with the new entries, under the same names. */
   fresh: string;
-  /** Where the old ones go. */
+  /** The directory that the old entries are moved to. They are never deleted. */
   aside: string;
 }
 
 /**
- * One rename each, so that after a crash at any of them the same call goes on: what has no new one any more is done.
- * Throws errno errors.
+ * Replaces old files and directories with new ones. Each step is one rename, so the same call resumes after a crash: an
+ * entry is done once it has left `fresh`. Throws errno errors.
  */
 export function swapIn({ place, fresh, aside }: Swap, names: readonly string[], disk: Disk = createDisk()): void {
   for (const name of names) {
@@ -22,7 +22,7 @@ export function swapIn({ place, fresh, aside }: Swap, names: readonly string[], 
     if (!existsSync(next)) continue;
     disk.mkdir(dirname(kept));
     disk.mkdir(dirname(old));
-    // With one aside already, the old one is there, and nothing can be in its place but what a try before this one has left.
+    // If `kept` exists, it is the old entry, and anything at `old` is left over from an earlier attempt.
     if (existsSync(old) && !existsSync(kept)) renameDurable(old, kept, disk);
     renameDurable(next, old, disk);
   }
