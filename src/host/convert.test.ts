@@ -29,7 +29,7 @@ function plainBase(): void {
 beforeEach(plainBase);
 afterEach(() => rmSync(base, { recursive: true, force: true }));
 
-/** As the store does it: put together under another name, then one rename. */
+/** Like the release store, builds under a temporary name and then renames. */
 const importDirectory: ConvertDeps['importDirectory'] = async (into, dir) => {
   const release = join(into, 'releases', hash);
   if (!existsSync(release)) {
@@ -49,21 +49,21 @@ it('a plain dist becomes a release and a link to it, once', async () => {
   expect(guard()).toMatchObject({ action: 'start', release: hash });
 });
 
-it('a read-only dist is converted like any other, and nothing of it stays', async () => {
+it('a read-only dist is converted without leftovers', async () => {
   await importDirectory(base, join(base, 'dist'));
   chmodSync(join(base, 'dist'), 0o555);
   expect(await convertDist({ base, importDirectory })).toBe(hash);
   expect([link(), ...leftovers()]).toEqual([`releases/${hash}`, false, false]);
 });
 
-it('a dist that is no release stays what it is', async () => {
+it('a dist that is not a valid release is left unchanged', async () => {
   const refuse = (): Promise<never> => Promise.reject(new ClusterError('release-invalid', 'no stamp'));
   await expect(convertDist({ base, importDirectory: refuse })).rejects.toMatchObject({ code: 'release-invalid' });
   expect(lstatSync(join(base, 'dist')).isDirectory()).toBe(true);
   expect(guard()).toMatchObject({ action: 'start', run: join(base, 'dist') });
 });
 
-it('where the link cannot be made the directory comes back', async () => {
+it('the dist directory is restored if the link cannot be created', async () => {
   const disk = createDisk((change) => {
     if (change === 'symlink') throw Object.assign(new Error('full'), { code: 'ENOSPC' });
   });
@@ -71,7 +71,7 @@ it('where the link cannot be made the directory comes back', async () => {
   expect(readFileSync(join(base, 'dist/index.js'), 'utf8')).toBe('index.js');
 });
 
-it('with the power cut at any change the code is found by the guard alone, and by the next conversion alone (P2)', async () => {
+it('the guard and the next conversion each recover dist after a power failure at any step (P2)', async () => {
   for (const recover of ['guard', 'convert']) {
     let k = 0;
     for (let off = true; off; ) {
@@ -95,7 +95,7 @@ it('with the power cut at any change the code is found by the guard alone, and b
   }
 });
 
-it('an import that had not finished, with dist already aside, gets its directory back', async () => {
+it('a dist directory that was moved aside is restored if its import did not finish', async () => {
   renameSync(join(base, 'dist'), join(base, 'dist.converting'));
   expect(guard()).toMatchObject({ run: join(base, 'dist') });
   expect(await convertDist({ base, importDirectory })).toBe(hash);

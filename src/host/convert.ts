@@ -1,7 +1,7 @@
 /**
- * A base whose `dist/` is still a plain directory gets its first release: `releases/<hash>` and a link to it.
- * A link cannot be renamed over a directory, so for one instant there is no `dist`. The release is complete and the
- * intent is on the platter before that instant, and both this function and the guard finish from there (P2).
+ * Converts a plain `dist/` directory into the first release: `releases/<hash>` and a link to it.
+ * A link cannot be renamed over a directory, so `dist` is briefly missing. By then the release is complete and the
+ * intent is on disk, so either this function or the guard can finish after a crash (P2).
  */
 
 import { existsSync, lstatSync, readlinkSync } from 'node:fs';
@@ -27,17 +27,17 @@ import { convertFile, convertingDir } from '../trial/trial-file.ts';
 
 export interface ConvertDeps {
   base: string;
-  /** Brings a directory into releases/ as a verified release (src/release/stage.ts). */
+  /** Imports a directory into releases/ as a verified release (src/release/stage.ts). */
   importDirectory(base: string, dir: string): Promise<{ version: { buildHash: string } }>;
-  /** Wall clock, for people. Default ''. */
+  /** Wall-clock time, for display. Default ''. */
   atIso?: string;
   disk?: Disk;
 }
 
 /**
- * Converts if there is something to convert, or finishes what was cut short; returns the hash that `dist` leads to
- * now, or null when there was nothing to do. Throws ClusterError 'release-invalid' or 'verify-failed' when dist/ is no
- * release, 'disk' when the disk refuses: then `dist/` is what it was, and runs as it is.
+ * Converts `dist/` if necessary, or finishes an interrupted conversion. Returns the hash that `dist` now points to, or
+ * null if there was nothing to do. Throws ClusterError 'release-invalid' or 'verify-failed' if dist/ is not a valid
+ * release, and 'disk' if a write fails. After an error `dist/` is unchanged and still runs.
  */
 export async function convertDist(deps: ConvertDeps): Promise<string | null> {
   const { base } = deps;
@@ -51,7 +51,7 @@ export async function convertDist(deps: ConvertDeps): Promise<string | null> {
     return resumed;
   } catch (cause) {
     if (cause instanceof ClusterError) throw cause;
-    const next = 'make room on the disk, or make it writable, and restart the supervisor';
+    const next = 'free up disk space or make the disk writable, then restart the supervisor';
     throw new ClusterError('disk', 'cannot convert dist/', { seen: errno(cause) || String(cause), next }, cause);
   }
 }
@@ -91,7 +91,7 @@ async function convert({ base, importDirectory, atIso = '' }: ConvertDeps, disk:
   return hash;
 }
 
-/** The instant without dist, found again after a crash: the intent names the release; without it the directory comes back. */
+/** Handles a crash while dist was missing: links the release named in the intent, or else restores the directory. */
 function resume(base: string, disk: Disk): string | null {
   const { dist } = nodePaths(base);
   const hash = intended(base);

@@ -5,18 +5,18 @@ import type { DamageView } from '../ports/agent.ts';
 import { type Damage, readDamage } from '../trial/damage-file.ts';
 import { readLastLook } from './look.ts';
 
-/** Damage that was seen and may not be on the disk, for a disk that is full takes no mark. */
+/** Damage that was detected but may not be recorded on disk, because the disk may be full. */
 export interface Unwritten {
   damaged: Damage[];
-  /** When it was seen, CLOCK_MONOTONIC of this boot, ms: a later look on the disk knows better. */
+  /** When it was detected (CLOCK_MONOTONIC, ms). A later verification on disk takes precedence. */
   atMs: number;
 }
 
-/** Every damaged release that is known; `inUse`: it runs, or would be gone back to. Never throws. */
+/** Lists all known damaged releases. `inUse` marks the installed release and the rollback target. Never throws. */
 export function damageOf(base: string, unwritten: Unwritten | null): DamageView[] {
   const all = new Map(stillUnwritten(base, unwritten).map((one) => [one.release, one]));
   for (const one of readDamage(base)) all.set(one.release, one);
-  // Nothing, nearly always, and it is asked four times a second.
+  // Fast path: the list is almost always empty, and this runs four times a second.
   if (all.size === 0) return [];
   const { dist, distBak } = nodePaths(base);
   const used = [readLinkHash(dist), readLinkHash(distBak)];
@@ -30,8 +30,8 @@ function stillUnwritten(base: string, unwritten: Unwritten | null): Damage[] {
 }
 
 /**
- * Why this node is not healthy for the sake of its own code; '' for nothing. What it runs counts, and what `dist` leads to:
- * a known-good release that rots while another one is on trial is no reason to end that trial.
+ * Returns why a damaged release makes this node unhealthy, or ''. Only the running release and the target of `dist`
+ * count: damage to the known-good release is no reason to end the trial of another release.
  */
 export function whyDamaged(base: string, running: string, unwritten: Unwritten | null): string {
   const damage = damageOf(base, unwritten);
@@ -40,5 +40,5 @@ export function whyDamaged(base: string, running: string, unwritten: Unwritten |
   const found = damage.find((one) => one.release === running || one.release === installed);
   if (found === undefined) return '';
   const { release, why } = found;
-  return `releases/${release.slice(0, 12)} is damaged (${why}): the leader stages it again from another node; by hand: claudecluster node stage ${release} --from NODE`;
+  return `releases/${release.slice(0, 12)} is damaged (${why}): the leader stages it again from another node; to do so manually, run: claudecluster node stage ${release} --from NODE`;
 }

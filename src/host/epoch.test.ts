@@ -15,7 +15,7 @@ afterEach(() => rmSync(base, { recursive: true, force: true }));
 
 const far = Number.MAX_SAFE_INTEGER;
 
-/** A node in a cluster that is at this epoch; null: the store does not answer. `asked` counts. */
+/** A node in a cluster at this epoch; null means that the store does not respond. `asked` counts queries. */
 function nodeAt(present: number | null, change: Partial<EpochDeps> = {}): EpochDeps & { asked: () => number } {
   let asked = 0;
   return {
@@ -36,32 +36,32 @@ function keep(text: string): void {
   writeFileSync(join(base, 'data/epoch.json'), text);
 }
 
-it('a node that has seen none is at 0, and keeps the highest that the store has', async () => {
+it('a node starts at epoch 0 and saves the highest epoch that the store confirms', async () => {
   expect(readEpoch(base)).toBe(0);
   await admitEpoch(nodeAt(3), 3);
   await admitEpoch(nodeAt(7), 7);
   expect(JSON.parse(readFileSync(join(base, 'data/epoch.json'), 'utf8'))).toEqual({ epoch: 7 });
 });
 
-it('the epoch that is kept is taken without a question', async () => {
+it('the saved epoch is accepted without querying the store', async () => {
   await admitEpoch(nodeAt(7), 7);
   const silent = nodeAt(null);
   await admitEpoch(silent, 7);
   expect(silent.asked()).toBe(0);
 });
 
-it('a command of a former leader is refused with both epochs named, also when the store is silent (P6)', async () => {
+it('a command of a former leader is refused with both epochs named, also when the store is not responding (P6)', async () => {
   await admitEpoch(nodeAt(7), 7);
   for (const present of [7, 9, null]) {
     await expect(admitEpoch(nodeAt(present), 6)).rejects.toMatchObject({
       code: 'stale-epoch',
-      message: 'n1 has seen epoch 7; this command is of epoch 6',
+      message: 'n1 has seen epoch 7; this command has epoch 6',
     });
   }
   expect(readEpoch(base)).toBe(7);
 });
 
-it('a former leader of whose successor this node has not heard yet is refused by the store (P6)', async () => {
+it('the store exposes a former leader before the node has seen the new epoch (P6)', async () => {
   await admitEpoch(nodeAt(3), 3);
   await expect(admitEpoch(nodeAt(9), 8)).rejects.toMatchObject({
     code: 'stale-epoch',
@@ -70,38 +70,38 @@ it('a former leader of whose successor this node has not heard yet is refused by
   expect(readEpoch(base)).toBe(3);
 });
 
-it('an epoch that the store does not have is refused, and not kept: one typo does not shut out every leader', async () => {
+it('an epoch unknown to the store is refused and not saved, so a typo cannot lock out every leader', async () => {
   for (const epoch of [8, far]) {
     await expect(admitEpoch(nodeAt(7), epoch)).rejects.toMatchObject({
       code: 'refused',
-      detail: { seen: `epoch ${epoch}`, wanted: 'epoch 7, which the store has' },
+      detail: { seen: `epoch ${epoch}`, wanted: 'epoch 7, as recorded in the store' },
     });
   }
   expect(readEpoch(base)).toBe(0);
   await admitEpoch(nodeAt(7), 7);
 });
 
-it('a higher epoch while the store is silent is no refusal: it is asked again later', async () => {
+it('a higher epoch can be retried if the store is not responding', async () => {
   await admitEpoch(nodeAt(3), 3);
   await expect(admitEpoch(nodeAt(null), 4)).rejects.toMatchObject({ code: 'unavailable' });
   expect(readEpoch(base)).toBe(3);
 });
 
-describe('a node that keeps an epoch which the cluster never got to', () => {
+describe('a node with a saved epoch that the cluster never reached', () => {
   beforeEach(() => keep(`{"epoch":${far}}`));
 
-  it('takes the present leader again, by itself', async () => {
+  it('accepts the current leader automatically', async () => {
     await admitEpoch(nodeAt(7), 7);
     expect(readEpoch(base)).toBe(7);
   });
 
-  it('goes on refusing former leaders, and everybody while the store is silent', async () => {
+  it('still refuses former leaders, and all leaders while the store is not responding', async () => {
     await expect(admitEpoch(nodeAt(7), 6)).rejects.toMatchObject({ code: 'stale-epoch' });
     await expect(admitEpoch(nodeAt(null), 7)).rejects.toMatchObject({ code: 'stale-epoch' });
     await expect(admitEpoch(nodeAt(7), 8)).rejects.toMatchObject({ code: 'refused' });
   });
 
-  it('lets go of it when it takes part in its cluster', async () => {
+  it('corrects the epoch when it connects to its cluster', async () => {
     expect(await mendEpoch(nodeAt(7))).toBe(far);
     expect(readEpoch(base)).toBe(7);
     expect(await mendEpoch(nodeAt(7))).toBeNull();
@@ -110,13 +110,13 @@ describe('a node that keeps an epoch which the cluster never got to', () => {
   });
 });
 
-it('what another command kept meanwhile is judged anew, and never shrinks', async () => {
+it('an epoch saved by a concurrent command is checked again and never lowered', async () => {
   await admitEpoch(nodeAt(3), 3);
   let present = 4;
   const overtaken = nodeAt(4, {
     storeEpoch: async () => {
       const read = present;
-      present = 5; // The next leader begins, and its command is taken, while the answer is on its way.
+      present = 5; // The next leader's command is accepted while the reply is in flight.
       keep('{"epoch":5}');
       return read;
     },
@@ -125,21 +125,21 @@ it('what another command kept meanwhile is judged anew, and never shrinks', asyn
   expect(readEpoch(base)).toBe(5);
 });
 
-it('a way back asks nobody and keeps nothing, and is refused to a former leader all the same', async () => {
+it('a rollback refuses a former leader without querying the store or saving the epoch', async () => {
   await admitEpoch(nodeAt(5), 5);
   refuseFormer(base, 9, 'n1');
   expect(readEpoch(base)).toBe(5);
   expect(() => refuseFormer(base, 4, 'n1')).toThrow(expect.objectContaining({ code: 'stale-epoch' }));
 });
 
-it('a file that cannot be understood refuses every epoch and says what to write', async () => {
+it('an invalid epoch file refuses every epoch and explains the fix', async () => {
   for (const text of ['', '{', '{"epoch":-1}', '{"epoch":"7"}', 'null']) {
     keep(text);
     await expect(admitEpoch(nodeAt(100), 100), text).rejects.toMatchObject({ code: 'operator-needed' });
   }
 });
 
-it('a lock that the disk did not take back from this very process keeps no later epoch out', async () => {
+it('an epoch lock left over by this process does not block a later epoch', async () => {
   mkdirSync(join(base, 'data'), { recursive: true });
   const lock = join(base, 'data/epoch.json.lock');
   writeFileSync(lock, JSON.stringify({ ...identify(process.pid), what: 'epoch' }));
@@ -147,7 +147,7 @@ it('a lock that the disk did not take back from this very process keeps no later
   expect([readEpoch(base), existsSync(lock)]).toEqual([7, false]);
 });
 
-it('a newer epoch that cannot be kept is not taken', async () => {
+it('a newer epoch is refused if it cannot be saved', async () => {
   const full = createDisk((change) => {
     if (change === 'create') throw Object.assign(new Error('full'), { code: 'ENOSPC' });
   });
@@ -155,6 +155,6 @@ it('a newer epoch that cannot be kept is not taken', async () => {
   expect(readEpoch(base)).toBe(0);
 });
 
-it.each([-1, 1.5, Number.NaN])('%s is no epoch', async (epoch) => {
+it.each([-1, 1.5, Number.NaN])('%s is not a valid epoch', async (epoch) => {
   await expect(admitEpoch(nodeAt(5), epoch)).rejects.toMatchObject({ code: 'usage' });
 });

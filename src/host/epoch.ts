@@ -1,6 +1,6 @@
 /**
- * The highest epoch that this node has seen: a command of a lower one comes from a former leader and is refused (P6).
- * Only what the store has is kept (ADR 15): a number that somebody mistyped would make the node refuse every leader.
+ * Stores the highest epoch that this node has seen, and refuses commands from former leaders with a lower one (P6). An
+ * epoch is saved only if the store confirms it (ADR 15): a mistyped number would make the node refuse every leader.
  */
 import { dirname } from 'node:path';
 import { identify } from '../base/boot.ts';
@@ -10,8 +10,8 @@ import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 
 /**
- * The epoch on disk; 0 where none was ever seen. Throws ClusterError 'operator-needed' when the file is there and
- * cannot be understood: to take it for 0 would let every former leader command this node again.
+ * Returns the saved epoch, or 0 if there is none. Throws ClusterError 'operator-needed' if the file is invalid:
+ * treating it as 0 would let every former leader command this node again.
  */
 export function readEpoch(base: string): number {
   const path = nodePaths(base).epoch;
@@ -24,10 +24,10 @@ export function readEpoch(base: string): number {
   if (text === null) return 0;
   const epoch = parseEpoch(text);
   if (epoch !== null) return epoch;
-  throw new ClusterError('operator-needed', 'the epoch that this node has seen cannot be read', {
+  throw new ClusterError('operator-needed', "cannot parse this node's epoch file", {
     seen: `${path}: ${JSON.stringify(text.slice(0, 60))}`,
     wanted: '{"epoch":N}',
-    next: `write {"epoch":N} into ${path}, N being the epoch that "claudecluster status" shows`,
+    next: `write {"epoch":N} into ${path}, where N is the epoch that "claudecluster status" shows`,
   });
 }
 
@@ -43,24 +43,26 @@ function parseEpoch(text: string): number | null {
 export interface EpochDeps {
   base: string;
   nodeId: string;
-  /** The epoch that the cluster is at, read linearizably. Throws ClusterError 'unavailable' when the store does not answer. */
+  /** Reads the cluster's epoch linearizably. Throws ClusterError 'unavailable' if the store does not respond. */
   storeEpoch(): Promise<number>;
   disk?: Disk;
 }
 
 /**
- * Takes a command's epoch, or refuses it (P6). The one that is kept is equal: taken, and nobody is asked. A higher one is
- * believed only when the store has it, and is then on the platter before this returns. A lower one is a former leader's,
- * unless the store shows that the cluster never got as far as what is kept here: that was an error, and is let go.
- * Throws ClusterError 'stale-epoch' or 'refused' (no leader ever had it), which name both; 'unavailable': a higher one, and the
- * store does not answer; 'usage', 'operator-needed' (see readEpoch) or 'disk'. Then nothing is kept.
+ * Accepts or refuses a command's epoch (P6). The saved epoch is accepted without a query. A higher one is accepted only
+ * if the store confirms it, and is on disk before this returns. A lower one is refused, unless the store shows that the
+ * cluster never reached the saved epoch, which is then corrected.
+ * Throws ClusterError 'stale-epoch' or 'refused' (no leader ever had it), naming both epochs; 'unavailable' if the
+ * store does not respond for a higher epoch; 'usage', 'operator-needed' (see readEpoch) or 'disk'. Nothing is saved
+ * after an error.
  */
 export async function admitEpoch(deps: EpochDeps, epoch: number): Promise<void> {
   needEpoch(deps.nodeId, epoch);
   for (;;) {
     const kept = readEpoch(deps.base);
     if (epoch === kept) return;
-    // Read after what is kept: what a leader gave us was in the store by then, so a lower answer says that nobody did.
+    // Read the store second. A real leader's epoch was in the store before this node saved it, so a lower value proves
+    // that the saved one is wrong.
     const present = await presentEpoch(deps, kept, epoch);
     if (epoch < present) throw stale(deps.nodeId, `${deps.nodeId} has seen epoch ${present}`, present, epoch);
     if (epoch > present) throw neverLed(deps.nodeId, present, epoch);
@@ -68,7 +70,9 @@ export async function admitEpoch(deps: EpochDeps, epoch: number): Promise<void> 
   }
 }
 
-/** Judges a command that must work without quorum: by what is kept alone, and it keeps nothing. Throws as admitEpoch. */
+/**
+ * For commands that must work without quorum: checks only the saved epoch and saves nothing. Throws like admitEpoch.
+ */
 export function refuseFormer(base: string, epoch: number, nodeId: string): void {
   needEpoch(nodeId, epoch);
   const kept = readEpoch(base);
@@ -76,8 +80,8 @@ export function refuseFormer(base: string, epoch: number, nodeId: string): void 
 }
 
 /**
- * Lets go of a kept epoch that the cluster never got to: with it this node would refuse every leader. Returns what was
- * kept, null when there was nothing to mend. Throws ClusterError 'unavailable', 'operator-needed' or 'disk'.
+ * Corrects a saved epoch that the cluster never reached, which would make this node refuse every leader. Returns the
+ * old value, or null if it was correct. Throws ClusterError 'unavailable', 'operator-needed' or 'disk'.
  */
 export async function mendEpoch(deps: EpochDeps): Promise<number | null> {
   const kept = readEpoch(deps.base);
@@ -86,7 +90,9 @@ export async function mendEpoch(deps: EpochDeps): Promise<number | null> {
   return present < kept && exchangeEpoch(deps, kept, present) ? kept : null;
 }
 
-/** What a command of `epoch` is measured by. For a lower one the store is asked in the node's own interest only. */
+/**
+ * Returns the epoch to compare a command with. For a lower epoch the store only serves to detect a wrong saved value.
+ */
 async function presentEpoch(deps: EpochDeps, kept: number, epoch: number): Promise<number> {
   if (epoch > kept) return deps.storeEpoch();
   return Math.min(kept, await deps.storeEpoch().catch(() => kept));
@@ -94,17 +100,17 @@ async function presentEpoch(deps: EpochDeps, kept: number, epoch: number): Promi
 
 function needEpoch(nodeId: string, epoch: number): void {
   if (Number.isSafeInteger(epoch) && epoch >= 0) return;
-  throw new ClusterError('usage', `not an epoch: ${epoch}`, { nodeId, wanted: 'a whole number, 0 or more' });
+  throw new ClusterError('usage', `invalid epoch: ${epoch}`, { nodeId, wanted: 'an integer, 0 or more' });
 }
 
-/** Keeps `next` in the place of `kept`; false when another command changed that meanwhile. */
+/** Replaces `kept` with `next`. Returns false if another command changed the file in the meantime. */
 function exchangeEpoch({ base, nodeId, disk = createDisk() }: EpochDeps, kept: number, next: number): boolean {
   const path = nodePaths(base).epoch;
   try {
     disk.mkdir(dirname(path));
     const unlock = lockEpoch(`${path}.lock`, disk);
     try {
-      // Read again under the lock: the daemon and a verb may both be at it, and what the other one kept must not shrink.
+      // Read again under the lock: the daemon and a node command may race, and neither may lower the other's value.
       if (readEpoch(base) !== kept) return false;
       writeJsonAtomic(path, { epoch: next }, disk);
       return true;
@@ -113,32 +119,32 @@ function exchangeEpoch({ base, nodeId, disk = createDisk() }: EpochDeps, kept: n
     }
   } catch (cause) {
     if (cause instanceof ClusterError) throw cause;
-    const what = 'make room on the disk, or make it writable';
-    throw new ClusterError('disk', 'cannot keep the epoch', { nodeId, seen: errno(cause), next: what }, cause);
+    const what = 'free up disk space or make the disk writable';
+    throw new ClusterError('disk', 'cannot save the epoch', { nodeId, seen: errno(cause), next: what }, cause);
   }
 }
 
 function stale(nodeId: string, words: string, present: number, epoch: number): ClusterError {
-  return new ClusterError('stale-epoch', `${words}; this command is of epoch ${epoch}`, {
+  return new ClusterError('stale-epoch', `${words}; this command has epoch ${epoch}`, {
     nodeId,
     seen: `epoch ${epoch}`,
     wanted: `epoch ${present} or higher`,
-    next: 'stop: another node leads now',
+    next: 'stop: another node is now the leader',
   });
 }
 
 function neverLed(nodeId: string, present: number, epoch: number): ClusterError {
-  return new ClusterError('refused', `nobody ever led this cluster under epoch ${epoch}`, {
+  return new ClusterError('refused', `this cluster never had a leader with epoch ${epoch}`, {
     nodeId,
     seen: `epoch ${epoch}`,
-    wanted: `epoch ${present}, which the store has`,
-    next: '"claudecluster status" shows the epoch; nothing was kept',
+    wanted: `epoch ${present}, as recorded in the store`,
+    next: 'run "claudecluster status" to see the current epoch; nothing was saved',
   });
 }
 
 /**
- * Waits a second at most: the lock is held for one small write. One that names this process is left over from a disk that
- * did not take it back, for nothing else of ours runs between taking and giving back.
+ * Waits at most one second, because the lock covers one small write. The locked section is synchronous, so a lock that
+ * names this process is left over from a failed unlock.
  */
 function lockEpoch(path: string, disk: Disk): () => void {
   for (let attempt = 0; ; attempt += 1) {
@@ -150,7 +156,7 @@ function lockEpoch(path: string, disk: Disk): () => void {
       if (own.held) return own.release;
     }
     if (attempt === 100)
-      throw new ClusterError('disk', `the epoch's lock is held: ${path}`, { seen: `process ${lock.by?.pid ?? '?'}` });
+      throw new ClusterError('disk', `the epoch lock is held: ${path}`, { seen: `process ${lock.by?.pid ?? '?'}` });
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
   }
 }

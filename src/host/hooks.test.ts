@@ -43,7 +43,7 @@ function hooks(config: HooksConfig, signal?: AbortSignal): Hooks {
 }
 
 describe('the hook before a restart', () => {
-  it('runs as it is written, in the base, and knows node, update and release', async () => {
+  it('runs verbatim in the base directory and receives the node, update and release', async () => {
     await hooks({
       beforeRestart: sh('echo "$CLAUDECLUSTER_NODE $CLAUDECLUSTER_UPDATE $CLAUDECLUSTER_RELEASE" > out'),
     }).beforeRestart(subject);
@@ -52,15 +52,15 @@ describe('the hook before a restart', () => {
   });
 
   it.each([
-    ['ends with another code', sh('echo busy; echo very >&2; exit 7'), 'exit code 7', 'busy\nvery'],
+    ['exits with an error', sh('echo busy; echo very >&2; exit 7'), 'exit code 7', 'busy\nvery'],
     ['takes too long', sh('echo waiting; sleep 60', 200), 'longer than 200 ms', 'waiting'],
     ['is not there', { argv: ['/no/such/hook'], timeoutMs: 1_000 }, 'could not be started', 'no output'],
-    ['is ended by a signal', sh('kill -KILL $$'), 'ended by SIGKILL', 'no output'],
-  ])('that %s is a refusal that names it, how it ended and what it said', async (_, beforeRestart, how, seen) => {
+    ['is killed by a signal', sh('kill -KILL $$'), 'killed by SIGKILL', 'no output'],
+  ])('that %s causes a refusal with its name, exit status and output', async (_, beforeRestart, how, seen) => {
     const refused = hooks({ beforeRestart, afterRestart: sh('true') }).beforeRestart(subject);
     await expect(refused).rejects.toMatchObject({
       code: 'refused',
-      message: expect.stringContaining(`beforeRestart of n1 said no: `),
+      message: expect.stringContaining(`beforeRestart hook failed on n1: `),
       detail: { nodeId: 'n1', seen: expect.stringContaining(seen) },
     });
     await expect(refused).rejects.toThrow(how);
@@ -68,13 +68,13 @@ describe('the hook before a restart', () => {
     expect(said('data/hook-due.json')).toBeNull();
   });
 
-  it('ends with the verb that runs it, and what it started too', async () => {
+  it('is stopped with its children when the node command is aborted', async () => {
     const caller = new AbortController();
     const run = hooks({ beforeRestart: sh('sleep 60 & echo $! > pid; wait', 60_000) }, caller.signal);
     const refused = run.beforeRestart(subject).catch((error: Error) => error.message);
     while (said('pid')?.endsWith('\n') !== true) await systemClock.sleep(5);
     caller.abort();
-    expect(await refused).toContain('ended by SIGTERM');
+    expect(await refused).toContain('killed by SIGTERM');
     expect(identify(Number(said('pid')))).toBeNull();
   });
 });
@@ -82,8 +82,8 @@ describe('the hook before a restart', () => {
 describe('the hook after a restart', () => {
   const afterRestart = sh('echo after >> out');
 
-  it('runs at once where the disk takes no note that it is due, and there is no restart', async () => {
-    // Nothing can be renamed over a directory, whoever asks for it.
+  it('runs immediately, without a restart, if it cannot be recorded as pending', async () => {
+    // Not even root can rename a file over a directory.
     mkdirSync(join(base, 'data/hook-due.json'));
     const refused = hooks({ beforeRestart: sh('echo before >> out'), afterRestart }).beforeRestart(subject);
     await expect(refused).rejects.toMatchObject({ code: 'disk', detail: { nodeId: 'n1' } });
@@ -100,17 +100,17 @@ describe('the hook after a restart', () => {
     expect(last()).toMatchObject({ hook: 'afterRestart', ok: true, updateId: 'u1' });
   });
 
-  it('that fails is logged and kept, and stops nothing', async () => {
+  it('that fails is logged and recorded, and stops nothing', async () => {
     const failing = hooks({ afterRestart: sh('echo no; exit 1') });
     await failing.beforeRestart(subject);
     await failing.afterRestart();
-    expect(warnings).toEqual(['the hook after the restart failed']);
+    expect(warnings).toEqual(['the afterRestart hook failed']);
     expect(last()).toMatchObject({ hook: 'afterRestart', ok: false, exitCode: 1, outputTail: 'no\n' });
   });
 });
 
-describe('the word to the people on the host', () => {
-  it('is one argument, and a host that cannot say it, or takes its time, is as good', async () => {
+describe('the message to logged-in users', () => {
+  it('is passed as one argument, and a failing or slow command is ignored', async () => {
     await tellPeople('claudecluster: n1 restarts; $(id)', '/bin/true');
     await tellPeople('x', '/no/such/wall');
     const before = systemClock.nowMs();

@@ -12,7 +12,7 @@ import { runTask } from './tasks/run.ts';
 
 interface Hook {
   argv: string[];
-  /** After it the whole process group is ended, ms. */
+  /** The whole process group is killed after this time, in ms. */
   timeoutMs: number;
 }
 
@@ -26,7 +26,7 @@ interface HookSubject {
   release: string;
 }
 
-/** `data/last-hook.json`: how the last hook ended. */
+/** `data/last-hook.json`: the result of the last hook. */
 export interface HookOutcome extends HookSubject {
   hook: 'beforeRestart' | 'afterRestart';
   argv: string[];
@@ -34,22 +34,22 @@ export interface HookOutcome extends HookSubject {
   exitCode: number | null;
   signal: string | null;
   timedOut: boolean;
-  /** Why it could not be started; '' when it was. */
+  /** Why the hook failed to start; '' if it started. */
   spawnError: string;
-  /** The last 2,000 characters of what it wrote. */
+  /** The last 2,000 characters of its output. */
   outputTail: string;
   at: string;
 }
 
 export interface Hooks {
   /**
-   * Throws ClusterError 'refused' when the hook fails: which one, how it ended, what it said; 'disk' when it cannot be noted
-   * that the one after is due: then that one was run already.
+   * Throws ClusterError 'refused' with the hook's name, exit status and output if it fails. Throws 'disk' if the
+   * pending afterRestart hook cannot be recorded; afterRestart has then already run.
    */
   beforeRestart(subject: HookSubject): Promise<void>;
   /**
-   * After a restart for which the one before was run, once, whichever release runs now. A failure is logged and kept,
-   * no more. Never rejects.
+   * Runs once for each beforeRestart call, whichever release runs now. A failure is only logged and recorded. Never
+   * rejects.
    */
   afterRestart(): Promise<void>;
 }
@@ -60,13 +60,13 @@ export interface HooksDeps {
   config: HooksConfig;
   clock: Clock;
   logger?: Logger;
-  /** Ends a running hook. */
+  /** Aborts a running hook. */
   signal?: () => AbortSignal;
 }
 
 const tailChars = 2_000;
 const lastHookFile = (base: string): string => join(nodePaths(base).data, 'last-hook.json');
-/** Between the two: the restart that the hook before was run for. */
+/** Exists between the two hooks, and names the restart for which afterRestart is pending. */
 const dueFile = (base: string): string => join(nodePaths(base).data, 'hook-due.json');
 
 /** The hooks of one node. */
@@ -84,32 +84,32 @@ export function createHooks(deps: HooksDeps): Hooks {
       try {
         const subject = readDue(base);
         if (subject === null || config.afterRestart === undefined) return;
-        // Before it runs: a hook that brings the daemon down must not be run for ever.
+        // Remove the file first, so that a hook that crashes the daemon does not run forever.
         removeDurable(dueFile(base));
         await runAfter(deps, config.afterRestart, subject);
       } catch (thrown) {
-        deps.logger?.warn({ seen: String(thrown) }, 'the hook after the restart was not run');
+        deps.logger?.warn({ seen: String(thrown) }, 'the afterRestart hook was not run');
       }
     },
   };
 }
 
-/** Whoever is to run the hook after the restart knows it from the disk alone: without that note the node would stay out of service. */
+/** The next process learns of the pending hook only from this file. Without it the node would stay out of service. */
 async function noteDue(deps: HooksDeps, after: Hook, subject: HookSubject): Promise<void> {
   try {
     writeJsonAtomic(dueFile(deps.base), subject);
   } catch (cause) {
     if (deps.config.beforeRestart !== undefined) await runAfter(deps, after, subject);
-    const next = 'make room on the disk, or make it writable; the node runs what it ran';
+    const next = 'free up disk space or make the disk writable; the node still runs the same release';
     const seen = `${dueFile(deps.base)}: ${errno(cause) || String(cause)}`;
-    const what = 'cannot note that the hook after the restart is due';
+    const what = 'cannot record the pending afterRestart hook';
     throw new ClusterError('disk', what, { nodeId: deps.nodeId, seen, next }, cause);
   }
 }
 
 async function runAfter(deps: HooksDeps, after: Hook, subject: HookSubject): Promise<void> {
   const outcome = await runHook(deps, 'afterRestart', after, subject);
-  if (!outcome.ok) deps.logger?.warn({ ...outcome }, 'the hook after the restart failed');
+  if (!outcome.ok) deps.logger?.warn({ ...outcome }, 'the afterRestart hook failed');
 }
 
 function readDue(base: string): HookSubject | null {
@@ -160,16 +160,16 @@ async function runHook(
 
 function refusal(deps: HooksDeps, hook: Hook, outcome: HookOutcome): ClusterError {
   const ended = howItEnded(hook, outcome);
-  return new ClusterError('refused', `the hook beforeRestart of ${deps.nodeId} said no: ${ended}`, {
+  return new ClusterError('refused', `the beforeRestart hook failed on ${deps.nodeId}: ${ended}`, {
     nodeId: deps.nodeId,
     seen: outcome.outputTail.trim() === '' ? `${hook.argv[0]}: ${ended}, no output` : outcome.outputTail.trim(),
     wanted: `${hook.argv.join(' ')}: exit code 0 within ${hook.timeoutMs} ms`,
-    next: 'nothing was touched; mend what the hook names, or the hook, then start the update again',
+    next: 'nothing was changed; fix the hook or the problem it reports, then start the update again',
   });
 }
 
 function howItEnded(hook: Hook, outcome: HookOutcome): string {
   if (outcome.spawnError !== '') return `it could not be started (${outcome.spawnError})`;
   if (outcome.timedOut) return `it ran longer than ${hook.timeoutMs} ms`;
-  return outcome.signal === null ? `exit code ${outcome.exitCode}` : `ended by ${outcome.signal}`;
+  return outcome.signal === null ? `exit code ${outcome.exitCode}` : `killed by ${outcome.signal}`;
 }

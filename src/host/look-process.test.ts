@@ -3,7 +3,7 @@ import { expect, it, vi } from 'vitest';
 import { runSelfTest } from '../release/self-test.ts';
 import { lookInProcess } from './look-process.ts';
 
-// As Node does it on a host where this process may open no more files: neither a pid nor streams, and the error later.
+// Mimics Node.js without free file descriptors: no pid, no streams, and a later error.
 vi.mock('node:child_process', async (original) => ({
   ...(await original<typeof import('node:child_process')>()),
   spawn: () => {
@@ -13,11 +13,11 @@ vi.mock('node:child_process', async (original) => ({
   },
 }));
 
-it('a look for which there is no descriptor left is one without an answer', async () => {
+it('a verification returns no result when file descriptors run out', async () => {
   await expect(lookInProcess(['/bin/true'], 1_000, new AbortController().signal)).resolves.toBeNull();
 });
 
-it('a self-test for which there is no descriptor left says so, and does not count against the release', async () => {
+it('a self-test reports that file descriptors ran out and does not blame the release', async () => {
   const failed = runSelfTest('/nowhere', 1_000);
   const seen = expect.stringContaining('spawn EMFILE');
   await expect(failed).rejects.toMatchObject({ code: 'service-manager', detail: { seen } });

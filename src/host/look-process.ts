@@ -1,4 +1,4 @@
-/** A look at the known-good release in a process of its own, at idle priority: the daemon has better things to do. */
+/** Verifies the known-good release in a separate process at idle priority, so that the daemon stays responsive. */
 
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -16,15 +16,15 @@ export interface LookAnswer {
 const ionice = '/usr/bin/ionice';
 
 /**
- * Runs `argv` (the node's own `node verify --json`) for `timeoutMs` at most, with the lowest right to processor and disk
- * that there is. null: no answer, whatever the reason. Never rejects.
+ * Runs `argv` (the node's own `node verify --json`) for at most `timeoutMs`, at the lowest CPU and I/O priority.
+ * Returns null if there is no result for any reason. Never rejects.
  */
 export function lookInProcess(
   argv: readonly string[],
   timeoutMs: number,
   signal: AbortSignal,
 ): Promise<LookAnswer | null> {
-  // Idle class of the disk's scheduler; where there is no ionice the nice value makes it the last one all the same.
+  // Use the idle I/O class. Without ionice, the nice value still lowers the I/O priority.
   const [program = '', ...args] = existsSync(ionice) ? [ionice, '-c', '3', '-t', ...argv] : argv;
   return new Promise((resolve) => {
     const limit = AbortSignal.timeout(timeoutMs);
@@ -40,14 +40,14 @@ export function lookInProcess(
     child.once('error', () => done(null));
     child.once('close', () => done(parseAnswer(said)));
     if (child.pid !== undefined) setNice(child.pid, idleNice);
-    // Where no descriptor was left there is no stream either, whatever its type says; the error follows.
+    // If file descriptors ran out, stdout is missing despite its type. An 'error' event follows.
     child.stdout?.on('data', (chunk: Buffer) => {
       said = (said + chunk.toString('utf8')).slice(-65_536);
     });
   });
 }
 
-/** The last line that is an answer: what is damaged, and when it was seen. */
+/** Parses the last line of output that is a verification result. */
 function parseAnswer(said: string): LookAnswer | null {
   for (const line of said.trim().split('\n').toReversed()) {
     try {
@@ -56,7 +56,7 @@ function parseAnswer(said: string): LookAnswer | null {
       const known = damaged.filter((one: Partial<Damage> | null) => isBuildHash(one?.release)) as Damage[];
       return { damaged: known.map(({ release, why, at }) => ({ release, why: String(why), at: String(at) })), atMs };
     } catch {
-      // Not the answer.
+      // This line is other output.
     }
   }
   return null;

@@ -32,15 +32,15 @@ function write(hash: string, text: string): void {
   chmodSync(path, 0o644);
 }
 
-describe('a look at the known-good release', () => {
-  it('that is whole is noted, and what an older build committed is on the list from then on', async () => {
+describe('verification of the known-good release', () => {
+  it('records an intact release, including one that an older build committed', async () => {
     expect(await look()).toMatchObject({ ok: true, whole: true, release: good, damaged: [] });
     expect(readLastLook(base)).toMatchObject({ release: good });
     expect(committedHere(base)).toEqual([good]);
     expect(whyDamaged(base, good, null)).toBe('');
   });
 
-  it('that is not marks it and names the file; whole again, the mark goes', async () => {
+  it('marks a damaged release, names the file, and clears the mark after a repair', async () => {
     write(good, 'rot');
     const seen = await look();
     expect(seen).toMatchObject({ ok: false, whole: false, error: { code: 'verify-failed', detail: { nodeId: 'n1' } } });
@@ -52,7 +52,7 @@ describe('a look at the known-good release', () => {
     expect(readDamage(base)).toEqual([]);
   });
 
-  it('says nothing against a node whose release at rest is damaged, and has it on the list of damage', async () => {
+  it('lists a damaged unused release without making the node unhealthy', async () => {
     markDamaged(base, { release: other, why: 'rot', at: 'x' });
     write(other, 'rot');
     expect(await look()).toMatchObject({ ok: true, whole: true, damaged: [{ release: other }] });
@@ -63,7 +63,7 @@ describe('a look at the known-good release', () => {
     expect(damageOf(base, null)).toEqual([]);
   });
 
-  it('in the middle of a way back is at what it leads to, and what was on trial is not taken for committed (seed 7237401)', async () => {
+  it('checks the rollback target during a rollback, and does not record the trial release as committed (seed 7237401)', async () => {
     rmSync(join(base, 'dist'));
     symlinkSync(`releases/${other}`, join(base, 'dist'));
     symlinkSync(`releases/${good}`, join(base, 'dist.bak'));
@@ -75,7 +75,7 @@ describe('a look at the known-good release', () => {
     expect(committedHere(base)).toEqual([]);
   });
 
-  it('of another release or another boot is none', async () => {
+  it('ignores a result from another release or boot', async () => {
     await look();
     expect(readLastLook(base, 'another boot')).toBeNull();
     rmSync(join(base, 'dist'));
@@ -83,7 +83,7 @@ describe('a look at the known-good release', () => {
     expect(readLastLook(base)).toBeNull();
   });
 
-  it('that the disk took no note of counts until a later one is on the disk', async () => {
+  it('keeps a result that could not be written until a later one is on disk', async () => {
     const unwritten = { damaged: [{ release: good, why: 'told by the guard', at: 'x' }], atMs: systemClock.nowMs() };
     expect(whyDamaged(base, good, unwritten)).toContain('told by the guard');
     await look();

@@ -30,18 +30,21 @@ export interface LookResult {
   ok: boolean;
   verb: 'verify';
   nodeId: string;
-  /** The known-good release: what runs, or what a trial would go back to. null: dist is no link to a release. */
+  /**
+   * The known-good release: the running one, or the rollback target of a trial. null if dist is not a link to a
+   * release.
+   */
   release: string | null;
   whole: boolean;
-  /** Every release that was looked at and is not whole. */
+  /** Every verified release that is damaged. */
   damaged: Damage[];
-  /** CLOCK_MONOTONIC of this boot, ms, when the look began. */
+  /** When the verification began (CLOCK_MONOTONIC, ms). */
   atMs: number;
-  /** The known-good release is not whole: which one, and what to do. */
+  /** Set if the known-good release is damaged. */
   error?: ClusterError;
 }
 
-/** `data/last-look.json`: which release was looked at, and when, by the monotonic clock of which boot. */
+/** `data/last-look.json`: the release that was last verified, with the boot and its monotonic time. */
 export interface LastLook {
   release: string;
   bootId: string;
@@ -50,7 +53,7 @@ export interface LastLook {
 
 const lastLookFile = join('data', 'last-look.json');
 
-/** The last look at the release that is the known-good one now, in this boot; null: there was none. Never throws. */
+/** Returns the last verification of the current known-good release in this boot, or null. Never throws. */
 export function readLastLook(base: string, bootId: string = readBootId()): LastLook | null {
   try {
     const { release, bootId: boot, atMs } = fieldsOf(readTextOrNull(join(base, lastLookFile)) ?? '') ?? {};
@@ -61,20 +64,20 @@ export function readLastLook(base: string, bootId: string = readBootId()): LastL
   }
 }
 
-/** What this node would go back to, or runs for good. */
+/** Returns the rollback target during a trial, and the installed release otherwise. */
 export function knownGoodOf(base: string): string | null {
   return openTrial(base)?.knownGood ?? readInstalled(base);
 }
 
-/** Also one whose way back has begun: until `dist` is switched it still leads to what was on trial (seed 7237401). */
+/** Includes a trial that is rolling back: until the switch, `dist` still points to the trial release (seed 7237401). */
 function openTrial(base: string): Trial | null {
   const ending = readTextOrNull(nodePaths(base).trialEnding);
   return readTrial(base) ?? (ending === null ? null : parseTrial(ending));
 }
 
 /**
- * Looks at the known-good release and at every release that is marked. Returns what it saw, whether or not the disk takes
- * a note of it; never throws for what is wrong with a release.
+ * Verifies the known-good release and every release marked as damaged. Returns the result even if it cannot be recorded
+ * on disk. Never throws because of a damaged release.
  */
 export async function lookAtReleases(deps: LookDeps): Promise<LookResult> {
   const { base, nodeId, clock } = deps;
@@ -97,7 +100,7 @@ export async function lookAtReleases(deps: LookDeps): Promise<LookResult> {
   quietly(() => {
     if (last === null) return;
     writeJsonAtomic(join(base, lastLookFile), { v: 1, ...last }, disk);
-    // What an older build committed is on the list from here on.
+    // Add a release that an older build committed to the list.
     if (whole && openTrial(base) === null) noteCommitted(base, last.release, clock.wallIso(), disk);
   });
   const result: LookResult = { ok: whole, verb: 'verify', nodeId, release, whole, damaged, atMs };
@@ -106,18 +109,18 @@ export async function lookAtReleases(deps: LookDeps): Promise<LookResult> {
 
 function notWhole({ nodeId, release, damaged }: LookResult): ClusterError {
   if (release === null) {
-    const next = 'restart the service: it turns a plain dist/ into a release';
-    return new ClusterError('not-found', 'dist is no link to a release', { nodeId, next });
+    const next = 'restart the service to convert the plain dist/ directory into a release';
+    return new ClusterError('not-found', 'dist is not a link to a release', { nodeId, next });
   }
-  return new ClusterError('verify-failed', `the known-good release of ${nodeId} is not whole`, {
+  return new ClusterError('verify-failed', `the known-good release of ${nodeId} is damaged`, {
     nodeId,
-    seen: damaged.find((one) => one.release === release)?.why ?? 'not as its name says',
+    seen: damaged.find((one) => one.release === release)?.why ?? 'hash mismatch',
     wanted: release,
-    next: `the leader stages it again; by hand: claudecluster node stage ${release} --from NODE`,
+    next: `the leader stages it again; to do so manually, run: claudecluster node stage ${release} --from NODE`,
   });
 }
 
-/** '' for a release that is whole, or that is gone and that nothing leads to: it concerns nobody any more. */
+/** Returns '' for a release that is intact, or that was removed and is no longer linked. */
 async function whyDamaged(deps: LookDeps, hash: string): Promise<string> {
   const { dist, distBak } = nodePaths(deps.base);
   const needed = [readLinkHash(dist), readLinkHash(distBak)].includes(hash);

@@ -10,7 +10,7 @@ export interface NoticeHookDeps {
   signal: AbortSignal;
 }
 
-/** Exit code 0: it has it. Never rejects. */
+/** Passes a notification to the hook on standard input. Exit code 0 means delivered. Never rejects. */
 export async function runNoticeHook(deps: NoticeHookDeps, type: string, body: string): Promise<Delivery> {
   const { base, nodeId, argv, timeoutMs, signal } = deps;
   const env = { CLAUDECLUSTER_HOOK: 'notice', CLAUDECLUSTER_NODE: nodeId, CLAUDECLUSTER_NOTICE: type };

@@ -20,7 +20,7 @@ afterEach(async () => {
 
 const asked = { updateId: 'u-1', acceptDowntime: false, epoch: 7 };
 
-/** Whoever is asked says so. */
+/** Records which side receives each query. */
 function one(name: string, heard: string[], epoch = 7): OwnQuestions {
   return {
     quorumCheck: async (question) => void heard.push(`${name}: ${JSON.stringify(question)}`),
@@ -52,7 +52,7 @@ async function daemon(questions: OwnQuestions): Promise<void> {
   closing.push(close);
 }
 
-it('a verb asks through its own daemon, whose connections are warm', async () => {
+it("a node command queries the cluster through its daemon's open connections", async () => {
   const heard: string[] = [];
   await daemon(one('daemon', heard));
   const verb = askOwnDaemon(base, () => one('verb', heard));
@@ -70,7 +70,7 @@ it('a verb asks through its own daemon, whose connections are warm', async () =>
 });
 
 it.each(['quorum-unsafe', 'unavailable', 'stale-epoch'] as const)(
-  'what the daemon was told is passed on: %s',
+  'the daemon passes on the error of a cluster query: %s',
   async (code) => {
     const detail = { nodeId: 'n1', seen: '1 of 2', wanted: '2', next: 'bring them back' };
     const no = async (): Promise<never> => {
@@ -83,7 +83,7 @@ it.each(['quorum-unsafe', 'unavailable', 'stale-epoch'] as const)(
   },
 );
 
-it('without a daemon it asks by itself', async () => {
+it('a node command queries the cluster directly if no daemon runs', async () => {
   const heard: string[] = [];
   const verb = askOwnDaemon(base, () => one('verb', heard));
   await verb.quorumCheck(asked);
@@ -93,10 +93,10 @@ it('without a daemon it asks by itself', async () => {
 
 it.each([
   ['hangs', () => new Promise<string>(() => undefined)],
-  ['does not know the question', () => '{"ok":false,"error":{"code":"usage","message":"not a question"}}'],
-  ['speaks in another way', () => 'what?'],
-  ['has a code of its own', () => '{"ok":false,"error":{"code":"of-tomorrow","message":"?"}}'],
-])('a daemon that %s is no answer: the verb asks by itself', async (_, handle) => {
+  ['does not support the query', () => '{"ok":false,"error":{"code":"usage","message":"not a question"}}'],
+  ['sends an invalid reply', () => 'what?'],
+  ['returns an unknown error code', () => '{"ok":false,"error":{"code":"of-tomorrow","message":"?"}}'],
+])('a node command queries the cluster directly if the daemon %s', async (_, handle) => {
   const heard: string[] = [];
   const { close } = await serveLines(nodePaths(base).nodeSocket, handle, 300);
   closing.push(close);
@@ -105,7 +105,7 @@ it.each([
   expect(heard).toEqual([`verb: ${JSON.stringify(asked)}`]);
 });
 
-it('what is no question of this build is refused as such', async () => {
+it('an unknown cluster query is refused', async () => {
   const heard: string[] = [];
   await daemon(one('daemon', heard));
   const { exchangeLine } = await import('../base/line-socket.ts');

@@ -1,7 +1,8 @@
 /**
- * What a node asks of its cluster for its own sake, and the words for it: the same whoever carries them. A verb asks its
- * daemon over run/node.sock, for it is a process of its own, and on a busy host a process that has to dial every voter first
- * hears nothing in time; one that finds no daemon there asks by itself. A worker asks a voter (grpc/voter-client.ts).
+ * The queries that a node sends to its cluster, and their transport-independent wire format.
+ * A node command is a separate process, and on a busy host it could not connect to every voter in time. It therefore
+ * queries its daemon over run/node.sock, and the cluster directly only if no daemon responds. A worker queries a voter
+ * (grpc/voter-client.ts).
  */
 import { z } from 'zod';
 import { exchangeLine, serveLines } from '../base/line-socket.ts';
@@ -10,19 +11,19 @@ import { asClusterError, ClusterError, type ErrorDetail, errorCodes } from '../e
 import type { NodeRole } from '../ports/membership.ts';
 import { type AuditHead, auditHeadSchema } from './audit/line.ts';
 
-/** What is answered. All throw ClusterError 'unavailable' when nobody answers them. */
+/** Every query throws ClusterError 'unavailable' if it gets no response. */
 export interface OwnQuestions {
-  /** May this node stop? (P1) Throws ClusterError 'quorum-unsafe' | 'stale-epoch' too: an answer, and it is no. */
+  /** Checks that this node may stop (P1). Throws ClusterError 'quorum-unsafe' or 'stale-epoch' if it may not. */
   quorumCheck(asked: { updateId: string; acceptDowntime: boolean; epoch: number }): Promise<void>;
-  /** The epoch that the cluster is at, read linearizably (P6). */
+  /** Reads the cluster's epoch linearizably (P6). */
   storeEpoch(): Promise<number>;
-  /** Has that update ended, whatever way? One that is not kept any more ended long ago. */
+  /** Returns whether an update has ended, with any outcome. An update whose record was removed counts as ended. */
   updateEnded(updateId: string): Promise<boolean>;
-  /** Who is it that calls this node? (P9) */
+  /** Looks up a node that is calling this one (P9). */
   whoIs(nodeId: string): Promise<KnownNode>;
-  /** May that node have this release from here? (P9) */
+  /** Returns whether a node may fetch a release from this one (P9). */
   mayFetch(asked: FetchQuestion): Promise<boolean>;
-  /** Keeps the last line of this node's audit, where one is given. Returns those that the cluster has seen, oldest first. */
+  /** Records this node's audit head, if given. Returns the recorded heads, oldest first. */
   auditHeads(head: AuditHead | null): Promise<AuditHead[]>;
 }
 
@@ -30,20 +31,22 @@ export interface FetchQuestion {
   nodeId: string;
   /** buildHash. */
   release: string;
-  /** Taken back by who signs releases, as far as who asks has heard. */
+  /** True if the querying node knows that the signer revoked the release. */
   revoked: boolean;
 }
 
-/** What the cluster says of one of its nodes: what its certificate is good for depends on it. */
+/** The cluster's record of a node, which determines what its certificate permits. */
 export interface KnownNode {
-  /** null: it does not belong to the cluster, or not any more. */
+  /** null if the node does not belong to the cluster. */
   role: NodeRole | null;
   approved: boolean;
-  /** nodeId of who leads; null: nobody does now. */
+  /** The leader's nodeId, or null if there is no leader. */
   leader: string | null;
 }
 
-/** Longer than a daemon goes on asking, ms: after that it hangs, and the verb asks by itself. */
+/**
+ * Longer than the daemon's own retries, in ms. After this the daemon counts as hung, and the caller queries directly.
+ */
 const answerTimeoutMs = 15_000;
 
 const question = z.discriminatedUnion('ask', [
@@ -81,12 +84,12 @@ const reply = z.discriminatedUnion('ok', [
 ]);
 type Reply = z.infer<typeof reply>;
 
-/** Has this node's own certificates renewed; returns when the new ones end, ISO 8601. Throws ClusterError. */
+/** Renews this node's certificates and returns their new expiry (ISO 8601). Throws ClusterError. */
 export type Renew = () => Promise<string>;
 
 /**
- * The answer to a question, both as JSON text. Never rejects: a refusal is an answer.
- * @param renew only on the node's own socket
+ * Answers a query. Query and reply are JSON text. Never rejects: an error becomes the reply.
+ * @param renew given only on the node's own socket
  */
 export async function answerQuestion(text: string, questions: OwnQuestions, renew?: Renew): Promise<string> {
   try {
@@ -98,7 +101,7 @@ export async function answerQuestion(text: string, questions: OwnQuestions, rene
   }
 }
 
-/** Begins to answer; throws errno errors when the socket cannot be made. */
+/** Serves queries on the node socket. Throws errno errors if the socket cannot be created. */
 export function serveOwnQuestions(
   base: string,
   questions: OwnQuestions,
@@ -107,15 +110,15 @@ export function serveOwnQuestions(
   return serveLines(nodePaths(base).nodeSocket, (line) => answerQuestion(line, questions, renew), 2 * answerTimeoutMs);
 }
 
-/** The other end of `renew`. Throws ClusterError, 'unavailable' where no daemon of this build answers. */
+/** The client side of `renew`. Throws ClusterError, with 'unavailable' if no daemon that supports it responds. */
 export async function askRenewal(base: string): Promise<string> {
   const text = await exchangeLine(nodePaths(base).nodeSocket, '{"ask":"renew"}', answerTimeoutMs).catch(() => null);
   const said = readReply(text);
   if (said?.ok && said.until !== undefined) return said.until;
   if (said !== null && !said.ok && said.error.code !== 'usage')
     throw new ClusterError(said.error.code, said.error.message, detailOf(said.error));
-  throw new ClusterError('unavailable', 'the daemon of this node does not answer', {
-    next: 'start it: a voter renews old certificates by itself then',
+  throw new ClusterError('unavailable', "this node's daemon is not responding", {
+    next: 'start the daemon; a voter then renews old certificates automatically',
   });
 }
 
@@ -123,7 +126,7 @@ function parse(line: string): Question {
   try {
     return question.parse(JSON.parse(line));
   } catch (cause) {
-    throw new ClusterError('usage', 'not a question that this daemon answers', { seen: line.slice(0, 80) }, cause);
+    throw new ClusterError('usage', 'this daemon does not support the query', { seen: line.slice(0, 80) }, cause);
   }
 }
 
@@ -148,7 +151,7 @@ async function answer(asked: Question, questions: OwnQuestions): Promise<Answer>
     case 'audit':
       return { heads: await questions.auditHeads(asked.head) };
     case 'renew':
-      throw new ClusterError('usage', 'a node renews its own certificates');
+      throw new ClusterError('usage', 'only the node itself can renew its certificates');
     case 'may-stop': {
       const { updateId, acceptDowntime, epoch } = asked;
       await questions.quorumCheck({ updateId, acceptDowntime, epoch });
@@ -158,8 +161,7 @@ async function answer(asked: Question, questions: OwnQuestions): Promise<Answer>
 }
 
 /**
- * Questions that `exchange` carries to who answers them, and `otherwise` where it brings no answer (null), or that of a build
- * which does not know how.
+ * Sends queries through `exchange`. Falls back to `otherwise` if there is no reply (null) or the query is unsupported.
  */
 export function questionsThrough(
   exchange: (text: string) => Promise<string | null>,
@@ -222,7 +224,7 @@ function detailOf({ code: _, message: __, ...detail }: (Reply & { ok: false })['
   return Object.fromEntries(Object.entries(detail).filter(([, one]) => one));
 }
 
-/** null: no answer, or one that makes no sense. */
+/** Returns null for a missing or invalid reply. */
 function readReply(text: string | null): Reply | null {
   try {
     return reply.parse(JSON.parse(text ?? ''));
@@ -231,7 +233,7 @@ function readReply(text: string | null): Reply | null {
   }
 }
 
-/** The daemon of this base, where one answers; `otherwise` where none does, or it hangs. */
+/** Queries the daemon of this base directory. Falls back to `otherwise` if the daemon is down or hangs. */
 export function askOwnDaemon(base: string, otherwise: () => OwnQuestions, timeoutMs = answerTimeoutMs): OwnQuestions {
   const exchange = (text: string): Promise<string | null> =>
     exchangeLine(nodePaths(base).nodeSocket, text, timeoutMs).catch(() => null);

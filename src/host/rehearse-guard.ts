@@ -13,15 +13,16 @@ export type Outcome = { ok: boolean; seen: string };
 
 export interface GuardRehearsal {
   base: string;
-  /** Where the copy is laid out. Default: base. */
+  /** Where the copy is created. Default: base. */
   own?: string;
-  /** The guard that judges here. Default: that of the known-good release. */
+  /** The guard to test. Default: the guard of the known-good release. */
   guardFile?: string;
   clock: Clock;
   /** How long the guard may take, ms. Default 5,000. */
   guardTimeoutMs?: number;
 }
 
+/** Runs the real guard on a copy of this node's state, and checks that it rolls back. */
 export async function guardGoesBack(deps: GuardRehearsal, release: string, knownGood: string | null): Promise<Outcome> {
   if (knownGood === null) return { ok: false, seen: 'there is no known-good release' };
   const { run } = nodePaths(deps.own ?? deps.base);
@@ -32,30 +33,30 @@ export async function guardGoesBack(deps: GuardRehearsal, release: string, known
     const guard = deps.guardFile ?? join(nodePaths(deps.base).releases, knownGood, 'guard.js');
     const limitMs = guardLimitMs(deps.base, deps.guardTimeoutMs ?? 5_000);
     const answer = await askGuard(guard, copy, 'start', limitMs);
-    if (typeof answer === 'string') return { ok: false, seen: `the guard did not answer (${answer})` };
+    if (typeof answer === 'string') return { ok: false, seen: `the guard did not respond (${answer})` };
     const { action, release: gaveBack } = answer.result;
     const dist = readLinkHash(nodePaths(copy).dist);
     const stands = readTextOrNull(nodePaths(copy).trial) !== null;
     const ok = action === 'rolled-back' && gaveBack === knownGood && dist === knownGood && !stands;
-    const said = `the guard answered ${action}, releases/${gaveBack}`;
-    return { ok, seen: `${said}; dist -> ${dist ?? 'no release'}${stands ? '; the trial still stands' : ''}` };
+    const said = `the guard reported ${action}, releases/${gaveBack}`;
+    return { ok, seen: `${said}; dist -> ${dist ?? 'no release'}${stands ? '; the trial is still open' : ''}` };
   } finally {
     rmSync(copy, { recursive: true, force: true });
   }
 }
 
-/** The state of a node right before its trial is ended: switched, and out of starts. Releases are links, so it costs nothing. */
+/** Creates the state just before a rollback: switched, with no starts left. Releases are linked, not copied. */
 function layOut(deps: GuardRehearsal, copy: string, wanted: string, knownGood: string): void {
   const from = nodePaths(deps.base);
   const to = nodePaths(copy);
-  // A rehearsal for what runs already needs another name on trial.
+  // A rehearsal for the running release needs a different hash for the trial.
   const release = wanted === knownGood ? [...wanted].reverse().join('') : wanted;
   const standIn = release === knownGood ? 'f'.repeat(64) : release;
   for (const dir of [to.releases, to.data, to.run, to.log]) mkdirSync(dir, { recursive: true, mode: 0o700 });
   for (const hash of completeReleases(deps.base)) {
     if (hash !== standIn) symlinkSync(join(from.releases, hash), join(to.releases, hash));
   }
-  // Of the release on trial the guard may read nothing, so there is nothing in it.
+  // The guard must not depend on the trial release, so its files are empty.
   mkdirSync(join(to.releases, standIn));
   for (const name of ['index.js', 'guard.js', 'version.json']) writeFileSync(join(to.releases, standIn, name), '');
   if (existsSync(from.lastRollback)) copyFileSync(from.lastRollback, to.lastRollback);
@@ -82,7 +83,7 @@ function layOut(deps: GuardRehearsal, copy: string, wanted: string, knownGood: s
   symlinkSync(join('releases', standIn), to.dist);
 }
 
-/** Of rehearsals that were killed. */
+/** Removes the directories of rehearsals that were killed. */
 function removeLeftOvers(run: string): void {
   quietly(() => {
     mkdirSync(run, { recursive: true, mode: 0o700 });

@@ -17,7 +17,7 @@ interface RehearsalCheck {
   ok: boolean;
   seen: string;
   wanted: string;
-  /** '' where nothing has to be done. */
+  /** '' if no action is required. */
   next: string;
 }
 
@@ -36,16 +36,16 @@ export interface RehearseDeps extends GuardRehearsal {
   /** Hashes the whole tree of releases/<hash> on this disk (P7). Throws ClusterError. */
   verifyRelease(base: string, hash: string): Promise<unknown>;
   diskFreeBytes(base: string): Promise<number>;
-  /** Asks the service manager whether it is there; returns what it said, for people. Throws when it does not answer. */
+  /** Probes the service manager and returns its status for display. Throws if it does not respond. */
   serviceManagerAnswers(): Promise<string>;
 }
 
-/** Less than this, and neither evidence nor etcd's next segment is sure of its place. */
+/** With less free space, the rollback evidence or etcd's next log segment may not fit. */
 const wantedFreeBytes = 64 * 1024 * 1024;
 
 /**
- * Looks at all that a way back needs; every check is made, also after one has failed. Throws ClusterError 'usage' for what
- * is no release's name; everything else is a check that failed.
+ * Checks everything that a rollback needs, and continues after a failed check. Throws ClusterError 'usage' for an
+ * invalid release hash. Any other error becomes a failed check.
  */
 export async function rehearse(deps: RehearseDeps, request: { release: string }): Promise<RehearsalResult> {
   const { base, own = base, nodeId } = deps;
@@ -72,8 +72,8 @@ export async function rehearse(deps: RehearseDeps, request: { release: string })
 
   await check(
     'known-good',
-    'the release that runs, complete, with the hash that is its name',
-    'stage the release that runs from another node after removing it, or bring in one that is whole',
+    'the running release is complete and matches its hash',
+    'remove the running release and stage it from another node, or import an intact copy',
     () => knownGoodIsWhole(deps, knownGood),
   );
   await check('release', `releases/${release}, complete, or not staged yet`, 'stage it again', () =>
@@ -81,21 +81,21 @@ export async function rehearse(deps: RehearseDeps, request: { release: string })
   );
   await check(
     'guard',
-    'the guard of the known-good release ends a trial that is out of starts, and points dist to that release',
-    'install a build whose guard works by hand: dist -> releases/<hash>, then restart the supervisor',
+    'the guard of the known-good release rolls back a trial with no starts left, and points dist to that release',
+    'manually install a build with a working guard (dist -> releases/<hash>), then restart the supervisor',
     () => guardGoesBack(deps, release, knownGood),
   );
-  await check('space', `${wantedFreeBytes} bytes free`, 'make room on the disk', async () => {
+  await check('space', `${wantedFreeBytes} bytes free`, 'free up disk space', async () => {
     const free = await deps.diskFreeBytes(base);
     return { ok: free >= wantedFreeBytes, seen: `${free} bytes free` };
   });
   await check(
     'write',
-    'files can be created, synced, renamed and removed where this node keeps them',
-    'make these directories writable for the user of the daemon',
+    "files can be created, synced, renamed and removed in this node's directories",
+    "make these directories writable for the daemon's user",
     () => canWrite(own === base ? [base, data, releases] : [own, nodePaths(own).data, nodePaths(own).releases]),
   );
-  await check('service-manager', 'an answer', 'start it: claudecluster supervise --config FILE', async () => ({
+  await check('service-manager', 'a response', 'start it: claudecluster supervise --config FILE', async () => ({
     ok: true,
     seen: await deps.serviceManagerAnswers(),
   }));
@@ -107,17 +107,17 @@ export async function rehearse(deps: RehearseDeps, request: { release: string })
   const names = failed.map((one) => one.name).join(', ');
   const { wanted, next } = first;
   const seen = failed.map((one) => `${one.name}: ${one.seen}`).join('; ');
-  const message = `the way back would not work on ${nodeId}: ${names}`;
+  const message = `a rollback would not work on ${nodeId}: ${names}`;
   return { ...result, error: new ClusterError('refused', message, { nodeId, seen, wanted, next }) };
 }
 
 async function knownGoodIsWhole(deps: RehearseDeps, knownGood: string | null): Promise<Outcome> {
-  if (knownGood === null) return { ok: false, seen: 'dist is no link to a release' };
+  if (knownGood === null) return { ok: false, seen: 'dist is not a link to a release' };
   if (!completeReleases(deps.base).includes(knownGood)) {
     return { ok: false, seen: `releases/${knownGood} lacks index.js, guard.js or version.json` };
   }
   await deps.verifyRelease(deps.base, knownGood);
-  return { ok: true, seen: `releases/${knownGood}: every file as its hash says` };
+  return { ok: true, seen: `releases/${knownGood}: all files match the hash` };
 }
 
 function stagedIsComplete(base: string, release: string): Outcome {
@@ -145,5 +145,5 @@ function canWrite(dirs: string[]): Outcome {
       return [`${dir}: ${errno(error) || String(error)}`];
     }
   });
-  return { ok: refused.length === 0, seen: refused.length === 0 ? 'all of them took it' : refused.join('; ') };
+  return { ok: refused.length === 0, seen: refused.length === 0 ? 'all directories are writable' : refused.join('; ') };
 }

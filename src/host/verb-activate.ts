@@ -1,4 +1,4 @@
-/** `node activate`: the order of its steps is the promise that no release runs without a way back. */
+/** `node activate`. The order of its steps guarantees that no release runs without a rollback target. */
 import { join } from 'node:path';
 import { readBootId } from '../base/boot.ts';
 import { createDisk, quietly } from '../base/files.ts';
@@ -21,12 +21,12 @@ export interface ActivateRequest extends Partial<TrialOptions> {
 }
 
 /**
- * Puts a staged release on trial: verify (P7), epoch (P6), quorum (P1), hook, arm, switch, ask for the restart.
- * A repeated call for the same trial asks for the restart again if the release has not been started yet.
- * Throws ClusterError 'usage' | 'not-found' | 'verify-failed' | 'stale-epoch' | 'quorum-unsafe' (an answer was no) |
- * 'unavailable' (nobody answered: ask again) | 'trial-busy' | 'quarantined' | 'refused' (its signature, the hook, or an epoch that nobody
- * had) | 'operator-needed' | 'service-manager' | 'disk'. Then nothing is switched, but
- * for a restart that could not be asked for: there the trial stands, with its limits.
+ * Puts a staged release on trial: verify (P7), epoch (P6), quorum (P1), hook, arm, switch, request the restart. A
+ * repeated call for the same trial requests the restart again if the release has not started yet.
+ * Throws ClusterError 'usage' | 'not-found' | 'verify-failed' | 'stale-epoch' | 'quorum-unsafe' (the check failed) |
+ * 'unavailable' (no response; retry) | 'trial-busy' | 'quarantined' | 'refused' (signature, hook or unknown epoch) |
+ * 'operator-needed' | 'service-manager' | 'disk'. After an error nothing is switched, unless only the restart request
+ * failed: then the trial stays open, with its limits.
  */
 export async function activate(deps: VerbDeps, request: ActivateRequest): Promise<VerbResult> {
   const { release, updateId, epoch } = request;
@@ -40,7 +40,7 @@ export async function activate(deps: VerbDeps, request: ActivateRequest): Promis
     const trial = readTrial(deps.base);
     if (trial !== null) return activateAgain(deps, request, trial);
     if (readInstalled(deps.base) === release) {
-      return result(deps, 'activate', updateId, false, `releases/${release} is installed and committed already`);
+      return result(deps, 'activate', updateId, false, `releases/${release} is already installed and committed`);
     }
     refuseFailedBefore(deps, request);
     await deps.admit?.(join(nodePaths(deps.base).releases, release), release);
@@ -49,10 +49,10 @@ export async function activate(deps: VerbDeps, request: ActivateRequest): Promis
     await look();
     if (deps.hooks !== undefined) {
       await deps.hooks.beforeRestart({ updateId, release });
-      // It may have taken its time, and the last look is right before the stop (P1).
+      // The hook may be slow, and the last quorum check must come right before the stop (P1).
       await unlessAbandoned(deps, look);
     }
-    await deps.tellPeople?.(`claudecluster: ${deps.nodeId} restarts now, for update ${updateId}.`);
+    await deps.tellPeople?.(`claudecluster: ${deps.nodeId} is restarting now for update ${updateId}.`);
     const { nodeId, service, clock } = deps;
     const stamp = {
       id: clock.randomId(8),
@@ -67,7 +67,7 @@ export async function activate(deps: VerbDeps, request: ActivateRequest): Promis
   });
 }
 
-/** What the hook before the restart did is undone where no restart follows. */
+/** Runs the afterRestart hook to undo beforeRestart if `work` fails and no restart follows. */
 async function unlessAbandoned(deps: VerbDeps, work: () => Promise<void>): Promise<void> {
   try {
     await work();
@@ -79,43 +79,43 @@ async function unlessAbandoned(deps: VerbDeps, work: () => Promise<void>): Promi
 
 async function putOnTrial(deps: VerbDeps, trial: Trial): Promise<void> {
   const disk = deps.disk ?? createDisk();
-  // What ran until now was committed here, whoever did that: an older build keeps no list.
+  // The running release was committed here, possibly by an older build that keeps no list.
   quietly(() => noteCommitted(deps.base, trial.knownGood, trial.armedAt, disk));
   armTrial(deps.base, trial, disk);
   try {
     await deps.serviceManager.armTrial();
     switchTo(deps.base, trial.release, disk);
-    // The way back of a trial is what ran: its own probation is over. One that stays means nothing beside a trial.
+    // The running release is now the rollback target, so its probation ends. A leftover file is ignored during a trial.
     quietly(() => endProbation(deps.base, disk));
   } catch (cause) {
     disarm(deps.base, trial, disk);
     await deps.serviceManager.disarmTrial();
     throw cause;
   }
-  // From here on the trial stays whatever happens: a request that failed may have been taken all the same, and then
-  // the release on trial runs. Its limits hold either way, and a repeated call asks again.
+  // From here on the trial stays open: a restart request that failed may still have been carried out, and then the
+  // trial release is running. Its limits apply either way, and a repeated call retries the request.
   await deps.serviceManager.requestRestart(`update ${trial.updateId}: trial of ${trial.release}`);
 }
 
 async function activateAgain(deps: VerbDeps, request: ActivateRequest, trial: Trial): Promise<VerbResult> {
   const { release, updateId } = request;
   if (trial.updateId !== updateId || trial.release !== release) {
-    throw new ClusterError('trial-busy', `${deps.nodeId} is on trial for something else`, {
+    throw new ClusterError('trial-busy', `${deps.nodeId} is on trial for another update or release`, {
       nodeId: deps.nodeId,
       seen: `update ${trial.updateId}, releases/${trial.release}`,
-      wanted: `no trial, or that of update ${updateId} with releases/${release}`,
+      wanted: `no trial, or the trial of update ${updateId} with releases/${release}`,
       next: `end that trial first: claudecluster node rollback --update ${trial.updateId}`,
     });
   }
   const view = readTrialView(deps.base, deps.clock, deps.bootId);
-  if (view?.bootsUsed !== 0) return result(deps, 'activate', updateId, false, 'on trial already');
-  // Switched, and never started: the verb ended between the switch and the request.
+  if (view?.bootsUsed !== 0) return result(deps, 'activate', updateId, false, 'already on trial');
+  // Switched but never started: the previous command died before it requested the restart.
   await deps.serviceManager.armTrial();
   await deps.serviceManager.requestRestart(`update ${updateId}: trial of ${release}`);
-  return result(deps, 'activate', updateId, false, 'on trial already; the restart was asked for again');
+  return result(deps, 'activate', updateId, false, 'already on trial; requested the restart again');
 }
 
-/** A late or doubled command of the same update must not put back what this node has just got rid of. */
+/** A late or duplicate command of the same update must not reactivate a release that this node just rolled back. */
 function refuseFailedBefore(deps: VerbDeps, request: ActivateRequest): void {
   const last = readLastRollback(deps.base);
   if (last === null || last.updateId !== request.updateId || last.release !== request.release) return;
@@ -131,17 +131,17 @@ function refuseFailedBefore(deps: VerbDeps, request: ActivateRequest): void {
   );
 }
 
-/** The release that runs now, if it can be gone back to. */
+/** Returns the installed release, and throws if it cannot serve as the rollback target. */
 function wayBack(deps: VerbDeps): string {
   const installed = readInstalled(deps.base);
   if (installed !== null && completeReleases(deps.base).includes(installed)) return installed;
-  throw new ClusterError('operator-needed', `${deps.nodeId} has no release to go back to`, {
+  throw new ClusterError('operator-needed', `${deps.nodeId} has no release to roll back to`, {
     nodeId: deps.nodeId,
     seen:
       installed === null
-        ? 'dist is no link to a release'
+        ? 'dist is not a link to a release'
         : `releases/${installed} lacks index.js, guard.js or version.json`,
     wanted: 'dist -> releases/<hash>, complete',
-    next: 'restart the supervisor, which turns a plain dist/ into a release, or install a complete release',
+    next: 'restart the supervisor to convert a plain dist/ directory into a release, or install a complete release',
   });
 }

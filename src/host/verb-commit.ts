@@ -1,4 +1,4 @@
-/** `node commit`: one unlink, which exactly one of commit and rollback gets. */
+/** `node commit`. The commit is a single unlink, so it cannot succeed together with a rollback. */
 import { join } from 'node:path';
 import { readBootId } from '../base/boot.ts';
 import { createDisk, errno, quietly, removeDurable, writeJsonAtomic } from '../base/files.ts';
@@ -23,15 +23,17 @@ import {
 export interface CommitRequest {
   updateId: string;
   epoch: number;
-  /** The process that was judged: one started since has proved nothing (P4). Without it any start of the release will do. */
+  /**
+   * The process that passed the health check; a later one has proved nothing (P4). Default: any start of the release.
+   */
   incarnation?: string;
 }
 
 /**
- * Ends the trial in favour of its release. The removal of trial.json is the commit: of a commit and a rollback at the
- * same time exactly one gets it. What is committed stays on probation. Throws ClusterError 'usage' | 'stale-epoch' |
- * 'trial-busy' | 'refused' | 'verify-failed' | 'release-invalid' | 'disk' | 'unavailable' (the epoch could not be asked
- * for: the trial goes on, call again).
+ * Commits the trial release and starts its probation. Removing trial.json is the commit, so exactly one of a concurrent
+ * commit and rollback succeeds. Throws ClusterError 'usage' | 'stale-epoch' | 'trial-busy' | 'refused' |
+ * 'verify-failed' | 'release-invalid' | 'disk' | 'unavailable' (the epoch could not be read; the trial continues, so
+ * retry).
  */
 export async function commit(deps: VerbDeps, request: CommitRequest): Promise<VerbResult> {
   const { updateId, epoch } = request;
@@ -44,7 +46,7 @@ export async function commit(deps: VerbDeps, request: CommitRequest): Promise<Ve
     if (trial.updateId !== updateId) throw otherTrial(deps, trial, updateId);
     requireRunning(deps, trial, request.incarnation);
     await requireWhole(deps, trial);
-    // Hashing took its time, and from here on nothing waits any more.
+    // Check again, because hashing takes time. Everything from here to the commit is synchronous.
     requireRunning(deps, trial, request.incarnation);
     startProbation(deps, trial);
     if (!claimCommit(deps)) return commitAgain(deps, updateId);
@@ -54,8 +56,8 @@ export async function commit(deps: VerbDeps, request: CommitRequest): Promise<Ve
 }
 
 /**
- * What becomes the known-good release is what it was at the switch: a process on trial may have written beside itself (P7).
- * One that is not whole is marked, which makes the node unhealthy, so that its trial ends at once and for this reason.
+ * Verifies the release again, because the process on trial may have modified it (P7). A damaged release is marked. That
+ * makes the node unhealthy, so the trial ends immediately and with the right reason.
  */
 async function requireWhole(deps: VerbDeps, { release }: Trial): Promise<void> {
   try {
@@ -67,12 +69,12 @@ async function requireWhole(deps: VerbDeps, { release }: Trial): Promise<void> {
   }
 }
 
-/** What this commit does not keep is counted on by the whole update, so without it there is no commit. */
+/** The update relies on probation, so the commit fails if probation cannot be recorded. */
 function startProbation(deps: VerbDeps, trial: Trial): void {
   try {
     beginProbation(deps.base, trial, deps.clock.wallIso(), deps.disk);
   } catch (cause) {
-    const next = 'make room on the disk, or make it writable; until then the trial goes on, and ends in a rollback';
+    const next = 'free up disk space or make the disk writable; otherwise the trial ends in a rollback';
     const seen = errno(cause) || String(cause);
     throw new ClusterError('disk', 'cannot write probation.json', { nodeId: deps.nodeId, seen, next }, cause);
   }
@@ -82,7 +84,7 @@ function claimCommit(deps: VerbDeps): boolean {
   try {
     return removeDurable(nodePaths(deps.base).trial, deps.disk);
   } catch (cause) {
-    const next = 'make the disk writable; until then the trial goes on, and ends in a rollback';
+    const next = 'make the disk writable; otherwise the trial ends in a rollback';
     throw new ClusterError(
       'disk',
       'cannot remove trial.json',
@@ -92,7 +94,7 @@ function claimCommit(deps: VerbDeps): boolean {
   }
 }
 
-/** The commit is done; what follows may fail or be cut short, and the guard tidies up. */
+/** The commit is complete. If this cleanup fails or is interrupted, the guard finishes it. */
 async function afterCommit(deps: VerbDeps, trial: Trial): Promise<void> {
   const { base, clock } = deps;
   const disk = deps.disk ?? createDisk();
@@ -105,20 +107,20 @@ async function afterCommit(deps: VerbDeps, trial: Trial): Promise<void> {
   await deps.prune(base).catch(() => {});
 }
 
-/** What gets committed is what runs: the last healthy process is of the release on trial, and the one that was judged (P4). */
+/** The last healthy process must run the trial release, and must be the one that the leader checked (P4). */
 function requireRunning(deps: VerbDeps, trial: Trial, incarnation: string | undefined): void {
   const marker = readHealthyMarker(deps.base);
   const runs = marker !== null && marker.release === trial.release && marker.bootId === (deps.bootId ?? readBootId());
   if (runs && (incarnation === undefined || marker.incarnation === incarnation)) return;
   const which = incarnation === undefined ? '' : ` as ${incarnation}`;
-  throw new ClusterError('refused', `what is to be committed is not running healthy on ${deps.nodeId}`, {
+  throw new ClusterError('refused', `the release to commit is not running healthy on ${deps.nodeId}`, {
     nodeId: deps.nodeId,
     seen:
       marker === null
         ? 'no process has reported healthy since the last start'
         : `healthy: releases/${marker.release} as ${marker.incarnation}`,
     wanted: `healthy: releases/${trial.release}${which}`,
-    next: 'wait until the node is healthy; if it does not become so, it goes back by itself',
+    next: 'wait until the node is healthy; otherwise it rolls back automatically',
   });
 }
 

@@ -1,4 +1,4 @@
-/** What the node verbs have in common: what they need, how they answer, and that one runs at a time. */
+/** Shared parts of the node commands: dependencies, results, and the lock that runs them one at a time. */
 
 import { readBootId } from '../base/boot.ts';
 import { isBuildHash } from '../base/build-hash.ts';
@@ -22,27 +22,29 @@ export interface VerbDeps {
   service: string;
   clock: Clock;
   serviceManager: ServiceManager;
-  /** The node's own last look, linearizable, right before it stops (P1). Throws ClusterError 'quorum-unsafe' or 'unavailable'. */
+  /**
+   * The node's final, linearizable check before it stops (P1). Throws ClusterError 'quorum-unsafe' or 'unavailable'.
+   */
   quorumCheck(options: { updateId: string; acceptDowntime: boolean; epoch: number }): Promise<void>;
-  /** The epoch that the cluster is at, read linearizably (P6). Throws ClusterError 'unavailable'. */
+  /** Reads the cluster's epoch linearizably (P6). Throws ClusterError 'unavailable'. */
   storeEpoch(): Promise<number>;
   /** Hashes the whole tree of releases/<hash> on this disk (P7). Throws ClusterError 'verify-failed' or 'not-found'. */
   verifyRelease(base: string, hash: string): Promise<unknown>;
-  /** May it run on this node, where releases must be signed? Throws ClusterError 'refused'. Default: nobody asks. */
+  /** Checks the release's signature, if one is required. Throws ClusterError 'refused'. Default: no check. */
   admit?: Admit;
-  /** Removes releases that nothing needs any more. */
+  /** Removes releases that are no longer needed. */
   prune(base: string): Promise<unknown>;
-  /** What is run around a restart. Default: nothing. */
+  /** The hooks to run around a restart. Default: none. */
   hooks?: Hooks;
-  /** A word to the people on this host. Default: none. Never rejects. */
+  /** Notifies the users logged in on this host. Default: no message. Never rejects. */
   tellPeople?(text: string): Promise<void>;
-  /** How long to wait for another verb to end, ms. Default 10,000. */
+  /** How long to wait for another node command to finish, in ms. Default 10,000. */
   lockWaitMs?: number;
   disk?: Disk;
   bootId?: string;
 }
 
-/** What every verb that changes something answers. */
+/** The result of every node command that changes state. */
 export interface VerbResult {
   ok: true;
   verb: 'activate' | 'commit' | 'rollback';
@@ -53,11 +55,11 @@ export interface VerbResult {
   /** buildHash that `dist` points to now. */
   installed: string | null;
   trial: TrialView | null;
-  /** One line for people. */
+  /** A one-line summary for display. */
   what: string;
 }
 
-/** A verb's answer, with what the disk says now. */
+/** Builds a command's result from the current state on disk. */
 export function result(
   deps: VerbDeps,
   verb: VerbResult['verb'],
@@ -70,7 +72,7 @@ export function result(
   return { ok: true, verb, nodeId, updateId, changed, installed, trial: readTrialView(base, clock), what };
 }
 
-/** Runs under the verb lock, on a disk where what an earlier crash left is cleaned up. */
+/** Runs `action` under the node command lock. */
 export async function exclusively<T>(deps: VerbDeps, what: string, action: () => Promise<T>): Promise<T> {
   const unlock = await lockVerbs(nodePaths(deps.base).verbLock, what, deps.clock, deps.lockWaitMs ?? 10_000);
   try {
@@ -80,7 +82,7 @@ export async function exclusively<T>(deps: VerbDeps, what: string, action: () =>
   }
 }
 
-/** The guard's own work under the verb lock: what a crash left is finished or cleared; `rollback` ends the trial. */
+/** Runs the guard under the node command lock, to finish or clear what a crash left. `rollback` also ends the trial. */
 export function guard(deps: VerbDeps, rollback?: { cause: RollbackCause; why: string }): GuardResult {
   const { base, clock } = deps;
   const bootId = deps.bootId ?? readBootId();
@@ -89,26 +91,26 @@ export function guard(deps: VerbDeps, rollback?: { cause: RollbackCause; why: st
   return runGuard({ base, reason: 'verb', bootId, disk, ...now, ...(rollback === undefined ? {} : { rollback }) });
 }
 
-/** Throws ClusterError 'usage' for what can be no update's id. */
+/** Throws ClusterError 'usage' for an invalid update id. */
 export function needUpdateId(updateId: string): void {
   if (/^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$/.test(updateId)) return;
-  throw new ClusterError('usage', `not an update's id: ${JSON.stringify(updateId)}`, {
+  throw new ClusterError('usage', `invalid update id: ${JSON.stringify(updateId)}`, {
     next: 'see "claudecluster updates list"',
   });
 }
 
-/** Throws ClusterError 'usage' for what is no release's name. */
+/** Throws ClusterError 'usage' for an invalid release hash. */
 export function needHash(release: string): void {
   if (isBuildHash(release)) return;
   throw new ClusterError('usage', `not a buildHash: ${JSON.stringify(release)}`, { wanted: '64 hex digits' });
 }
 
-/** The refusal of a verb that is about another update than the trial. */
+/** The error for a command whose update differs from that of the open trial. */
 export function otherTrial(deps: VerbDeps, trial: Trial, updateId: string): ClusterError {
   return new ClusterError('trial-busy', `${deps.nodeId} is on trial for another update`, {
     nodeId: deps.nodeId,
     seen: `update ${trial.updateId}`,
     wanted: `update ${updateId}`,
-    next: `"claudecluster updates show ${trial.updateId}" tells what it is`,
+    next: `run "claudecluster updates show ${trial.updateId}" for details`,
   });
 }

@@ -1,4 +1,4 @@
-/** `node rollback`: the guard's own way back, at somebody's word. */
+/** `node rollback`: runs the guard's rollback at the request of the leader or an operator. */
 import { join } from 'node:path';
 import { readBootId } from '../base/boot.ts';
 import { readTextOrNull } from '../base/files.ts';
@@ -18,21 +18,22 @@ import {
 } from './verb-context.ts';
 
 export interface RollbackRequest {
-  /** With these it is a leader's command, without an operator's. */
+  /** The leader sets `updateId` and `epoch`. An operator may omit them. */
   updateId?: string;
   epoch?: number;
   why?: string;
 }
 
 /**
- * Ends the trial in favour of the known-good release, and asks for a restart. Nothing of the new release is needed.
- * Throws ClusterError 'usage' | 'stale-epoch' | 'trial-busy' | 'refused' | 'operator-needed' | 'disk' | 'service-manager'.
+ * Rolls back to the known-good release and requests a restart. It needs nothing from the trial release.
+ * Throws ClusterError 'usage' | 'stale-epoch' | 'trial-busy' | 'refused' | 'operator-needed' | 'disk' |
+ * 'service-manager'.
  */
 export async function rollback(deps: VerbDeps, request: RollbackRequest): Promise<VerbResult> {
   const { updateId, epoch } = request;
   if (updateId !== undefined) needUpdateId(updateId);
   return exclusively(deps, `rollback ${updateId ?? ''}`.trim(), async () => {
-    // It asks nobody and keeps nothing: a way back must work without a quorum (P3).
+    // Neither query the store nor save the epoch: a rollback must work without quorum (P3).
     if (epoch !== undefined) refuseFormer(deps.base, epoch, deps.nodeId);
     const armed = readTrial(deps.base);
     const first = guard(deps);
@@ -42,7 +43,7 @@ export async function rollback(deps: VerbDeps, request: RollbackRequest): Promis
     const cause = epoch === undefined ? 'operator' : 'leader';
     const done = guard(deps, {
       cause,
-      why: request.why ?? `asked for by ${cause === 'leader' ? 'the leader' : 'an operator'}`,
+      why: request.why ?? `requested by ${cause === 'leader' ? 'the leader' : 'an operator'}`,
     });
     if (done.rolledBack === null) throw notRolledBack(deps, trial, done);
     await deps.serviceManager.disarmTrial();
@@ -61,24 +62,24 @@ function notRolledBack(deps: VerbDeps, trial: Trial, done: GuardResult): Cluster
   const { nodeId } = deps;
   const seen = done.notes.join('; ');
   if (done.action === 'disk-refused') {
-    return new ClusterError('disk', `${nodeId} could not switch back`, {
+    return new ClusterError('disk', `${nodeId} could not roll back`, {
       nodeId,
       seen,
       next: 'make the disk writable, then roll back again',
     });
   }
-  return new ClusterError('operator-needed', `${nodeId} has no complete release to go back to`, {
+  return new ClusterError('operator-needed', `${nodeId} has no complete release to roll back to`, {
     nodeId,
     seen,
-    wanted: `releases/${trial.knownGood} or any other, complete`,
+    wanted: `releases/${trial.knownGood} or another complete release`,
     next: 'stage a good release on this node, then roll back again',
   });
 }
 
 /**
- * A disk that took no changes had the guard start the known-good release, since the trial began: the leader may have seen
- * that this node is back, and have gone on to the next one. A restart now would take a second voter away (P1). Where this is
- * wrong the supervisor still sees that something else runs than what is installed.
+ * Detects that the guard has already started the known-good release during this trial, because the disk was not
+ * writable. The leader may then have moved on to the next node, and a restart would stop a second voter (P1). If this
+ * is wrong, the supervisor still detects that the running release differs from the installed one.
  */
 function runsKnownGood(deps: VerbDeps, armed: Trial | null): boolean {
   const marker = readHealthyMarker(deps.base);
@@ -87,9 +88,9 @@ function runsKnownGood(deps: VerbDeps, armed: Trial | null): boolean {
 }
 
 interface Found {
-  /** What the guard did before anything was asked of it. */
+  /** The result of the guard's initial cleanup run. */
   first: GuardResult;
-  /** The trial before that. */
+  /** The trial as it was before that run. */
   armed: Trial | null;
 }
 
@@ -117,7 +118,7 @@ async function rollbackAgain(
       nodeId,
       seen: `releases/${readInstalled(base) ?? '?'} is committed`,
       wanted: 'a trial',
-      next: 'to go back to an earlier release: claudecluster updates revert',
+      next: 'to return to an earlier release: claudecluster updates revert',
     });
   }
   if (last?.updateId !== updateId && committedUpdate(base) === updateId) {
@@ -128,7 +129,7 @@ async function rollbackAgain(
       next: `to undo a committed update: claudecluster updates revert ${updateId}`,
     });
   }
-  // The switch back may have been done and its restart not: what answers healthy must be what is installed.
+  // The switch may have happened without its restart. The healthy process must run the installed release.
   const marker = readHealthyMarker(base);
   const installed = readInstalled(base);
   if (

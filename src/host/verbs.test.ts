@@ -88,7 +88,7 @@ const installed = (): string => readlinkSync(join(base, 'dist')).slice('releases
 const healthy = (hash: string): void => writeHealthyMarker(base, 'i1', hash, clock);
 const has = (name: string): boolean => existsSync(join(base, name));
 
-/** A release whose tree has the hash that is its name. */
+/** Creates a release whose tree matches its hash. */
 function addWhole(): string {
   const at = join(base, 'releases', 'new');
   mkdirSync(at);
@@ -114,7 +114,7 @@ async function onTrial(): Promise<void> {
   said = [];
 }
 
-describe('activate', () => {
+describe('node activate', () => {
   it('verifies, checks the quorum and arms before the switch, and asks for the restart after it', async () => {
     const done = await activate(deps, { ...update, trialMs: 90_000, healthTimeoutMs: 30_000, bootsMax: 2 });
     expect(said).toEqual(['verify before', 'quorum before', 'arm before', 'restart after']);
@@ -133,7 +133,7 @@ describe('activate', () => {
     expect(readEpoch(base)).toBe(5);
   });
 
-  it('switches to nothing that is not signed as it must be; the way back asks nobody', async () => {
+  it('refuses a release without a required signature, but a rollback needs none', async () => {
     const admit = failWith('refused');
     await expect(activate({ ...deps, admit }, update)).rejects.toMatchObject({ code: 'refused' });
     expect([installed(), has('trial.json')]).toEqual([good, false]);
@@ -142,7 +142,7 @@ describe('activate', () => {
     expect(installed()).toBe(good);
   });
 
-  it('again asks for the restart until the release was started, and then does nothing', async () => {
+  it('when repeated, requests the restart until the release has started, then does nothing', async () => {
     await activate(deps, update);
     said = [];
     expect(await activate(deps, update)).toMatchObject({ changed: false });
@@ -154,19 +154,24 @@ describe('activate', () => {
     expect(said).toEqual(['verify after']);
   });
 
-  it('of what is installed already does nothing', async () => {
+  it('does nothing for the installed release', async () => {
     expect(await activate(deps, { ...update, release: good })).toMatchObject({ changed: false, trial: null });
   });
 
   it.each([
     ['an older epoch', () => ({}), { epoch: 4 }, 'stale-epoch'],
-    ['an epoch that nobody had', () => ({}), { epoch: 2 ** 53 - 1 }, 'refused'],
-    ['a newer epoch, and a silent store', () => ({ storeEpoch: failWith('unavailable') }), { epoch: 6 }, 'unavailable'],
+    ['an epoch that no leader had', () => ({}), { epoch: 2 ** 53 - 1 }, 'refused'],
+    [
+      'a newer epoch while the store is not responding',
+      () => ({ storeEpoch: failWith('unavailable') }),
+      { epoch: 6 },
+      'unavailable',
+    ],
     ['a tree that does not verify', () => ({ verifyRelease: failWith('verify-failed') }), {}, 'verify-failed'],
     ['an unsafe quorum', () => ({ quorumCheck: failWith('quorum-unsafe') }), {}, 'quorum-unsafe'],
     ['no hash', () => ({}), { release: '../../etc' }, 'usage'],
     ['no update', () => ({}), { updateId: '' }, 'usage'],
-    ['a trial shorter than its health', () => ({}), { trialMs: 10, healthTimeoutMs: 20 }, 'usage'],
+    ['a trial shorter than its health timeout', () => ({}), { trialMs: 10, healthTimeoutMs: 20 }, 'usage'],
     ['no starts', () => ({}), { bootsMax: 0 }, 'usage'],
   ] as const)('with %s is refused and changes nothing', async (_, broken, changes, code) => {
     await activate(deps, { ...update, updateId: 'u0', epoch: 5, release: good });
@@ -174,13 +179,13 @@ describe('activate', () => {
     expect([installed(), has('trial.json'), has('dist.bak')]).toEqual([good, false, false]);
   });
 
-  it('where no one can watch the deadlines takes everything back', async () => {
+  it('undoes its changes if the deadlines cannot be watched', async () => {
     const serviceManager = { ...deps.serviceManager, armTrial: failWith('service-manager') };
     await expect(activate({ ...deps, serviceManager }, update)).rejects.toMatchObject({ code: 'service-manager' });
     expect([installed(), has('trial.json'), has('dist.bak')]).toEqual([good, false, false]);
   });
 
-  it('on a full disk takes everything back', async () => {
+  it('undoes its changes on a full disk', async () => {
     for (const refused of ['create', 'symlink'] as const) {
       const disk = createDisk((change, path) => {
         if (change === refused && !path.includes('epoch')) throw Object.assign(new Error('full'), { code: 'ENOSPC' });
@@ -190,7 +195,7 @@ describe('activate', () => {
     }
   });
 
-  it('whose restart cannot be asked for leaves the trial with its limits, for the request may have been taken', async () => {
+  it('keeps the trial open if the restart request fails, because the restart may still happen', async () => {
     const serviceManager = { ...deps.serviceManager, requestRestart: failWith('service-manager') };
     await expect(activate({ ...deps, serviceManager }, update)).rejects.toMatchObject({ code: 'service-manager' });
     expect(readTrialView(base, clock)).toMatchObject({ switched: true, bootsUsed: 0 });
@@ -198,7 +203,7 @@ describe('activate', () => {
     expect(guard('tick').action).toBe('rolled-back');
   });
 
-  it('makes the name of the release durable before dist leads to it', async () => {
+  it('makes the name of the release durable before dist points to it', async () => {
     const changes: string[] = [];
     const disk = createDisk((change, path) => void changes.push(`${change} ${path.slice(base.length)}`));
     await activate({ ...deps, disk }, update);
@@ -207,7 +212,7 @@ describe('activate', () => {
     expect(synced).toBeLessThan(changes.indexOf('rename /dist'));
   });
 
-  it('runs the hook before anything is armed, and looks at the quorum once more after it', async () => {
+  it('runs the hook before arming the trial, and checks the quorum again afterwards', async () => {
     const note = (what: string) => async (): Promise<void> => void said.push(`${what} ${has('trial.json')}`);
     const hooks = { beforeRestart: note('hook'), afterRestart: note('after') };
     await activate({ ...deps, hooks, tellPeople: note('wall') }, update);
@@ -222,14 +227,14 @@ describe('activate', () => {
     ]);
   });
 
-  it('that its hook refuses touches nothing', async () => {
+  it('changes nothing if the beforeRestart hook fails', async () => {
     const hooks = { beforeRestart: failWith('refused'), afterRestart: async () => void said.push('after') };
     await expect(activate({ ...deps, hooks }, update)).rejects.toMatchObject({ code: 'refused' });
     expect([installed(), has('trial.json'), has('dist.bak')]).toEqual([good, false, false]);
     expect(said).toEqual(['verify before', 'quorum before']);
   });
 
-  it('that fails after its hook has the hook after the restart undo it, but not where the trial stands', async () => {
+  it('runs afterRestart if it fails after beforeRestart, unless the trial is open', async () => {
     const hooks = { beforeRestart: async () => {}, afterRestart: async () => void said.push('after') };
     const unwatched = { ...deps.serviceManager, armTrial: failWith('service-manager') };
     await expect(activate({ ...deps, hooks, serviceManager: unwatched }, update)).rejects.toThrow();
@@ -239,7 +244,7 @@ describe('activate', () => {
     expect([has('trial.json'), said.filter((what) => what === 'after').length]).toEqual([true, 1]);
   });
 
-  it('ends the probation of what ran: it is the known-good release now', async () => {
+  it('ends the probation of the running release, which becomes the known-good release', async () => {
     await onTrial();
     await commit(deps, update);
     guard('start');
@@ -274,20 +279,20 @@ describe('activate', () => {
     expect(await activate(deps, { ...update, updateId: 'u2' })).toMatchObject({ changed: true });
   });
 
-  it('without a release to go back to is refused', async () => {
+  it('is refused without a rollback target', async () => {
     unlinkSync(join(base, 'dist'));
     mkdirSync(join(base, 'dist'));
     await expect(activate(deps, update)).rejects.toMatchObject({ code: 'operator-needed' });
     expect(has('trial.json')).toBe(false);
   });
 
-  it('while another verb runs is refused, and names it', async () => {
+  it('is refused while another node command runs, and names it', async () => {
     const lock = tryLock(join(base, 'run/verb.lock'), 'commit u0');
     await expect(activate(deps, update)).rejects.toMatchObject({ code: 'trial-busy', message: /commit u0/ });
     if (lock.held) lock.release();
   });
 
-  it('finishes first what a crash has left of an earlier rollback', async () => {
+  it('first finishes a rollback that a crash interrupted', async () => {
     await onTrial();
     const stop = createDisk((change, path) => {
       if (change === 'rename' && path.endsWith('/dist')) throw Object.assign(new Error('cut'), { code: 'EIO' });
@@ -299,8 +304,8 @@ describe('activate', () => {
   });
 });
 
-describe('commit', () => {
-  it('removes the trial, then tidies up, and again does nothing', async () => {
+describe('node commit', () => {
+  it('removes the trial, cleans up, and does nothing when repeated', async () => {
     await onTrial();
     expect(await commit(deps, update)).toMatchObject({ changed: true, installed: next, trial: null });
     expect(said).toEqual(['verify after', 'disarm after', 'prune after']);
@@ -319,8 +324,8 @@ describe('commit', () => {
     expect(readProbationView(base)).toEqual({ updateId: 'u1', release: next, previous: good });
   });
 
-  it('of a build that cannot stay up is undone after three starts, and a late command of the update brings it not back', async () => {
-    // A tree that is what its name says: of one that is not the guard would blame the disk.
+  it('of a crashing release is rolled back after three starts, and a late command cannot reactivate it', async () => {
+    // The tree must match its hash, or the guard would blame the disk.
     const release = addWhole();
     const onIt = { ...update, release };
     await committedOn(onIt);
@@ -332,13 +337,13 @@ describe('commit', () => {
     expect(installed()).toBe(good);
   });
 
-  it('of a build whose tree rots afterwards is undone, and nothing is said against the build (P10)', async () => {
+  it('of a release that is damaged later is rolled back without blaming the release (P10)', async () => {
     const release = addWhole();
     await committedOn({ ...update, release });
     writeFileSync(join(base, 'releases', release, 'index.js'), '#!');
     for (let start = 0; start < 3; start += 1) expect(guard('start')).toMatchObject({ action: 'start', release });
     expect(guard('start')).toMatchObject({ action: 'rolled-back', release: good, rolledBack: { cause: 'damaged' } });
-    const why = expect.stringContaining('is not whole (');
+    const why = expect.stringContaining('is damaged (');
     expect(readLastRollback(base)).toMatchObject({ updateId: 'u1', release, knownGood: good, cause: 'damaged', why });
     expect(has('data/damaged.json')).toBe(true);
     expect(installed()).toBe(good);
@@ -353,7 +358,7 @@ describe('commit', () => {
     expect(has('trial.json')).toBe(true);
   });
 
-  it('of a process that is followed by another one while the tree is hashed is refused (P4)', async () => {
+  it('is refused if the daemon restarts while the tree is hashed (P4)', async () => {
     await onTrial();
     const verifyRelease = async (): Promise<void> => writeHealthyMarker(base, 'i2', next, clock);
     const late = commit({ ...deps, verifyRelease }, { ...update, incarnation: 'i1' });
@@ -368,7 +373,7 @@ describe('commit', () => {
     expect(has('trial.json')).toBe(true);
   });
 
-  it('under a new leader while the store is silent does not lose the trial: the next one is taken', async () => {
+  it('keeps the trial if the store cannot confirm a new leader, and succeeds on retry', async () => {
     await onTrial();
     const silent = { ...deps, storeEpoch: failWith('unavailable') };
     await expect(commit(silent, { updateId: 'u1', epoch: 6 })).rejects.toMatchObject({ code: 'unavailable' });
@@ -377,7 +382,7 @@ describe('commit', () => {
     expect(await commit(deps, { updateId: 'u1', epoch: 6 })).toMatchObject({ changed: true, installed: next });
   });
 
-  it('of an epoch that nobody had is refused, and the present leader is heard afterwards', async () => {
+  it('refuses an epoch that no leader had, and still accepts the current leader', async () => {
     await onTrial();
     await expect(commit(deps, { updateId: 'u1', epoch: 2 ** 53 - 1 })).rejects.toMatchObject({ code: 'refused' });
     expect(await commit(deps, update)).toMatchObject({ changed: true });
@@ -397,7 +402,7 @@ describe('commit', () => {
   it('and a rollback at the same instant: exactly one gets the trial', async () => {
     await onTrial();
     nowMs += 120_000;
-    // The guard claims the trial between the verb's last look and its removal.
+    // The guard claims the trial between the command's last check and its unlink.
     const disk = createDisk((change, path) => {
       if (change === 'unlink' && path.endsWith('trial.json')) guard('tick');
     });
@@ -419,8 +424,8 @@ describe('commit', () => {
   });
 });
 
-describe('rollback', () => {
-  it('switches back, keeps why, and asks for a restart; again does nothing', async () => {
+describe('node rollback', () => {
+  it('switches back, records the reason, requests a restart, and does nothing when repeated', async () => {
     await onTrial();
     expect(await rollback(deps, { updateId: 'u1', epoch: 6, why: 'lag' })).toMatchObject({
       changed: true,
@@ -439,7 +444,7 @@ describe('rollback', () => {
     expect(said).toEqual([]);
   });
 
-  it('again asks for the restart once more while the bad release still is what reported healthy', async () => {
+  it('when repeated, requests the restart again while the health marker names the failed release', async () => {
     await onTrial();
     const serviceManager = { ...deps.serviceManager, requestRestart: failWith('service-manager') };
     await expect(rollback({ ...deps, serviceManager }, {})).rejects.toMatchObject({ code: 'service-manager' });
@@ -452,9 +457,9 @@ describe('rollback', () => {
     ['asked for', 1_000],
     ['overdue', 300_000],
   ] as const) {
-    it(`${when} on a node that runs its known-good release already restarts nothing: nobody waits for it (P1)`, async () => {
+    it(`${when} does not restart a node that already runs its known-good release (P1)`, async () => {
       await activate(deps, update);
-      // A disk that took no changes at the start: the guard had the known-good release run.
+      // The disk was not writable at the start, so the guard ran the known-good release.
       nowMs += 500;
       healthy(good);
       nowMs += waitMs;
@@ -465,7 +470,7 @@ describe('rollback', () => {
     });
   }
 
-  it('before the restart of the activation asks for one: that of the activation may never come', async () => {
+  it('requests a restart even if the restart of the activation is still pending', async () => {
     healthy(good);
     nowMs += 500;
     await activate(deps, update);
@@ -474,14 +479,14 @@ describe('rollback', () => {
     expect(said).toContain('restart before');
   });
 
-  it('needs no update and no epoch from an operator, and tells what to do where nothing is on trial', async () => {
+  it('needs no update or epoch from an operator, and explains what to do without a trial', async () => {
     await onTrial();
     await rollback(deps, {});
     expect(readLastRollback(base)).toMatchObject({ cause: 'operator' });
     await expect(rollback(deps, {})).rejects.toMatchObject({ code: 'refused' });
   });
 
-  it('of an update that never got here does nothing; of a committed one is refused', async () => {
+  it('does nothing for an unknown update, and refuses a committed one', async () => {
     expect(await rollback(deps, { updateId: 'u1', epoch: 5 })).toMatchObject({ changed: false, installed: good });
     await onTrial();
     await commit(deps, update);
@@ -496,14 +501,14 @@ describe('rollback', () => {
     expect(installed()).toBe(next);
   });
 
-  it('asks nobody, whatever the epoch, and leaves what is kept as it is', async () => {
+  it('never queries the store or changes the saved epoch', async () => {
     await onTrial();
     const alone = { ...deps, storeEpoch: failWith('unavailable'), quorumCheck: failWith('unavailable') };
     expect(await rollback(alone, { updateId: 'u1', epoch: 2 ** 53 - 1 })).toMatchObject({ changed: true });
     expect(readEpoch(base)).toBe(5);
   });
 
-  it('with nothing to go back to says what is needed, and leaves the trial', async () => {
+  it('without a rollback target explains what is needed and keeps the trial', async () => {
     await onTrial();
     for (const hash of [good, other]) rmSync(join(base, 'releases', hash), { recursive: true });
     await expect(rollback(deps, {})).rejects.toMatchObject({ code: 'operator-needed' });
@@ -520,8 +525,8 @@ describe('rollback', () => {
   });
 });
 
-describe('status and stage', () => {
-  it('status tells what is on the disk, and changes nothing', async () => {
+describe('node status and node stage', () => {
+  it('status reports the state on disk and changes nothing', async () => {
     await onTrial();
     expect(nodeStatus(deps)).toMatchObject({
       ok: true,
@@ -540,7 +545,7 @@ describe('status and stage', () => {
     expect(readHealthyMarker(base)?.incarnation).toBe('i1');
   });
 
-  it('stage passes on what the store did', async () => {
+  it('stage returns the result of the release store', async () => {
     const staged = { version: { buildHash: next } as never, bytesTransferred: 7, alreadyThere: false, durationMs: 3 };
     const stageRelease = async (): Promise<typeof staged> => staged;
     expect(await stage({ nodeId: 'n1', stageRelease }, { release: next, from: 'n2' })).toMatchObject({

@@ -1,8 +1,12 @@
 /**
- * The node verbs (docs/architecture.md). Each may be called again for the same update with no further effect, and one runs at a
- * time. verb-activate.ts, verb-commit.ts, verb-rollback.ts, rehearse.ts, look.ts (`verify`): one each; trial/arm.ts: the disk side
- * of the activation; trial/guard.ts: the way back; verb-context.ts: what they share. Here: `status`, which changes nothing, and
- * `stage`, which touches nothing that runs. Their options: cli/verbs.ts.
+ * The node commands (docs/architecture.md). They run one at a time, and repeating one for the same update has no
+ * further effect. This file implements `status`, which is read-only, and `stage`, which does not affect the running
+ * release.
+ * - verb-activate.ts, verb-commit.ts, verb-rollback.ts, rehearse.ts, look.ts: one command each
+ * - verb-context.ts: their shared parts
+ * - trial/arm.ts: the disk changes of an activation
+ * - trial/guard.ts: the rollback
+ * - cli/verbs.ts: the command-line options
  */
 
 import { readTextOrNull } from '../base/files.ts';
@@ -28,7 +32,7 @@ export interface NodeVerbStatus {
   ok: true;
   nodeId: string;
   service: string;
-  /** buildHash: what `dist` points to, what last reported healthy, and what a trial would go back to. */
+  /** The buildHash of the target of `dist`, of the release that last reported healthy, and of the rollback target. */
   installed: string | null;
   running: string | null;
   knownGood: string | null;
@@ -41,16 +45,16 @@ export interface NodeVerbStatus {
   lastRollback: RollbackView | null;
   /** Highest epoch seen; null: the file cannot be read. */
   epoch: number | null;
-  /** What is wrong on the disk: with the trial's files (the next start puts it right), or with a release. */
+  /** Problems on disk: with the trial's files (the next start repairs these), or with a release. */
   notes: string[];
 }
 
 export interface StatusDeps extends Pick<VerbDeps, 'base' | 'nodeId' | 'service' | 'clock'> {
-  /** Where the daemon keeps what it writes itself. Default: base. */
+  /** The directory that the daemon writes to. Default: base. */
   own?: string;
 }
 
-/** What is on this node's disk; works while the daemon is down. Changes nothing. */
+/** Reads the node's state from disk. It works while the daemon is down, and changes nothing. */
 export function nodeStatus(deps: StatusDeps): NodeVerbStatus {
   const { base, own = base, nodeId, service, clock } = deps;
   const paths = nodePaths(base);
@@ -59,7 +63,8 @@ export function nodeStatus(deps: StatusDeps): NodeVerbStatus {
   const marker = readHealthyMarker(own);
   const notes: string[] = [];
   const trialText = readTextOrNull(paths.trial);
-  if (trialText !== null && parseTrial(trialText) === null) notes.push('trial.json cannot be read: the node goes back');
+  if (trialText !== null && parseTrial(trialText) === null)
+    notes.push('trial.json cannot be read: the node will roll back');
   if (readTextOrNull(paths.trialEnding) !== null) notes.push('a rollback is not finished yet');
   for (const { release, why } of readDamage(base)) notes.push(`releases/${release} is damaged: ${why}`);
   let epoch: number | null = null;
@@ -106,8 +111,8 @@ export interface StageResult {
 }
 
 /**
- * Brings a release onto this node's disk; nothing that runs is touched, so it takes no lock and no epoch.
- * Throws ClusterError 'usage', or what stageRelease throws.
+ * Fetches a release onto this node's disk. This does not affect the running release, so it needs no lock or epoch.
+ * Throws ClusterError 'usage', or the errors of stageRelease.
  */
 export async function stage(deps: StageDeps, request: { release: string; from: string }): Promise<StageResult> {
   const { release, from } = request;

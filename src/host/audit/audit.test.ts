@@ -1,4 +1,4 @@
-/** A node's audit on a real disk: it holds together through rotation and power cuts, and tells who touched it. */
+/** Tests the audit log on a real disk: it survives rotation and power failures, and reveals tampering. */
 import { appendFileSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -43,20 +43,20 @@ async function write(audit: Audit, count: number): Promise<AuditHead[]> {
 const newest = async (): Promise<string> => (await auditFiles(dir)).at(-1)?.path ?? '';
 const linesOf = (path: string): string[] => readFileSync(path, 'utf8').split('\n').slice(0, -1);
 
-it('goes on where it ended, whoever writes: the daemon, its next start, a verb beside it', async () => {
+it('the audit chain continues across daemon restarts and concurrent node commands', async () => {
   const [daemon, verb] = [open(), open()];
   await Promise.all([write(daemon, 5), write(verb, 5)]);
   await write(open(), 1);
   expect(await checkAudit(dir, [])).toMatchObject({ first: 1, last: { seq: 11 }, torn: 0, broken: null });
 });
 
-it('begins a new file when one is full, keeps the newest, and says itself what it removed', async () => {
+it('the audit log rotates full files, keeps the newest and records which lines it removed', async () => {
   const heads = await write(open({ fileBytes: 600, files: 3 }), 20);
   expect(readdirSync(dir)).toHaveLength(3);
   const checked = await checkAudit(dir, heads);
   expect(checked).toMatchObject({ last: { seq: 20 }, broken: null });
   expect(checked.first).toBeGreaterThan(10);
-  // One file more is gone than the chain says.
+  // One more file is missing than the chain records.
   const [oldest] = await auditFiles(dir);
   rmSync(oldest?.path ?? '');
   expect((await checkAudit(dir, heads)).broken).toMatchObject({
@@ -65,7 +65,7 @@ it('begins a new file when one is full, keeps the newest, and says itself what i
   });
 });
 
-it('goes on after a line that a power cut tore, and says so', async () => {
+it('the audit log continues after a line torn by a power failure and marks it', async () => {
   const heads = await write(open(), 3);
   appendFileSync(await newest(), '{"seq":4,"at":"2026');
   expect(await checkAudit(dir, heads)).toMatchObject({ last: { seq: 3 }, broken: null });
@@ -74,7 +74,7 @@ it('goes on after a line that a power cut tore, and says so', async () => {
   expect(await checkAudit(dir, heads)).toMatchObject({ last: { seq: 5 }, torn: 1, broken: null });
 });
 
-/** Each changes the lines of ten, and where that is found: the number of the line in the file, and why. */
+/** Each case modifies a log of ten lines, and gives the expected line number and reason. */
 const tampering: [string, (lines: string[]) => string[], number, string][] = [
   [
     'a word changed',
@@ -82,23 +82,23 @@ const tampering: [string, (lines: string[]) => string[], number, string][] = [
     4,
     'line 4 was changed',
   ],
-  ['a line taken out', (all) => all.filter((_, at) => at !== 3), 4, 'line 5 stands after line 3'],
+  ['a line removed', (all) => all.filter((_, at) => at !== 3), 4, 'line 5 follows line 3'],
   [
     'a line made unreadable',
     (all) => all.map((text, at) => (at === 3 ? text.slice(0, 40) : text)),
     4,
-    'is none any more',
+    'is no longer readable',
   ],
-  ['two lines changed places', (all) => [all[1] ?? '', all[0] ?? '', ...all.slice(2)], 2, 'line 1 stands after line 2'],
+  ['two lines swapped', (all) => [all[1] ?? '', all[0] ?? '', ...all.slice(2)], 2, 'line 1 follows line 2'],
   [
     'the last line changed',
     (all) => all.map((text, at) => (at === 9 ? text.replace('change', 'x') : text)),
     10,
     'line 10 is not',
   ],
-  ['the end cut off', (all) => all.slice(0, 7), 7, 'the cluster has seen line 10, and the last one here is 7'],
+  ['the end cut off', (all) => all.slice(0, 7), 7, 'the cluster has seen line 10, but the last one here is 7'],
 ];
-it.each(tampering)('%s: found, and where', async (_, change, number, why) => {
+it.each(tampering)('the audit check locates tampering: %s', async (_, change, number, why) => {
   const heads = await write(open(), 10);
   const path = await newest();
   writeFileSync(path, `${change(linesOf(path)).join('\n')}\n`);
@@ -108,7 +108,7 @@ it.each(tampering)('%s: found, and where', async (_, change, number, why) => {
   });
 });
 
-it('a chain that was written anew is whole, and not what the cluster has seen', async () => {
+it('a rewritten audit chain is consistent but differs from the hashes in the store', async () => {
   const heads = await write(open(), 4);
   truncateSync(await newest(), 0);
   await write(open(), 6);
@@ -118,14 +118,14 @@ it('a chain that was written anew is whole, and not what the cluster has seen', 
   expect((await checkAudit(dir, heads)).broken?.why).toContain('the last one here is none');
 });
 
-it('a full disk refuses who waits for his line, and nobody else; with room again the chain goes on', async () => {
+it('a full disk fails only callers that wait for their audit line, and the chain continues afterwards', async () => {
   let full = false;
   const said: unknown[] = [];
   const audit = open({
     logger: { warn: (fields) => void said.push(fields) },
     append: async (path, text) => {
       if (!full) return appendDurably(path, text);
-      appendFileSync(path, text.slice(0, 30)); // What a full disk has room for.
+      appendFileSync(path, text.slice(0, 30)); // A partial write, as on a full disk.
       throw Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
     },
   });
@@ -133,17 +133,17 @@ it('a full disk refuses who waits for his line, and nobody else; with room again
   full = true;
   await expect(audit.write(event('a change'))).rejects.toMatchObject({
     code: 'refused',
-    detail: { seen: expect.stringContaining('ENOSPC'), next: expect.stringContaining('make room') },
+    detail: { seen: expect.stringContaining('ENOSPC'), next: expect.stringContaining('free up disk space') },
   });
-  audit.note(event('a way back'));
+  audit.note(event('a rollback'));
   await audit.close();
-  expect(said).toMatchObject([{ what: 'a way back', seen: expect.stringContaining('ENOSPC') }]);
+  expect(said).toMatchObject([{ what: 'a rollback', seen: expect.stringContaining('ENOSPC') }]);
   full = false;
   await write(audit, 1);
   expect(await checkAudit(dir, [])).toMatchObject({ last: { seq: 3 }, torn: 1, broken: null });
 });
 
-it('finds its last line behind whatever a bad disk left there, and among many others', async () => {
+it('the audit log finds its last line in a large file and despite trailing garbage', async () => {
   const heads = await write(open(), 3);
   appendFileSync(await newest(), 'x'.repeat(200_000));
   const audit = open();
@@ -152,7 +152,7 @@ it('finds its last line behind whatever a bad disk left there, and among many ot
   expect(await checkAudit(dir, heads)).toMatchObject({ last: { seq: 44 }, torn: 1, broken: null });
 });
 
-it('ten thousand refusals take a few lines, which say how many there were', async () => {
+it('ten thousand refusals produce a few audit lines with their count', async () => {
   const audit = open();
   const refused = { ...event(''), who: 'viewer/tv', outcome: 'denied' };
   for (let number = 0; number < 10_000; number += 1) audit.refusal(refused);

@@ -14,33 +14,33 @@ import { createRefusals } from './fold.ts';
 import type { AuditEvent, AuditHead } from './line.ts';
 
 export interface Audit {
-  /** The line is on the disk when this resolves. Throws ClusterError 'refused' when it cannot be written. */
+  /** Resolves when the line is on disk. Throws ClusterError 'refused' if it cannot be written. */
   write(event: AuditEvent): Promise<void>;
-  /** As `write`, for what must not wait: a line that cannot be written is logged. */
+  /** Like `write`, but the caller does not wait. A failed write is logged. */
   note(event: AuditEvent): void;
-  /** As `note`; those that repeat are counted. */
+  /** Like `note`, but repeated refusals are only counted. */
   refusal(event: AuditEvent): void;
-  /** Writes the counts of refusals whose time is over. */
+  /** Writes the refusal counts if their time window has ended. */
   settle(): void;
-  /** The last line; null: there is none, or it cannot be read. */
+  /** Returns the last line, or null if there is none or it is unreadable. */
   head(): Promise<AuditHead | null>;
-  /** Resolves when all that was noted is written, or could not be. */
+  /** Resolves when every queued write has succeeded or failed. */
   close(): Promise<void>;
 }
 
 export interface AuditDeps extends AuditPlace {
-  /** Of those who write: one at a time. */
+  /** The path of the lock that serialises writers. */
   lock: string;
   clock: Clock;
   logger: Pick<Logger, 'warn'>;
   append?: Append;
 }
 
-/** For another process to write its line, ms. */
+/** How long to wait for another process to write its line, in ms. */
 const lockMs = 30_000;
 const lockAgainMs = 10;
 
-/** It need not outlive a power cut, and its place is asked for often: never fsynced. */
+/** Skips fsync: the lock is taken often and need not survive a power failure. */
 const quickDisk = {
   ...createDisk(),
   create: (path: string, text: string, mode: number) => writeFileSync(path, text, { flag: 'wx', mode }),
@@ -76,11 +76,11 @@ export function createAudit(deps: AuditDeps): Audit {
     return written.catch((cause: unknown) => {
       throw new ClusterError(
         'refused',
-        'this node cannot write its audit, and changes nothing that it cannot write down',
+        'this node cannot write its audit log and refuses changes that it cannot record',
         {
           seen: `${dir}: ${errno(cause) || asClusterError(cause).message}`,
-          wanted: 'a line on the disk before the change',
-          next: 'make room on the disk, or make it writable; aborting and going back work without it',
+          wanted: 'an audit line on disk before the change',
+          next: 'free up disk space or make the disk writable; abort and rollback work without the audit log',
         },
         cause,
       );
@@ -90,7 +90,7 @@ export function createAudit(deps: AuditDeps): Audit {
     write(event).catch((thrown: unknown) => {
       const { detail } = asClusterError(thrown);
       const { who, method, what, outcome } = event;
-      warn({ seen: detail.seen, who, method, what, outcome }, 'a line of the audit could not be written');
+      warn({ seen: detail.seen, who, method, what, outcome }, 'failed to write to the audit log');
     });
   };
   return {
@@ -98,7 +98,7 @@ export function createAudit(deps: AuditDeps): Audit {
     note,
     refusal: (event) => refusals.add(event).forEach(note),
     settle: () => refusals.settle().forEach(note),
-    // Always from the disk: verbs that are run by hand write there, too.
+    // Always read from disk, because manually run node commands also write to the log.
     head: () => headOf(dir).catch(() => null),
     close: async () => {
       refusals.settle(true).forEach(note);

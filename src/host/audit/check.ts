@@ -1,17 +1,17 @@
-/** Does a node's audit hold together, and is it the one that the cluster has seen? Says where it does not. */
+/** Verifies the hash chain of a node's audit log, and compares it with the hashes in the store. */
 import { readFile } from 'node:fs/promises';
 import { type AuditFile, auditFiles } from './files.ts';
 import { type AuditHead, type AuditLine, hashOfLine, noHash, parseLine } from './line.ts';
 
 export interface AuditCheck {
-  /** Numbers of the first and the last line; null: there is none. */
+  /** The first line's number and the last line; null if the log is empty. */
   first: number | null;
   last: AuditHead | null;
-  /** Lines that a power cut or a full disk left unfinished. */
+  /** The number of lines left incomplete by a power failure or a full disk. */
   torn: number;
-  /** Lines that were compared with what the store has. */
+  /** The number of lines compared with the store. */
   compared: number;
-  /** The first place where something is wrong; null: all is well. */
+  /** The first problem found, or null if the log is intact. */
   broken: AuditBreak | null;
 }
 
@@ -22,17 +22,17 @@ export interface AuditBreak {
 }
 
 interface Walk extends AuditCheck {
-  /** Lines up to here were removed by the node itself, as the chain says. */
+  /** According to the chain, the node itself removed the lines up to this number. */
   dropped: number;
-  /** Where something stands that is no line, and no line after it has said so yet. */
+  /** The position of unparsable text that no later line has marked as torn yet. */
   odd: string | null;
-  /** `FILE:LINE` of the last whole line. */
+  /** `FILE:LINE` of the last complete line. */
   at: string;
 }
 
 /**
- * @param heads what the store has of this node, oldest first
- * Throws errno errors for files that cannot be read.
+ * Throws errno errors for unreadable files.
+ * @param heads this node's audit heads from the store, oldest first
  */
 export async function checkAudit(dir: string, heads: readonly AuditHead[]): Promise<AuditCheck> {
   const seen = new Map(heads.map((head) => [head.seq, head.hash]));
@@ -71,17 +71,17 @@ async function walkFile(walk: Walk, { path }: AuditFile, seen: ReadonlyMap<numbe
   }
 }
 
-/** `before`: it is the line before this one that is wrong. */
+/** `before` is true if the problem is in the previous line. */
 type Wrong = { text: string; before: boolean };
 
 function wrongAfter({ last, odd }: Walk, line: AuditLine): Wrong | null {
-  if (odd !== null && line.torn !== true) return { text: 'this was a line, and is none any more', before: true };
+  if (odd !== null && line.torn !== true) return { text: 'this line is no longer readable', before: true };
   if (last === null) {
     const isFirst = line.seq > 1 || line.prev === noHash;
-    return isFirst ? null : { text: 'line 1 names a line before it', before: false };
+    return isFirst ? null : { text: 'line 1 refers to a previous line', before: false };
   }
   if (line.seq !== last.seq + 1) {
-    return { text: `line ${line.seq} stands after line ${last.seq}: what was between them is gone`, before: false };
+    return { text: `line ${line.seq} follows line ${last.seq}: the lines between them are missing`, before: false };
   }
   if (line.prev === last.hash) return null;
   return { text: `line ${last.seq} was changed after line ${line.seq} had been written`, before: true };
@@ -90,16 +90,16 @@ function wrongAfter({ last, odd }: Walk, line: AuditLine): Wrong | null {
 function wrongInStore({ seq }: AuditLine, hash: string, seen: ReadonlyMap<number, string>): Wrong | null {
   if (!seen.has(seq) || seen.get(seq) === hash) return null;
   return {
-    text: `line ${seq} is not the one that the cluster has seen: it, or one before it, was written anew`,
+    text: `line ${seq} is not the one that the cluster has seen: it or an earlier line was rewritten`,
     before: false,
   };
 }
 
-/** What no line can tell: whether there were more before the first and after the last. */
+/** Detects missing lines at the start and end of the log, which the chain alone cannot show. */
 function wrongAtEnds({ first, last, dropped, at }: Walk, head: AuditHead | undefined, dir: string): AuditBreak | null {
   if (first !== null && first > dropped + 1) {
-    return { at: dir, why: `lines ${dropped + 1} to ${first - 1} are gone, and the node did not remove them` };
+    return { at: dir, why: `lines ${dropped + 1} to ${first - 1} are missing, and the node did not remove them` };
   }
   if (head === undefined || (last !== null && last.seq >= head.seq)) return null;
-  return { at, why: `the cluster has seen line ${head.seq}, and the last one here is ${last?.seq ?? 'none'}` };
+  return { at, why: `the cluster has seen line ${head.seq}, but the last one here is ${last?.seq ?? 'none'}` };
 }

@@ -10,7 +10,7 @@ import { type AuditEvent, type AuditHead, hashOfLine, lineAfter, parseLine } fro
 
 export interface AuditPlace {
   dir: string;
-  /** A file that is longer takes no further line, bytes. */
+  /** A file that has reached this size, in bytes, is rotated. */
   fileBytes: number;
   /** How many files are kept. */
   files: number;
@@ -18,17 +18,17 @@ export interface AuditPlace {
 
 export interface AuditFile {
   path: string;
-  /** Number of its first line. */
+  /** The number of its first line. */
   first: number;
 }
 
-/** Writes at the end of a file, durably. */
+/** Appends to a file durably. */
 export type Append = (path: string, text: string) => Promise<void>;
 
 const namePattern = /^audit-(\d{12})\.jsonl$/;
 const pathOf = (dir: string, first: number): string => join(dir, `audit-${String(first).padStart(12, '0')}.jsonl`);
 
-/** Oldest first; none where nothing was ever written. */
+/** Lists the files, oldest first. The list is empty if nothing was ever written. */
 export async function auditFiles(dir: string): Promise<AuditFile[]> {
   const names = await readdir(dir).catch((thrown: unknown) => {
     if (errno(thrown) === 'ENOENT') return [];
@@ -43,18 +43,18 @@ export async function auditFiles(dir: string): Promise<AuditFile[]> {
 /** Where the next line goes. */
 interface End {
   files: AuditFile[];
-  /** The last whole line; null: there is none. */
+  /** The last complete line, or null if there is none. */
   head: AuditHead | null;
-  /** Of the newest file. */
+  /** The size of the newest file. */
   bytes: number;
-  /** Something stands behind the last whole line. */
+  /** True if incomplete text follows the last complete line. */
   torn: boolean;
 }
 
-/** More than most lines have, bytes. */
+/** How many bytes to read from the end of a file. Most lines are shorter. */
 const endBytes = 65_536;
 
-/** The last lines of a file, and all of them where no whole one is at its end; with how many bytes the file has. */
+/** Returns a file's size and last lines. Reads the entire file if its end has no complete line. */
 async function readLast(path: string): Promise<{ lines: string[]; bytes: number }> {
   const file = await open(path, 'r');
   try {
@@ -62,7 +62,7 @@ async function readLast(path: string): Promise<{ lines: string[]; bytes: number 
     const linesFrom = async (from: number): Promise<string[]> => {
       const { buffer, bytesRead } = await file.read(Buffer.alloc(bytes - from), 0, bytes - from, from);
       const lines = buffer.toString('utf8', 0, bytesRead).split('\n');
-      return from === 0 ? lines : lines.slice(1); // The first one may have begun before.
+      return from === 0 ? lines : lines.slice(1); // The first line may be partial.
     };
     const last = await linesFrom(Math.max(0, bytes - endBytes));
     return { bytes, lines: last.some((line) => parseLine(line) !== null) ? last : await linesFrom(0) };
@@ -78,7 +78,7 @@ async function readEnd(dir: string): Promise<End> {
   for (const { path } of files.toReversed()) {
     const { lines, bytes: size } = await readLast(path);
     bytes ??= size;
-    const unfinished = lines.pop(); // '' when the last line is whole.
+    const unfinished = lines.pop(); // '' when the last line is complete.
     const at = lines.findLastIndex((line) => parseLine(line) !== null);
     torn ||= unfinished !== '' || at < lines.length - 1;
     const line = lines[at];
@@ -88,13 +88,13 @@ async function readEnd(dir: string): Promise<End> {
   return { files, bytes: bytes ?? 0, torn, head: null };
 }
 
-/** The last line; null: there is none. Throws errno errors. */
+/** Returns the last line, or null if there is none. Throws errno errors. */
 export async function headOf(dir: string): Promise<AuditHead | null> {
   return (await readEnd(dir)).head;
 }
 
 export const appendDurably: Append = async (path, text) => {
-  // Never truncated nor written over, whoever else writes.
+  // O_APPEND never truncates or overwrites, even with concurrent writers.
   const file = await open(path, constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT, 0o600);
   try {
     await file.appendFile(text);
@@ -104,7 +104,7 @@ export const appendDurably: Append = async (path, text) => {
   }
 };
 
-/** Writes one line; it is on the disk when this resolves. Whoever calls it is alone (log.ts). Throws errno errors. */
+/** Writes one line durably. The caller must hold the lock (audit.ts). Throws errno errors. */
 export async function appendEvent(
   place: AuditPlace,
   event: AuditEvent,
@@ -119,13 +119,13 @@ export async function appendEvent(
   const cut = torn ? ({ torn: true } as const) : {};
   if (newest !== undefined && bytes < fileBytes) {
     const line = lineAfter(head, event, { at, ...cut });
-    // What was torn gets an end of its own: it stays what it is, and harms no other line.
+    // Terminate a torn line first, so that it is preserved and does not corrupt the new line.
     await append(newest.path, `${torn ? '\n' : ''}${line}\n`);
     return { seq, hash: hashOfLine(line) };
   }
   const gone = files.slice(0, Math.max(0, files.length + 1 - place.files));
   const kept = [...files.slice(gone.length), { first: seq }];
-  // The chain itself says what is missing at its beginning, before it is missing.
+  // Record the removal in the chain before removing the files.
   const line = lineAfter(head, event, { at, ...cut, dropped: (kept[0]?.first ?? 1) - 1 });
   await append(pathOf(dir, seq), `${line}\n`);
   createDisk().fsyncDir(dir);

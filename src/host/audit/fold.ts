@@ -2,9 +2,9 @@
 import type { AuditEvent } from './line.ts';
 
 export interface Refusals {
-  /** What to write of it now: itself, or nothing. */
+  /** Returns the events to write now. A repeated refusal is not among them. */
   add(event: AuditEvent): AuditEvent[];
-  /** When that time is over, or at once with `all`: how often each has come since it was written. */
+  /** Returns the repeat count of each refusal when the window has ended, or immediately with `all`. */
   settle(all?: boolean): AuditEvent[];
 }
 
@@ -14,7 +14,7 @@ export interface RefusalsDeps {
 }
 
 const togetherMs = 4 * 3_600_000;
-/** Kinds within that time that are written; the others are counted together. */
+/** How many kinds of refusal are written per window. Further kinds share one count. */
 export const kindsMost = 20;
 
 const kindOf = ({ who, peer, method, outcome }: AuditEvent): string =>

@@ -23,7 +23,7 @@ const event = (change: Partial<AuditEvent>): AuditEvent => ({
   ...{ what: 'pause u-1', outcome: 'done', ...change },
 });
 
-it('tells elsewhere what people changed, each call once, and no words of commands', async () => {
+it('recent changes list each operator call once and omit command lines', async () => {
   await audit.write(event({ who: 'node/n1', method: 'Drain' }));
   await audit.write(event({ outcome: 'begun', call: 'c1' }));
   await audit.write(event({ method: 'ExecuteTask', what: 'cat /srv/secret', call: 'c2' }));
@@ -34,12 +34,12 @@ it('tells elsewhere what people changed, each call once, and no words of command
   expect(await lastChanges(dir, 1)).toHaveLength(1);
 });
 
-it('the last lines may stand in several files', async () => {
+it('the last audit lines can span several files', async () => {
   for (let number = 1; number <= 9; number += 1) await audit.write(event({ what: `change ${number}` }));
   const last = await lastLines(join(base, 'audit'), 7);
   expect(last.map((text) => JSON.parse(text).what)).toEqual([3, 4, 5, 6, 7, 8, 9].map((number) => `change ${number}`));
 });
 
-it('a node where nothing was ever changed has none', async () => {
+it('a node without changes has no audit lines', async () => {
   expect(await lastChanges(join(base, 'none'), 10)).toEqual([]);
 });

@@ -3,15 +3,15 @@ import { readFile } from 'node:fs/promises';
 import { auditFiles } from './files.ts';
 import { type AuditLine, parseLine } from './line.ts';
 
-/** Of the newest, so many are read for who asks from elsewhere: he may ask often. */
+/** Remote callers may poll often, so only this many of the newest files are read for them. */
 const filesMost = 2;
 
-/** Every whole line of a file, as it stands there. Throws errno errors. */
+/** Returns every complete line of a file verbatim. Throws errno errors. */
 export async function wholeLines(path: string): Promise<string[]> {
   return (await readFile(path, 'utf8')).split('\n').filter((text) => parseLine(text) !== null);
 }
 
-/** The last lines, the oldest of them first. Throws errno errors. */
+/** Returns the last lines, oldest first. Throws errno errors. */
 export async function lastLines(dir: string, count: number): Promise<string[]> {
   const lines: string[] = [];
   for (const { path } of (await auditFiles(dir)).toReversed()) {
@@ -21,8 +21,8 @@ export async function lastLines(dir: string, count: number): Promise<string[]> {
 }
 
 /**
- * What people changed here last, and who was refused: each call once, as far as it has come. Orders of an update are left out, and
- * of commands their words, which may hold what only this host should know. Throws errno errors.
+ * Returns recent changes and refusals for remote callers: one line per call, in its latest state. Omits the node
+ * commands of updates, and all command lines, which may contain secrets of this host. Throws errno errors.
  */
 export async function lastChanges(dir: string, count: number): Promise<AuditLine[]> {
   const calls = new Map<string, AuditLine>();

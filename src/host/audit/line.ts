@@ -1,33 +1,33 @@
 /**
- * One line of a node's audit: what was asked, by whom, and what became of it. Each line holds the hash of the one before it, so
- * that none can be changed or taken out without its being seen (ADR 32). Pure.
+ * One line of a node's audit log: the request, the caller and the outcome. Each line contains the hash of the previous
+ * one, so any change or removal is detectable (ADR 32). Pure.
  */
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 
 export interface AuditEvent {
-  /** `role/name` of the caller's certificate; '': none, as of a host that wants to join. */
+  /** `role/name` of the caller's certificate; '' for a caller without one, such as a joining host. */
   who: string;
   /** SHA-256 of that certificate, hex. */
   fingerprint: string;
-  /** address:port; 'this host' for what was done by hand on it. */
+  /** address:port, or 'this host' for a command that was run locally. */
   peer: string;
   method: string;
-  /** What for, in words. Never an environment, a standard input, or a secret. */
+  /** Describes the request. It never contains an environment, standard input or a secret. */
   what: string;
-  /** 'begun', 'done', or why not: the code of an error, 'exit N' of a command, 'cancelled'. */
+  /** 'begun', 'done', or the failure: an error code, 'exit N' of a command, or 'cancelled'. */
   outcome: string;
-  /** The error's words. */
+  /** The error message. */
   why?: string;
-  /** The same for the line that says that a call began and for the one that says how it ended. */
+  /** An id shared by the lines for the start and the end of one call. */
   call?: string;
-  /** So many refusals of this kind, since `since` ("once" has a line of its own). */
+  /** How often this refusal was repeated since `since`. The first occurrence has its own line. */
   times?: number;
   since?: string;
 }
 
-/** What names a line, and all before it: its number, and the SHA-256 of it without its end. */
+/** Identifies a line and all earlier ones: its number, and its SHA-256 without the newline. */
 export const auditHeadSchema = z.object({ seq: z.int().min(1), hash: z.string().regex(/^[0-9a-f]{64}$/) });
 export type AuditHead = z.infer<typeof auditHeadSchema>;
 
@@ -36,9 +36,9 @@ export const auditLineSchema = z.looseObject({
   seq: z.int().min(1),
   at: text,
   prev: text,
-  /** Something that was no line stands before this one: power failed, or the disk was full, while it was written. */
+  /** The previous line is incomplete because of a power failure or a full disk. */
   torn: z.literal(true).optional(),
-  /** Lines up to this number were removed to make room. */
+  /** Rotation removed the lines up to this number. */
   dropped: z.int().min(0).optional(),
   who: text,
   fingerprint: text,
@@ -49,22 +49,22 @@ export const auditLineSchema = z.looseObject({
 });
 export type AuditLine = z.infer<typeof auditLineSchema> & AuditEvent;
 
-/** Of the line before the first one. */
+/** The `prev` value of the first line. */
 export const noHash = '0'.repeat(64);
-/** Characters of one text in a line: nobody fills the disk with a long one. */
+/** The maximum number of characters per field, so that a caller cannot fill the disk. */
 const textMost = 500;
 
 export function hashOfLine(line: string): string {
   return createHash('sha256').update(line).digest('hex');
 }
 
-/** null: it is none. */
+/** Returns null for an invalid line. */
 export function parseLine(line: string): AuditLine | null {
   const parsed = parseAs(line, auditLineSchema);
   return 'value' in parsed ? (parsed.value as AuditLine) : null;
 }
 
-/** The line after `before`, without its end. */
+/** Formats the line that follows `before`, without the newline. */
 export function lineAfter(
   before: AuditHead | null,
   event: AuditEvent,

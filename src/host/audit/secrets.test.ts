@@ -9,7 +9,7 @@ it.each([
   [['curl', 'https://ann:hunter2@host/x'], 'curl https://ann:***@host/x'],
   [['curl', '-H', 'Authorization: Bearer hunter2'], 'curl -H "Authorization: Bearer ***"'],
   [['claudecluster', 'join', 'CC1.abc.def.hunter2'], 'claudecluster join ***'],
-])('a secret among the words of a command is left out: %j', (argv, words) => {
+])('a secret in a command line is redacted: %j', (argv, words) => {
   expect(commandWords(argv)).toBe(words);
 });
 
@@ -23,7 +23,7 @@ it.each([
   "private_key = 'hunter2'",
   '{\\"password\\":\\"hunter2\\"}',
   'password="hunter2',
-])('in any text, as a log or a configuration has it: %s', (text) => {
+])('a secret in a log or configuration is redacted: %s', (text) => {
   expect(withoutSecrets(text, '(removed)')).toContain('(removed)');
   expect(withoutSecrets(text, '(removed)')).not.toContain('hunter2');
 });

@@ -2,12 +2,12 @@
 import type { Readable, Writable } from 'node:stream';
 
 export const kinds = {
-  /** From who asks: the request, once and first · what the command reads · the end of that · it is to end. */
+  /** From the client: the request (first, and only once), standard input, end of input, and a request to stop. */
   request: 1,
   stdin: 2,
   stdinEnd: 3,
   stop: 4,
-  /** From the sandbox: what the command writes · is anybody there? · how it ended. */
+  /** From the sandbox: the command's output, a keepalive, and the exit status. */
   stdout: 5,
   stderr: 6,
   alive: 7,
@@ -19,9 +19,9 @@ export interface Frame {
   payload: Buffer;
 }
 
-/** Bytes of one frame, at most: a request holds the longest command line that Linux takes. */
+/** The maximum frame size in bytes. It fits the longest command line that Linux accepts. */
 export const frameBytesMax = 3 << 20;
-/** Data goes in pieces of this size at most, so that nobody waits long for a word between them. */
+/** Data is split into frames of at most this size, so that control frames are not delayed. */
 const dataBytesMax = 64 << 10;
 const headBytes = 5;
 
@@ -32,7 +32,7 @@ export function frame(kind: number, payload: Uint8Array = new Uint8Array()): Buf
   return Buffer.concat([head, payload]);
 }
 
-/** Resolves when `stream` takes more, or is closed. */
+/** Resolves when `stream` has drained or is closed. */
 export function roomIn(stream: Writable): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {
@@ -44,7 +44,7 @@ export function roomIn(stream: Writable): Promise<void> {
   });
 }
 
-/** Writes data as fast as it is taken; what is left when `stream` is closed goes nowhere. */
+/** Writes data with back-pressure. The rest is discarded if `stream` closes. */
 export async function writeData(stream: Writable, kind: number, data: Uint8Array): Promise<void> {
   for (let at = 0; at < data.length && stream.writable; at += dataBytesMax) {
     if (!stream.write(frame(kind, data.subarray(at, at + dataBytesMax)))) await roomIn(stream);
@@ -52,8 +52,8 @@ export async function writeData(stream: Writable, kind: number, data: Uint8Array
 }
 
 /**
- * The frames of a stream, one after the other; it is held back while one is being dealt with, and never closed. Ends where the
- * stream ends, also in the middle of a frame. Throws an Error for a kind that is not among `known`, or a frame that is too long.
+ * Yields the frames of a stream, with back-pressure, and never closes the stream. Ends when the stream ends, even
+ * within a frame. Throws an Error if a frame is too long or its kind is not in `known`.
  */
 export async function* framesOf(source: Readable, known: readonly number[]): AsyncGenerator<Frame> {
   let parts: Buffer[] = [];
@@ -71,7 +71,7 @@ export async function* framesOf(source: Readable, known: readonly number[]): Asy
       const all = take();
       const kind = all.readUInt8(0);
       const length = all.readUInt32BE(1);
-      if (!known.includes(kind)) throw new Error(`there is no frame of kind ${kind}`);
+      if (!known.includes(kind)) throw new Error(`unknown frame kind ${kind}`);
       if (length > frameBytesMax) throw new Error(`a frame of ${length} bytes is too long`);
       need = headBytes + length;
       if (have < need) break;

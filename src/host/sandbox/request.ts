@@ -5,7 +5,7 @@
 import { checkTaskRequest, type TaskRequest } from '../tasks/request.ts';
 
 export interface SandboxRequest extends Pick<TaskRequest, 'argv' | 'cwd' | 'env' | 'timeoutMs'> {
-  /** Does something come for it to read? */
+  /** Whether standard input follows. */
   stdin: boolean;
 }
 
@@ -21,7 +21,7 @@ const fields: Record<keyof SandboxRequest, (value: unknown) => boolean> = {
   stdin: (value) => typeof value === 'boolean',
 };
 
-/** The request in this text, or why it is none. */
+/** Returns the parsed request, or the reason why it is invalid. */
 export function parseSandboxRequest(text: string): SandboxRequest | string {
   let value: unknown;
   try {
@@ -29,12 +29,12 @@ export function parseSandboxRequest(text: string): SandboxRequest | string {
   } catch {
     return 'it is not JSON';
   }
-  if (!isRecord(value)) return 'it is no object';
+  if (!isRecord(value)) return 'it is not an object';
   for (const [name, given] of Object.entries(value)) {
-    if (!Object.hasOwn(fields, name)) return 'it has a field that there is none of';
-    if (!fields[name as keyof SandboxRequest](given)) return `its ${name} is none`;
+    if (!Object.hasOwn(fields, name)) return 'it has an unknown field';
+    if (!fields[name as keyof SandboxRequest](given)) return `its ${name} is invalid`;
   }
-  if (!('argv' in value && 'stdin' in value)) return 'it has no argv, or does not say whether it has stdin';
+  if (!('argv' in value && 'stdin' in value)) return 'it has no argv or no stdin field';
   const request = value as unknown as SandboxRequest;
   const { stdin: _, ...task } = request;
   try {

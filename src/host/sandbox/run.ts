@@ -1,6 +1,6 @@
 /**
- * The outer end: has a command run by a unit of the package, as another user, in a cgroup of its own. To its caller it is as
- * runTask (../tasks/run.ts): streams, back-pressure, timeout, and nothing is left when it has ended.
+ * The sandbox client. It runs a command in a systemd unit of the package, as another user and in its own cgroup. It
+ * behaves like runTask (../tasks/run.ts): streams, back-pressure, a timeout, and no leftover processes.
  */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
@@ -12,9 +12,9 @@ import type { TaskIo, TaskStatus } from '../tasks/run.ts';
 import { frame, frameBytesMax, framesOf, kinds, writeData } from './frames.ts';
 import type { SandboxRequest } from './request.ts';
 
-/** The inner end stops a command in two steps, says so, and its unit ends; longer than this, ms, none of it is waited for. */
+/** How long to wait, in ms, for the server to stop a command (SIGTERM, then SIGKILL), report its status and exit. */
 const lastWordMs = 10_000;
-/** Longest time, ms, from the connection to the unit's first frame: systemd gives up on a start after as long. */
+/** The time limit from connecting to the first frame, in ms. It equals systemd's start timeout. */
 const startMs = 90_000;
 
 const lost: TaskStatus = { exitCode: null, signal: 'SIGKILL', timedOut: false, spawnError: '' };
@@ -25,7 +25,7 @@ function neverStarted(path: string, seen: string): ClusterError {
   return new ClusterError('service-manager', `systemd did not start ${unit}@.service for a command`, {
     seen,
     wanted: `${unit}@.service to start, and fewer connections than MaxConnections= of ${unit}.socket`,
-    next: `journalctl -u '${unit}@*' -u ${unit}.socket names the reason; then try again`,
+    next: `see journalctl -u '${unit}@*' -u ${unit}.socket for the reason, then try again`,
   });
 }
 
@@ -33,15 +33,15 @@ async function open(path: string): Promise<Socket> {
   const socket = connect(path);
   try {
     await once(socket, 'connect');
-    // Whoever reads from it, and whoever writes, sees that it broke.
+    // Readers and writers detect a broken socket themselves.
     return socket.on('error', () => undefined);
   } catch (cause) {
     throw new ClusterError(
       'service-manager',
-      'what runs commands without rights does not answer',
+      'the command sandbox is not responding',
       {
         seen: (cause as Error).message,
-        wanted: `${path} to be listened on`,
+        wanted: `a listener on ${path}`,
         next: `systemctl start claudecluster-${basename(path, '.sock')}.socket`,
       },
       cause,
@@ -49,7 +49,7 @@ async function open(path: string): Promise<Socket> {
   }
 }
 
-/** One piece after the other, as fast as they are taken; until the socket is closed. */
+/** Sends standard input with back-pressure, until it ends or the socket closes. */
 async function feed(socket: Socket, stdin: Readable | Uint8Array): Promise<void> {
   const chunks = stdin instanceof Uint8Array ? [stdin] : stdin.iterator({ destroyOnReturn: false });
   for await (const chunk of chunks) await writeData(socket, kinds.stdin, chunk as Uint8Array);
@@ -57,9 +57,9 @@ async function feed(socket: Socket, stdin: Readable | Uint8Array): Promise<void>
 }
 
 /**
- * Runs `request` in the unit that listens on `path`. 'claudecluster' is the host's own command there, with none of the node's keys.
- * Throws ClusterError 'usage' for a request that makes no sense, 'service-manager' when nobody listens,
- * or when systemd closes the connection, or lets it wait, without having started the unit.
+ * Runs `request` in the unit that listens on `path`. There, 'claudecluster' is the host's command, without access to
+ * the node's keys. Throws ClusterError 'usage' for an invalid request, and 'service-manager' if nothing listens, or if
+ * systemd closes or stalls the connection without starting the unit.
  */
 export async function runSandboxed(path: string, request: TaskRequest, io: TaskIo): Promise<TaskStatus> {
   checkTaskRequest(request);
@@ -67,7 +67,7 @@ export async function runSandboxed(path: string, request: TaskRequest, io: TaskI
   const { stdin: given, ...task } = request;
   const stdin = io.stdin ?? (given?.length ? given : undefined);
   const text = Buffer.from(JSON.stringify({ ...task, stdin: stdin !== undefined } satisfies SandboxRequest));
-  if (text.length > frameBytesMax) throw new ClusterError('usage', 'a task of that size cannot be run');
+  if (text.length > frameBytesMax) throw new ClusterError('usage', 'the task request is too large');
   const socket = await open(path);
   let timer: NodeJS.Timeout | undefined;
   let late = (_: TaskStatus): void => undefined;
@@ -96,7 +96,7 @@ export async function runSandboxed(path: string, request: TaskRequest, io: TaskI
     socket.write(frame(kinds.request, text));
     if (stdin !== undefined) void feed(socket, stdin).catch(stop);
     const ended = (status: TaskStatus): void => {
-      // The inner end goes, and with it the unit and all that is in it. systemd keeps a hand on the connection until then.
+      // The server now exits, which stops the unit and all its processes. systemd holds the connection until then.
       socket.end();
       limit(lastWordMs, status);
     };
@@ -104,7 +104,7 @@ export async function runSandboxed(path: string, request: TaskRequest, io: TaskI
     if (started) return status;
     if (io.signal?.aborted) return { ...lost, signal: 'SIGTERM' };
     const closed = socket.destroyed || socket.readableEnded;
-    throw neverStarted(path, closed ? 'it closed the connection' : `no answer within ${startMs / 1_000} s`);
+    throw neverStarted(path, closed ? 'it closed the connection' : `no response within ${startMs / 1_000} s`);
   } finally {
     clearTimeout(timer);
     io.signal?.removeEventListener('abort', stop);
@@ -113,13 +113,15 @@ export async function runSandboxed(path: string, request: TaskRequest, io: TaskI
 }
 
 interface Heard {
-  /** The first frame is there: the unit has started. */
+  /** Called at the first frame, which shows that the unit has started. */
   begun(): void;
   stop(): void;
   ended(status: TaskStatus): void;
 }
 
-/** Hands on what the command writes. How it ended; `lost` when the unit ended without a word, as for want of memory. */
+/**
+ * Forwards the command's output and returns its status, or `lost` if the unit died first (out of memory, for example).
+ */
 async function listen(socket: Socket, io: TaskIo, { begun, stop, ended }: Heard): Promise<TaskStatus> {
   let status = lost;
   let first = true;
@@ -144,12 +146,12 @@ async function listen(socket: Socket, io: TaskIo, { begun, stop, ended }: Heard)
       ended(status);
     }
   } catch {
-    // It broke off, or makes no sense: what runs in it may have taken it over.
+    // The stream broke or is invalid. The command may have taken over the server.
   }
   return status;
 }
 
-/** How it ended is the word of a process that runs beside the command, with the same rights: nothing in it is believed to be there. */
+/** Validates every field, because the sender runs with the same privileges as the untrusted command. */
 function statusIn(payload: Buffer): TaskStatus {
   const { exitCode, signal, timedOut, spawnError } = JSON.parse(payload.toString('utf8')) as Record<string, unknown>;
   return {

@@ -15,7 +15,7 @@ import { serveSandbox } from './serve.ts';
 
 const known = Object.values(kinds);
 
-describe('frames', () => {
+describe('sandbox frames', () => {
   const read = async (chunks: Buffer[]): Promise<[number, string][]> => {
     const found: [number, string][] = [];
     const source = Readable.from(chunks, { objectMode: false });
@@ -23,7 +23,7 @@ describe('frames', () => {
     return found;
   };
 
-  it('arrive as they were sent, however the stream is cut', async () => {
+  it('arrive unchanged however the stream is split', async () => {
     const one = fc.tuple(fc.constantFrom(...known), fc.uint8Array({ maxLength: 40 }));
     await fc.assert(
       fc.asyncProperty(fc.array(one), fc.integer({ min: 1, max: 50 }), async (sent, size) => {
@@ -37,37 +37,33 @@ describe('frames', () => {
     );
   });
 
-  it('of no kind, or longer than any, end the reading before they are there', async () => {
-    await expect(read([frame(99)])).rejects.toThrow('no frame of kind 99');
+  it('with an unknown kind or excessive length fail before their payload arrives', async () => {
+    await expect(read([frame(99)])).rejects.toThrow('unknown frame kind 99');
     const long = Buffer.from([kinds.stdin, 0, 0, 0, 0]);
     long.writeUInt32BE(frameBytesMax + 1, 1);
     await expect(read([long])).rejects.toThrow('too long');
   });
 
-  it('that are cut off are none', async () => {
+  it('that are truncated are dropped', async () => {
     expect(await read([frame(kinds.stdin, Buffer.from('abc')).subarray(0, 7)])).toEqual([]);
   });
 });
 
-describe('a request', () => {
+describe('a sandbox request', () => {
   const good = { argv: ['true'], stdin: false };
 
   it.each([
     ['no JSON', '{', 'not JSON'],
-    ['a list', '[]', 'no object'],
-    ['null', 'null', 'no object'],
+    ['a list', '[]', 'not an object'],
+    ['null', 'null', 'not an object'],
     ['without argv', '{"stdin":false}', 'no argv'],
-    ['with an argv that is a text', '{"argv":"id","stdin":false}', 'its argv'],
-    ['with a number among its words', '{"argv":["id",7],"stdin":false}', 'its argv'],
-    ['with no words', '{"argv":[],"stdin":false}', 'argv[0]'],
-    ['with a user to run as', JSON.stringify({ ...good, user: 'root' }), 'a field that there is none of'],
-    ['with a field of every object', '{"argv":["id"],"stdin":false,"__proto__":{}}', 'a field that there is none of'],
+    ['with an argv that is a string', '{"argv":"id","stdin":false}', 'its argv'],
+    ['with a number in argv', '{"argv":["id",7],"stdin":false}', 'its argv'],
+    ['with an empty argv', '{"argv":[],"stdin":false}', 'argv[0]'],
+    ['with a user to run as', JSON.stringify({ ...good, user: 'root' }), 'an unknown field'],
+    ['with a __proto__ field', '{"argv":["id"],"stdin":false,"__proto__":{}}', 'an unknown field'],
     ['with a variable that is a number', JSON.stringify({ ...good, env: { A: 1 } }), 'its env'],
-    [
-      'with a name of a variable that is none',
-      JSON.stringify({ ...good, env: { 'A=B': '1' } }),
-      'environment variable',
-    ],
+    ['with an invalid variable name', JSON.stringify({ ...good, env: { 'A=B': '1' } }), 'environment variable'],
     ['with a NUL', JSON.stringify({ argv: ['a\0b'], stdin: false }), 'NUL'],
     ['with half a millisecond', JSON.stringify({ ...good, timeoutMs: 0.5 }), 'timeout'],
     ['for a year', JSON.stringify({ ...good, timeoutMs: 3e10 }), 'timeout'],
@@ -81,7 +77,7 @@ describe('a request', () => {
   });
 });
 
-describe('a command in another process', () => {
+describe('a sandboxed command', () => {
   let dir: string;
   let path: string;
   let server: Server;
@@ -115,7 +111,7 @@ describe('a command in another process', () => {
   const alive = (pid: number): boolean => identify(pid) !== null;
   const until = (condition: () => boolean) => expect.poll(condition, { timeout: 10_000, interval: 10 }).toBe(true);
 
-  it('has its exit code, its two outputs and its signal told', async () => {
+  it('reports its exit code, stdout, stderr and signal', async () => {
     const ended = await collect({ argv: ['sh', '-c', 'echo out; echo err >&2; exit 7'] });
     expect(ended).toMatchObject({ exitCode: 7, signal: null, timedOut: false, spawnError: '', err: 'err\n' });
     expect(ended.out.toString()).toBe('out\n');
@@ -130,11 +126,11 @@ describe('a command in another process', () => {
     expect(streamed.out.equals(Buffer.concat([stdin, stdin]))).toBe(true);
   });
 
-  it('may end without reading what it is given', async () => {
+  it('may exit without reading its input', async () => {
     expect(await collect({ argv: ['true'], stdin: Buffer.alloc(4 << 20) })).toMatchObject({ exitCode: 0 });
   });
 
-  it('waits for a slow reader, and fills no memory', async () => {
+  it('waits for a slow reader without buffering its output', async () => {
     let taken = 0;
     let release = (): void => undefined;
     const slow = new Promise<void>((resolve) => {
@@ -161,7 +157,7 @@ describe('a command in another process', () => {
     expect([taken, done]).toEqual([8_000_000, true]);
   });
 
-  it('ends at its timeout, and when it is called off', async () => {
+  it('stops at its timeout and when it is aborted', async () => {
     expect(await collect({ argv: ['sleep', '60'], timeoutMs: 50 })).toMatchObject({
       timedOut: true,
       signal: 'SIGTERM',
@@ -172,7 +168,7 @@ describe('a command in another process', () => {
     expect(status).toMatchObject({ timedOut: false, exitCode: null, signal: 'SIGTERM' });
   });
 
-  it('ends when its reader gives up', async () => {
+  it('stops when its reader fails', async () => {
     const status = await collect({ argv: ['yes'] }, { onStdout: () => Promise.reject(new Error('gone')) });
     expect(status.exitCode).toBeNull();
   });
@@ -189,7 +185,7 @@ describe('a command in another process', () => {
     throw new Error('it wrote nothing');
   };
 
-  it('ends when its caller goes away, also one that it does not listen to', async () => {
+  it('stops when its client disconnects, even while reading is paused', async () => {
     const request = { argv: ['sh', '-c', 'echo $$; exec sleep 60'], stdin: true };
     const caller = begin(request);
     const pid = await pidFrom(caller);
@@ -200,7 +196,7 @@ describe('a command in another process', () => {
     await until(() => !alive(pid));
   });
 
-  it('is not begun, or ended, by a caller that makes no sense', async () => {
+  it('is not started, or is stopped, if the client sends invalid frames', async () => {
     const said = async (word: Buffer): Promise<string> => {
       const socket = connect(path);
       socket.write(word);
@@ -211,8 +207,8 @@ describe('a command in another process', () => {
       }
       return 'nothing';
     };
-    expect(await said(Buffer.from('GET / HTTP/1.1\r\n\r\n'))).toContain('no frame of kind 71');
-    expect(await said(frame(kinds.stdin, Buffer.from('first')))).toContain('it has to come first');
+    expect(await said(Buffer.from('GET / HTTP/1.1\r\n\r\n'))).toContain('unknown frame kind 71');
+    expect(await said(frame(kinds.stdin, Buffer.from('first')))).toContain('it must be the first frame');
     expect(await said(frame(kinds.request, Buffer.from('{}')))).toContain('it has no argv');
     const caller = begin({ argv: ['sh', '-c', 'echo $$; exec sleep 60'], stdin: false });
     const pid = await pidFrom(caller);
@@ -221,7 +217,7 @@ describe('a command in another process', () => {
     caller.destroy();
   });
 
-  it('that systemd never started is no command that was killed', async () => {
+  it('that systemd never started is not reported as killed', async () => {
     const full = createServer((socket) => socket.destroy());
     const dropping = join(dir, 'self-test.sock');
     await new Promise<void>((resolve) => full.listen(dropping, resolve));
@@ -233,14 +229,14 @@ describe('a command in another process', () => {
     await new Promise((resolve) => full.close(resolve));
   });
 
-  it('has a caller who knows that its unit has started before anything runs', async () => {
+  it('confirms that its unit has started before it runs', async () => {
     const socket = begin({ argv: ['echo', 'begun'], stdin: false });
     const { value: first } = await framesOf(socket, known).next();
     expect(first?.kind).toBe(kinds.alive);
     socket.destroy();
   });
 
-  it('cannot be run where nobody listens, and that says what to do', async () => {
+  it('fails with instructions if nothing listens on the socket', async () => {
     await expect(
       runSandboxed(join(dir, 'none'), { argv: ['true'] }, { onStdout: () => {}, onStderr: () => {} }),
     ).rejects.toMatchObject({

@@ -1,6 +1,6 @@
 /**
- * The inner end: runs the one command that its connection asks for, and says how it ended. Whatever outlives it, in a session
- * of its own or not, ends with the unit that this process is the main one of.
+ * The sandbox server. It runs the one command that its connection requests and reports the exit status. It is the main
+ * process of its unit, so systemd kills all remaining processes when it exits, including those in other sessions.
  */
 import { type Duplex, PassThrough } from 'node:stream';
 import { within } from '../tasks/output.ts';
@@ -8,28 +8,28 @@ import { runTask, type TaskStatus } from '../tasks/run.ts';
 import { type Frame, frame, framesOf, kinds, roomIn, writeData } from './frames.ts';
 import { parseSandboxRequest } from './request.ts';
 
-/** From the connection to the whole request, ms: a caller that says nothing holds no place. */
+/** The time limit for receiving the request, in ms, so that an idle client does not hold a slot. */
 const requestWaitMs = 10_000;
-/** Between two questions whether the caller is still there, ms: a write that fails tells it, also while nobody reads from it. */
+/** The keepalive interval, in ms. A failed write reveals a lost client even while reading is paused. */
 const aliveEveryMs = 1_000;
-/** For the caller to read the last word, ms. */
+/** How long the client has to read the exit status, in ms. */
 const farewellMs = 5_000;
 
 const notStarted = (why: string): TaskStatus => ({
   exitCode: null,
   signal: null,
   timedOut: false,
-  spawnError: `not a request: ${why}`,
+  spawnError: `invalid request: ${why}`,
 });
 
-/** Resolves when the command has ended, and the caller knows it or is gone. Never rejects. */
+/** Resolves when the command has exited and the client has its status or has disconnected. Never rejects. */
 export async function serveSandbox(connection: Duplex): Promise<void> {
   const closed = new Promise<void>((resolve) => connection.once('close', resolve));
   connection.on('error', () => undefined);
   const sayAlive = (): void => {
     if (!connection.writableNeedDrain) connection.write(frame(kinds.alive));
   };
-  // At once: a caller that hears nothing at all knows that systemd did not start this unit.
+  // Send a frame immediately, so that a client that receives none knows that systemd did not start this unit.
   sayAlive();
   const asking = setInterval(sayAlive, aliveEveryMs);
   const said = framesOf(connection, [kinds.request, kinds.stdin, kinds.stdinEnd, kinds.stop]);
@@ -45,10 +45,10 @@ export async function serveSandbox(connection: Duplex): Promise<void> {
 
 async function answer(to: Duplex, said: AsyncGenerator<Frame>, closed: Promise<void>): Promise<TaskStatus> {
   const first = said.next().catch((error: Error) => error.message);
-  if (!(await within(first, requestWaitMs))) return notStarted('it did not come');
+  if (!(await within(first, requestWaitMs))) return notStarted('it did not arrive in time');
   const opening = await first;
   if (typeof opening === 'string') return notStarted(opening);
-  if (opening.done || opening.value.kind !== kinds.request) return notStarted('it has to come first');
+  if (opening.done || opening.value.kind !== kinds.request) return notStarted('it must be the first frame');
   const request = parseSandboxRequest(opening.value.payload.toString('utf8'));
   if (typeof request === 'string') return notStarted(request);
   const { stdin: reads, ...task } = request;
@@ -61,7 +61,7 @@ async function answer(to: Duplex, said: AsyncGenerator<Frame>, closed: Promise<v
     onStderr: (chunk: Uint8Array) => writeData(to, kinds.stderr, chunk),
     signal: stop.signal,
   };
-  // The command of the release that this host runs, without the rights of its daemon.
+  // 'claudecluster' runs this host's installed release, without the daemon's privileges.
   const deps = { base: '/', ownArgv: ['/usr/bin/claudecluster'] };
   try {
     return await runTask(deps, task, stdin === undefined ? io : { ...io, stdin });
@@ -70,7 +70,7 @@ async function answer(to: Duplex, said: AsyncGenerator<Frame>, closed: Promise<v
   }
 }
 
-/** Hands on what the command is to read, and that it is to end. Resolves with the caller's last word; throws for words that make no sense. */
+/** Forwards standard input and stop requests. Resolves after the client's last frame; throws for an invalid frame. */
 async function follow(
   said: AsyncGenerator<Frame>,
   stdin: PassThrough | undefined,
@@ -79,7 +79,7 @@ async function follow(
   // The command may end without having read everything.
   stdin?.on('error', () => undefined);
   for await (const { kind, payload } of said) {
-    if (kind === kinds.request) throw new Error('one request is all that a connection has');
+    if (kind === kinds.request) throw new Error('only one request is allowed per connection');
     if (kind === kinds.stop) stop.abort();
     if (stdin === undefined || stdin.destroyed || stdin.writableEnded) continue;
     if (kind === kinds.stdinEnd) stdin.end();

@@ -4,11 +4,11 @@ function signalGroup(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(-pid, signal);
   } catch {
-    // ESRCH: the group is gone already, which is what was wanted.
+    // ESRCH: the group has already exited.
   }
 }
 
-/** Ends a process group in two steps; `stopped` says whether that was asked for. */
+/** Stops a process group with SIGTERM, then SIGKILL. `stopped` returns whether a stop was requested. */
 export function groupEnder(
   pid: number,
   killAfterMs: number,
@@ -18,7 +18,7 @@ export function groupEnder(
   let timer: NodeJS.Timeout | undefined;
   return {
     stop: () => {
-      // After the last SIGKILL the number may soon be another group's.
+      // After the final SIGKILL another group may reuse the id.
       if (!stopped && !killed) {
         signalGroup(pid, 'SIGTERM');
         timer = setTimeout(signalGroup, killAfterMs, pid, 'SIGKILL');

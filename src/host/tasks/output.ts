@@ -1,14 +1,14 @@
 /** A task's output on its way to whoever reads it: a slow reader makes the task wait instead of filling memory. */
 import type { Readable } from 'node:stream';
 
-/** Where output goes. A promise holds the stream back until it resolves; one that rejects ends the task. */
+/** Receives output. A returned promise pauses the stream until it resolves; a rejection stops the task. */
 export type Consume = (chunk: Uint8Array) => void | Promise<void>;
 
 export interface Pump {
   ended: Promise<void>;
-  /** Grows with every chunk taken and every chunk delivered. */
+  /** Increases whenever a chunk is read or delivered. */
   moves: number;
-  /** A chunk was handed over and the consumer has not taken it yet. */
+  /** True while the consumer is processing a chunk. */
   blocked: boolean;
 }
 
@@ -40,7 +40,7 @@ export async function within(done: Promise<unknown>, ms: number): Promise<boolea
   }
 }
 
-/** Until the pipes ended, or nothing moved for `quietMs` although the consumer was not the one to wait for. */
+/** Waits until the pipes close, or until they are idle for `quietMs` without a slow consumer being the cause. */
 export async function drained(pumps: Pump[], quietMs: number, given: () => boolean): Promise<void> {
   const ended = Promise.all(pumps.map((one) => one.ended));
   const moves = (): number => pumps.reduce((sum, one) => sum + one.moves, 0);

@@ -1,4 +1,4 @@
-/** The tasks of one node: which run, and which may begin. */
+/** Tracks the running tasks of a node and decides whether new ones may start. */
 import { withSignals } from '../../base/signals.ts';
 import { ClusterError } from '../../errors.ts';
 import { within } from './output.ts';
@@ -6,26 +6,26 @@ import { isNodeVerb, needPlainVerb, type TaskRequest } from './request.ts';
 import { runTask, type TaskDeps, type TaskIo, type TaskStatus } from './run.ts';
 
 export interface TaskRegistry {
-  /** As runTask; throws ClusterError 'draining' while the node takes no new task. */
+  /** Like runTask. Throws ClusterError 'draining' while the node accepts no new tasks. */
   run(request: TaskRequest, io: TaskIo): Promise<TaskStatus>;
-  /** Tasks that run now, the cluster's own verbs not counted: they are what a drain is for. */
+  /** Counts running tasks. Node commands are excluded, because a drain prepares for them. */
   running(): number;
-  /** Ends or begins the acceptance of new tasks; returns how many still run. */
+  /** Stops or resumes accepting new tasks. Returns how many are still running. */
   drain(draining: boolean): number;
   draining(): boolean;
-  /** Resolves when none of the node's own verbs runs any more, or after `ms`. */
+  /** Resolves when no node command is running, or after `ms`. */
   verbsEnded(ms: number): Promise<void>;
-  /** Ends every running task (its own verbs too with `verbs`) and resolves when they are gone: argv[0] of each. */
+  /** Stops all tasks, including node commands if requested. Resolves with their program names when they have exited. */
   endAll(options?: { verbs?: boolean }): Promise<string[]>;
 }
 
 export interface RegistryDeps extends TaskDeps {
   nodeId: string;
-  /** Runs the cluster's own verbs and nothing else. Default: false. */
+  /** Allows only node commands. Default: false. */
   onlyVerbs?: boolean;
-  /** Tasks that run at once; the cluster's own verbs have as many places of their own. Default: 32. */
+  /** The maximum number of concurrent tasks. Node commands have a separate limit of the same size. Default: 32. */
   most?: number;
-  /** Runs what is no verb, as runTask does, without this process's rights. Default: it is a child of this process like the verbs. */
+  /** Runs tasks other than node commands without this process's privileges. Default: they run as child processes. */
   sandbox?: (request: TaskRequest, io: TaskIo) => Promise<TaskStatus>;
 }
 
@@ -41,26 +41,26 @@ export function createTaskRegistry(deps: RegistryDeps): TaskRegistry {
   const run = async (request: TaskRequest, io: TaskIo): Promise<TaskStatus> => {
     const verb = isNodeVerb(request.argv);
     if (deps.onlyVerbs === true && !verb) {
-      throw new ClusterError('denied', `${deps.nodeId} runs no commands for others`, {
+      throw new ClusterError('denied', `remote commands are disabled on ${deps.nodeId}`, {
         nodeId: deps.nodeId,
         wanted: '`exec: true` in its configuration',
-        next: 'set it in /etc/claudecluster/config.yaml on that host if you want it, and restart claudecluster.service',
+        next: 'to enable them, set it in /etc/claudecluster/config.yaml on that host and restart claudecluster.service',
       });
     }
     if (draining && !verb) {
-      throw new ClusterError('draining', `${deps.nodeId} is draining and takes no new task`, {
+      throw new ClusterError('draining', `${deps.nodeId} is draining and accepts no new tasks`, {
         nodeId: deps.nodeId,
-        seen: `draining, ${running()} tasks still run`,
+        seen: `draining, ${running()} tasks still running`,
         wanted: 'active',
-        next: 'run it on another node, or again after the update of this one',
+        next: 'run it on another node, or try again after this node is updated',
       });
     }
     const most = deps.most ?? defaultMost;
     if ([...tasks.values()].filter((task) => task.verb === verb).length >= most) {
-      throw new ClusterError('unavailable', `${deps.nodeId} runs ${most} tasks already`, {
+      throw new ClusterError('unavailable', `${deps.nodeId} is already running ${most} tasks`, {
         nodeId: deps.nodeId,
         wanted: `at most ${most} at once`,
-        next: 'try again when some of them have ended',
+        next: 'try again when some of them have finished',
       });
     }
     if (verb && deps.sandbox !== undefined) needPlainVerb(request);

@@ -13,37 +13,37 @@ export interface TaskRequest {
   stdin?: Uint8Array;
 }
 
-/** In the environment of what the daemon runs for others. */
+/** This environment variable is set for tasks that the daemon runs for a caller. */
 export const calledByDaemon = 'CLAUDECLUSTER_CALLED';
 
 export const defaultTaskTimeoutMs = 600_000;
-/** One day: above it a timeout is a mistake in units. */
+/** One day. A longer timeout indicates a wrong unit. */
 const maxTaskTimeoutMs = 86_400_000;
 
-/** Is it one of the cluster's own verbs (`claudecluster node …`), which run on a draining node too? */
+/** Returns whether this is a node command (`claudecluster node …`). These also run on a draining node. */
 export function isNodeVerb(argv: readonly string[]): boolean {
   return argv[0] === 'claudecluster' && argv[1] === 'node';
 }
 
-/** Throws ClusterError 'usage' for a request that no process could be started from. */
+/** Throws ClusterError 'usage' for a request that cannot start a process. */
 export function checkTaskRequest(request: TaskRequest): void {
   const program = request.argv[0];
   if (program === undefined || program === '')
     throw new ClusterError('usage', 'a task needs argv[0]: the program to run');
   const texts = [...request.argv, request.cwd ?? '', ...Object.entries(request.env ?? {}).flat()];
   if (texts.some((text) => text.includes('\0'))) {
-    throw new ClusterError('usage', 'a task may not hold a NUL character in argv, cwd or env');
+    throw new ClusterError('usage', 'a task must not contain a NUL character in argv, cwd or env');
   }
   const badName = Object.keys(request.env ?? {}).find((name) => name === '' || name.includes('='));
   if (badName !== undefined) {
-    throw new ClusterError('usage', 'not a name for an environment variable', { seen: JSON.stringify(badName) });
+    throw new ClusterError('usage', 'invalid environment variable name', { seen: JSON.stringify(badName) });
   }
   const { timeoutMs } = request;
   if (
     timeoutMs !== undefined &&
     !(Number.isSafeInteger(timeoutMs) && timeoutMs >= 0 && timeoutMs <= maxTaskTimeoutMs)
   ) {
-    throw new ClusterError('usage', 'not a timeout for a task', {
+    throw new ClusterError('usage', 'invalid task timeout', {
       seen: `${timeoutMs} ms`,
       wanted: `0 to ${maxTaskTimeoutMs} ms`,
     });
@@ -51,19 +51,19 @@ export function checkTaskRequest(request: TaskRequest): void {
 }
 
 /**
- * On an installed host the verbs alone have the daemon's rights, so whoever calls one gets a verb and no more: its environment,
- * input, directory and configuration, which names hooks, are the node's own. Throws ClusterError 'denied' for others.
+ * On an installed host only node commands have the daemon's privileges. A caller must therefore not set their
+ * environment, input, working directory or configuration, which names hooks. Throws ClusterError 'denied' if it does.
  */
 export function needPlainVerb({ argv, cwd, env = {}, stdin }: TaskRequest): void {
   const given = [
     ...Object.keys(env).map((name) => `${name} in its environment`),
     ...(cwd ? ['a working directory'] : []),
-    ...(stdin?.length ? ['an input'] : []),
+    ...(stdin?.length ? ['standard input'] : []),
     ...argv.filter((word) => /^--config(=|$)/.test(word)),
   ];
   if (given.length === 0) return;
-  throw new ClusterError('denied', 'a node verb takes nothing from its caller but its own options', {
+  throw new ClusterError('denied', 'a node command accepts only its own options from a remote caller', {
     seen: given.join(', ').slice(0, 200),
-    next: 'call it without, or run it on that host',
+    next: 'remove these from the call, or run the command on that host',
   });
 }

@@ -11,21 +11,21 @@ import { type Consume, drained, pump, within } from './output.ts';
 import { checkTaskRequest, defaultTaskTimeoutMs, isNodeVerb, type TaskRequest } from './request.ts';
 
 export interface TaskStatus {
-  /** null when a signal ended it, or when it did not start. */
+  /** null if the task was killed by a signal or did not start. */
   exitCode: number | null;
   signal: string | null;
   timedOut: boolean;
-  /** Why it could not be started; '' when it was. */
+  /** Why the task failed to start; '' if it started. */
   spawnError: string;
 }
 
-/** Where output goes. A promise holds the task's output back until it resolves; one that rejects ends the task. */
+/** Receives output. A returned promise pauses the output until it resolves; a rejection stops the task. */
 export interface TaskIo {
   onStdout: Consume;
   onStderr: Consume;
-  /** What it reads, as it comes, in the place of the request's `stdin`. Whoever hands it in ends it. */
+  /** Streamed input that replaces the request's `stdin`. The caller must end it. */
   stdin?: Readable;
-  /** Ends the whole process group when it aborts. */
+  /** Aborting it stops the whole process group. */
   signal?: AbortSignal;
 }
 
@@ -38,12 +38,12 @@ export interface TaskDeps {
   env?: Readonly<Record<string, string>>;
   /** Milliseconds from SIGTERM to SIGKILL. Default 2,000. */
   killAfterMs?: number;
-  /** Milliseconds that pipes which outlive the command are waited for. Default 500. */
+  /** How long to wait for pipes that outlive the command, in ms. Default 500. */
   drainMs?: number;
 }
 
 const ofPeople = ['PATH', 'HOME', 'USER', 'LOGNAME', 'SHELL', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR'];
-/** Which boot this is only systemd can say in a container, and a verb that takes it for another one ignores who holds a lock. */
+/** In a container only systemd knows the boot id. With a wrong one, a node command would treat held locks as stale. */
 const inherited = [...ofPeople, 'CLAUDECLUSTER_BOOT_ID'];
 const defaultPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 
@@ -62,7 +62,7 @@ function notStarted(spawnError: string): TaskStatus {
 
 function start(deps: TaskDeps, request: TaskRequest, io: TaskIo): ChildProcess | TaskStatus {
   const cwd = request.cwd ? request.cwd : deps.base;
-  // Said apart, for spawn reports a missing directory as if the program were missing.
+  // Check this separately, because spawn reports a missing directory as a missing program.
   if (!isDirectory(cwd)) return notStarted(`no working directory ${cwd}`);
   const own = request.argv[0] === 'claudecluster';
   const argv = own ? [...deps.ownArgv, ...request.argv.slice(1)] : [...request.argv];
@@ -70,7 +70,7 @@ function start(deps: TaskDeps, request: TaskRequest, io: TaskIo): ChildProcess |
     return spawn(argv[0] ?? '', argv.slice(1), {
       cwd,
       env: environment(deps, request),
-      detached: true, // a session and process group of its own, so that all of it can be ended at once
+      detached: true, // A separate session and process group lets one signal stop all of its processes.
       stdio: [request.stdin?.length || io.stdin ? 'pipe' : 'ignore', 'pipe', 'pipe'],
     });
   } catch (error) {
@@ -78,7 +78,7 @@ function start(deps: TaskDeps, request: TaskRequest, io: TaskIo): ChildProcess |
   }
 }
 
-/** A path through a file, or one that may not be seen, leads to no directory either. */
+/** Also returns false for an inaccessible path, or a path through a file. */
 function isDirectory(path: string): boolean {
   try {
     return statSync(path).isDirectory();
@@ -99,9 +99,9 @@ function ending(child: ChildProcess): Promise<Ending> {
 }
 
 /**
- * Runs a task to its end. Its whole process group has ended when this resolves: at the timeout, when `io.signal`
- * aborts, and also when the command itself left children behind.
- * Throws ClusterError 'usage' for a request that makes no sense; a program that cannot start is a status.
+ * Runs a task to completion. Its whole process group has exited when this resolves, also after a timeout or an abort,
+ * or if the command left children behind.
+ * Throws ClusterError 'usage' for an invalid request. A failure to start is returned as a status.
  */
 export async function runTask(deps: TaskDeps, request: TaskRequest, io: TaskIo): Promise<TaskStatus> {
   checkTaskRequest(request);
@@ -125,11 +125,11 @@ export async function runTask(deps: TaskDeps, request: TaskRequest, io: TaskIo):
   feed(child, io.stdin ?? request.stdin);
   try {
     const end = await ended;
-    // Whoever was told to end, and then ended as it liked, has not done its work: its caller must see that.
+    // A stopped task has not finished its work, whatever its exit code. The caller must see that.
     const cutShort = group.stopped() && !timedOut && !isNodeVerb(request.argv);
     const drainMs = deps.drainMs ?? 500;
     await within(Promise.all(pumps.map((one) => one.ended)), drainMs);
-    group.kill(); // what the command left behind ends with it, pipes or not
+    group.kill(); // Kill leftover processes, whether or not they hold the pipes.
     await drained(pumps, drainMs, group.stopped);
     if ('spawnError' in end) return notStarted(end.spawnError);
     if (cutShort) return { exitCode: null, signal: end.signal ?? 'SIGTERM', timedOut, spawnError: '' };
@@ -145,7 +145,7 @@ export async function runTask(deps: TaskDeps, request: TaskRequest, io: TaskIo):
 
 function feed(child: ChildProcess, stdin: Readable | Uint8Array | undefined): void {
   if (child.stdin === null) return;
-  // A task may end, or close its input, without reading all of it; that is its own affair.
+  // A task may exit or close its input without reading all of it. That is not an error.
   child.stdin.on('error', () => {});
   if (stdin === undefined || stdin instanceof Uint8Array) child.stdin.end(stdin);
   else stdin.pipe(child.stdin);

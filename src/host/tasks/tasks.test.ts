@@ -85,7 +85,7 @@ describe('runTask', () => {
   });
 
   it('says why a program or a directory cannot be used', async () => {
-    const searched = { PATH: '/usr/bin:/bin' }; // what may not be searched is EACCES
+    const searched = { PATH: '/usr/bin:/bin' }; // An inaccessible directory would give EACCES.
     expect(await collect({ argv: ['no-such-program-here'], env: searched })).toMatchObject({
       spawnError: expect.stringContaining('ENOENT'),
     });
@@ -106,7 +106,7 @@ describe('runTask', () => {
     await expect(collect(request)).rejects.toMatchObject({ code: 'usage' });
   });
 
-  it('ends the whole group at the timeout, grandchildren that ignore SIGTERM too', async () => {
+  it('kills the whole group at the timeout, including grandchildren that ignore SIGTERM', async () => {
     const script =
       "trap '' TERM; (trap '' TERM; sh -c 'trap \"\" TERM; echo $$ > grandchild; sleep 60 & wait; sleep 60') & echo $$ > leader; wait; sleep 60";
     deps = { ...deps, killAfterMs: 200 };
@@ -133,7 +133,7 @@ describe('runTask', () => {
     await until(() => !alive(readPid('child')));
   });
 
-  it('ends what a finished command left behind, holding its pipes or not', async () => {
+  it('kills leftover processes, whether or not they hold the pipes', async () => {
     const started = process.hrtime.bigint();
     const script = 'sleep 60 & echo $! > holds; sleep 60 >/dev/null 2>&1 & echo $! > quiet; echo done';
     const result = await collect({ argv: ['sh', '-c', script] });
@@ -194,7 +194,7 @@ describe('runTask', () => {
     expect(bytes).toBe(60_000);
   });
 
-  it('ends at its timeout although the consumer never reads on', async () => {
+  it('times out even if the consumer stops reading', async () => {
     deps = { ...deps, killAfterMs: 100, drainMs: 100 };
     const status = await runTask(
       deps,
@@ -217,13 +217,13 @@ describe('runTask', () => {
 describe('createTaskRegistry', () => {
   const silent = { onStdout: () => {}, onStderr: () => {} };
 
-  it('refuses new tasks while it drains, but runs the verbs of the cluster, and takes tasks again afterwards', async () => {
+  it('accepts only node commands while draining, and all tasks afterwards', async () => {
     const registry = createTaskRegistry({ ...deps, nodeId: 'n2' });
     const running = registry.run({ argv: ['sleep', '60'] }, silent);
     expect(registry.drain(true)).toBe(1);
     await expect(registry.run({ argv: ['true'] }, silent)).rejects.toMatchObject({
       code: 'draining',
-      detail: { nodeId: 'n2', seen: 'draining, 1 tasks still run' },
+      detail: { nodeId: 'n2', seen: 'draining, 1 tasks still running' },
     });
     await expect(registry.run({ argv: ['claudecluster', 'update'] }, silent)).rejects.toMatchObject({
       code: 'draining',
@@ -235,7 +235,7 @@ describe('createTaskRegistry', () => {
     expect(await registry.run({ argv: ['true'] }, silent)).toMatchObject({ exitCode: 0 });
   });
 
-  it('runs verbs alone itself where it has a sandbox, and those take nothing from their caller but their options', async () => {
+  it('sandboxes everything except node commands, which accept only their own options', async () => {
     const apart: string[] = [];
     const sandbox = async ({ argv }: TaskRequest): Promise<TaskStatus> => {
       apart.push(argv.join(' '));
@@ -261,7 +261,7 @@ describe('createTaskRegistry', () => {
     expect(apart).toEqual(['id', 'claudecluster status']);
   });
 
-  it('tells the caller of a task that was ended, also where the task makes a success of it', async () => {
+  it('reports a stopped task as stopped even if it exits with code 0', async () => {
     const registry = createTaskRegistry({ ...deps, nodeId: 'n2' });
     let started = (): void => {};
     const ready = new Promise<void>((resolve) => {
@@ -274,7 +274,7 @@ describe('createTaskRegistry', () => {
     expect(await running).toMatchObject({ exitCode: null, signal: 'SIGTERM', timedOut: false });
   });
 
-  it('leaves the verbs of the cluster running when it ends the tasks, unless told otherwise', async () => {
+  it('leaves node commands running by default when it stops all tasks', async () => {
     deps = { ...deps, ownArgv: ['sleep', '60', '--'] };
     const registry = createTaskRegistry({ ...deps, ownArgv: ['sh', '-c', 'sleep 60'], nodeId: 'n2' });
     const verb = registry.run({ argv: ['claudecluster', 'node', 'stage'] }, silent);
@@ -284,7 +284,7 @@ describe('createTaskRegistry', () => {
     expect(await verb).toMatchObject({ signal: 'SIGTERM' });
   });
 
-  it('waits for the answers of the verbs of the cluster, and for no other task, and not for ever', async () => {
+  it('waits only for node commands, and with a time limit', async () => {
     const registry = createTaskRegistry({ ...deps, ownArgv: ['sh', '-c', 'sleep 0.2; echo done'], nodeId: 'n2' });
     const heard: string[] = [];
     const other = registry.run({ argv: ['sleep', '60'] }, silent);
@@ -299,12 +299,12 @@ describe('createTaskRegistry', () => {
     await other;
   });
 
-  it('runs so many at once and says so to the next one; the verbs of the cluster have places of their own', async () => {
+  it('limits concurrent tasks, with a separate limit for node commands', async () => {
     const registry = createTaskRegistry({ ...deps, nodeId: 'n2', most: 2 });
     const running = [registry.run({ argv: ['sleep', '60'] }, silent), registry.run({ argv: ['sleep', '60'] }, silent)];
     await expect(registry.run({ argv: ['true'] }, silent)).rejects.toMatchObject({
       code: 'unavailable',
-      message: 'n2 runs 2 tasks already',
+      message: 'n2 is already running 2 tasks',
     });
     expect(await registry.run({ argv: ['claudecluster', 'node', 'status'] }, silent)).toMatchObject({ exitCode: 0 });
     await registry.endAll();

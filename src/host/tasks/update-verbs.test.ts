@@ -13,20 +13,20 @@ it.each([
   'rollback --update u-1 --epoch 3 --why start:--config --json',
   'verify --json',
   'status --json',
-])('a leader has a node run what updaters send: %s', (words) => {
+])('a leader may run the node commands of an update: %s', (words) => {
   expect(() => needUpdateVerb({ argv: ['claudecluster', 'node', ...words.split(' ')] })).not.toThrow();
 });
 
 it.each([
   ['another program', ['id']],
-  ['another command of ours', ['claudecluster', 'leave']],
-  ['a verb for people', ['claudecluster', 'node', 'release-hold', 'n1']],
+  ['another claudecluster command', ['claudecluster', 'leave']],
+  ['a node command for operators', ['claudecluster', 'node', 'release-hold', 'n1']],
   ['no verb', ['claudecluster', 'node']],
   ['another configuration', ['claudecluster', 'node', 'status', '--config', '/tmp/mine.yaml']],
   ['another configuration, in one word', ['claudecluster', 'node', 'status', '--config=/tmp/mine.yaml']],
   ['a name that every object has', ['claudecluster', 'node', 'status', 'constructor', 'toString']],
   ['an option without its value', ['claudecluster', 'node', 'commit', '--update']],
-])('and nothing else: %s', (_, argv) => {
+])('a leader may not run other tasks: %s', (_, argv) => {
   expect(() => needUpdateVerb({ argv })).toThrow(refusal);
 });
 
@@ -34,6 +34,6 @@ it.each([
   ['a variable, which may load code', { env: { NODE_OPTIONS: '--require=/tmp/x.js' } }],
   ['a directory of its choice', { cwd: '/tmp' }],
   ['input', { stdin: Buffer.from('x') }],
-])('nor with %s', (_, more) => {
+])('a leader may not run a node command with %s', (_, more) => {
   expect(() => needUpdateVerb({ argv: ['claudecluster', 'node', 'status'], ...more })).toThrow(refusal);
 });

@@ -5,15 +5,15 @@ import type { Clock } from '../../../ports/clock.ts';
 import { type Daemon, daemonFile, type Exit } from './child.ts';
 import type { DaemonNote } from './handover.ts';
 
-/** Between two looks at it, ms: its end is answered by a start, which waits at least 100 ms itself. */
+/** The poll interval for an adopted daemon, in ms. A restart waits at least 100 ms anyway. */
 const lookMs = 200;
-/** For the word of its parent on how it ended, ms, and between two looks for that. */
+/** How long to wait for the daemon's parent to report its exit status, and the poll interval for that, in ms. */
 const wordMs = 1000;
 const wordLookMs = 20;
 
 /**
- * The daemon of this note as if we had started it. How it ends is known if `told` says it within a second of its end,
- * and otherwise unknown: exitCode and signal are null, as everywhere for an end that nobody saw.
+ * Adopts a daemon that another process started. Only the parent receives the exit status, so this polls the process
+ * identity. If `told` does not provide the status within a second of the exit, exitCode and signal are null.
  */
 export function adoptDaemon(note: DaemonNote, clock: Clock, told: ((pid: number) => Exit | null) | null): Daemon {
   const { pid, startTime, bootId, release, run, startedAtMs } = note;
@@ -32,7 +32,7 @@ export function adoptDaemon(note: DaemonNote, clock: Clock, told: ((pid: number)
   return { pid, identity, run, release, startedAtMs, exited, adopted: true, letGo: () => given.abort() };
 }
 
-/** Which daemon runs, as the supervisor that started it noted on the disk; null: not known. */
+/** Reads the record that the supervisor wrote when it started the daemon. Returns null if there is none. */
 function noteOnDisk(base: string, clock: Clock): DaemonNote | null {
   try {
     const value: unknown = JSON.parse(readTextOrNull(daemonFile(base)) ?? 'null');
@@ -51,8 +51,8 @@ function noteOnDisk(base: string, clock: Clock): DaemonNote | null {
 }
 
 /**
- * The daemon to go on with after a supervisor that ended or hangs: the one on the disk, if that lives, for it may have
- * been started after the last word; else the one of that word, dead or alive.
+ * Returns the daemon to adopt from a supervisor that exited or hangs. A live daemon recorded on disk comes first,
+ * because it may have started after the last message. Otherwise it is the daemon from that message, dead or alive.
  */
 export function daemonLeftBy(base: string, word: DaemonNote | null, clock: Clock): DaemonNote | null {
   const noted = noteOnDisk(base, clock);

@@ -3,21 +3,22 @@ import { readTrial } from '../../../trial/trial-view.ts';
 import { askSupervisor, type SupervisorReply, type SupervisorRequest, type SupervisorStatus } from './socket.ts';
 import { give, type State, stopping, wakeUp } from './state.ts';
 
+/** Handles a request from the control socket. */
 export async function handle(state: State, request: SupervisorRequest): Promise<SupervisorReply> {
-  // During a hand-over a request waits for who will be in charge, and is answered by that one.
+  // During a handover, a request waits for the outcome and goes to the supervisor that is then in charge.
   if (state.handing !== null && (await state.handing)) return askSupervisor(state.base, request, 4000);
   switch (request.cmd) {
     case 'status':
       return { ok: true, status: statusOf(state) };
     case 'stop':
-      give(state, { kind: 'stop', why: 'asked for' });
+      give(state, { kind: 'stop', why: 'requested' });
       return { ok: true };
     case 'restart':
       if (stopping(state)) return refuse('the supervisor is stopping');
       give(state, { kind: 'restart', why: request.why });
       return { ok: true };
     case 'arm':
-      // Said only when it is true: from here on the deadlines of the trial on this disk are watched.
+      // Success promises that the trial's deadlines are now watched, so the trial must exist.
       if (readTrial(state.base) === null) return refuse('there is no trial on this disk to watch');
       wakeUp(state);
       return { ok: true };

@@ -1,4 +1,4 @@
-/** One daemon process with its group: started, stopped, and no part of it left behind. */
+/** Starts and stops the daemon's process group, leaving no process behind. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import {
   appendFileSync,
@@ -32,14 +32,14 @@ export interface Exit {
 export interface Daemon {
   pid: number;
   identity: ProcessIdentity;
-  /** Directory and buildHash of what it runs. */
+  /** The directory and buildHash of the release that it runs. */
   run: string;
   release: string | null;
   startedAtMs: number;
   exited: Promise<Exit>;
-  /** Another process started it: it is known by who it is, and not by being our child. */
+  /** True if another process started it. It is then tracked by its identity, not as a child. */
   adopted: boolean;
-  /** Somebody else supervises it now: it keeps this process from its end no longer. */
+  /** Call this when another supervisor takes over, so that the daemon no longer keeps this process alive. */
   letGo(): void;
 }
 
@@ -55,7 +55,7 @@ export interface StartOptions {
 
 export const daemonFile = (base: string): string => join(nodePaths(base).run, 'daemon.json');
 
-/** Copies the log aside and empties it when it is too large; who writes to it appends, and so goes on at its new end. */
+/** Copies and truncates the log when it is too large. Writers append, so they continue at the new end. */
 export function rotateLog(file: string, maxBytes: number): void {
   quietly(() => {
     if (statSync(file).size <= maxBytes) return;
@@ -66,8 +66,8 @@ export function rotateLog(file: string, maxBytes: number): void {
 }
 
 /**
- * Starts `index.js` of a release as the leader of a process group of its own: whatever it starts (etcd) can be ended
- * with it. Its output goes to log/daemon.log; a log that cannot be opened is no reason not to start.
+ * Starts a release's `index.js` in a new process group, so that its children (etcd) can be stopped with it. Output goes
+ * to log/daemon.log. The daemon starts even if the log cannot be opened.
  */
 export function startDaemon(options: StartOptions): Daemon {
   const { base, run, release, args, env, clock } = options;
@@ -110,13 +110,13 @@ function exitOf(child: ChildProcess): Promise<Exit> {
 }
 
 function signalTo(pid: number, signal: NodeJS.Signals): void {
-  // A pid of 0 or -0 would be our own group: a daemon that could not be spawned has none.
+  // A daemon that failed to spawn has pid 0, and 0 or -0 would signal our own group.
   if (pid !== 0 && !Object.is(pid, -0)) quietly(() => process.kill(pid, signal));
 }
 
-/** SIGTERM to the daemon alone (it ends its etcd in its own order), SIGKILL to the group after `graceMs`. */
+/** Sends SIGTERM to the daemon only, which stops etcd itself, and SIGKILL to the group after `graceMs`. */
 export async function stopDaemon(daemon: Daemon, graceMs: number, clock: Clock): Promise<Exit> {
-  // The number of a child is its own until we have heard of its end; that of another's child may be anybody's by now.
+  // A child keeps its pid until we reap it, but the pid of an adopted daemon may have been reused.
   const isIt = (): boolean => !daemon.adopted || isSameProcess(daemon.identity);
   if (isIt()) signalTo(daemon.pid, 'SIGTERM');
   const patience = new AbortController();
@@ -127,7 +127,9 @@ export async function stopDaemon(daemon: Daemon, graceMs: number, clock: Clock):
   return daemon.exited;
 }
 
-/** Ends what is left of a group whose leader is gone: SIGTERM, and SIGKILL after `graceMs`. Returns how many were left. */
+/**
+ * Stops the rest of a group whose leader has exited: SIGTERM, then SIGKILL after `graceMs`. Returns the process count.
+ */
 export async function endGroup(leader: ProcessIdentity, graceMs: number, clock: Clock): Promise<number> {
   const left = groupMembers(leader).length;
   if (left === 0) return 0;
@@ -148,7 +150,7 @@ async function gone(leader: ProcessIdentity, withinMs: number, clock: Clock): Pr
   return true;
 }
 
-/** Ends the group that a supervisor before us left behind, after a look at who it really is. Returns how many there were. */
+/** Stops the group that a previous supervisor left behind, after checking its identity. Returns the process count. */
 export async function endLeftOver(base: string, graceMs: number, clock: Clock): Promise<number> {
   let identity: ProcessIdentity | null = null;
   quietly(() => {
@@ -169,12 +171,12 @@ async function endLeader(leader: ProcessIdentity, graceMs: number, clock: Clock)
   return members.length;
 }
 
-/** The daemon is gone, and so is the note of it. */
+/** Removes the record of a daemon that has exited. */
 export function forgetDaemon(base: string): void {
   quietly(() => removeDurable(daemonFile(base)));
 }
 
-/** run/last-exit.json, for the evidence of a rollback. */
+/** Writes run/last-exit.json, which becomes part of the rollback evidence. */
 export function noteExit(base: string, daemon: Daemon, exit: Exit, clock: Clock): void {
   const upMs = clock.nowMs() - daemon.startedAtMs;
   quietly(() => {

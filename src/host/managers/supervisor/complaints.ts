@@ -2,10 +2,11 @@
 import { errno } from '../../../base/files.ts';
 import type { Logger } from '../../../ports/logger.ts';
 
+/** Logs a problem once, and once more when it is resolved, so that a persistent error does not fill the disk. */
 export interface Complaints {
-  /** Logs it, unless the last word on this matter was the same. */
+  /** Logs a problem, unless it is unchanged since the last report. */
   say(matter: string, thrown: unknown): void;
-  /** Logs that it is over, if something was said of it. */
+  /** Logs that a reported problem is resolved. */
   over(matter: string): void;
 }
 
@@ -18,11 +19,11 @@ export function createComplaints(logger: Logger): Complaints {
       said.set(matter, seen);
       logger.error(
         { seen, err: thrown instanceof Error ? thrown.message : undefined },
-        `${matter}; the supervisor goes on`,
+        `${matter}; the supervisor keeps running`,
       );
     },
     over(matter) {
-      if (said.delete(matter)) logger.info({}, `over: ${matter}`);
+      if (said.delete(matter)) logger.info({}, `resolved: ${matter}`);
     },
   };
 }

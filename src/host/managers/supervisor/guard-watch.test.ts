@@ -24,14 +24,14 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(base, { recursive: true, force: true }));
 
-describe('during a probation', () => {
-  it('nothing has to be looked at, until a way back was claimed and not finished', () => {
+describe('the supervisor during probation', () => {
+  it('runs the guard only for an unfinished rollback', () => {
     expect(checkDueInMs(base, systemClock, 'b')).toBeNull();
     renameSync(join(base, 'probation.json'), join(base, 'probation.ending.json'));
     expect(checkDueInMs(base, systemClock, 'b')).toBe(0);
   });
 
-  it('the release before may run where the disk takes no switch, and no other one', () => {
+  it('allows only the previous release to run if the switch cannot be written', () => {
     expect([runsOther(base, next), runsOther(base, good), runsOther(base, old)]).toEqual([false, false, true]);
     renameSync(join(base, 'probation.json'), join(base, 'probation.ending.json'));
     expect(runsOther(base, good)).toBe(false);
@@ -40,7 +40,7 @@ describe('during a probation', () => {
   });
 });
 
-describe('during a trial', () => {
+describe('the supervisor during a trial', () => {
   const trial = {
     v: 1,
     id: 't2',
@@ -66,7 +66,7 @@ describe('during a trial', () => {
     expect(checkDueInMs(base, { ...systemClock, nowMs: () => 1_000 }, 'b1')).toBe(59_000);
   });
 
-  it('looks at once where the disk could not take the start of this boot (simulation seed 148197)', () => {
+  it('runs the guard immediately if the start of this boot was not recorded (simulation seed 148197)', () => {
     arm();
     expect(checkDueInMs(base, { ...systemClock, nowMs: () => 1_000 }, 'b2')).toBe(0);
   });

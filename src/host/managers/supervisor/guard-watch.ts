@@ -14,13 +14,13 @@ import { readTrialView } from '../../../trial/trial-view.ts';
 import { guardCandidates, probationOn, textOf, whyNotTrusted } from './trusted-guard.ts';
 
 export interface GuardRun extends GuardAnswer {
-  /** Which guard answered, in words. */
+  /** Names the guard that responded, for the log. */
   by: string;
 }
 
 /**
- * `guard.js start|check` of the first candidate that is whole and answers in time (`timeoutMs`, and more for what it may
- * have to hash); if none does, the supervisor's own copy of the guard. Never rejects.
+ * Runs `guard.js start|check` of the first intact candidate that responds in time (`timeoutMs` plus time for hashing).
+ * Falls back to the supervisor's built-in guard. Never rejects.
  */
 export async function guardRun(
   base: string,
@@ -33,7 +33,7 @@ export async function guardRun(
     const damaged = await whyNotTrusted(base, candidate);
     const answer = damaged === '' ? await askGuard(file, base, verb, guardLimitMs(base, timeoutMs)) : damaged;
     if (typeof answer !== 'string') return { ...answer, by: file };
-    const what = damaged === '' ? 'a guard did not answer' : 'a guard whose release is not whole is not asked';
+    const what = damaged === '' ? 'a guard did not respond' : 'skipped the guard of a damaged release';
     logger.error({ guard: file, seen: answer }, `${what}; trying the next one`);
   }
   const reason = verb === 'start' ? 'start' : 'tick';
@@ -43,12 +43,12 @@ export async function guardRun(
   return { result, restart, by: 'the supervisor itself' };
 }
 
-/** What the guard found of the release that is to run, for its daemon: a disk that is full takes no mark. */
+/** Passes damage that the guard found to the daemon in its environment, because a full disk cannot record it. */
 export function damageTold({ damaged }: GuardAnswer['result']): Record<string, string | undefined> {
   return { CLAUDECLUSTER_DAMAGED: damaged?.why };
 }
 
-/** When the guard must look: now (0), or in so many ms at the latest; null: there is nothing to watch. */
+/** Returns the ms until the next guard check (0 means now), or null if there is nothing to watch. */
 export function checkDueInMs(base: string, clock: Clock, bootId: string): number | null {
   const paths = nodePaths(base);
   if (textOf(paths.trialEnding) !== null || textOf(paths.probationEnding) !== null) return 0;
@@ -63,7 +63,7 @@ export function checkDueInMs(base: string, clock: Clock, bootId: string): number
   return view.healthyInMs === null ? view.commitInMs : Math.min(view.healthyInMs, view.commitInMs);
 }
 
-/** The disk refused what the guard wrote at this boot's start: deadlines of another boot never become due by themselves. */
+/** Detects that the guard could not record this boot's start. Deadlines from another boot would never expire. */
 function startUncounted(base: string, trial: Trial, now: { bootId: string; nowMs: number }): boolean {
   const progress = progressOf(trial, textOf(progressPath(base)));
   return progress !== 'unreadable' && deadlines(trial, progress, now).timeBaseLost;
@@ -78,12 +78,12 @@ function isThere(path: string): boolean {
   }
 }
 
-/** Does something else run than what is installed, with no trial and no verb to explain it? */
+/** Returns whether the running release differs from the installed one, with no trial or node command in progress. */
 export function runsOther(base: string, release: string | null): boolean {
   const paths = nodePaths(base);
   if (release === null || textOf(paths.trial) !== null || textOf(paths.trialEnding) !== null) return false;
   if (lockHolder(paths.verbLock) !== null) return false;
-  // On a disk that takes no switch the guard has the release before run all the same.
+  // If the disk does not allow the switch, the guard still runs the previous release.
   if (probationOn(base)?.previous === release) return false;
   const installed = readLinkHash(paths.dist);
   return installed !== null && installed !== release && completeReleases(base).includes(installed);

@@ -6,7 +6,7 @@ import { z } from 'zod';
 
 const exitFields = { exitCode: z.number().nullable(), signal: z.string().nullable() };
 
-/** The daemon that runs, so that another process can find and adopt it. */
+/** Identifies the running daemon, so that another process can adopt it. */
 const daemonNote = z.looseObject({
   pid: z.int().min(2),
   startTime: z.string(),
@@ -22,23 +22,23 @@ export type DaemonNote = Pick<
 >;
 
 const toSuccessor = z.discriminatedUnion('t', [
-  /** It supervises from now on: this daemon, after so many starts. */
+  /** Tells the successor to take over this daemon and its start count. */
   z.looseObject({ t: z.literal('go'), daemon: daemonNote.nullable(), starts: z.number() }),
-  /** The base was taken back: it may end. */
+  /** The predecessor has resumed control, so the successor may exit. */
   z.looseObject({ t: z.literal('have') }),
-  /** How a daemon ended that the successor adopted: only who started it can know. */
+  /** The exit status of an adopted daemon, which only its parent receives. */
   z.looseObject({ t: z.literal('exit'), pid: z.number(), ...exitFields }),
 ]);
 export type ToSuccessor = z.infer<typeof toSuccessor>;
 
 const fromSuccessor = z.discriminatedUnion('t', [
-  /** It has read its configuration, and waits for `go`. */
+  /** The successor has read its configuration and waits for `go`. */
   z.looseObject({ t: z.literal('ready') }),
-  /** A turn of its work is done; the next such word comes within so many ms, or it hangs. */
+  /** A heartbeat. The successor counts as hung unless the next one arrives within `withinMs`. */
   z.looseObject({ t: z.literal('beat'), withinMs: z.number(), daemon: daemonNote.nullable(), starts: z.number() }),
-  /** Another release is installed than the one that it is from: it gives the base back, and ends at `have`. */
+  /** Another release is now installed. The successor returns control, and exits after `have`. */
   z.looseObject({ t: z.literal('back'), daemon: daemonNote.nullable(), starts: z.number() }),
-  /** It was told to stop, and has: nothing is left to supervise. */
+  /** The successor has stopped on request, and nothing is left to supervise. */
   z.looseObject({ t: z.literal('stopped') }),
 ]);
 export type FromSuccessor = z.infer<typeof fromSuccessor>;

@@ -3,11 +3,11 @@ import { asClusterError } from '../../../errors.ts';
 import type { ServiceManager } from '../../../ports/service-manager.ts';
 import { askSupervisor, type SupervisorStatus } from './socket.ts';
 
-/** What can be asked of a running supervisor. */
+/** Controls a running supervisor. */
 export interface SupervisorClient {
   /** Throws ClusterError 'service-manager' when none runs on this base. */
   status(): Promise<SupervisorStatus>;
-  /** Has it stop the daemon and end; returns when that was taken. */
+  /** Tells the supervisor to stop the daemon and exit. Returns when it has accepted the request. */
   stop(): Promise<void>;
 }
 

@@ -5,19 +5,20 @@ import { ClusterError } from '../../../errors.ts';
 import type { Exit } from './child.ts';
 import { type DaemonNote, type FromSuccessor, parseToSuccessor } from './handover.ts';
 
+/** The supervisor that started this one. */
 export interface Predecessor {
   identity: ProcessIdentity;
-  /** Is it there to hear us, and to be given the base back? */
+  /** Returns whether it can still receive messages and resume control. */
   connected(): boolean;
-  /** Never throws: one that is gone hears nothing. Resolves when it is on its way. */
+  /** Resolves when the message is sent. Never throws, even if the predecessor has exited. */
   send(message: FromSuccessor): Promise<void>;
-  /** Its word that this process supervises from now on. Throws ClusterError 'service-manager' when it ends without one. */
+  /** Waits for the order to take over. Throws ClusterError 'service-manager' if the predecessor exits first. */
   go(): Promise<{ daemon: DaemonNote | null; starts: number }>;
-  /** Its word that it has the base again; false when it ends, or `signal` aborts, before that. */
+  /** Waits until it has resumed control. Returns false if it exits or `signal` aborts first. */
   have(signal: AbortSignal): Promise<boolean>;
-  /** What it said of the end of a daemon that it started. */
+  /** Returns the exit status that it reported for a daemon that it started. */
   exitOf(pid: number): Exit | null;
-  /** Ends the channel, which would keep this process from its end. */
+  /** Closes the channel, which would keep this process alive. */
   close(): void;
 }
 
@@ -28,9 +29,9 @@ type Channel = Pick<NodeJS.Process, 'on' | 'send' | 'disconnect' | 'connected' |
 export function predecessorOf(channel: Channel): Predecessor {
   const identity = identify(channel.ppid);
   if (!channel.connected || identity === null) {
-    throw new ClusterError('usage', '--take-over is for a supervisor that another one starts', {
-      seen: 'no supervisor above this process',
-      next: 'leave --take-over out',
+    throw new ClusterError('usage', '--take-over is only for a supervisor started by another supervisor', {
+      seen: 'the parent process is not a supervisor',
+      next: 'omit --take-over',
     });
   }
   const exits = new Map<number, Exit>();
@@ -60,8 +61,8 @@ export function predecessorOf(channel: Channel): Predecessor {
     async go() {
       const word = await goWord;
       if (word !== null) return word;
-      throw new ClusterError('service-manager', 'the supervisor to take over from ended first', {
-        next: 'start one: claudecluster supervise --config FILE',
+      throw new ClusterError('service-manager', 'the previous supervisor exited before the handover', {
+        next: 'start a supervisor: claudecluster supervise --config FILE',
       });
     },
     have: (signal) =>

@@ -7,7 +7,7 @@ import { createPresence } from './presence.ts';
 const base = tempDir('presence');
 afterAll(() => removeDir(base));
 
-it('a supervisor whose lock was removed from under it takes it again, so that no second one begins', async () => {
+it('a supervisor recreates its deleted lock, so that no second supervisor starts', async () => {
   const make = (): ReturnType<typeof createPresence> =>
     createPresence({ base, complaints: { say: () => undefined, over: () => undefined }, handle: () => ({ ok: true }) });
   const first = make();

@@ -14,17 +14,17 @@ import { askSupervisor, type SupervisorReply, type SupervisorRequest, serveSuper
 
 export interface Presence {
   /**
-   * For the first time. Throws ClusterError 'refused' when another supervisor lives there: it holds the lock, or, where the
-   * disk takes no lock, answers on the socket.
+   * Takes ownership at startup. Throws ClusterError 'refused' if another supervisor is running: it holds the lock or,
+   * if no lock can be written, responds on the socket.
    */
   claim(): Promise<void>;
-  /** Whatever is missing of it is tried again. */
+  /** Retries the lock and the socket if either is missing. */
   ensure(): Promise<void>;
-  /** Takes the base over from a supervisor that hands it over, or that is dead. */
+  /** Takes ownership from a supervisor that is handing over or has died. */
   inherit(from: ProcessIdentity): Promise<void>;
-  /** Lets go of a base that nobody supervises any more. */
+  /** Releases the lock and the socket when supervision ends. */
   end(): Promise<void>;
-  /** Lets go of a base that another process has now: lock and socket are that one's. */
+  /** Gives up ownership after a handover. The lock and the socket path now belong to the other process. */
   leave(): Promise<void>;
 }
 
@@ -34,8 +34,9 @@ export interface PresenceDeps {
   handle(request: SupervisorRequest): SupervisorReply | Promise<SupervisorReply>;
 }
 
-const lockMatter = 'the lock of this base cannot be taken';
-const socketMatter = 'the control socket cannot be made: nobody can ask for a restart, and this node cannot be updated';
+const lockMatter = 'cannot lock the base directory';
+const socketMatter =
+  'cannot create the control socket, so restarts cannot be requested and this node cannot be updated';
 
 export const supervisorLock = (base: string): string => join(nodePaths(base).run, 'supervisor.lock');
 
@@ -63,7 +64,7 @@ export function createPresence({ base, complaints, handle }: PresenceDeps): Pres
     try {
       const former = server;
       server = await serveSupervisor(base, handle);
-      // One of our own that nobody finds any more: a successor had put its name in the place of ours.
+      // Our previous socket is unreachable, because a successor replaced its path.
       void former?.close();
       complaints.over(socketMatter);
     } catch (error) {
@@ -79,7 +80,7 @@ export function createPresence({ base, complaints, handle }: PresenceDeps): Pres
       await serve();
     },
     async ensure() {
-      // A file that was removed from under us holds nobody off.
+      // A deleted lock file no longer excludes other supervisors.
       if (unlock === null || !existsSync(path)) lock(() => tryLock(path, 'supervise'));
       if (server === null) await serve();
     },
@@ -102,7 +103,7 @@ export function createPresence({ base, complaints, handle }: PresenceDeps): Pres
   };
 }
 
-/** Without a lock there are two other signs of a supervisor that lives. */
+/** If no lock can be written, checks the existing lock file and the socket for a running supervisor. */
 async function refuseOther(base: string, path: string): Promise<void> {
   const holder = lockHolder(path);
   if (holder !== null && holder.pid !== process.pid) throw taken(base, holder.pid);
@@ -111,9 +112,9 @@ async function refuseOther(base: string, path: string): Promise<void> {
 }
 
 function taken(base: string, pid: number | undefined): ClusterError {
-  return new ClusterError('refused', 'this base has a supervisor already', {
+  return new ClusterError('refused', 'this base directory already has a supervisor', {
     seen: `process ${pid ?? '?'} supervises ${base}`,
-    wanted: 'one supervisor per base',
+    wanted: 'one supervisor per base directory',
     next: `stop it first: kill ${pid ?? 'PID'}`,
   });
 }

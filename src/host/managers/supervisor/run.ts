@@ -5,7 +5,7 @@ import { checkDueInMs, damageTold, guardRun } from './guard-watch.ts';
 import { beat, give, orderOf, type State, stopping, wakeUp } from './state.ts';
 import { baseIsThere, guardTakesMs, watch } from './watch.ts';
 
-/** From the start of a daemon, or with the one that runs already, to its end or to a hand-over. */
+/** Starts the daemon unless it is running, and supervises it until it exits or is handed over. */
 export async function oneRun(state: State): Promise<void> {
   const daemon = state.daemon ?? (await begin(state));
   if (daemon === null) return;
@@ -14,7 +14,7 @@ export async function oneRun(state: State): Promise<void> {
   if (exit !== null) await cleanUp(state, daemon, exit);
 }
 
-/** Asks the guard what to run, and starts it. null: nothing was started. */
+/** Asks the guard which release to run, and starts it. Returns null if nothing was started. */
 async function begin(state: State): Promise<Daemon | null> {
   const { base, clock, logger, settings } = state;
   state.phase = 'starting';
@@ -28,11 +28,11 @@ async function begin(state: State): Promise<Daemon | null> {
   const { result, by } = await guardRun(base, 'start', settings.guardTimeoutMs, logger);
   state.lastGuard = [result.action, ...result.notes].join('; ');
   logger.info({ guard: by, action: result.action, release: result.release, notes: result.notes }, 'guard');
-  // Asked for while the guard was looking: it may have seen the disk before the switch, so it looks again.
+  // An order arrived while the guard ran. The guard may have read the disk before the switch, so run it again.
   if (orderOf(state) !== null) return null;
   if (result.run === null) {
     state.phase = 'stuck';
-    logger.error({ notes: result.notes }, 'nothing can be run: stage a release into releases/');
+    logger.error({ notes: result.notes }, 'no release can be started: stage a release into releases/');
     await pause(state);
     return null;
   }
@@ -41,7 +41,7 @@ async function begin(state: State): Promise<Daemon | null> {
     run: result.run,
     release: result.release,
     args: ['daemon', '--config', state.configFile],
-    // The number is that of who started it, and not of a successor: that there is one is what the daemon reads in it.
+    // The pid is not updated after a handover. The daemon only uses it to tell that it is supervised.
     env: {
       ...process.env,
       CLAUDECLUSTER_SUPERVISOR_PID: String(process.pid),
@@ -58,7 +58,7 @@ async function begin(state: State): Promise<Daemon | null> {
   return daemon;
 }
 
-/** How it ended; null: it runs on, for somebody else. */
+/** Returns the daemon's exit status, or null if it keeps running under another supervisor. */
 async function untilEnd(state: State, daemon: Daemon): Promise<Exit | null> {
   const ended = new AbortController();
   const byItself = daemon.exited.then((exit) => {
@@ -83,7 +83,7 @@ async function cleanUp(state: State, daemon: Daemon, exit: Exit): Promise<void> 
   forgetDaemon(base);
   state.daemon = null;
   const order = orderOf(state);
-  logger.info({ ...exit, release: daemon.release, left, why: order?.why ?? 'by itself' }, 'daemon ended');
+  logger.info({ ...exit, release: daemon.release, left, why: order?.why ?? 'not requested' }, 'daemon exited');
   if (order !== null) {
     state.backoffMs = settings.backoffMinMs;
     return;
@@ -92,7 +92,7 @@ async function cleanUp(state: State, daemon: Daemon, exit: Exit): Promise<void> 
   await pause(state);
 }
 
-/** Sleeps, but not through an order, nor through a deadline of the trial that a build which does not stay up is on (P3). */
+/** Waits for the restart backoff. An order or a trial deadline ends the wait early (P3). */
 async function pause(state: State): Promise<void> {
   state.phase = state.phase === 'stuck' ? 'stuck' : 'waiting';
   beat(state, state.backoffMs);
@@ -103,7 +103,7 @@ async function pause(state: State): Promise<void> {
   }
 }
 
-/** What is due already waits as long as ever: it could not be done at the start just before. */
+/** An overdue check does not shorten the backoff, because the previous start already failed to resolve it. */
 function deadlineInMs({ base, clock, bootId }: State): number {
   let dueInMs = 0;
   quietly(() => {
@@ -112,15 +112,15 @@ function deadlineInMs({ base, clock, bootId }: State): number {
   return dueInMs > 0 ? Math.ceil(dueInMs) : Number.POSITIVE_INFINITY;
 }
 
-/** What no code here foresaw: it is said, and the supervision goes on with the daemon that runs (P3). */
+/** Logs an unexpected error. Supervision continues with the running daemon (P3). */
 export async function afterFault(state: State, thrown: unknown): Promise<void> {
   const stack = thrown instanceof Error ? thrown.stack : String(thrown);
-  state.logger.error({ stack }, 'the supervisor met what it did not expect, and goes on');
+  state.logger.error({ stack }, 'internal error; the supervisor keeps running');
   if (!stopping(state)) state.order = null;
   await state.clock.sleep(state.settings.pollMs);
 }
 
-/** Has the daemon stopped, if one runs. */
+/** Stops the daemon if it is running. */
 export async function stopRun(state: State, why: string): Promise<void> {
   give(state, { kind: 'stop', why });
   if (state.daemon !== null) await oneRun(state);

@@ -16,13 +16,13 @@ export interface SupervisorStatus {
   base: string;
   state: 'starting' | 'running' | 'stopping' | 'waiting' | 'stuck';
   daemonPid: number | null;
-  /** buildHash of what runs; null: nothing, or a directory that is no release. */
+  /** The buildHash of the running release; null if nothing runs or the directory is not a release. */
   release: string | null;
-  /** Starts of the daemon by this supervisor. */
+  /** How often this supervisor has started the daemon. */
   starts: number;
-  /** What the last guard said. */
+  /** The result of the last guard run. */
   lastGuard: string;
-  /** buildHash of the release that the supervisor's own code is from; null: from elsewhere. Absent before 0.2.0. */
+  /** The buildHash of the supervisor's own code; null if it is not from a release. 0.1.0 omits it. */
   code?: string | null;
 }
 
@@ -44,8 +44,8 @@ function parseRequest(line: string): SupervisorRequest | null {
 type Handle = (request: SupervisorRequest) => SupervisorReply | Promise<SupervisorReply>;
 
 /**
- * Listens on run/supervisor.sock (mode 0600). The caller holds the supervisor's lock, so a socket that is there is a
- * dead one's, or that of who hands over. Throws ClusterError 'service-manager'.
+ * Listens on run/supervisor.sock (mode 0600). The caller holds the supervisor lock, so an existing socket belongs to a
+ * supervisor that has died or is handing over. Throws ClusterError 'service-manager'.
  */
 export async function serveSupervisor(base: string, handle: Handle): Promise<LineServer> {
   const socketPath = nodePaths(base).supervisorSocket;
@@ -56,23 +56,23 @@ export async function serveSupervisor(base: string, handle: Handle): Promise<Lin
   }
 }
 
-/** Never rejects: whatever a request meets on the disk is its answer, and no end of the supervisor. */
+/** Never rejects: a disk error becomes the reply and does not crash the supervisor. */
 async function answer(line: string, handle: Handle): Promise<SupervisorReply> {
   const request = parseRequest(line);
   if (request === null) {
-    return { ok: false, error: { code: 'usage', message: 'not a request of this supervisor' } };
+    return { ok: false, error: { code: 'usage', message: 'invalid supervisor request' } };
   }
   try {
     return await handle(request);
   } catch (thrown) {
-    const message = `the supervisor cannot do it: ${errno(thrown) || String(thrown)}`;
+    const message = `the supervisor request failed: ${errno(thrown) || String(thrown)}`;
     return { ok: false, error: { code: 'service-manager', message } };
   }
 }
 
 /**
- * One request to the supervisor of this base. Throws ClusterError 'service-manager' when there is none, when it does
- * not answer within `timeoutMs`, or with its own code when it refuses.
+ * Sends one request to the supervisor. Throws ClusterError 'service-manager' if none responds within `timeoutMs`, or
+ * the supervisor's own error if it refuses.
  */
 export async function askSupervisor(
   base: string,
@@ -86,7 +86,7 @@ export async function askSupervisor(
   } catch (cause) {
     throw new ClusterError(
       'service-manager',
-      'the supervisor does not answer',
+      'the supervisor is not responding',
       {
         seen: `${socketPath}: ${errno(cause) || (cause as Error).message}`,
         next: 'start it: claudecluster supervise --config FILE',

@@ -1,4 +1,4 @@
-/** What one supervisor knows and is asked for: plain data, and the orders that end a wait. */
+/** The supervisor's options and state, and the orders that interrupt its waits. */
 import type { BaseLook } from '../../../base/base-look.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { Logger } from '../../../ports/logger.ts';
@@ -10,24 +10,24 @@ import type { SupervisorStatus } from './socket.ts';
 
 /** Times in ms. */
 export interface SupervisorOptions {
-  /** Pause before a start after an exit nobody asked for: doubles from the first to the second. Defaults 100 and 5,000. */
+  /** The delay after an unexpected exit doubles from the minimum to the maximum. Defaults 100 and 5,000. */
   backoffMinMs: number;
   backoffMaxMs: number;
-  /** A daemon up for this long starts the doubling anew. Default 10,000. */
+  /** The backoff resets after the daemon has run this long. Default 10,000. */
   backoffResetMs: number;
   /** From SIGTERM to SIGKILL of the group; the daemon has 10 s. Default 12,000. */
   stopTimeoutMs: number;
   /** The same for a build that was rolled back. Default 2,000. */
   rollbackGraceMs: number;
-  /** How often the disk is looked at. Default 1,000. */
+  /** How often the disk is polled. Default 1,000. */
   pollMs: number;
   /** How long a guard may take. Default 5,000. */
   guardTimeoutMs: number;
-  /** Size at which daemon.log is put aside. Default 10 MiB. */
+  /** The size at which daemon.log is rotated. Default 10 MiB. */
   logMaxBytes: number;
-  /** A base directory that is missing for so long is gone. Default 10,000. */
+  /** A base directory that is missing for this long counts as deleted. Default 10,000. */
   goneAfterMs: number;
-  /** A new release's supervisor must be ready within this, and have taken over within the second. Defaults 30,000 and 10,000. */
+  /** The time limits for a successor to become ready and to take over. Defaults 30,000 and 10,000. */
   readyMs: number;
   takeOverMs: number;
 }
@@ -57,18 +57,18 @@ export interface SupervisorDeps {
   options?: Partial<SupervisorOptions>;
   /** Turns a plain dist/ into a release, before the first start. A failure is logged, and the node runs as it is. */
   convert?: (base: string) => Promise<unknown>;
-  /** The directory that this supervisor's own code is in, as realpath(3) gives it. Below releases/ it follows the installed release; elsewhere never. */
+  /** The real path of this supervisor's code. Only a supervisor in releases/ hands over to the installed release. */
   codeDir?: string;
   /** Verifies a release before its supervisor is started (P7). */
   verify?: (base: string, hash: string) => Promise<unknown>;
-  /** The arguments for Node of the supervisor in this release's directory. */
+  /** Returns the Node.js arguments that start the supervisor of a release. */
   successorArgs?: (releaseDir: string) => string[];
-  /** Given when a supervisor started this one to be taken over from. */
+  /** Set if another supervisor started this one as its successor. */
   predecessor?: Predecessor;
 }
 
 export interface Order {
-  /** hand-over: the daemon runs on, and another supervisor has it. */
+  /** With 'hand-over', the daemon keeps running under another supervisor. */
   kind: 'restart' | 'stop' | 'rolled-back' | 'hand-over';
   why: string;
 }
@@ -78,29 +78,29 @@ export interface State extends SupervisorDeps {
   settings: SupervisorOptions;
   bootId: string;
   order: Order | null;
-  /** Aborted, and replaced, when there is an order or something to look at. */
+  /** Aborted and replaced to wake the supervisor for an order or a check. */
   wake: AbortController;
   daemon: Daemon | null;
-  /** The last daemon that this very process started: of it, and of no other, it learns how it ended. */
+  /** The last daemon that this process started itself. It receives the exit status only of this one. */
   child: Daemon | null;
   phase: SupervisorStatus['state'];
   starts: number;
   backoffMs: number;
   lastGuard: string;
-  /** buildHash of the release that our own code is from; null: from elsewhere. */
+  /** The buildHash of this supervisor's own code; null if it is not from a release. */
   ownRelease: string | null;
   baseLook: BaseLook;
-  /** Why the base is gone for good; '' while it is not. */
+  /** Why the base directory counts as deleted; '' while it exists. */
   gone: string;
   complaints: Complaints;
   presence: Presence;
-  /** Settled when a hand-over that is under way has ended: is another supervisor in charge now? */
+  /** Set during a handover. Resolves to true if another supervisor is then in charge. */
   handing: Promise<boolean> | null;
-  /** Is there a successor to be started, or to be handed over to? Asked at every turn while a daemon runs. */
+  /** Starts a successor or orders the handover when due. Called at every poll while a daemon runs. */
   lookForSuccessor(): void;
 }
 
-/** Says to whoever handed over to us that we live; the next such word comes within so many ms. */
+/** Sends a heartbeat to the predecessor, and promises the next one within `withinMs`. */
 export function beat(state: State, withinMs: number): void {
   state.predecessor?.send({
     t: 'beat',
@@ -116,7 +116,7 @@ export function noteOf(daemon: Daemon | null) {
   return { ...identity, release, run, startedAtMs };
 }
 
-/** `order` changes while a run waits, which a direct comparison would be taken to rule out. */
+/** Defeats TypeScript's narrowing, because `order` can change during an await. */
 export function orderOf(state: State): Order | null {
   return state.order;
 }
@@ -125,7 +125,7 @@ export function stopping(state: State): boolean {
   return state.order?.kind === 'stop';
 }
 
-/** The newest order counts, but for a stop: nothing takes that back. */
+/** The newest order wins, except that nothing overrides a stop. */
 export function give(state: State, order: Order): void {
   if (!stopping(state)) state.order = order;
   wakeUp(state);

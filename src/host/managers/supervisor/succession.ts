@@ -14,16 +14,16 @@ import { type Successor, startSuccessor } from './successor.ts';
 import { successorDue } from './successor-due.ts';
 
 export interface Succession {
-  /** One look, at every turn: prepares a successor when one is due, and orders the hand-over when it is ready. */
+  /** Called at every poll. Starts a successor when one is due, and orders the handover when it is ready. */
   look(): void;
   /**
-   * Hands the base over, and stays until the successor ends. 'stopped': it was told to stop, and nothing is left to do.
-   * 'back': this process supervises again, and has the daemon.
+   * Hands over and waits until the successor ends. Returns 'stopped' if it stopped on request, or 'back' if this
+   * process supervises the daemon again.
    */
   handOver(): Promise<'stopped' | 'back'>;
 }
 
-/** So many looks in a row, so that what is under way is not taken for what is. */
+/** A successor must be due in this many consecutive polls, to rule out transient states. */
 const looksMin = 2;
 
 type Preparing =
@@ -40,7 +40,10 @@ export function createSuccession(state: State): Succession {
 
   const refuse = (release: string, why: string): void => {
     refused.set(release, why);
-    logger.error({ release, seen: why }, 'the supervisor of this release cannot take over: the one before it stays');
+    logger.error(
+      { release, seen: why },
+      'the supervisor of this release cannot take over; keeping the previous supervisor',
+    );
   };
   const prepare = async (release: string): Promise<void> => {
     preparing = { at: 'verifying', release };
@@ -51,7 +54,7 @@ export function createSuccession(state: State): Succession {
       const start = { release, args, cwd: base, daemon: noteOf(state.daemon), starts: state.starts };
       const heir = startSuccessor({ ...start, onNews: () => wakeUp(state) });
       preparing = { at: 'starting', heir, sinceMs: clock.nowMs() };
-      logger.info({ release, pid: heir.pid }, 'starting the supervisor of the release that is installed now');
+      logger.info({ release, pid: heir.pid }, 'starting the supervisor of the installed release');
     } catch (thrown) {
       preparing = { at: 'none' };
       refuse(release, thrown instanceof Error ? thrown.message : String(thrown));
@@ -63,7 +66,7 @@ export function createSuccession(state: State): Succession {
     void heir.kill();
   };
   const lookAtHeir = (heir: Successor, sinceMs: number, due: string | null): void => {
-    if (heir.ended() !== '') giveUp(heir, `it ended before it was ready: ${heir.ended()}`);
+    if (heir.ended() !== '') giveUp(heir, `it exited before it was ready: ${heir.ended()}`);
     else if (due !== heir.release) giveUp(heir, '');
     else if (heir.ready())
       give(state, { kind: 'hand-over', why: `the supervisor of releases/${heir.release} is ready` });
@@ -77,7 +80,7 @@ export function createSuccession(state: State): Succession {
       if (preparing.at === 'verifying') return;
       seen = { release: due ?? '', looks: seen.release === due ? seen.looks + 1 : 1 };
       if (due === null || seen.looks < looksMin) return;
-      // Only who stays as the parent starts another one: a successor gives the base back, and that one looks further.
+      // Only the original supervisor starts successors. A successor returns control to it instead.
       if (state.predecessor?.connected()) give(state, { kind: 'hand-over', why: `releases/${due} is installed` });
       else if (!refused.has(due)) void prepare(due);
     },
@@ -106,7 +109,7 @@ function successorArgs(state: State, release: string): string[] {
   return args ?? [join(dir, 'index.js'), 'supervise', '--config', state.configFile, '--take-over'];
 }
 
-/** '' when it has taken over; otherwise why not, and it is gone. Requests that come meanwhile wait for the outcome. */
+/** Returns '' if the successor took over. Otherwise kills it and returns the reason. Requests wait for the outcome. */
 async function transfer(state: State, heir: Successor): Promise<string> {
   const { clock, settings, logger } = state;
   let settle: (over: boolean) => void = () => {};
@@ -121,21 +124,24 @@ async function transfer(state: State, heir: Successor): Promise<string> {
   const failed = heir.beats() > 0 ? '' : heir.ended() || `it did not take over within ${settings.takeOverMs} ms`;
   if (failed !== '') await heir.kill();
   else {
-    logger.info({ release: heir.release, pid: heir.pid, daemon: state.daemon?.pid }, 'handed over; this process stays');
+    logger.info(
+      { release: heir.release, pid: heir.pid, daemon: state.daemon?.pid },
+      'handed over; this process stands by',
+    );
     const { child } = state;
     void child?.exited.then((exit) => heir.send({ t: 'exit', pid: child.pid, ...exit }));
     state.daemon?.letGo();
   }
   settle(failed === '');
   state.handing = null;
-  // Whoever is still being answered is answered; their end is not waited for.
+  // Pending requests finish in the background.
   if (failed === '') void state.presence.leave();
   return failed;
 }
 
 /**
- * Waits beside a successor. 'stopped': its work is over. '': it gives the base back. Otherwise why it is gone. Its
- * silence is counted in our own looks, so that a host that stood still is not taken for a successor that hangs.
+ * Monitors the successor. Returns 'stopped' if it stopped on request, '' if it returns control, or else why it failed.
+ * Missed heartbeats are counted in polls, so that a paused host is not mistaken for a hung successor.
  */
 async function keep(state: State, heir: Successor): Promise<string> {
   const { clock, settings, logger } = state;
@@ -148,22 +154,22 @@ async function keep(state: State, heir: Successor): Promise<string> {
       heir.stop();
     }
     await clock.sleep(settings.pollMs, state.wake.signal);
-    // Seen while another one supervises, so that it is known at once when that one ends for the same reason.
+    // Keep polling, so that a deleted base directory is already known if the successor exits because of it.
     state.baseLook.look();
     silentMs = heir.beats() === beats ? silentMs + settings.pollMs : 0;
     beats = heir.beats();
     if (silentMs > heir.withinMs()) {
-      logger.error({ pid: heir.pid, silentMs }, 'the supervisor that took over hangs: ending it');
+      logger.error({ pid: heir.pid, silentMs }, 'the new supervisor is not responding; killing it');
       await heir.kill();
-      return `it hung: silent for ${silentMs} ms`;
+      return `it hung: no heartbeat for ${silentMs} ms`;
     }
   }
   if (heir.wantsBack()) return '';
   if (heir.stopped()) return 'stopped';
-  return `it ended: ${heir.ended()}`;
+  return `it exited: ${heir.ended()}`;
 }
 
-/** Lock, socket and daemon again, whatever the successor made of them. */
+/** Reclaims the lock, the socket and the daemon, in whatever state the successor left them. */
 async function takeBack(state: State, heir: Successor): Promise<void> {
   const { base, clock, logger } = state;
   const note = daemonLeftBy(base, heir.daemon(), clock);
@@ -172,8 +178,8 @@ async function takeBack(state: State, heir: Successor): Promise<void> {
   state.daemon = isChild ? child : note === null ? null : adoptDaemon(note, clock, null);
   state.starts = Math.max(state.starts, heir.starts());
   if (!stopping(state)) state.order = null;
-  // A base that is gone is not made anew by the lock that would stand in it.
+  // Taking the lock must not recreate a deleted base directory.
   if (existsSync(base)) await state.presence.inherit(heir.identity ?? { pid: 0, startTime: '', bootId: '' });
   heir.send({ t: 'have' });
-  logger.warn({ daemon: state.daemon?.pid ?? null, own: identify(process.pid)?.pid }, 'this process supervises again');
+  logger.warn({ daemon: state.daemon?.pid ?? null, own: identify(process.pid)?.pid }, 'resumed supervision');
 }

@@ -7,8 +7,8 @@ import { completeReleases } from '../../../trial/complete.ts';
 import { readHealthyMarker } from '../../../trial/trial-view.ts';
 
 /**
- * The installed release whose supervisor should take over from one whose code is from `own`; null: none. Only one that
- * nothing can take back by itself any more, and whose daemon runs and has been healthy.
+ * Returns the installed release if its supervisor should replace the one from release `own`, or else null. The release
+ * must be past any automatic rollback, and its daemon must be running and have reported healthy.
  */
 export function successorDue(base: string, own: string | null, running: string | null, bootId: string): string | null {
   const paths = nodePaths(base);
@@ -24,7 +24,7 @@ export function successorDue(base: string, own: string | null, running: string |
   return marker?.release === installed && marker.bootId === bootId ? installed : null;
 }
 
-/** What cannot be looked at counts as there: nothing is handed over on a disk that gives errors. */
+/** An unreadable path counts as present, so that no handover happens on a failing disk. */
 function isThere(path: string): boolean {
   try {
     return lstatSync(path, { throwIfNoEntry: false }) !== undefined;

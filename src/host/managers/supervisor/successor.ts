@@ -4,45 +4,46 @@ import { identify, type ProcessIdentity } from '../../../base/boot.ts';
 import { quietly } from '../../../base/files.ts';
 import { type DaemonNote, type FromSuccessor, parseFromSuccessor, type ToSuccessor } from './handover.ts';
 
+/** The supervisor process that takes over from this one. */
 export interface Successor {
-  /** buildHash of the release that it is from. */
+  /** The buildHash of its release. */
   release: string;
   pid: number;
   identity: ProcessIdentity | null;
   /** It waits for `go`. */
   ready(): boolean;
-  /** Words of life so far; the first one says that it has taken over. */
+  /** The number of heartbeats so far. The first one confirms the takeover. */
   beats(): number;
-  /** The longest that it may be silent from its last word of life on, ms. */
+  /** The maximum time until its next heartbeat, in ms. */
   withinMs(): number;
-  /** What it last said of the daemon and of the starts of one. */
+  /** The daemon and the start count that it last reported. */
   daemon(): DaemonNote | null;
   starts(): number;
   wantsBack(): boolean;
-  /** It was told to stop, and has. */
+  /** True once it has stopped on request. */
   stopped(): boolean;
-  /** How it ended, in words; '' while it runs. */
+  /** Describes how it exited; '' while it runs. */
   ended(): string;
   send(message: ToSuccessor): void;
-  /** Asks it to stop, daemon and all. */
+  /** Asks it to stop the daemon and exit. */
   stop(): void;
-  /** Ends it at once; its daemon runs on. Returns when it is gone. */
+  /** Kills it and waits for its exit. The daemon keeps running. */
   kill(): Promise<void>;
 }
 
 export interface SuccessorStart {
   release: string;
-  /** For Node: the release's index.js and its words. */
+  /** The Node.js arguments: the release's index.js and its arguments. */
   args: string[];
   cwd: string;
-  /** What the daemon and its starts are at the beginning. */
+  /** The initial daemon and start count. */
   daemon: DaemonNote | null;
   starts: number;
-  /** Called at each word and at its end. */
+  /** Called for each message, and when it exits. */
   onNews(): void;
 }
 
-/** Starts it. It shares our output, and our process group: whoever ends that group means both. */
+/** Starts a successor. It shares our output and process group, so a signal to the group reaches both. */
 export function startSuccessor(start: SuccessorStart): Successor {
   const child = spawn(process.execPath, start.args, { cwd: start.cwd, stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
   let ready = false;
@@ -101,7 +102,7 @@ export function startSuccessor(start: SuccessorStart): Successor {
 function endOf(child: ChildProcess): Promise<string> {
   return new Promise((done) => {
     child.once('error', (error) => {
-      // Also for a word that it could not be sent: only one that was never started has ended.
+      // A failed send also emits 'error'. Only a failed spawn means that there is no process.
       if (child.pid === undefined) done(error.message);
       else quietly(() => child.disconnect());
     });

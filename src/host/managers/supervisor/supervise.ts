@@ -25,9 +25,10 @@ import { createSuccession, type Succession } from './succession.ts';
 export type { SupervisorDeps, SupervisorOptions } from './state.ts';
 
 /**
- * Supervises the daemon of one base until `signal` aborts or `stop` is asked for, and leaves no process behind.
- * Throws ClusterError 'refused' when another supervisor holds the base (it says who), 'operator-needed' when the base
- * directory is gone. No error of a disk ends it. `onReady` is called once it supervises.
+ * Supervises the daemon of one base directory until `signal` aborts or a stop is requested, and leaves no process
+ * behind. Disk errors do not stop it. `onReady` is called when supervision begins.
+ * Throws ClusterError 'refused' if another supervisor holds the directory (the error names it), and 'operator-needed'
+ * if the directory is gone.
  */
 export async function runSupervisor(deps: SupervisorDeps, onReady: () => void = () => {}): Promise<void> {
   const state = createState(deps);
@@ -81,13 +82,13 @@ function createState(deps: SupervisorDeps): State {
   return state;
 }
 
-/** The first supervisor of a base: whatever one before it left behind is ended first. */
+/** Starts without a predecessor. Stops any processes that an earlier supervisor left behind. */
 async function begin(state: State): Promise<void> {
   const { base, settings, clock, logger } = state;
   if (state.baseLook.look() === 'missing') throw baseGone(state);
   await state.presence.claim();
   const left = await endLeftOver(base, settings.stopTimeoutMs, clock);
-  if (left > 0) logger.warn({ processes: left }, 'ended what a supervisor before this one left behind');
+  if (left > 0) logger.warn({ processes: left }, 'stopped processes left behind by a previous supervisor');
   try {
     await state.convert?.(base);
   } catch (error) {
@@ -96,7 +97,7 @@ async function begin(state: State): Promise<void> {
   state.ownRelease = releaseOf(state);
 }
 
-/** A successor: it takes lock, socket and daemon at a word, and ends nothing. */
+/** Starts as a successor. Takes over the lock, the socket and the daemon at `go`, and stops nothing. */
 async function takeOver(state: State, predecessor: Predecessor): Promise<void> {
   state.ownRelease = releaseOf(state);
   await predecessor.send({ t: 'ready' });
@@ -104,10 +105,13 @@ async function takeOver(state: State, predecessor: Predecessor): Promise<void> {
   await state.presence.inherit(predecessor.identity);
   state.starts = starts;
   if (daemon !== null) state.daemon = adoptDaemon(daemon, state.clock, predecessor.exitOf);
-  state.logger.info({ release: state.ownRelease, daemon: daemon?.pid ?? null }, 'took over from the supervisor before');
+  state.logger.info(
+    { release: state.ownRelease, daemon: daemon?.pid ?? null },
+    'took over from the previous supervisor',
+  );
 }
 
-/** Which release our own code is from: it lies in releases/, or in the dist/ that has just been turned into one. */
+/** Returns the release of this supervisor's code, which is in releases/ or in a dist/ that was just converted. */
 function releaseOf({ base, codeDir }: State): string | null {
   if (codeDir === undefined) return null;
   let real = base;
@@ -118,7 +122,7 @@ function releaseOf({ base, codeDir }: State): string | null {
   return codeDir === dist ? readLinkHash(dist) : hashOfTarget(relative(real, codeDir));
 }
 
-/** Until there is nothing to supervise any more (false), or another process does it (true). */
+/** The main loop. Returns false when supervision has ended, and true when another process has taken over. */
 async function supervise(state: State, succession: Succession): Promise<boolean> {
   while (!stopping(state)) {
     try {
@@ -135,7 +139,7 @@ async function supervise(state: State, succession: Succession): Promise<boolean>
   return false;
 }
 
-/** To who handed over to us; true when it has the base again. */
+/** Returns control to the predecessor. Resolves to true if it confirms. */
 async function giveBack(state: State, predecessor: Predecessor): Promise<boolean> {
   const patience = new AbortController();
   const answered = new AbortController();
@@ -154,7 +158,7 @@ async function giveBack(state: State, predecessor: Predecessor): Promise<boolean
 function baseGone(state: State): ClusterError {
   return new ClusterError('operator-needed', 'the base directory of this node is gone', {
     seen: state.gone || state.baseLook.why(),
-    wanted: `${state.base}, as it was when this supervisor began`,
-    next: 'nothing of the node runs any more; if the directory was moved, start a supervisor where it is now',
+    wanted: `${state.base}, as it was when this supervisor started`,
+    next: 'the node has stopped; if the directory was moved, start a supervisor at its new location',
   });
 }

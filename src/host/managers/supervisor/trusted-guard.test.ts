@@ -8,7 +8,7 @@ import { guardLimitMs } from '../../../trial/guard-process.ts';
 import { guardRun } from './guard-watch.ts';
 import { guardCandidates, whyNotTrusted } from './trusted-guard.ts';
 
-/** A guard that says who it is. */
+/** A guard that identifies itself. */
 const guardOf = (name: string): string =>
   `console.log(JSON.stringify({ action: '${name}', run: null, release: null, notes: [] }));\n`;
 const silent = { debug() {}, info() {}, warn() {}, error() {}, child: () => silent };
@@ -41,19 +41,19 @@ const onTrial = (): void => {
 };
 const asked = async (): Promise<string> => (await guardRun(base, 'check', 20_000, silent)).result.action;
 
-describe('whose guard is asked', () => {
-  it('is that of the known-good release while it is whole', async () => {
+describe('guard selection', () => {
+  it('uses the known-good release while it is intact', async () => {
     onTrial();
     expect(await asked()).toBe('good');
   });
 
-  it('on trial is not that of a release in which any file has changed, but the one committed before it', async () => {
+  it('skips a damaged release during a trial and uses the one committed before it', async () => {
     onTrial();
     spoil(good, 'x.txt');
     expect(await asked()).toBe('old');
   });
 
-  it('is never one that was not committed here: then the supervisor judges by itself', async () => {
+  it('uses the built-in guard rather than a release that was never committed here', async () => {
     onTrial();
     for (const hash of [good, old]) spoil(hash, 'guard.js');
     const { by } = await guardRun(base, 'check', 20_000, silent);
@@ -61,18 +61,18 @@ describe('whose guard is asked', () => {
     expect(guardCandidates(base).map((one) => one.hash)).toEqual([good, old]);
   });
 
-  it('at a start with nothing to judge has its own file asked alone, and a truncated one is found', async () => {
+  it('verifies only guard.js outside a trial or probation, and detects a truncated one', async () => {
     spoil(good, 'x.txt');
     const candidate = { file: file(good, 'guard.js'), hash: good };
     expect(await whyNotTrusted(base, candidate)).toBe('');
     chmodSync(candidate.file, 0o644);
     truncateSync(candidate.file);
-    expect(await whyNotTrusted(base, candidate)).toContain('guard.js has other content');
+    expect(await whyNotTrusted(base, candidate)).toContain('guard.js has different content');
   });
 });
 
-describe('the time that a guard has', () => {
-  it('grows with the size of what it may have to hash: 40 ms for a megabyte', () => {
+describe("the guard's time limit", () => {
+  it('grows by 40 ms for each megabyte that it may have to hash', () => {
     const before = guardLimitMs(base, 5_000);
     expect(before).toBeLessThan(5_010);
     chmodSync(dirname(file(old, 'ballast.bin')), 0o755);

@@ -16,7 +16,7 @@ import { completeReleases } from '../../../trial/complete.ts';
 import { type Probation, parseProbation } from '../../../trial/probation-file.ts';
 import { parseTrial } from '../../../trial/trial-file.ts';
 
-/** A file's text; null: not there. One that is there and cannot be read counts as garbage. */
+/** Returns a file's text, or null if it is missing. An unreadable file yields '', which parses as invalid. */
 export function textOf(path: string): string | null {
   try {
     return readTextOrNull(path);
@@ -25,7 +25,7 @@ export function textOf(path: string): string | null {
   }
 }
 
-/** The probation on this disk, claimed or not. */
+/** Returns the probation on this disk, even if a rollback has claimed it. */
 export function probationOn(base: string): Probation | null {
   const paths = nodePaths(base);
   const text = textOf(paths.probation) ?? textOf(paths.probationEnding);
@@ -34,21 +34,21 @@ export function probationOn(base: string): Probation | null {
 
 export interface GuardFile {
   file: string;
-  /** The release that it belongs to; null: a plain dist/ that is no release yet. */
+  /** Its release, or null for a plain dist/ directory. */
   hash: string | null;
 }
 
-/** Guards in the order of trust: never that of the release on trial, nor of one that was not committed here. */
+/** Lists guards, most trusted first. Excludes the trial release and releases that were never committed here. */
 export function guardCandidates(base: string): GuardFile[] {
   const paths = nodePaths(base);
   const text = textOf(paths.trial) ?? textOf(paths.trialEnding);
   const trial = text === null ? null : parseTrial(text);
   const dist = readLinkHash(paths.dist);
   const bak = readLinkHash(paths.distBak);
-  // With a trial file that cannot be read, what dist points to may well be the release on trial.
+  // If the trial file is unreadable, dist may point to the trial release.
   const suspect = text === null ? null : (trial?.release ?? (bak === dist ? null : dist));
   const complete = completeReleases(base);
-  // A committed build that may yet go back is judged by the one before it, as on trial.
+  // During probation, as during a trial, the previous release's guard decides.
   const named = text === null ? [probationOn(base)?.previous ?? null, dist, bak] : [bak, trial?.knownGood ?? null];
   const trusted = [...named, ...committedHere(base)].filter(
     (hash) => hash !== null && hash !== suspect && complete.includes(hash),
@@ -59,18 +59,18 @@ export function guardCandidates(base: string): GuardFile[] {
   return dist === null && text === null && existsSync(plain) ? [{ file: plain, hash: null }, ...files] : files;
 }
 
-/** Is there anything to judge, a trial, a probation, or what is left of one? */
+/** Returns whether there is a trial or a probation, or an unfinished rollback of either. */
 function somethingToJudge(base: string): boolean {
   const { trial, trialEnding, probation, probationEnding } = nodePaths(base);
   return [trial, trialEnding, probation, probationEnding].some((path) => textOf(path) !== null);
 }
 
 /**
- * '' when the guard of this release can be believed, otherwise why not. Its whole tree is hashed where it has something to
- * judge; at a start with nothing to judge its own file is enough, against what was kept of it when it was installed.
+ * Returns why this guard cannot be trusted, or ''. During a trial or probation its whole release is hashed. Otherwise
+ * it is enough to compare guard.js with the manifest saved at installation.
  */
 export async function whyNotTrusted(base: string, { hash }: GuardFile): Promise<string> {
-  if (hash === null) return ''; // No release yet: there is nothing that says what it should be.
+  if (hash === null) return ''; // A plain dist/ has no hash to compare with.
   try {
     if (!somethingToJudge(base) && (await ownFileIsRight(base, hash))) return '';
     await verifyRelease(base, hash);
@@ -81,7 +81,7 @@ export async function whyNotTrusted(base: string, { hash }: GuardFile): Promise<
   }
 }
 
-/** False: it is not, or nobody wrote down what it was. */
+/** Returns false if guard.js differs from the manifest or is not recorded in one. */
 async function ownFileIsRight(base: string, hash: string): Promise<boolean> {
   const name = Buffer.from('guard.js');
   const wanted = (await readManifest(base, hash))?.entries.find((entry) => entry.path.equals(name));

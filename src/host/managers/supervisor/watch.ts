@@ -5,14 +5,14 @@ import { type Daemon, rotateLog } from './child.ts';
 import { checkDueInMs, guardRun, runsOther } from './guard-watch.ts';
 import { beat, give, type State } from './state.ts';
 
-const readMatter = 'the trial of this base cannot be read: its guard is asked instead';
+const readMatter = 'cannot read the trial; running the guard instead';
 
-/** Three guards at most: each one's release is hashed, then it has its own time. A lock or a disk may be slow beside, ms. */
+/** The worst case in ms: three guards are each verified and run, plus a margin for a slow lock or disk. */
 export function guardTakesMs({ base, settings }: State): number {
   return 6 * guardLimitMs(base, settings.guardTimeoutMs) + 20_000;
 }
 
-/** Returns when the daemon has ended or there is an order: one from outside, or one that is given here. */
+/** Returns when the daemon has exited or there is an order, from outside or from this loop. */
 export async function watch(state: State, daemon: Daemon, ended: AbortSignal): Promise<void> {
   const { clock, settings } = state;
   const turn = createTurn(state, daemon);
@@ -23,7 +23,7 @@ export async function watch(state: State, daemon: Daemon, ended: AbortSignal): P
   }
 }
 
-/** One turn of the watch; returns how long the next one may wait, ms. Throws nothing that a disk can give. */
+/** Creates one poll, which returns the ms until the next one. It never throws for disk errors. */
 function createTurn(state: State, daemon: Daemon): () => Promise<number> {
   const { base, clock, settings } = state;
   let notBeforeMs = 0;
@@ -34,13 +34,13 @@ function createTurn(state: State, daemon: Daemon): () => Promise<number> {
     const dueInMs = dueIn(state);
     if (dueInMs !== null && dueInMs <= 0 && clock.nowMs() >= notBeforeMs) {
       await check(state, daemon);
-      // A check that changed nothing is not repeated at once: it said why, and that needs somebody's hand.
+      // Delay the next check. One that changed nothing has logged the reason, and needs an operator.
       notBeforeMs = clock.nowMs() + 2 * settings.pollMs;
       return 0;
     }
-    // Twice in a row, so that a verb between its switch and its request is not taken for a mistake.
+    // Require two polls in a row, because a node command may be between its switch and its restart request.
     otherSeen = runsOther(base, daemon.release) ? otherSeen + 1 : 0;
-    if (otherSeen >= 2) give(state, { kind: 'restart', why: 'dist points to another release than the one that runs' });
+    if (otherSeen >= 2) give(state, { kind: 'restart', why: 'dist no longer points to the running release' });
     rotateLog(nodePaths(base).daemonLog, settings.logMaxBytes);
     state.lookForSuccessor();
     return dueInMs === null || dueInMs <= 0 ? settings.pollMs : Math.min(settings.pollMs, dueInMs + 1);
@@ -48,8 +48,8 @@ function createTurn(state: State, daemon: Daemon): () => Promise<number> {
 }
 
 /**
- * May anything be concluded from what is on this disk? A base that is missing says nothing, and nothing is made in its
- * place; one that is gone ends the supervision, daemon and all.
+ * Returns whether decisions can be based on the base directory. While it is missing, nothing is decided or created.
+ * Once it counts as deleted, the daemon and the supervisor stop.
  */
 export function baseIsThere(state: State): boolean {
   const seen = state.baseLook.look();
@@ -60,11 +60,11 @@ export function baseIsThere(state: State): boolean {
   }
   if (seen === 'missing') state.complaints.say(matter, state.baseLook.why());
   if (seen === 'there') state.complaints.over(matter);
-  // One that cannot be read may have a trial whose time is over: whoever can read some of it decides.
+  // An unreadable directory may hold an expired trial, so the guard decides from what it can read.
   return seen === 'there' || seen === 'unreadable';
 }
 
-/** When the guard must look. What cannot be read is no reason to wait: the guard judges what it can read (P3). */
+/** Returns the ms until the next guard check. A read error makes it due now: the guard uses what it can read (P3). */
 function dueIn(state: State): number | null {
   try {
     const dueInMs = checkDueInMs(state.base, state.clock, state.bootId);
@@ -82,7 +82,7 @@ async function check(state: State, daemon: Daemon): Promise<void> {
   state.lastGuard = [result.action, ...result.notes].join('; ');
   if (result.action !== 'nothing')
     state.logger.warn({ guard: by, action: result.action, notes: result.notes }, 'guard check');
-  // On a disk that takes no changes every check says so; what it wants to run may be running already.
+  // On a read-only disk every check requests a restart, even if the wanted release is already running.
   if (!restart || result.run === daemon.run || result.run === null) return;
   give(state, { kind: 'rolled-back', why: result.notes.join('; ') });
 }

@@ -10,7 +10,7 @@ export interface Owner {
   gid: number;
 }
 
-/** Runs `work` with the rights of `owner`, where this process is root; as it is otherwise. */
+/** Runs `work` as `owner` if this process is root, and as the current user otherwise. */
 export function asOwner<T>({ uid, gid }: Owner, work: () => T): T {
   const { seteuid, setegid, geteuid } = process;
   if (seteuid === undefined || setegid === undefined || geteuid?.() !== 0) return work();
@@ -24,7 +24,7 @@ export function asOwner<T>({ uid, gid }: Owner, work: () => T): T {
   }
 }
 
-/** The same for work that takes its time: for a command that does nothing else meanwhile. */
+/** The asynchronous variant. Use it only in a command that does nothing else in the meantime. */
 export async function whileOwner<T>({ uid, gid }: Owner, work: () => Promise<T>): Promise<T> {
   const { seteuid, setegid, geteuid } = process;
   if (seteuid === undefined || setegid === undefined || geteuid?.() !== 0) return work();
@@ -38,27 +38,31 @@ export async function whileOwner<T>({ uid, gid }: Owner, work: () => Promise<T>)
   }
 }
 
-/** Neither a link is followed, nor is a pipe waited for. */
+/** Does not follow symlinks or block on pipes. */
 const plainly = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
 /**
- * A descriptor of a plain file of this owner's, or of the user `orOf`. Throws errno errors, and an Error that says what is there
- * instead.
+ * Opens a regular file that belongs to `owner` or to the user `orOf`. Throws errno errors, or an Error that describes
+ * what is there instead.
  */
 export function openPlain(path: string, owner: Owner, orOf = owner.uid): number {
   const fd = asOwner(owner, () => openSync(path, plainly));
   const stats = fstatSync(fd);
-  const why = !stats.isFile() ? 'no plain file' : ![owner.uid, orOf].includes(stats.uid) ? "somebody else's" : '';
+  const why = !stats.isFile()
+    ? 'not a regular file'
+    : ![owner.uid, orOf].includes(stats.uid)
+      ? 'owned by another user'
+      : '';
   if (why === '') return fd;
   closeSync(fd);
   throw new Error(`${path} is ${why}`);
 }
 
-/** The text of a small file of this owner's, which has no other name. Throws as `openPlain`, and for a larger one. */
+/** Reads a small file of `owner`. Throws like `openPlain`, and if the file is too large or has other hard links. */
 export function readSmall(path: string, owner: Owner, bytesMax: number): string {
   const fd = openPlain(path, owner);
   try {
-    if (fstatSync(fd).nlink !== 1) throw new Error(`${path} has more than one name`);
+    if (fstatSync(fd).nlink !== 1) throw new Error(`${path} has more than one hard link`);
     const buffer = Buffer.alloc(bytesMax + 1);
     const length = readSync(fd, buffer, 0, buffer.length, 0);
     if (length > bytesMax) throw new Error(`${path} is larger than ${bytesMax} bytes`);
@@ -68,7 +72,7 @@ export function readSmall(path: string, owner: Owner, bytesMax: number): string 
   }
 }
 
-/** Names in a directory of this owner's; [] when it cannot be read. */
+/** Lists a directory as `owner`. Returns [] if it is unreadable. */
 export function namesIn(dir: string, owner: Owner): string[] {
   try {
     return asOwner(owner, () => readdirSync(dir));
@@ -77,7 +81,7 @@ export function namesIn(dir: string, owner: Owner): string[] {
   }
 }
 
-/** Removes whatever lies there. Throws errno errors. */
+/** Removes an entry of any type, recursively. Throws errno errors. */
 export function removeAsOwner(dir: string, name: string, owner: Owner): void {
   asOwner(owner, () => rmSync(join(dir, name), { recursive: true, force: true }));
 }

@@ -21,7 +21,7 @@ beforeEach(() => {
 });
 afterAll(() => dirs.forEach(removeDir));
 
-/** A clock that runs as fast as it is looked at; `meanwhile` is what happens at each look. */
+/** A clock that advances at each poll and then calls `meanwhile`. */
 function fastClock(meanwhile: (nowMs: number) => void = () => undefined): Clock {
   let nowMs = 0;
   const sleep = async (): Promise<void> => {
@@ -34,7 +34,7 @@ function fastClock(meanwhile: (nowMs: number) => void = () => undefined): Clock 
 const waiting = (): string[] => readdirSync(requestsOf(own));
 const settle = { verb: 'settle', updateId: 'u-1' } as const;
 
-/** The root helper, as this user, on an empty base. What it did: its log. */
+/** Runs the root helper as this user on an empty base directory, and returns its log. */
 async function serve(): Promise<string[]> {
   const said: string[] = [];
   const base = join(dirname(own), 'base');
@@ -45,7 +45,7 @@ async function serve(): Promise<string[]> {
   return said;
 }
 
-it('a request that root has not begun in time is taken back', async () => {
+it('a request is withdrawn if the root helper does not start it in time', async () => {
   const asked = askRoot({ own, run, clock: fastClock() }, settle);
   await expect(asked).rejects.toMatchObject({
     code: 'service-manager',
@@ -54,7 +54,7 @@ it('a request that root has not begun in time is taken back', async () => {
   expect(waiting()).toEqual([]);
 });
 
-it('an answer to a request that root began in time is waited for', async () => {
+it('the caller waits for a request that the root helper started in time', async () => {
   const clock = fastClock((nowMs) => {
     const [id] = waiting();
     if (nowMs === requestGoodMs - 1_000 && id !== undefined) {
@@ -67,7 +67,7 @@ it('an answer to a request that root began in time is waited for', async () => {
   await expect(askRoot({ own, run, clock }, settle)).resolves.toEqual({ ended: true });
 });
 
-it('a caller that is told to end takes its request back', async () => {
+it('a terminated caller withdraws its root helper request', async () => {
   const others = process.listeners('SIGTERM');
   const ignore = (): void => undefined;
   process.on('SIGTERM', ignore);
@@ -84,7 +84,7 @@ it('a caller that is told to end takes its request back', async () => {
   expect(process.listeners('SIGTERM')).toEqual(others);
 });
 
-it('root does nothing for a request that nobody waits for any more', async () => {
+it('the root helper does not run an expired request', async () => {
   const [old, fresh] = ['0123456789abcdef', 'fedcba9876543210'];
   const put = (id: string, agoMs: number): void => {
     const path = join(requestsOf(own), id);
@@ -93,14 +93,14 @@ it('root does nothing for a request that nobody waits for any more', async () =>
     utimesSync(path, at, at);
   };
   put(old, requestGoodMs + 5_000);
-  expect(await serve()).toEqual([expect.stringContaining('nobody waits for any more')]);
+  expect(await serve()).toEqual([expect.stringContaining('the request has expired')]);
   expect(JSON.parse(readFileSync(join(answersOf(run), old), 'utf8'))).toMatchObject({ error: { code: 'unavailable' } });
   put(fresh, 1_000);
   expect(await serve()).toEqual(['settle: done']);
   expect(waiting()).toEqual([]);
 });
 
-it('a request is good in the boot that it was written in, and while its caller waits', () => {
+it('a root helper request is valid only in the same boot and while its caller waits', () => {
   const nowMs = 1_000_000_000;
   const stale = (agoMs: number, upMs = 3_600_000): boolean =>
     whyStale({ writtenMs: nowMs - agoMs, nowMs, upMs }) !== '';
@@ -109,7 +109,7 @@ it('a request is good in the boot that it was written in, and while its caller w
   expect(stale(30_000, 20_000)).toBe(true);
 });
 
-it('a daemon that starts drops what was asked before it, and nothing that an operator asks right now', () => {
+it('a starting daemon removes old root helper requests and keeps recent ones', () => {
   const [old, fresh] = [join(requestsOf(own), 'old'), join(requestsOf(own), 'fresh')];
   for (const path of [old, fresh]) writeFileSync(path, '{}');
   const at = new Date(Date.now() - 10_000);

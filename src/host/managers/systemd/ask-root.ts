@@ -1,4 +1,4 @@
-/** The daemon's user asks the root helper: a file there, a file back. */
+/** The client of the root helper. It writes a request file as the daemon's user and waits for the answer file. */
 import { lstatSync, readdirSync, unlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -15,7 +15,7 @@ export interface AskRootDeps {
   clock: Clock;
 }
 
-/** Once root has begun: it hashes a release for some of them, on a slow disk, ms. */
+/** The time limit once the helper has started a request, in ms. It may have to hash a release on a slow disk. */
 const workMs = 120_000;
 const lookMs = 20;
 
@@ -35,9 +35,9 @@ const reply = z.union([
 ]);
 
 /**
- * What the root helper answered. A request that root has not begun when its caller gives up, or is told to end, is taken back: by then
- * the cluster may have moved on. Throws ClusterError with root's words where it refuses, 'service-manager' when it does not answer,
- * 'disk' when nothing can be asked.
+ * Sends a request to the root helper and returns its answer. If the caller times out or is terminated before the helper
+ * starts, the request is withdrawn, because the cluster may have moved on. Throws the helper's ClusterError if it
+ * refuses, 'service-manager' if it does not respond, and 'disk' if the request cannot be written.
  */
 export async function askRoot<T extends object>(deps: AskRootDeps, request: RootRequest): Promise<T> {
   const { own, run, clock } = deps;
@@ -46,8 +46,13 @@ export async function askRoot<T extends object>(deps: AskRootDeps, request: Root
   try {
     writeJsonAtomic(path, request);
   } catch (cause) {
-    const next = 'make room on the disk, or make it writable';
-    throw new ClusterError('disk', 'root cannot be asked', { seen: `${path}: ${errno(cause)}`, next }, cause);
+    const next = 'free up disk space or make the disk writable';
+    throw new ClusterError(
+      'disk',
+      'cannot write the request to the root helper',
+      { seen: `${path}: ${errno(cause)}`, next },
+      cause,
+    );
   }
   const forget = takeBackAtEnd(path);
   try {
@@ -60,25 +65,25 @@ export async function askRoot<T extends object>(deps: AskRootDeps, request: Root
     const inTime = await answered(requestGoodMs);
     if (inTime !== null) return readAnswer<T>(inTime);
     if (takeBack(path)) {
-      throw new ClusterError('service-manager', 'the root helper does not answer', {
-        seen: `nothing within ${requestGoodMs / 1_000} s; the request was taken back, and nothing was changed`,
+      throw new ClusterError('service-manager', 'the root helper is not responding', {
+        seen: `no response within ${requestGoodMs / 1_000} s; the request was withdrawn, and nothing was changed`,
         wanted: `${helperUnit} to be active`,
         next: `systemctl status ${helperUnit}`,
       });
     }
     const late = await answered(workMs);
     if (late !== null) return readAnswer<T>(late);
-    throw new ClusterError('service-manager', 'the root helper began, and does not answer', {
-      seen: `nothing within ${workMs / 1_000} s more`,
-      wanted: 'an answer',
-      next: 'journalctl -u claudecluster-helper, and `claudecluster node status` says what this host runs',
+    throw new ClusterError('service-manager', 'the root helper started the request but is not responding', {
+      seen: `no response within another ${workMs / 1_000} s`,
+      wanted: 'a response',
+      next: 'see journalctl -u claudecluster-helper; `claudecluster node status` shows which release this host runs',
     });
   } finally {
     forget();
   }
 }
 
-/** Was it still there? Root has not begun it then, and never will. */
+/** Returns true if the request was still pending. The helper then never starts it. */
 function takeBack(path: string): boolean {
   try {
     unlinkSync(path);
@@ -88,13 +93,15 @@ function takeBack(path: string): boolean {
   }
 }
 
-/** A verb that is told to end, as when its leader waits no more, leaves no request behind. Returns what ends this. */
+/**
+ * Withdraws the request if this process is terminated, as when the leader stops waiting. Returns a cleanup function.
+ */
 function takeBackAtEnd(path: string): () => void {
   const signals = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
   const onSignal = (signal: NodeJS.Signals): void => {
     takeBack(path);
     forget();
-    // Nobody else here listens: the signal does what it would have done.
+    // Without another listener, raise the signal again for its default action.
     if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
   };
   const forget = (): void => {
@@ -104,12 +111,12 @@ function takeBackAtEnd(path: string): () => void {
   return forget;
 }
 
-/** The helper takes a request within this time, ms, when it works and has nothing else to do. */
+/** A working, idle helper picks up a request within this time, in ms. */
 const takenMs = 2_000;
 
 /**
- * For the daemon, when it starts: who asked before has ended with the daemon before. What is new may be of an operator on this host,
- * who takes a release back that does not stay up. Never throws.
+ * Removes old requests when the daemon starts, because their callers exited with the previous daemon. Recent requests
+ * stay: a local operator may be rolling back a release that keeps crashing. Never throws.
  */
 export function dropRequests(own: string): void {
   const dir = requestsOf(own);
@@ -125,7 +132,7 @@ export function dropRequests(own: string): void {
 function readAnswer<T>(said: string): T {
   const parsed = parseAs(said, reply);
   if ('problem' in parsed)
-    throw new ClusterError('internal', "the root helper's answer makes no sense", { seen: parsed.problem });
+    throw new ClusterError('internal', 'invalid response from the root helper', { seen: parsed.problem });
   const { value } = parsed;
   if ('answer' in value) return value.answer as T;
   const { code, message, ...detail } = value.error;

@@ -32,7 +32,7 @@ const start = (path: string | null, how = reload): Promise<void> =>
   setDropIn({ dropIns: join(dir, 'drop-ins'), disk: createDisk(), reload: how, log: () => undefined }, path);
 const text = (limit: number): string => `[Service]\nLimitNOFILE=${limit}\n`;
 
-it('what a release says holds from its start on, and goes with it', async () => {
+it("a release's unit.conf applies from its start and is removed with it", async () => {
   const [plain, one, other] = [release('plain'), release('one', text(4_096)), release('other', text(8_192))];
   await start(plain);
   expect(reloads).toBe(0);
@@ -49,7 +49,7 @@ it('what a release says holds from its start on, and goes with it', async () => 
   ]);
 });
 
-it('what systemd could not be told is told again before the next start, also of a release without any', async () => {
+it('a failed systemd reload is retried before the next start, even for a release without unit.conf', async () => {
   const busy = (): Promise<void> => Promise.reject(new Error('busy'));
   await start(release('one', text(4_096)));
   await start(release('plain'), busy);
@@ -58,21 +58,21 @@ it('what systemd could not be told is told again before the next start, also of 
   expect(loaded).toBe('');
 });
 
-it('a release whose settings are not allowed starts without them, and is not taken in', async () => {
+it('a release with a forbidden unit.conf starts without it and cannot be imported', async () => {
   await start(release('one', text(4_096)));
   const bad = release('bad', '[Service]\nUser=root\n');
   await start(bad);
   expect(loaded).toBe('');
-  await expect(needAllowedUnit(bad)).rejects.toThrow('sets User, which no release may');
+  await expect(needAllowedUnit(bad)).rejects.toThrow('sets User, which is not allowed');
 });
 
-it('a link in its place is not followed', async () => {
+it('a symlink at unit.conf is not followed', async () => {
   writeFileSync(join(dir, 'elsewhere'), text(4_096));
   symlinkSync(join(dir, 'elsewhere'), join(release('linked'), 'unit.conf'));
   await expect(needAllowedUnit(join(dir, 'linked'))).rejects.toThrow('cannot be read');
 });
 
-it("what the host's systemd complains about is refused, and it is not asked for nothing", async () => {
+it('a unit.conf that systemd rejects is refused, and an empty one is not checked', async () => {
   const complains = async (): Promise<string> => 'unknown key';
   await needAllowedUnit(release('plain'), complains);
   await expect(needAllowedUnit(release('one', text(4_096)), complains)).rejects.toMatchObject({

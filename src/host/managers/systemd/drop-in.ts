@@ -11,9 +11,9 @@ import { ClusterError } from '../../../errors.ts';
 import { readSmall } from './as-owner.ts';
 import { dropInOf, unitConfBytesMax, unitConfFile } from './unit-conf.ts';
 
-/** Before whatever an operator adds by `systemctl edit` (override.conf): his word is the last. */
+/** Sorts before override.conf, so that an operator's `systemctl edit` takes precedence. */
 const dropInFile = '10-release.conf';
-/** There as long as systemd may not have read what lies beside it. systemd takes names that end in .conf alone. */
+/** Exists until systemd has reloaded the drop-in. systemd ignores it, because it does not end in .conf. */
 const unreadFile = '.unread';
 
 /** The drop-in of the release in `dir`; '' when it has none. Throws ClusterError 'refused'. */
@@ -29,20 +29,20 @@ function dropInIn(dir: string): string {
   return dropInOf(text);
 }
 
-/** Throws ClusterError 'refused' for a release in `dir` whose `unit.conf` this host does not take. */
+/** Throws ClusterError 'refused' if this host does not accept the `unit.conf` of the release in `dir`. */
 export async function needAllowedUnit(dir: string, verify = verifyUnit): Promise<void> {
   const text = dropInIn(dir);
   if (text === '') return;
   const why = await verify(text);
   if (why === '') return;
-  const next = 'take out what the systemd of this host does not know, and build the release again';
-  throw new ClusterError('refused', `this host's systemd does not take the release's ${unitConfFile}`, {
+  const next = "remove the settings that this host's systemd does not support, and rebuild the release";
+  throw new ClusterError('refused', `this host's systemd rejects the release's ${unitConfFile}`, {
     seen: why,
     next,
   });
 }
 
-/** '' when systemd reads a unit with these settings without a complaint, otherwise its first one. */
+/** Returns systemd's first warning about a unit with these settings, or ''. */
 function verifyUnit(text: string): Promise<string> {
   const dir = mkdtempSync(join(tmpdir(), 'claudecluster-unit-'));
   const name = 'claudecluster-release.service';
@@ -52,24 +52,24 @@ function verifyUnit(text: string): Promise<string> {
   return new Promise((resolve) => {
     execFile('systemd-analyze', argv, { timeout: 20_000, env: { PATH: '/usr/bin:/bin' } }, (error, _, stderr) => {
       rmSync(dir, { recursive: true, force: true });
-      // What it ignores is no error to it, and other units' complaints are none of ours.
+      // An ignored setting does not fail the command, so read its warnings. Skip those about other units.
       resolve(stderr.split('\n').find((line) => line.includes(name)) ?? error?.message ?? '');
     });
   });
 }
 
 export interface DropInDeps {
-  /** systemd's directory for drop-ins of the daemon's unit: of this boot. */
+  /** The runtime drop-in directory of the daemon's unit. */
   dropIns: string;
   disk: Disk;
-  /** Has systemd read its units again. */
+  /** Makes systemd reload its units. */
   reload(): Promise<unknown>;
   log(text: string): void;
 }
 
 /**
- * The unit's next process has what the release in `dir` says, and nothing of another one; null: no release. Never rejects, for the
- * daemon is to start in any case; what failed is tried again before the next start.
+ * Applies the settings of the release in `dir` (null: none) to the unit's next process, replacing earlier ones. Never
+ * rejects, because the daemon must start in any case. A failure is retried before the next start.
  */
 export async function setDropIn({ dropIns, disk, reload, log }: DropInDeps, dir: string | null): Promise<void> {
   try {
@@ -83,11 +83,11 @@ export async function setDropIn({ dropIns, disk, reload, log }: DropInDeps, dir:
     await reload();
     removeDurable(unread, disk);
   } catch (thrown) {
-    log(`the release's ${unitConfFile} is not in force: ${String(thrown)}`);
+    log(`the release's ${unitConfFile} was not applied: ${String(thrown)}`);
   }
 }
 
-/** It was taken in by this package or one before: one that allowed more must not keep a release from running. */
+/** An earlier package may have imported the release under looser rules. The release must still be able to start. */
 function takenOrNone(dir: string, log: DropInDeps['log']): string {
   try {
     return dropInIn(dir);

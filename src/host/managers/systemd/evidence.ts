@@ -9,13 +9,16 @@ import { nodePaths } from '../../../base/paths.ts';
 import { readStart } from './marker.ts';
 import { daemonUnit, type HostPlaces } from './places.ts';
 
-/** More than any evidence keeps. */
+/** More lines than the rollback evidence keeps. */
 const lines = 300;
 
-/** Never throws: a way back does without. */
+/**
+ * Copies the daemon's recent output from the journal to the file that the guard reads (trial/evidence.ts), because an
+ * installed host has no log file. Never throws: a rollback works without it.
+ */
 export function takeLog(base: string, disk: Disk): void {
   quietly(() => {
-    // What its processes wrote, and not what systemd says about the unit, as --unit would.
+    // Select only the output of the unit's processes. --unit would add systemd's own messages.
     const argv = [
       `_SYSTEMD_UNIT=${daemonUnit}`,
       '--output',
@@ -35,7 +38,10 @@ export function takeLog(base: string, disk: Disk): void {
   });
 }
 
-/** `env`: what systemd gives to ExecStopPost. `outside`: somebody told systemd to end it. Never throws. */
+/**
+ * Records how the daemon exited. `env` is the environment of ExecStopPost; `outside` is true if the stop was requested
+ * through systemd. Never throws.
+ */
 export function noteEnd(
   { base, run }: Pick<HostPlaces, 'base' | 'run'>,
   env: NodeJS.ProcessEnv,

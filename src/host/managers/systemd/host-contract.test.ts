@@ -11,12 +11,12 @@ const check = (claudecluster: unknown): (() => void) => {
   return () => needHostContract(dir, 2);
 };
 
-it('takes a release that needs what this package has, or less', () => {
+it('a release that needs the same or an older host contract is accepted', () => {
   check({ host: 1 })();
   check({ host: 2 })();
 });
 
-it('names the package to install for one that needs more', () => {
+it('a release that needs a newer host contract is refused, naming the package to install', () => {
   expect(check({ host: 3 })).toThrow(
     expect.objectContaining({
       message: expect.stringContaining('needs a newer package'),
@@ -25,6 +25,9 @@ it('names the package to install for one that needs more', () => {
   );
 });
 
-it.each([undefined, null, {}, { host: 0 }, { host: '1' }, []])('refuses one that says %j', (claudecluster) => {
-  expect(check(claudecluster)).toThrow(/cannot run on an installed host/);
-});
+it.each([undefined, null, {}, { host: 0 }, { host: '1' }, []])(
+  'a release with the invalid host contract %j is refused',
+  (claudecluster) => {
+    expect(check(claudecluster)).toThrow(/cannot run on an installed host/);
+  },
+);

@@ -7,10 +7,10 @@ import { readTextOrNull } from '../../../base/files.ts';
 import { ClusterError } from '../../../errors.ts';
 import { fieldsOf } from '../../../trial/trial-file.ts';
 
-/** Of this package. */
+/** The contract version that this package provides. */
 export const hostContract = 1;
 
-/** Throws ClusterError 'refused' for a release in `dir` that this package's guard could not watch, or that knows of none. */
+/** Throws ClusterError 'refused' if the release in `dir` needs a newer contract, or declares none. */
 export function needHostContract(dir: string, ours = hostContract): void {
   const manifest = fieldsOf(readTextOrNull(join(dir, 'package.json')) ?? '') ?? {};
   const needs = fieldsOf(JSON.stringify(manifest.claudecluster ?? {}))?.host;
@@ -20,11 +20,11 @@ export function needHostContract(dir: string, ours = hostContract): void {
     throw new ClusterError('refused', `release ${version} needs a newer package on this host`, {
       seen: `contract ${ours}`,
       wanted: `contract ${needs}`,
-      next: `apt install the claudecluster package of ${version} on every host, which changes nothing that runs; then update`,
+      next: `apt install the claudecluster package of ${version} on every host (this does not affect the running daemon), then update`,
     });
   }
   throw new ClusterError('refused', `release ${version} cannot run on an installed host`, {
     seen: 'no claudecluster.host in its package.json: it is older than the package',
-    next: 'take a later one',
+    next: 'use a newer release',
   });
 }

@@ -2,6 +2,7 @@
 import { mkdirSync } from 'node:fs';
 import { createDisk, type Disk } from '../../../base/files.ts';
 
+/** Creates files that belong to root and are world-readable, so that the daemon can read the trial state. */
 export function createHostDisk(): Disk {
   const disk = createDisk();
   return {

@@ -42,7 +42,7 @@ const twoReleases = (): Promise<[string, string]> =>
   ]);
 const order = (): string => readFileSync(join(run, 'start.env'), 'utf8');
 
-it('a full disk does not have the daemon started as it was before', async () => {
+it('the guard updates the release to start even on a full disk', async () => {
   const [bad, good] = await twoReleases();
   switchTo(bad);
   beforeStart(deps());
@@ -55,7 +55,7 @@ it('a full disk does not have the daemon started as it was before', async () => 
   expect(order()).toContain(good);
 });
 
-it('a release is started on the Node that it names, and one that names none on whatever is there', async () => {
+it('a release starts on the Node.js that it names, or else on the default', async () => {
   const node = 'e'.repeat(64);
   const names = { 'runtime.json': JSON.stringify({ [`${process.platform}-${process.arch}`]: node }) };
   switchTo(await storeRelease(base, join(base, 'scratch-1'), names));
@@ -66,7 +66,7 @@ it('a release is started on the Node that it names, and one that names none on w
   expect(order()).not.toContain('CLAUDECLUSTER_RUNTIME');
 });
 
-it('a Node that the disk has spoiled is not started again and again', async () => {
+it('a damaged Node.js binary is not started repeatedly', async () => {
   const node = createHash('sha256').update('good').digest('hex');
   const names = { 'runtime.json': JSON.stringify({ [`${process.platform}-${process.arch}`]: node }) };
   switchTo(await storeRelease(base, join(base, 'scratch-1'), names));
@@ -85,7 +85,7 @@ it('a Node that the disk has spoiled is not started again and again', async () =
   expect(startAfter('1', 'good')).toBe(true);
 });
 
-it('a guard that died after the way back has the daemon restarted, until it is', async () => {
+it('a guard that died after a rollback retries the restart until it succeeds', async () => {
   const [bad, good] = await twoReleases();
   switchTo(bad);
   beforeStart(deps());
@@ -102,7 +102,7 @@ it('a guard that died after the way back has the daemon restarted, until it is',
   expect(asked).toBe(2);
 });
 
-it('what the guard says names the update that is open, also when it has just ended it', async () => {
+it("the guard's log names the open update, even if the guard just ended its trial", async () => {
   const [bad, good] = await twoReleases();
   switchTo(bad);
   symlinkSync(join('releases', good), nodePaths(base).distBak);
@@ -120,7 +120,7 @@ it('what the guard says names the update that is open, also when it has just end
   expect(openUpdate(base)).toEqual({});
 });
 
-it('a host that has nothing to start names a node that has the release, as the daemon kept it', async () => {
+it('a host with no release to start names a node that has the release', async () => {
   const hash = 'a'.repeat(64);
   switchTo(hash);
   mkdirSync(join(base, 'node'));

@@ -1,7 +1,7 @@
 /**
- * The guard of an installed host: the same decisions as everywhere (src/trial/), made by the package's program and not by a
- * release's, as root. `start` runs before each start of the daemon, `ended` after each end, `watch` as long as something is on
- * trial: in a unit, and so a cgroup, of its own.
+ * The guard of an installed host. It makes the usual decisions (src/trial/), but comes with the package and runs as
+ * root. `start` runs before each start of the daemon, and `ended` after each exit. `watch` runs during a trial, in its
+ * own unit and cgroup.
  */
 import { join } from 'node:path';
 import { monotonicMs, readBootId } from '../../../base/boot.ts';
@@ -30,11 +30,11 @@ export interface HostGuardDeps {
   disk: Disk;
   clock: Clock;
   log: RootLog;
-  /** Has the daemon's unit restarted. */
+  /** Restarts the daemon's unit. */
   restart(): Promise<void>;
 }
 
-/** What the launcher is to start, as systemd reads an environment (`start.env` in `run`). */
+/** Formats `start.env`, the systemd environment file that tells the launcher what to start. */
 function startOrder(base: string, { run, damaged }: GuardResult): string {
   const plain = (text: string): string => text.replace(/[^ -~]|["\\$`]/g, ' ');
   const node = nodeFor(base, run);
@@ -43,11 +43,11 @@ function startOrder(base: string, { run, damaged }: GuardResult): string {
   return said.map(([name, value]) => `${name}="${plain(value)}"\n`).join('');
 }
 
-/** Between two looks while something is on trial, ms. */
+/** The poll interval during a trial, in ms. */
 const lookMs = 500;
-/** A check that changed nothing is not repeated at once, ms: it said why, and that needs somebody's hand. */
+/** The delay after a check that changed nothing, in ms. It has logged the reason, and needs an operator. */
 const againMs = 2_000;
-/** A restart is asked for so many times, and each has so long, ms: more than the unit's TimeoutStopSec. */
+/** The number of restart attempts, and the wait for each, which exceeds the unit's TimeoutStopSec. */
 const restarts = { times: 5, eachMs: 20_000 };
 
 function guard(deps: HostGuardDeps, reason: 'start' | 'tick'): GuardResult {
@@ -58,13 +58,13 @@ function guard(deps: HostGuardDeps, reason: 'start' | 'tick'): GuardResult {
   return runGuard({ base, reason, bootId: readBootId(), nowMs: monotonicMs(), wallIso: clock.wallIso(), disk });
 }
 
-/** Is there a trial, a probation, or what is left of one? */
+/** Returns whether there is a trial or a probation, or an unfinished rollback of either. */
 function somethingStands(base: string): boolean {
   const { trial, trialEnding, probation, probationEnding } = nodePaths(base);
   return [trial, trialEnding, probation, probationEnding].some((path) => textOf(path) !== null);
 }
 
-/** Which update the guard is at work for; nothing where none is open, or its file is damaged. Never throws. */
+/** Returns the log fields of the open update; empty if there is none or its file is damaged. Never throws. */
 export function openUpdate(base: string): About {
   const { trial, trialEnding } = nodePaths(base);
   const open = parseTrial(textOf(trial) ?? textOf(trialEnding) ?? '') ?? probationOn(base);
@@ -72,12 +72,12 @@ export function openUpdate(base: string): About {
 }
 
 /**
- * Before each start: counts it, ends what is to be ended, and leaves word of what is to run: in `run`, for a full disk must not
- * have the daemon started as it was before. Throws where that is refused, too; the launcher takes `dist` then.
+ * Runs before each start: counts it, rolls back if necessary, and records which release to start. The record goes to
+ * `run`, so that a full disk cannot leave a stale one. Throws if that write fails too; the launcher then uses `dist`.
  */
 export function beforeStart(deps: HostGuardDeps): GuardResult {
   const { run, disk, clock, log } = deps;
-  // Afterwards it may be over.
+  // Read this first, because the guard may end the trial.
   const about = openUpdate(deps.base);
   const result = guard(deps, 'start');
   const { release } = result;
@@ -91,14 +91,14 @@ export function beforeStart(deps: HostGuardDeps): GuardResult {
   return result;
 }
 
-/** After each end. `outside`: somebody told systemd to end it. */
+/** Runs after each exit. `outside` is true if the stop was requested through systemd. */
 export function afterEnd(deps: HostGuardDeps, env: NodeJS.ProcessEnv, outside = false): void {
   const { owner, disk, clock } = deps;
   takeMarker(deps, owner, disk);
   noteEnd(deps, env, { at: clock.wallIso(), outside }, disk);
 }
 
-/** Watches the deadlines until nothing is on trial any more, and what is installed runs (P3). What it cannot do it tries again. */
+/** Watches the deadlines until the trial has ended and the installed release runs (P3). Failed steps are retried. */
 export async function watchTrial(deps: HostGuardDeps): Promise<void> {
   const { base, run, owner, disk, clock, log } = deps;
   const bootId = readBootId();
@@ -117,11 +117,11 @@ export async function watchTrial(deps: HostGuardDeps): Promise<void> {
     if (back) await haveRun(deps, result.release, about);
     else await clock.sleep(result.action === 'nothing' ? lookMs : againMs);
   }
-  // Whoever went back may have been killed before the restart.
+  // The process that rolled back may have been killed before it requested the restart.
   if (runsOther(base, readStart(run)?.release ?? null)) await haveRun(deps, readLinkHash(nodePaths(base).dist));
 }
 
-/** Has the daemon restarted until that release is the one that was started last. */
+/** Restarts the daemon until `release` is the one that started last. */
 async function haveRun(
   { run, clock, log, restart }: HostGuardDeps,
   release: string | null,
@@ -132,10 +132,10 @@ async function haveRun(
     await restart().catch((thrown: unknown) => log(`the daemon cannot be restarted: ${String(thrown)}`, about));
     for (let waited = 0; waited < restarts.eachMs && !runs(); waited += lookMs) await clock.sleep(lookMs);
   }
-  if (!runs()) log(`the daemon was not restarted: systemctl restart ${daemonUnit}`, about);
+  if (!runs()) log(`the daemon was not restarted; run: systemctl restart ${daemonUnit}`, about);
 }
 
-/** What cannot be read is no reason to wait: the guard judges what it can read. */
+/** A read error makes the check due now: the guard uses what it can read. */
 function dueIn({ base, clock }: HostGuardDeps, bootId: string): number | null {
   try {
     return checkDueInMs(base, clock, bootId);

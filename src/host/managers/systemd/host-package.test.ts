@@ -13,11 +13,11 @@ const write = (dir: string, version: string, contract: number): void => {
   writeFileSync(join(dir, 'host.json'), JSON.stringify({ version, contract }));
 };
 
-it('is of no use without a package, and no reason to fail', () => {
+it('a missing host package reads as null without an error', () => {
   expect(readHostPackage(home)).toBeNull();
 });
 
-it('is as able as the guard that is in charge', () => {
+it('the host package reports the contract of the active guard', () => {
   write(home, '0.5.0', 2);
   expect(readHostPackage(home)).toEqual({ package: '0.5.0', helper: '0.5.0', guard: '0.5.0', contract: 2 });
   write(join(home, 'previous'), '0.4.0', 1);
@@ -26,6 +26,6 @@ it('is as able as the guard that is in charge', () => {
   expect(readHostPackage(home)).toEqual({ package: '0.5.0', helper: '0.5.0', guard: '0.4.0', contract: 1 });
 });
 
-it('has the number that its programs go by: package.json and the source agree', () => {
+it('package.json and the source agree on the host contract', () => {
   expect(manifest.claudecluster.host).toBe(hostContract);
 });

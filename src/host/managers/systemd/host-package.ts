@@ -8,7 +8,10 @@ import type { HostPackage } from '../../../ports/membership.ts';
 
 const programs = z.looseObject({ version: z.string(), contract: z.int() });
 
-/** `home`: the package's directory. null: it says nothing that makes sense. An upgrade may be under way at any time. */
+/**
+ * Reads the versions of the programs in the package directory `home`, which no release can change. Returns null if they
+ * are missing or invalid, which can happen during a package upgrade.
+ */
 export function readHostPackage(home: string): HostPackage | null {
   const own = readPrograms(home);
   if (own === null) return null;
@@ -24,6 +27,6 @@ function readPrograms(dir: string): z.infer<typeof programs> | null {
     const parsed = parseAs(readTextOrNull(join(dir, 'host.json')) ?? '', programs);
     return 'value' in parsed ? parsed.value : null;
   } catch {
-    return null; // No heartbeat fails for it.
+    return null; // This must not fail a heartbeat.
   }
 }

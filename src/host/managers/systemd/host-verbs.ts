@@ -1,6 +1,6 @@
 /**
- * The node verbs on an installed host. What has to be asked of the cluster, and the hooks, belong to the daemon's user and are
- * done here; what then changes the disk is done by the root helper, with the same verbs (serve-requests.ts).
+ * The node commands on an installed host. Cluster queries and hooks run here, as the daemon's user. The root helper
+ * then changes the disk by running the same commands (serve-requests.ts).
  */
 import { lockVerbs } from '../../../base/lock.ts';
 import { nodePaths } from '../../../base/paths.ts';
@@ -14,14 +14,16 @@ import type { ActivateRequest, RollbackRequest } from '../../verbs.ts';
 import { type AskRootDeps, askRoot } from './ask-root.ts';
 
 export interface HostVerbs {
-  /** Throws as `activate` (verb-activate.ts), and 'service-manager' where the root helper does not answer; as all of these. */
+  /**
+   * Throws like `activate` (verb-activate.ts). All methods throw 'service-manager' if the root helper does not respond.
+   */
   activate(request: ActivateRequest): Promise<VerbResult>;
   commit(request: CommitRequest): Promise<VerbResult>;
   rollback(request: RollbackRequest): Promise<VerbResult>;
   verify(): Promise<LookResult>;
-  /** The release in the daemon's own `releases/` becomes one of the host's. */
+  /** Imports a release from the daemon's own `releases/` into root's release store. */
   takeIn(release: string): Promise<void>;
-  /** The same for a Node that is there as `releases/<sha256>.partial`. */
+  /** Imports a Node.js runtime from `releases/<sha256>.partial`. */
   takeInRuntime(runtime: string): Promise<void>;
 }
 
@@ -42,7 +44,7 @@ export function createHostVerbs(deps: HostVerbDeps): HostVerbs {
       unlock();
     }
   };
-  // Root does not know what this node is called.
+  // The root helper does not know the node's id.
   const named = <T extends object>(answer: T): T => ({ ...answer, nodeId });
   return {
     activate: (request) => {
@@ -80,7 +82,7 @@ export function createHostVerbs(deps: HostVerbDeps): HostVerbs {
   };
 }
 
-/** The last questions right before the stop, as verb-activate.ts has them; a call that is repeated stops nothing. */
+/** Runs the final checks before the stop, like verb-activate.ts. A repeated call stops nothing and skips them. */
 async function activateHere(deps: HostVerbDeps, request: ActivateRequest): Promise<VerbResult> {
   const { base, nodeId, hooks } = deps;
   const { release, updateId, epoch, acceptDowntime = false, trialMs, healthTimeoutMs, bootsMax } = request;
@@ -95,7 +97,7 @@ async function activateHere(deps: HostVerbDeps, request: ActivateRequest): Promi
   await hooks?.beforeRestart({ updateId, release });
   try {
     if (hooks !== undefined) await look();
-    await deps.tellPeople?.(`claudecluster: ${nodeId} restarts now, for update ${updateId}.`);
+    await deps.tellPeople?.(`claudecluster: ${nodeId} is restarting now for update ${updateId}.`);
     return await ask();
   } catch (cause) {
     if (readTrial(base) === null) await hooks?.afterRestart();
@@ -103,7 +105,7 @@ async function activateHere(deps: HostVerbDeps, request: ActivateRequest): Promi
   }
 }
 
-/** For the daemon's watch of its probation: root's word ends it. */
+/** Lets the daemon's probation watcher end a probation through the root helper. */
 export function settleByRoot(deps: AskRootDeps): NonNullable<ProbationWatchDeps['end']> {
   return async ({ updateId }) => (await askRoot<{ ended: boolean }>(deps, { verb: 'settle', updateId })).ended;
 }

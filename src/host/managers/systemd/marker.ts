@@ -9,27 +9,27 @@ import { fieldsOf, isCount, parseMarker } from '../../../trial/trial-file.ts';
 import { type Owner, readSmall } from './as-owner.ts';
 import type { HostPlaces } from './places.ts';
 
-/** More than any marker has, bytes. */
+/** The size limit of a health marker, in bytes. */
 const markerBytesMax = 1_000;
 
-/** When the daemon was started last: of this boot, and where a full disk does not keep it from being written. */
+/** Records the daemon's last start. It is in the runtime directory, so a full disk does not affect it. */
 const startedFile = (run: string): string => join(run, 'started.json');
 
 export interface StartNote {
   bootId: string;
   /** CLOCK_MONOTONIC, ms. */
   atMs: number;
-  /** buildHash; null: a directory that is no release. */
+  /** The buildHash, or null for a directory that is not a release. */
   release: string | null;
 }
 
-/** `run`: the host's directory for what is of this boot. Throws what it refuses. */
+/** `run` is the host's runtime directory. Throws errno errors. */
 export function noteStart(run: string, note: StartNote, disk: Disk): void {
   disk.mkdir(run);
   writeJsonAtomic(startedFile(run), note, disk);
 }
 
-/** null: none is known. Never throws. */
+/** Returns null if no start is recorded. Never throws. */
 export function readStart(run: string): StartNote | null {
   try {
     const { bootId, atMs, release } = fieldsOf(readTextOrNull(startedFile(run)) ?? '') ?? {};
@@ -40,7 +40,10 @@ export function readStart(run: string): StartNote | null {
   }
 }
 
-/** Takes over what the daemon says of its present start. Never throws: without it the daemon counts as not healthy. */
+/**
+ * Copies the daemon's `run/healthy.json` if it belongs to the current start. Never throws: without the marker the
+ * daemon counts as unhealthy.
+ */
 export function takeMarker(
   { base, own, run }: Pick<HostPlaces, 'base' | 'own' | 'run'>,
   owner: Owner,

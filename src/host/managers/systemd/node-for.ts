@@ -1,4 +1,4 @@
-/** Which Node the daemon is started on: the one that its release names, as long as that can be. */
+/** Selects the Node.js binary for the daemon: the one that its release names, if that is usable. */
 import { join } from 'node:path';
 import { readTextOrNull } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
@@ -7,15 +7,15 @@ import { hashTreeSync } from '../../../release/tree-hash.js';
 import { parseLastExit } from '../../../trial/trial-file.ts';
 
 /**
- * The program for the release in `run`; '': none that can be told. The launcher takes the package's then, and where nothing is at this
- * path. Never throws.
+ * Returns the Node.js binary for the release in `run`, or '' if there is none. The launcher uses the package's binary
+ * for '' and for a missing file. Never throws.
  */
 export function nodeFor(base: string, run: string | null): string {
   try {
     const hash = run === null ? null : runtimeOf(run);
     if (hash === null) return '';
     const dir = runtimePath(base, hash);
-    // One that the disk has spoiled would be started for ever, and a node that never starts has nothing staged again.
+    // A damaged binary would be started forever, and a node that never starts cannot be repaired by staging.
     if (endedBadly(base) && hashTreeSync(dir).entries[0]?.content !== hash) return '';
     return join(dir, runtimeProgram);
   } catch {
@@ -23,7 +23,7 @@ export function nodeFor(base: string, run: string | null): string {
   }
 }
 
-/** To hash a Node takes half a second, which a restart for an update need not have. */
+/** Hashing Node.js takes half a second, so it is skipped after a clean exit, such as a restart for an update. */
 function endedBadly(base: string): boolean {
   const exit = parseLastExit(readTextOrNull(nodePaths(base).lastExit) ?? '');
   return exit !== null && exit.exitCode !== 0;

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { ClusterError } from '../../../errors.ts';
 import type { Owner } from './as-owner.ts';
 
-/** Throws ClusterError 'operator-needed' when there is no such user. */
+/** Looks up a user in the host's user database. Throws ClusterError 'operator-needed' if there is no such user. */
 export function ownerNamed(user: string): Owner {
   try {
     const row = execFileSync('getent', ['passwd', user], { encoding: 'utf8', timeout: 5_000 });

@@ -1,26 +1,28 @@
-/** Where an installed host has what: fixed, for units, programs and people all name these paths (docs/operating.md). */
+/**
+ * The paths, users and units of an installed host. They are fixed, because units, programs and operators rely on them.
+ */
 import { join } from 'node:path';
 
 export interface HostPlaces {
-  /** Root's: releases, dist, the trial. The daemon reads it. */
+  /** Releases, dist and the trial. Root owns it, and the daemon can read it. */
   base: string;
-  /** The daemon's own: its store, keys, and what it fetches. */
+  /** The daemon's directory: its store, its keys and the releases that it fetches. */
   own: string;
-  /** The configuration of this node, root's. */
+  /** The node's configuration, owned by root. */
   nodeConfig: string;
-  /** What the operator wants of every node that this host becomes. */
+  /** The operator's defaults for any node created on this host. */
   defaults: string;
-  /** Of this host's root as an operator. */
+  /** The client configuration that root uses as an operator. */
   operatorConfig: string;
-  /** Answers of the root helper, and what is to be started: of this boot. */
+  /** The runtime directory, cleared at boot: the root helper's answers and the release to start. */
   run: string;
-  /** What systemd is told of the daemon's unit beside the package's own file: of this boot. */
+  /** The runtime drop-in directory of the daemon's unit. */
   dropIns: string;
-  /** The package's: programs and the release that it brought. */
+  /** The package's programs and its bundled release. */
   package: string;
 }
 
-/** `root`: another file system, for tests and for installing into one. */
+/** `root` is an alternative root directory, for tests and for installing into another file system. */
 export function hostPlaces(root = '/'): HostPlaces {
   const at = (path: string): string => join(root, path);
   return {
@@ -36,18 +38,18 @@ export function hostPlaces(root = '/'): HostPlaces {
 }
 
 export const daemonUser = 'claudecluster';
-/** As whom rsync writes what comes in. */
+/** The user that rsync runs as when it receives a release. */
 export const receivingUser = 'claudecluster-receive';
 export const daemonUnit = 'claudecluster.service';
 export const guardUnit = 'claudecluster-guard.path';
 export const helperUnit = 'claudecluster-helper.path';
 
-/** Requests of the daemon's user to root, a file each. */
+/** The directory of requests to the root helper, one file each. */
 export const requestsOf = (own: string): string => join(own, 'requests');
-/** What root answered. */
+/** The directory of the root helper's answers. */
 export const answersOf = (run: string): string => join(run, 'answers');
 
-/** What runs apart, by the unit that does it: operators' commands · self-tests · rsync that reads releases · rsync that writes one. */
+/** The sandbox units: for operators' commands, for self-tests, and for rsync sending or receiving a release. */
 export type Sandbox = 'task' | 'self-test' | 'send' | 'receive';
 /** Where `claudecluster-<sandbox>.socket` listens. */
 export const sandboxOf = (run: string, sandbox: Sandbox): string => join(run, `${sandbox}.sock`);

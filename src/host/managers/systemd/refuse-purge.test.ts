@@ -5,7 +5,7 @@ const node = (nodeId: string, role = 'voter'): object => ({ nodeId, role, status
 const cluster = (...nodes: object[]): string => JSON.stringify({ nodes });
 const h1 = 'nodeId: h1\nrole: voter\n';
 
-it('an active voter is not purged while others count its vote, and learns how it leaves', () => {
+it('purging an active voter is refused, with instructions to leave first', () => {
   const refusal = refusePurge(h1, cluster(node('h1'), node('h2'), node('w1', 'worker')));
   expect(refusal).toContain('h1 is an active voter');
   expect(refusal).toContain('h2 would still count its vote');
@@ -18,6 +18,6 @@ it('the last voter may be purged, and so may a worker and a node that was remove
   expect(refusePurge(h1, cluster(node('h2'), node('h3')))).toBeNull();
 });
 
-it('a voter whose cluster does not answer is not purged either', () => {
-  expect(refusePurge('nodeId: h1\n', '')).toContain('its cluster does not answer');
+it('purging a voter is refused while its cluster is not responding', () => {
+  expect(refusePurge('nodeId: h1\n', '')).toContain('its cluster is not responding');
 });

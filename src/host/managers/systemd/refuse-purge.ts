@@ -1,4 +1,6 @@
-/** Whether dpkg may purge the package of a host whose node runs: a purge deletes the node's data, and the other voters still count its vote. */
+/**
+ * Decides whether dpkg may purge a running node. A purge deletes its data while the other voters still count its vote.
+ */
 import { parse } from 'yaml';
 import { z } from 'zod';
 import { parseAs } from '../../../base/parse-as.ts';
@@ -7,15 +9,16 @@ const nodeConfig = z.looseObject({ nodeId: z.string(), role: z.enum(['voter', 'w
 const status = z.looseObject({ nodes: z.array(z.looseObject({ nodeId: z.string(), role: z.string() })) });
 
 /**
- * Why the purge must not go on; null: it may. `config`: the text of the node's configuration. `statusJson`: what `claudecluster
- * status --json` printed; '' where the cluster did not answer, and then every voter is refused.
+ * Returns why the purge must stop, or null if it may proceed.
+ * @param config the text of the node's configuration
+ * @param statusJson the output of `claudecluster status --json`; '' if there was none, which refuses every voter
  */
 export function refusePurge(config: string, statusJson: string): string | null {
   const { nodeId, role } = nodeConfig.parse(parse(config));
   if (role !== 'voter') return null;
   const seen = parseAs(statusJson, status);
   if (!('value' in seen)) {
-    return `${nodeId} is a voter, its cluster does not answer, and a purge deletes its data: see "claudecluster status"`;
+    return `${nodeId} is a voter, its cluster is not responding, and a purge deletes its data: see "claudecluster status"`;
   }
   const voters = seen.value.nodes.filter((one) => one.role === 'voter').map((one) => one.nodeId);
   const others = voters.filter((one) => one !== nodeId);

@@ -1,4 +1,6 @@
-/** What this host's releases must be. Root reads it itself in the node's configuration, which the daemon's user cannot write. */
+/**
+ * The host's rules for releases. Root reads them from the node's configuration, which the daemon's user cannot write.
+ */
 import { parse } from 'yaml';
 import { z } from 'zod';
 import { readWrittenOrNull } from '../../../base/written-text.ts';
@@ -7,7 +9,7 @@ import { releaseRules } from '../../../release/signed/admit.ts';
 
 const signed = { require: 'signed' } as const;
 const bounds = z.object(releaseBounds);
-/** One that cannot be read is as if it were not there. */
+/** An invalid limit falls back to its default. */
 const config = z.object({
   releases: releaseRules.catch(signed).default({ require: 'none' }),
   keepReleases: releaseBounds.keepReleases.catch(bounds.parse({}).keepReleases),
@@ -17,7 +19,7 @@ const config = z.object({
 
 export type HostReleaseRules = z.output<typeof config>;
 
-/** A host that is no node yet requires nothing. Whether releases must be signed: what cannot be read is taken for a yes. */
+/** A host that is not a node yet requires no signatures. If the setting is invalid, signatures are required. */
 export function readReleaseRules(nodeConfig: string): HostReleaseRules {
   const text = readWrittenOrNull(nodeConfig);
   if (text === null) return config.parse({});

@@ -3,13 +3,13 @@ import { isRequestName, parseRequest, requestBytesMax } from './request.ts';
 
 const release = 'a'.repeat(64);
 
-describe('a request to root', () => {
+describe('a root helper request', () => {
   it.each([
     { verb: 'take-in', release },
     { verb: 'activate', release, updateId: 'u-1', epoch: 7, trialMs: 120_000, healthTimeoutMs: 60_000, bootsMax: 3 },
     { verb: 'commit', updateId: 'u-1', epoch: 7, incarnation: 'c0ffee' },
     { verb: 'rollback' },
-  ])('%j is one, and fits', (request) => {
+  ])('%j is valid and within the size limit', (request) => {
     const text = JSON.stringify(request);
     expect(parseRequest(text)).toEqual(request);
     expect(text.length).toBeLessThan(requestBytesMax);
@@ -17,7 +17,7 @@ describe('a request to root', () => {
 
   it.each([
     ['', 'not JSON'],
-    ['[]', 'no object'],
+    ['[]', 'not an object'],
     ['{}', 'no verb'],
     ['{"verb":"restart"}', 'its verb'],
     ['{"verb":"take-in","release":"../../etc"}', 'its release'],
@@ -26,14 +26,14 @@ describe('a request to root', () => {
     ['{"verb":"commit","updateId":"a b"}', 'its updateId'],
     ['{"verb":"commit","epoch":-1}', 'its epoch'],
     ['{"verb":"commit","epoch":1e400}', 'its epoch'],
-    ['{"verb":"rollback","why":"because"}', 'a field that there is none of'],
-    ['{"verb":"rollback","__proto__":1}', 'a field that there is none of'],
-    ['{"verb":"rollback","constructor":1}', 'a field that there is none of'],
-  ])('%s is none', (text, why) => {
+    ['{"verb":"rollback","why":"because"}', 'an unknown field'],
+    ['{"verb":"rollback","__proto__":1}', 'an unknown field'],
+    ['{"verb":"rollback","constructor":1}', 'an unknown field'],
+  ])('%s is invalid', (text, why) => {
     expect(parseRequest(text)).toContain(why);
   });
 
-  it('has a name that is nothing but a number', () => {
+  it('has a hexadecimal file name', () => {
     expect(isRequestName('0123456789abcdef')).toBe(true);
     for (const name of ['..', '0123456789abcdeF', '0123456789abcdef0', '.0123456789abcde']) {
       expect(isRequestName(name)).toBe(false);

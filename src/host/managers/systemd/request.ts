@@ -1,17 +1,17 @@
 /**
- * What the daemon's user may ask of root on an installed host: one small file, of which root has nothing to interpret. Names,
- * hashes and whole numbers; no path, no text, no option. Both ends use this, and the root side believes nothing of it.
+ * The format of a request to the root helper: one small file with names, hashes and integers, and no paths, free text
+ * or options. Both sides use this module, and root treats every request as untrusted.
  */
 import { isBuildHash } from '../../../base/build-hash.ts';
 
-/** take-in: a release that the daemon has fetched, or the Node of one · settle: its probation is over · the others are the node verbs. */
+/** 'take-in' imports a fetched release or its Node.js, and 'settle' ends a probation. The rest are node commands. */
 export const rootVerbs = ['take-in', 'activate', 'commit', 'rollback', 'verify', 'settle'] as const;
 
 export interface RootRequest {
   verb: (typeof rootVerbs)[number];
   /** buildHash. */
   release?: string;
-  /** SHA-256 of a Node. */
+  /** The SHA-256 of a Node.js binary. */
   runtime?: string;
   updateId?: string;
   epoch?: number;
@@ -21,21 +21,25 @@ export interface RootRequest {
   bootsMax?: number;
 }
 
-/** Longest request, bytes. */
+/** The maximum request size, in bytes. */
 export const requestBytesMax = 600;
 
-/** A caller waits so long for root to begin, ms. Nobody waits for an older request, and the cluster may have moved on. */
+/**
+ * How long a caller waits for the helper to start, in ms. An older request has expired: the cluster may have moved on.
+ */
 export const requestGoodMs = 120_000;
 
 /**
- * Why nobody waits any more for a request that was written at `writtenMs`; '' while somebody may. Both times are of the wall clock,
- * for a file has no other, and `upMs` is the time since the boot. A file in the future is of a clock that was set since.
+ * Returns why a request written at `writtenMs` has expired, or ''. Both times are wall-clock times, because files have
+ * no others; `upMs` is the uptime. A time in the future means that the clock was set back.
  */
 export function whyStale({ writtenMs, nowMs, upMs }: { writtenMs: number; nowMs: number; upMs: number }): string {
   const ageMs = nowMs - writtenMs;
   if (ageMs > upMs) return 'it was written before this host started';
   if (Math.abs(ageMs) <= requestGoodMs) return '';
-  return ageMs > 0 ? `it was written ${Math.round(ageMs / 1_000)} s ago` : "the host's clock was set back since";
+  return ageMs > 0
+    ? `it was written ${Math.round(ageMs / 1_000)} s ago`
+    : "the host's clock was set back after it was written";
 }
 
 const isWord = (value: unknown): boolean =>
@@ -54,7 +58,7 @@ const fields: Record<keyof RootRequest, (value: unknown) => boolean> = {
   bootsMax: isNumber,
 };
 
-/** The request in this text, or why it is none. */
+/** Returns the parsed request, or the reason why it is invalid. */
 export function parseRequest(text: string): RootRequest | string {
   let value: unknown;
   try {
@@ -62,13 +66,13 @@ export function parseRequest(text: string): RootRequest | string {
   } catch {
     return 'it is not JSON';
   }
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) return 'it is no object';
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return 'it is not an object';
   for (const [name, given] of Object.entries(value)) {
-    if (!Object.hasOwn(fields, name)) return 'it has a field that there is none of';
-    if (!fields[name as keyof RootRequest](given)) return `its ${name} is none`;
+    if (!Object.hasOwn(fields, name)) return 'it has an unknown field';
+    if (!fields[name as keyof RootRequest](given)) return `its ${name} is invalid`;
   }
-  return 'verb' in value ? (value as RootRequest) : 'it has no verb';
+  return 'verb' in value ? (value as RootRequest) : 'it has no verb field';
 }
 
-/** What a request is called: nothing else is answered. */
+/** The helper answers only files with such a name. */
 export const isRequestName = (name: string): boolean => /^[0-9a-f]{16}$/.test(name);

@@ -12,7 +12,7 @@ beforeEach(() => {
 });
 afterEach(() => removeDir(dir));
 
-/** What a host whose configuration has that text writes into its journal. */
+/** Returns the journal output of a host with this configuration. */
 function written(config: string | null, say: (log: ReturnType<typeof createRootLog>) => void): string {
   if (config !== null) writeFileSync(join(dir, 'config.yaml'), config);
   const file = join(dir, 'journal');
@@ -27,7 +27,7 @@ it.each([
   ['nodeId: "123"\n', '123'],
   ['{ "nodeId": "host1" }\n', undefined],
   [null, undefined],
-])('a line has the name of its node, where %j gives one', (config, nodeId) => {
+])('a root log line has the node id if %j contains one', (config, nodeId) => {
   const line = written(config, (log) => log('went back', { updateId: 'u-1', epoch: 7 }));
   expect(JSON.parse(line)).toEqual({
     time: 'now',
@@ -38,14 +38,14 @@ it.each([
   });
 });
 
-it('a journal that takes nothing, and a configuration that is none, end nothing (P3)', () => {
+it('the root log survives an unwritable journal and an invalid configuration (P3)', () => {
   const full = openSync('/dev/full', 'w');
   expect(() => createRootLog(dir, () => 'now', full)('went back')).not.toThrow();
   closeSync(full);
   expect(() => createRootLog(dir, () => 'now', full)('went back')).not.toThrow();
 });
 
-it('evidence is what the failed build wrote since its start, without the lines of the guard', () => {
+it("rollback evidence has the failed release's output since its start, without the guard's lines", () => {
   const [good, bad] = ['a'.repeat(64), 'b'.repeat(64)];
   const starts = (release: string): string => written(null, (log) => log(startLine(release, 'now'), { epoch: 7 }));
   const noted = written(null, (log) => log('started 2 times of 3', { epoch: 7 }));

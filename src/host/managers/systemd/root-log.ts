@@ -6,7 +6,7 @@
 import { stderrDestination } from '../../../base/stderr.ts';
 import { readWrittenOrNull } from '../../../base/written-text.ts';
 
-/** What a line is about, as far as that is known. */
+/** The context of a log line, where known. */
 export interface About {
   updateId?: string;
   epoch?: number;
@@ -15,7 +15,11 @@ export interface About {
 
 export type RootLog = (msg: string, about?: About) => void;
 
-/** Never throws, nor does what it returns. @param to a file descriptor: standard output, which systemd hands to the journal */
+/**
+ * Logs one JSON object per line, with the daemon's field names. Neither this function nor the logger throws: a failed
+ * line or field is omitted, so that logging never blocks a rollback (P3).
+ * @param to a file descriptor. Default: standard output, which systemd sends to the journal
+ */
 export function createRootLog(nodeConfig: string, wallIso: () => string, to = 1): RootLog {
   const nodeId = nodeIdIn(nodeConfig);
   const { write } = stderrDestination(to);
@@ -23,8 +27,8 @@ export function createRootLog(nodeConfig: string, wallIso: () => string, to = 1)
 }
 
 /**
- * As `init` and `join` write it; undefined: this host is no node yet, or somebody wrote it in another way. Not by a parser of YAML: the
- * guard runs before each start of the daemon, and has none to load.
+ * Reads nodeId in the form that `init` and `join` write. Returns undefined if the host is not a node yet or the form
+ * differs. The guard runs before every start of the daemon, so it does not load a YAML parser.
  */
 function nodeIdIn(nodeConfig: string): string | undefined {
   try {

@@ -4,9 +4,10 @@ import type { RunApart } from '../../../ports/apart.ts';
 import { runSandboxed } from '../../sandbox/run.ts';
 import { type HostPlaces, type Sandbox, sandboxOf } from './places.ts';
 
-/** A peer that neither sends nor leaves holds a unit for this long at most. */
+/** The maximum time that a stalled peer can hold a unit. */
 const timeoutMs = 3_600_000;
 
+/** Runs rsync in units that can access only releases. */
 export function rsyncUnits({ run, package: home }: HostPlaces): { send: RunApart; receive: RunApart; front: string[] } {
   const by =
     (sandbox: Sandbox): RunApart =>

@@ -9,8 +9,9 @@ import { type Systemctl, systemctl } from './systemctl.ts';
 const keptBytes = 4 * 1024;
 
 /**
- * Runs `DIR/index.js self-test` on `node`, in a unit that operators' commands take no place of. `run`: of the host's places. Throws
- * ClusterError 'self-test-failed', and 'service-manager' where the host could not run it.
+ * Runs `DIR/index.js self-test` on `node` for the root helper, without privileges, keys or access to the running node.
+ * It has its own unit, so operators' commands cannot use up its slots. `run` is the host's runtime directory.
+ * Throws ClusterError 'self-test-failed', or 'service-manager' if the host could not run the test.
  */
 export async function selfTestApart(dir: string, run: string, node: string, ask: Systemctl = systemctl): Promise<void> {
   const kept = createTail(keptBytes);
@@ -24,8 +25,8 @@ export async function selfTestApart(dir: string, run: string, node: string, ask:
     if (spawnError !== '') throw hostFailed(`it could not be started: ${spawnError}`);
     needPassed({ ...ended, output: kept.text() }, defaultSelfTestMs);
   } finally {
-    // Units that this process has connected to have its number in their names. One is left where the build has stopped its own
-    // watcher; where it cannot be ended now, its time limit does it.
+    // The units that this process connected to have its pid in their names. A unit remains if the build suspended its
+    // sandbox server. If this stop fails, the unit's time limit stops it.
     const units = ['-0', '_*-0'].map((rest) => `claudecluster-self-test@*-${process.pid}${rest}.service`);
     await ask(['stop', ...units]).catch(() => undefined);
   }

@@ -1,6 +1,6 @@
 /**
- * The root helper: does what the daemon's user asks for, one request after the other, and says what became of it. It has no
- * network, and what it does are the node verbs themselves; what the cluster had to say was asked before, by who asks here.
+ * The root helper's request loop. It runs the node commands that the daemon's user requests, one at a time, and writes
+ * their results. It has no network access, so the caller queries the cluster first.
  */
 import { lstatSync } from 'node:fs';
 import { uptime } from 'node:os';
@@ -39,14 +39,14 @@ export interface HelperDeps {
   log: RootLog;
 }
 
-/** So many at a time; the rest has the helper started again. */
+/** The maximum number of requests per run. systemd starts the helper again for the rest. */
 const requestsMost = 64;
 
-/** Answers what lies there, whatever it is. Returns whether it could take all of it away: the rest has the helper started again. Never rejects. */
+/** Serves the pending requests. Returns false if one could not be removed, which restarts the helper. Never rejects. */
 export async function serveRequests(deps: HelperDeps): Promise<boolean> {
   const { own, run, owner, verbs, log } = deps;
   const dir = requestsOf(own);
-  // What is being written has a name that begins with a dot.
+  // Files that are still being written start with a dot.
   const names = namesIn(dir, owner).filter((name) => !name.startsWith('.'));
   let stuck = false;
   for (const name of names.slice(0, requestsMost)) {
@@ -60,7 +60,10 @@ export async function serveRequests(deps: HelperDeps): Promise<boolean> {
   return !stuck;
 }
 
-/** The request, or why there is none. It is gone from here on: one that ends the helper must not do so for ever. */
+/**
+ * Reads and removes a request, so that one that crashes the helper cannot do so forever. Returns an error if it is
+ * invalid.
+ */
 function take(dir: string, name: string, owner: Owner): RootRequest | ClusterError {
   const path = join(dir, name);
   let text: string | null = null;
@@ -79,14 +82,14 @@ function take(dir: string, name: string, owner: Owner): RootRequest | ClusterErr
     return new ClusterError('disk', `a request cannot be removed: ${(error as Error).message}`);
   }
   if (text === null) return refusal(why);
-  if (!isRequestName(name)) return refusal('its name is none of a request');
+  if (!isRequestName(name)) return refusal('its file name is invalid');
   const request = parseRequest(text);
   if (typeof request === 'string') return refusal(request);
   if (stale === '') return request;
-  return new ClusterError('unavailable', `a request that nobody waits for any more: ${stale}`, { next: 'ask again' });
+  return new ClusterError('unavailable', `the request has expired: ${stale}`, { next: 'try again' });
 }
 
-const refusal = (why: string): ClusterError => new ClusterError('usage', `not a request of this helper: ${why}`);
+const refusal = (why: string): ClusterError => new ClusterError('usage', `invalid root helper request: ${why}`);
 
 async function answerTo(deps: HelperDeps, request: RootRequest): Promise<object> {
   const { verb, updateId, release, epoch } = request;
@@ -105,10 +108,10 @@ async function answerTo(deps: HelperDeps, request: RootRequest): Promise<object>
 async function work(deps: HelperDeps, request: RootRequest): Promise<object> {
   const { own, run, owner } = deps;
   const { verb, release = '', updateId = '', epoch = 0, incarnation } = request;
-  // Whether the cluster ever had that epoch was asked by who asks here: there is no network in this process.
+  // This process has no network access. The caller has already checked the epoch with the cluster.
   const verbs = { ...deps.verbs, storeEpoch: async () => epoch };
   const { base, disk } = verbs;
-  // Commits and rollbacks ask whether the daemon is healthy, and of which start.
+  // Commits and rollbacks need to know which start of the daemon is healthy.
   takeMarker({ base, own, run }, owner, disk);
   takeHolders({ base, own }, owner, disk);
   switch (verb) {
@@ -139,7 +142,7 @@ async function work(deps: HelperDeps, request: RootRequest): Promise<object> {
   }
 }
 
-/** Ends the probation of that update's build, when nothing is on trial. */
+/** Ends the probation of the update's release, unless a trial is open. */
 async function settle({ base, clock, disk }: HelperDeps['verbs'], updateId: string): Promise<boolean> {
   const unlock = await lockVerbs(nodePaths(base).verbLock, `end of the probation of ${updateId}`, clock, 5_000);
   try {

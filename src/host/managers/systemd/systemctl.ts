@@ -2,10 +2,10 @@
 import { execFile } from 'node:child_process';
 import { ClusterError } from '../../../errors.ts';
 
-/** `systemctl ARGS`; its output. Throws ClusterError 'service-manager'. */
+/** Runs `systemctl ARGS` and returns its output. Throws ClusterError 'service-manager'. */
 export type Systemctl = (args: string[]) => Promise<string>;
 
-/** systemd answers at once, or not at all, ms. */
+/** In ms. systemd responds quickly or not at all. */
 const timeoutMs = 10_000;
 
 export const systemctl: Systemctl = (args) =>
@@ -17,7 +17,7 @@ export const systemctl: Systemctl = (args) =>
     });
   });
 
-/** Properties of a unit, by name; '' for one that it does not say. Throws ClusterError 'service-manager'. */
+/** Returns a unit's properties by name, with '' for a missing one. Throws ClusterError 'service-manager'. */
 export async function showUnit<K extends string>(
   run: Systemctl,
   unit: string,

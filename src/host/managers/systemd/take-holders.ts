@@ -5,10 +5,13 @@ import { holdersFile, keepHolders, parseHolders } from '../../../trial/holders-f
 import { type Owner, readSmall } from './as-owner.ts';
 import type { HostPlaces } from './places.ts';
 
-/** Of a cluster of some thousand nodes, bytes. */
+/** Enough for a cluster of several thousand nodes, in bytes. */
 const holdersBytesMax = 1 << 20;
 
-/** Never throws: without it the guard names what it knew before. */
+/**
+ * Copies the daemon's list of which node has which release, so that the guard can name a source when nothing can start.
+ * Never throws: the guard then uses the previous list.
+ */
 export function takeHolders({ base, own }: Pick<HostPlaces, 'base' | 'own'>, owner: Owner, disk: Disk): void {
   quietly(() => {
     const holders = parseHolders(readSmall(join(own, holdersFile), owner, holdersBytesMax));

@@ -25,7 +25,7 @@ beforeEach(() => {
   dir = tempDir('take-in-runtime');
   dirs.push(dir);
   base = join(dir, 'base');
-  // As the package has it.
+  // The package uses the same layout.
   mkdirSync(join(base, 'releases'), { recursive: true });
 });
 afterAll(() => dirs.forEach(removeDir));
@@ -34,14 +34,14 @@ const owner = { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
 const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');
 const platform = `${process.platform}-${process.arch}`;
 
-/** Has root take in a program with this content, under that name. */
+/** Imports a binary with this content under the given hash. */
 async function take(content: string, hash = sha256(content)): Promise<{ alreadyThere: boolean }> {
   const from = join(dir, 'fetched');
   writeFileSync(from, content);
   return takeInRuntime({ base, from, hash, owner, bytesMax: 1_000, reserveBytes: 0 });
 }
 
-/** The same for a release that names this Node. */
+/** Imports a release that names this Node.js runtime. */
 async function takeRelease(runtimes: Record<string, string>, note = ''): Promise<string> {
   const from = join(dir, `release-${note}`);
   const files = {
@@ -54,7 +54,7 @@ async function takeRelease(runtimes: Record<string, string>, note = ''): Promise
   return hash;
 }
 
-it('a Node is named by what it holds, and is there once', async () => {
+it('a Node.js runtime is stored once, under its hash', async () => {
   expect(await take('node 1')).toEqual({ alreadyThere: false });
   expect(await take('node 1')).toEqual({ alreadyThere: true });
   const program = join(runtimePath(base, sha256('node 1')), 'node');
@@ -62,7 +62,7 @@ it('a Node is named by what it holds, and is there once', async () => {
   expect(statSync(program).mode & 0o777).toBe(0o755);
 });
 
-it('one that is not what it calls itself leaves nothing behind, nor does one that is too large, or a link', async () => {
+it('a Node.js runtime that has the wrong hash, is too large or is a symlink leaves nothing behind', async () => {
   await expect(take('node 1', sha256('node 2'))).rejects.toMatchObject({
     code: 'verify-failed',
     detail: { wanted: sha256('node 2') },
@@ -75,7 +75,7 @@ it('one that is not what it calls itself leaves nothing behind, nor does one tha
   expect(readdirSync(join(base, 'runtimes'))).toEqual([]);
 });
 
-it('one that the disk has spoiled is replaced', async () => {
+it('a damaged Node.js runtime is replaced', async () => {
   await take('node 1');
   const program = join(runtimePath(base, sha256('node 1')), 'node');
   chmodSync(program, 0o755);
@@ -84,7 +84,7 @@ it('one that the disk has spoiled is replaced', async () => {
   expect(readFileSync(program, 'utf8')).toBe('node 1');
 });
 
-it('a release comes to no host that lacks its Node, and says which one that is', async () => {
+it('importing a release fails if its Node.js runtime is missing, and names the runtime', async () => {
   const wanted = sha256('node 1');
   await expect(takeRelease({ [platform]: wanted })).rejects.toMatchObject({ code: 'not-found', detail: { wanted } });
   await expect(takeRelease({ 'sunos-sparc': wanted }, 'other')).rejects.toMatchObject({ code: 'release-invalid' });
@@ -93,7 +93,7 @@ it('a release comes to no host that lacks its Node, and says which one that is',
   await takeRelease({ [platform]: wanted }, 'again');
 });
 
-it('a Node goes with the last release that names it', async () => {
+it('a Node.js runtime is removed with the last release that names it', async () => {
   for (const node of ['node 1', 'node 2']) await take(node);
   await takeRelease({ [platform]: sha256('node 1') }, '1');
   await takeRelease({ [platform]: sha256('node 2'), 'sunos-sparc': 'a'.repeat(64) }, '2');
@@ -106,7 +106,7 @@ it('a Node goes with the last release that names it', async () => {
   expect(existsSync(runtimePath(base, sha256('node 2')))).toBe(true);
 });
 
-it('a Node that has just come in waits for the release that names it, also where it was there before', async () => {
+it('a newly imported Node.js runtime is kept until its release arrives, even if it was already present', async () => {
   const hash = sha256('node 1');
   const hourMs = 3_600_000;
   await take('node 1');

@@ -12,14 +12,14 @@ import { removeTree, sealTree, syncDirectory } from '../../../release/tree.ts';
 import { copyFile, type TakeInOptions } from './take-in.ts';
 
 /**
- * `from` is the program itself, `hash` its SHA-256. One that is there and damaged is replaced. Throws ClusterError 'disk', 'refused' or
- * 'verify-failed'; then nothing of it is left.
+ * Imports a Node.js binary. `from` is the binary and `hash` its SHA-256. A damaged existing copy is replaced. Throws
+ * ClusterError 'disk', 'refused' or 'verify-failed', and then leaves nothing behind.
  */
 export async function takeInRuntime(options: TakeInOptions): Promise<{ alreadyThere: boolean }> {
   const { base, from, hash, owner, receiver, bytesMax, reserveBytes } = options;
   const place = runtimePath(base, hash);
   if (await hasRuntime(base, hash)) {
-    // The release that it is brought for is still to come (pruneRuntimes).
+    // Protect it from pruneRuntimes until its release arrives.
     const now = new Date();
     await utimes(place, now, now);
     return { alreadyThere: true };
@@ -35,7 +35,7 @@ export async function takeInRuntime(options: TakeInOptions): Promise<{ alreadyTh
     const program = join(partial, runtimeProgram);
     const left = { bytes: bytesMax };
     copyFile({ from, to: program, owner, receiver, left });
-    if (left.bytes < 0) throw new ClusterError('refused', 'the fetched Node is larger than a release may be');
+    if (left.bytes < 0) throw new ClusterError('refused', 'the fetched Node.js binary exceeds the release size limit');
     await verifyProgram(program, hash);
     chmodSync(program, 0o755);
     await sealTree(partial);
@@ -44,9 +44,9 @@ export async function takeInRuntime(options: TakeInOptions): Promise<{ alreadyTh
     await syncDirectory(runtimes);
     return { alreadyThere: false };
   } catch (thrown) {
-    // Best effort: why it failed is what the operator must read.
+    // Ignore cleanup errors, so that the operator sees the original error.
     await removeTree(partial).catch(() => undefined);
     if (thrown instanceof ClusterError) throw thrown;
-    throw new ClusterError('refused', 'the fetched Node cannot be taken in', { seen: String(thrown) }, thrown);
+    throw new ClusterError('refused', 'cannot import the fetched Node.js binary', { seen: String(thrown) }, thrown);
   }
 }

@@ -10,7 +10,7 @@ import { takeIn } from './take-in.ts';
 const dir = tempDir('take-in');
 afterAll(() => removeDir(dir));
 
-it('root takes in nothing that it does not admit itself, and runs none of it', async () => {
+it('the root helper neither imports nor runs a release that fails its own signature check', async () => {
   const base = join(dir, 'strict');
   mkdirSync(join(base, 'releases'), { recursive: true });
   const from = join(dir, 'unsigned');
@@ -40,7 +40,7 @@ it.each([
   expect(readReleaseRules(join(dir, 'no such file')).releases.require).toBe('none');
 });
 
-it('root keeps as many releases, and leaves as much room, as the configuration says; what cannot be read is the default', () => {
+it('the root helper uses the configured retention and disk reserve, with defaults for invalid values', () => {
   const config = join(dir, 'config.yaml');
   const read = (text: string) => {
     writeFileSync(config, text);
@@ -53,7 +53,7 @@ it('root keeps as many releases, and leaves as much room, as the configuration s
   expect(read('nodeId: n1\n')).toEqual(usual);
 });
 
-it('root reads nothing in a fetched release before it is verified: a link in it would have it read something else', async () => {
+it('the root helper verifies a fetched release before reading it, so a symlink cannot redirect it', async () => {
   const base = join(dir, 'base');
   mkdirSync(join(base, 'releases'), { recursive: true });
   const from = join(dir, 'fetched');
@@ -71,9 +71,9 @@ it('root reads nothing in a fetched release before it is verified: a link in it 
   expect(readdirSync(join(base, 'releases'))).toEqual([]);
 });
 
-// Only root can make files of others.
+// Only root can create files for other users.
 it.runIf(process.getuid?.() === 0)(
-  'files of a release are of the daemon or of who received them, and of nobody else',
+  "the files of an imported release must belong to the daemon's user or the receiving user",
   async () => {
     const base = join(dir, 'owners');
     mkdirSync(join(base, 'releases'), { recursive: true });
@@ -84,7 +84,7 @@ it.runIf(process.getuid?.() === 0)(
     const fetched = { base, from, hash, owner, bytesMax: 1_000_000, reserveBytes: 0 };
     await expect(takeIn(fetched)).rejects.toMatchObject({
       code: 'refused',
-      detail: { seen: expect.stringContaining("somebody else's") },
+      detail: { seen: expect.stringContaining('owned by another user') },
     });
     expect(await takeIn({ ...fetched, receiver })).toMatchObject({ alreadyThere: false });
   },

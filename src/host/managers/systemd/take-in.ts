@@ -35,18 +35,21 @@ export interface TakeInOptions {
   from: string;
   hash: string;
   owner: Owner;
-  /** Whose its files may be as well: of the user who received them. */
+  /** The uid of the user who received the files, and who may also own them. */
   receiver?: number | undefined;
-  /** Bytes that it may have. */
+  /** The size limit, in bytes. */
   bytesMax: number;
   reserveBytes?: number | undefined;
-  /** Has the copy, which nobody else can change, show that it can run here; it throws what takeIn is to throw. Default: nobody asks. */
+  /** Tests the copy, which only root can change. Its errors are passed on. Default: no test. */
   selfTest?: ((dir: string) => Promise<void>) | undefined;
-  /** May it come onto this host? Asked of the copy, before anything of it runs. Default: nobody asks. */
+  /** Checks the copy's signature before any of its code runs. Default: no check. */
   admit?: Admit | undefined;
 }
 
-/** Throws ClusterError 'disk', 'refused', 'verify-failed', 'self-test-failed' or 'release-invalid'; then nothing of it is left. */
+/**
+ * Throws ClusterError 'disk', 'refused', 'verify-failed', 'self-test-failed' or 'release-invalid', and then leaves
+ * nothing behind.
+ */
 export async function takeIn(options: TakeInOptions): Promise<Installed> {
   const { base, from, hash, owner, receiver, bytesMax, reserveBytes, selfTest, admit } = options;
   const there = await goodRelease(base, hash, admit);
@@ -59,10 +62,10 @@ export async function takeIn(options: TakeInOptions): Promise<Installed> {
   if (short !== null) throw short;
   await removeTree(partial);
   try {
-    // Nobody else looks into it before it is what its name says.
+    // Keep the copy private until it is verified.
     mkdirSync(partial, { mode: 0o700 });
     copyTree({ from, to: partial, owner, receiver, left: { bytes: bytesMax } }, 0);
-    // First of all, for a link in it could have root read something else.
+    // Verify first, because a symlink in the tree could make root read another file.
     await verifyTree(partial, hash);
     await admit?.(partial, hash);
     needHostContract(partial);
@@ -74,10 +77,10 @@ export async function takeIn(options: TakeInOptions): Promise<Installed> {
     }
     return await installPartial(base, hash, { admit });
   } catch (thrown) {
-    // Best effort: why it failed is what the operator must read.
+    // Ignore cleanup errors, so that the operator sees the original error.
     await removeTree(partial).catch(() => undefined);
     if (thrown instanceof ClusterError) throw thrown;
-    throw new ClusterError('refused', 'the fetched release cannot be taken in', { seen: String(thrown) }, thrown);
+    throw new ClusterError('refused', 'cannot import the fetched release', { seen: String(thrown) }, thrown);
   }
 }
 
@@ -92,7 +95,7 @@ interface Copy {
 function copyTree(copy: Copy, depth: number): void {
   const { from, to, owner, left } = copy;
   if (depth > depthMost)
-    throw new ClusterError('refused', 'the fetched release has too many directories in each other');
+    throw new ClusterError('refused', 'the directories of the fetched release are nested too deeply');
   for (const entry of asOwner(owner, () => readdirSync(from, { withFileTypes: true }))) {
     const one: Copy = { ...copy, from: join(from, entry.name), to: join(to, entry.name) };
     left.bytes -= 4096;
@@ -105,11 +108,11 @@ function copyTree(copy: Copy, depth: number): void {
         one.to,
       );
     } else copyFile(one);
-    if (left.bytes < 0) throw new ClusterError('refused', 'the fetched release is larger than a release may be');
+    if (left.bytes < 0) throw new ClusterError('refused', 'the fetched release exceeds the release size limit');
   }
 }
 
-/** Copies what is a plain file of this owner's or the receiver's, as far as there are bytes `left`. Throws errno errors, and an Error that says what is there instead. */
+/** Copies a regular file of the owner or the receiver, until the `left` bytes are used up. Throws like `openPlain`. */
 export function copyFile({ from, to, owner, receiver, left }: Copy): void {
   const source = openPlain(from, owner, receiver);
   try {

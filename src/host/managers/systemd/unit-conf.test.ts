@@ -3,7 +3,7 @@ import { dropInOf } from './unit-conf.ts';
 
 const service = (...lines: string[]): string => ['[Service]', ...lines, ''].join('\n');
 
-it('writes limits, timeouts and variables anew, without what else stood there', () => {
+it('the drop-in contains only the limits, timeouts and variables of unit.conf', () => {
   const text =
     '# ours\n\n[Service]\n  LimitNOFILE=32768 \r\n; more\nMemoryMax=2G\nWatchdogSec=120\nEnvironment=RELEASE_A=b=c\n';
   expect(dropInOf(text)).toBe(
@@ -25,8 +25,8 @@ it.each([
   'Restart=no',
   'constructor=1',
   'limitnofile=4096',
-])('refuses a key that is not on the list, by its name: %s', (line) => {
-  expect(() => dropInOf(service(line))).toThrow(`sets ${line.slice(0, line.indexOf('='))}, which no release may`);
+])('a unit.conf key outside the allowlist is refused by name: %s', (line) => {
+  expect(() => dropInOf(service(line))).toThrow(`sets ${line.slice(0, line.indexOf('='))}, which is not allowed`);
 });
 
 it.each([
@@ -40,8 +40,10 @@ it.each([
   'WatchdogSec=0',
   'TimeoutStopSec=600',
   'CPUWeight=',
-])('refuses a value that would keep the guard from its work: %s', (line) => {
-  expect(() => dropInOf(service(line))).toThrow(`sets ${line.slice(0, line.indexOf('='))} to what no release may`);
+])('a unit.conf value that would hinder the guard is refused: %s', (line) => {
+  expect(() => dropInOf(service(line))).toThrow(
+    `sets ${line.slice(0, line.indexOf('='))} to a value that is not allowed`,
+  );
 });
 
 it.each([
@@ -59,8 +61,8 @@ it.each([
   'RELEASE_A=%h',
   'RELEASE_A=b\\',
   '',
-])('refuses a variable that could change what code runs, or hide one: %s', (value) => {
-  expect(() => dropInOf(service(`Environment=${value}`))).toThrow('sets Environment to what no release may');
+])('a unit.conf variable that could inject code or hide another variable is refused: %s', (value) => {
+  expect(() => dropInOf(service(`Environment=${value}`))).toThrow('sets Environment to a value that is not allowed');
 });
 
 it.each([
@@ -68,10 +70,10 @@ it.each([
   ['[Install]\nAlias=ssh.service', 'has a section'],
   ['[Service]\n[Unit]', 'has a section'],
   ['LimitNOFILE=4096', 'outside of a section'],
-  ['[Service]\nLimitNOFILE=4096\\\nUser=root', 'sets LimitNOFILE to what'],
+  ['[Service]\nLimitNOFILE=4096\\\nUser=root', 'sets LimitNOFILE to a value'],
   ['[Service]\nLimitNOFILE=4096\nLimitNOFILE=8192', 'sets LimitNOFILE twice'],
-  ['[Service]\nLimitNOFILE = 4096', 'no setting'],
-  ['[Service]\n\0', 'no setting'],
-])('refuses what is no plain list of settings: %j', (text, why) => {
+  ['[Service]\nLimitNOFILE = 4096', 'not a setting'],
+  ['[Service]\n\0', 'not a setting'],
+])('a malformed unit.conf is refused: %j', (text, why) => {
   expect(() => dropInOf(text)).toThrow(why);
 });

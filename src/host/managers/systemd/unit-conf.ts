@@ -7,11 +7,11 @@ import { ClusterError } from '../../../errors.ts';
 /** Relative to the release. */
 export const unitConfFile = 'unit.conf';
 
-/** Longest file, bytes. */
+/** The maximum file size, in bytes. */
 export const unitConfBytesMax = 4_000;
 
 interface Allowed {
-  /** In words. */
+  /** Describes the allowed values. */
   wanted: string;
   holds(value: string): boolean;
 }
@@ -21,7 +21,7 @@ const between = (min: number, max: number, unit = ''): Allowed => ({
   holds: (value) => /^\d{1,7}$/.test(value) && Number(value) >= min && Number(value) <= max,
 });
 
-/** The guard and the daemon's start must find room in it, or nobody could take it back. */
+/** The limit must leave enough memory for the guard and the daemon's start, or a rollback could not run. */
 const memory: Allowed = {
   wanted: 'a size of at least 256M, in M or G',
   holds(value) {
@@ -31,12 +31,12 @@ const memory: Allowed = {
 };
 
 /**
- * Root's guard has the unit's environment, too, and a variable can name code, or a file to write to, for the loader, the shell,
- * Node and OpenSSL in more ways than a list of bad names would know. So these are the good ones.
+ * This is an allowlist because the guard runs as root with the unit's environment. Too many variables make the loader,
+ * the shell, Node.js or OpenSSL load code or write files for a denylist to be safe.
  */
 const variable: Allowed = {
   wanted:
-    'NAME=value without blanks or quotes, NAME being RELEASE_…, GOGC, GOMEMLIMIT, GOMAXPROCS, UV_THREADPOOL_SIZE or MALLOC_ARENA_MAX',
+    'NAME=value without spaces or quotes, where NAME is RELEASE_…, GOGC, GOMEMLIMIT, GOMAXPROCS, UV_THREADPOOL_SIZE or MALLOC_ARENA_MAX',
   holds: (value) =>
     /^(RELEASE_[A-Z0-9_]{1,60}|GOGC|GOMEMLIMIT|GOMAXPROCS|UV_THREADPOOL_SIZE|MALLOC_ARENA_MAX)=[A-Za-z0-9_.,:/@+=-]{0,200}$/.test(
       value,
@@ -50,14 +50,14 @@ const keys = new Map<string, Allowed>([
   ['MemoryMax', memory],
   ['CPUWeight', between(10, 10_000)],
   ['IOWeight', between(10, 10_000)],
-  // The guard asks for a restart for 100 s before it gives up.
+  // The guard retries a restart for 100 s before it gives up.
   ['TimeoutStopSec', between(5, 60, ' of seconds')],
   // A busy host must not lose several voters at once.
   ['WatchdogSec', between(60, 3_600, ' of seconds')],
   ['Environment', variable],
 ]);
 
-/** The drop-in that says the same; '' where nothing is said. Throws ClusterError 'refused' that names the key. */
+/** Returns the equivalent drop-in, or '' if there are no settings. Throws ClusterError 'refused', naming the key. */
 export function dropInOf(text: string): string {
   const said: string[] = [];
   const names = new Set<string>();
@@ -69,21 +69,21 @@ export function dropInOf(text: string): string {
       new ClusterError('refused', `the release's ${unitConfFile} ${why}`, {
         seen: `line ${at + 1}: ${JSON.stringify(line.slice(0, 80))}`,
         wanted,
-        next: `take it out of ${unitConfFile}, and build the release again; what a host's operator wants, \`systemctl edit claudecluster\` takes`,
+        next: `remove it from ${unitConfFile} and rebuild the release; for host-specific settings, use \`systemctl edit claudecluster\``,
       });
     if (line.startsWith('[')) {
-      if (line !== '[Service]') throw refuse('has a section that no release may change', '[Service]');
+      if (line !== '[Service]') throw refuse('has a section that is not allowed', '[Service]');
       section = line;
       continue;
     }
     const [, key = '', value = ''] = /^([A-Za-z]{1,40})=(.*)$/.exec(line) ?? [];
     const allowed = keys.get(key);
     if (allowed === undefined) {
-      const what = key === '' ? 'has a line that is no setting' : `sets ${key}, which no release may`;
+      const what = key === '' ? 'has a line that is not a setting' : `sets ${key}, which is not allowed`;
       throw refuse(what, `one of ${[...keys.keys()].join(', ')}`);
     }
     if (section === '') throw refuse(`sets ${key} outside of a section`, '[Service] before it');
-    if (!allowed.holds(value)) throw refuse(`sets ${key} to what no release may`, allowed.wanted);
+    if (!allowed.holds(value)) throw refuse(`sets ${key} to a value that is not allowed`, allowed.wanted);
     const name = key === 'Environment' ? `${key}=${value.slice(0, value.indexOf('='))}` : key;
     if (names.has(name)) throw refuse(`sets ${name} twice`, 'once');
     names.add(name);

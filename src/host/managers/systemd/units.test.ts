@@ -1,4 +1,4 @@
-/** What the package's units and scripts promise of each other, where a mistake shows on a real host only after hours. */
+/** Checks the package's units and scripts for mistakes that would take hours to show on a real host. */
 import { spawnSync } from 'node:child_process';
 import { chmodSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -22,11 +22,11 @@ describe('a unit of the package', () => {
     }
   });
 
-  it('ends a start that hangs', () => {
+  it('times out a start that hangs', () => {
     for (const unit of units) expect(settings(unit), unit).not.toContain('TimeoutStartSec=infinity');
   });
 
-  it('has room for every task that the daemon runs, and for those that are ending', () => {
+  it('allows enough connections for all running and exiting tasks', () => {
     const most = /^MaxConnections=(\d+)$/m.exec(textOf('claudecluster-task.socket'))?.[1];
     expect(Number(most)).toBeGreaterThanOrEqual(2 * 32);
   });
@@ -51,7 +51,7 @@ describe("the guard's script", () => {
   const dir = tempDir('guard-script');
   afterAll(() => removeDir(dir));
 
-  /** Runs it where the current guard hangs, with a `timeout` that is over at once. What was called, in order. */
+  /** Runs the script with a hanging guard and a `timeout` that expires immediately. Returns the calls in order. */
   function run(verb: string): { code: number | null; called: string[] } {
     const [home, bin, log] = [join(dir, verb), join(dir, 'bin'), join(dir, `${verb}.log`)];
     const program = (path: string, text: string): void => {
@@ -69,11 +69,11 @@ describe("the guard's script", () => {
     return { code, called: readFileSync(log, 'utf8').trim().split('\n') };
   }
 
-  it.each(['start', 'ended'])('ends a guard that hangs, and asks the one before: %s', (verb) => {
+  it.each(['start', 'ended'])('kills a hanging guard and runs the previous one: %s', (verb) => {
     expect(run(verb)).toEqual({ code: 0, called: ['current yes', 'previous yes'] });
   });
 
-  it('gives the watch of a trial all the time that it takes', () => {
+  it('sets no time limit for watching a trial', () => {
     expect(run('watch')).toEqual({ code: 0, called: ['current no'] });
   });
 });

@@ -1,6 +1,6 @@
 /**
- * `guard start|ended|watch`, as root, on an installed host; with `--base BASE` it is what a release's own guard is, for
- * rehearsals. Exit code 0: done; 1: it could not, and said why; 2: usage.
+ * `guard start|ended|watch`, which runs as root on an installed host. With `--base BASE` it acts like a release's own
+ * guard, for rehearsals. Exit codes: 0 success, 1 failure (the reason is logged), 2 usage.
  */
 import { guardCommand } from '../../../../trial/guard-command.ts';
 import { setDropIn } from '../drop-in.ts';
@@ -24,7 +24,7 @@ async function main(args: string[]): Promise<number> {
     return 2;
   }
   process.umask(0o022);
-  // What is done with the daemon's rights must not have root's groups beside them.
+  // Drop root's supplementary groups, so that they do not apply while acting as the daemon's user.
   process.setgroups?.([]);
   const manager = createSystemdManager();
   const deps: HostGuardDeps = {
@@ -35,7 +35,7 @@ async function main(args: string[]): Promise<number> {
     disk: createHostDisk(),
     clock: rootClock,
     log,
-    restart: () => manager.requestRestart('the guard took the node back'),
+    restart: () => manager.requestRestart('the guard rolled back the node'),
   };
   if (verb === 'start') {
     const release = beforeStart(deps).run;
@@ -44,7 +44,7 @@ async function main(args: string[]): Promise<number> {
     return release === null ? 1 : 0;
   }
   if (verb === 'ended') {
-    // First without asking: systemd may be busy, and this has little time.
+    // Record the exit before querying systemd, which may be busy while this step has little time.
     afterEnd(deps, process.env);
     if (await endIsOrdered()) afterEnd(deps, process.env, true);
   } else await watchTrial(deps);
@@ -56,7 +56,7 @@ main(process.argv.slice(2)).then(
     process.exitCode = code;
   },
   (thrown: unknown) => {
-    log(`the guard could not: ${thrown instanceof Error ? thrown.message : String(thrown)}`, openUpdate(base));
+    log(`the guard failed: ${thrown instanceof Error ? thrown.message : String(thrown)}`, openUpdate(base));
     process.exitCode = 1;
   },
 );

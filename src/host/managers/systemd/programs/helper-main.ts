@@ -1,8 +1,9 @@
 /**
- * The root helper: `helper` answers the requests that lie there and ends. `helper seed DIR` takes in the release that the package
- * brought, and has a host without any run it. `helper rehearse` tries the guard on a copy of this host's state. `helper may-purge`
- * reads what "claudecluster status --json" printed, and refuses to have a voter's data deleted. Exit code 0: done; 1: it could not, and
- * said why; 2: usage; 3: refused.
+ * The root helper. Exit codes: 0 success, 1 failure (the reason is printed), 2 usage, 3 refused.
+ * - `helper` serves the pending requests and exits.
+ * - `helper seed DIR` imports the package's release, and activates it if the host has none.
+ * - `helper rehearse` tests the guard on a copy of this host's state.
+ * - `helper may-purge` reads the output of "claudecluster status --json" and refuses to purge a voter's data.
  */
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -36,7 +37,7 @@ import { type TakeInOptions, takeIn } from '../take-in.ts';
 import { takeInRuntime } from '../take-in-runtime.ts';
 import { rootClock } from './root-clock.ts';
 
-/** For a verb that is at work, ms. */
+/** How long to wait for a running node command, in ms. */
 const lockWaitMs = 60_000;
 
 const { base, own, run, nodeConfig } = hostPlaces();
@@ -51,12 +52,12 @@ async function serve(): Promise<number> {
     clock: rootClock,
     serviceManager: createSystemdManager(),
     disk,
-    // The cluster was asked by who asks here.
+    // The caller has already queried the cluster.
     quorumCheck: async () => undefined,
     storeEpoch: async () => 0,
-    // A release is whole with the Node that it wants (P7).
+    // A release is intact only together with its Node.js runtime (P7).
     verifyRelease: async (store: string, hash: string) => needRuntime(store, (await verifyRelease(store, hash)).path),
-    // The daemon's user has asked itself already, and nobody believes that here.
+    // The daemon's user has already checked the signature, but root does not trust that.
     admit: createAdmit({ base, required: releases.require === 'signed', keeps: true }),
     prune: async () => {
       await prune(base, keepReleases);
@@ -71,7 +72,7 @@ async function serve(): Promise<number> {
   const selfTest = (dir: string): Promise<void> => judgeFairly(() => test(dir), known);
   const owner = ownerNamed(daemonUser);
   const receiver = ownerNamed(receivingUser).uid;
-  // Where a lower bound was broken the push was refused already; what comes from another node was within that node's.
+  // A lower limit was already enforced at the push, by this node or by the node that the release comes from.
   const may = { releaseBytesMax: Math.max(pushBytesMax, defaultPushBytesMax), reserveBytes };
   // systemd waits after a failure (claudecluster-helper.service).
   return (await serveRequests({ verbs, own, run, owner, receiver, ...may, selfTest, log })) ? 0 : 1;
@@ -80,7 +81,7 @@ async function serve(): Promise<number> {
 async function seed(dir: string): Promise<number> {
   const { buildHash: hash, version } = await readVersion(dir);
   const brought = { base, owner: { uid: 0, gid: 0 }, bytesMax: defaultPushBytesMax };
-  // The commit of an update would take a Node away that no release names yet.
+  // Without the lock, a commit could prune the Node.js runtime before its release is imported.
   const unlock = await lockVerbs(nodePaths(base).verbLock, 'release of the package', rootClock, lockWaitMs);
   const { alreadyThere } = await takeInBoth(dir, hash, brought).finally(unlock);
   const { dist } = nodePaths(base);
@@ -89,12 +90,12 @@ async function seed(dir: string): Promise<number> {
     switchLink(dist, join('releases', hash), disk);
     noteCommitted(base, hash, rootClock.wallIso(), disk);
   }
-  const what = first ? 'is what this host runs' : alreadyThere ? 'is there already' : 'can be updated to';
+  const what = first ? 'is now active on this host' : alreadyThere ? 'is already present' : 'is available as an update';
   process.stdout.write(`release ${version} ${hash.slice(0, 12)} ${what}\n`);
   return 0;
 }
 
-/** The package's own Node is the one that its release names. */
+/** Imports the package's release together with the package's Node.js, which that release names. */
 async function takeInBoth(
   dir: string,
   hash: string,
@@ -107,7 +108,7 @@ async function takeInBoth(
   return takeIn({ ...brought, from: dir, hash });
 }
 
-/** Would this package's guard take this host back? Nothing of the host is changed. */
+/** Checks that this package's guard can roll back this host. It changes nothing on the host. */
 async function rehearse(guardFile: string): Promise<number> {
   const knownGood = readInstalled(base);
   if (knownGood === null) return 0;
@@ -132,7 +133,7 @@ async function mayPurge(): Promise<number> {
 
 async function main([verb, dir, ...rest]: string[]): Promise<number> {
   process.umask(0o022);
-  // What is done with the daemon's rights must not have root's groups beside them.
+  // Drop root's supplementary groups, so that they do not apply while acting as the daemon's user.
   process.setgroups?.([]);
   if (verb === undefined) return serve();
   if (verb === 'rehearse' && dir === undefined) return rehearse(join(hostPlaces().package, 'host-guard.js'));

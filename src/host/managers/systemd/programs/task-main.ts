@@ -1,6 +1,7 @@
 /**
- * The main process of a unit that runs commands apart: one connection on its standard input, one command. `task to SOCKET WORDS…` is
- * what rsync starts there as its remote shell: it tells the socket the words, and connects it with its own two pipes.
+ * The main process of a sandbox unit. It serves one connection on its standard input and runs one command. rsync starts
+ * `task to SOCKET ARGS…` there as its remote shell, which sends the arguments to the socket and then connects the
+ * socket to its standard input and output.
  */
 import { connect, Socket } from 'node:net';
 import { serveSandbox } from '../../../sandbox/serve.ts';
@@ -8,7 +9,7 @@ import { serveSandbox } from '../../../sandbox/serve.ts';
 function reach(path: string, words: string[]): void {
   const leave = (): never => process.exit(1);
   const socket = connect({ path, allowHalfOpen: true });
-  // rsync that gives up says so by this signal, on which Node would open its debugger.
+  // rsync sends this signal when it gives up. By default Node.js would start its debugger.
   process.on('SIGUSR1', leave);
   socket.on('error', leave).on('end', () => process.exit(0));
   process.stdout.on('error', leave);
@@ -19,5 +20,5 @@ function reach(path: string, words: string[]): void {
 
 const [verb, path, ...words] = process.argv.slice(2);
 if (verb === 'to' && path !== undefined) reach(path, words);
-// What is left of the command ends with this process, for then systemd ends the unit.
+// When this process exits, systemd stops the unit and any processes that the command left behind.
 else serveSandbox(new Socket({ fd: 0, readable: true, writable: true })).finally(() => process.exit(0));
