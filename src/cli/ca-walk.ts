@@ -1,4 +1,7 @@
-/** A client sees a change of the CAs through, step by step; the cluster keeps how far it is (daemon/certificates/authorities.ts). */
+/**
+ * Drives a CA rotation from the client, step by step. The cluster stores the progress
+ * (daemon/certificates/authorities.ts).
+ */
 
 import type { ClusterStatus } from '../cluster/control/status.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
@@ -7,19 +10,19 @@ import type { Session } from '../front/session.ts';
 import { type CaStep, caSteps, lateNodes } from '../members/ca-steps.ts';
 
 export const caWords: Record<CaStep, string> = {
-  trust: '1 of 3: every node trusts the old ones and the new ones',
-  people: '1 of 3: done; whoever is certified from now on is so by the new ones',
-  reissue: '2 of 3: the nodes are certified by the new ones',
-  drop: '3 of 3: nobody trusts the old ones any more',
-  done: 'no change is under way',
+  trust: '1 of 3: adding the new CAs to every node',
+  people: '1 of 3: done; the new CAs issue all certificates from now on',
+  reissue: '2 of 3: reissuing node certificates from the new CAs',
+  drop: '3 of 3: removing the old CAs from every node',
+  done: 'no CA rotation is in progress',
 };
 
-/** For a voter that starts anew, ms. */
+/** How long to wait for a voter that restarts, in ms. */
 const silentMs = 60_000;
 
 /**
- * The first question of a command that goes on with a change: who is asked may be starting anew for that very change.
- * Throws ClusterError, 'unavailable' when nobody answers for a minute.
+ * Reads the cluster status with retries, because the voter may be restarting for this rotation.
+ * Throws ClusterError: 'unavailable' when no voter responds for a minute.
  */
 export async function statusAmidChange(
   ctx: Context,
@@ -35,17 +38,19 @@ export async function statusAmidChange(
     } catch (thrown) {
       const { code, message } = asClusterError(thrown);
       if (code !== 'unavailable' || signal.aborted || ctx.clock.nowMs() >= until) throw thrown;
-      if (!told) await say(`${message}; it may be starting anew: asked again for a minute`);
+      if (!told) await say(`${message}; the voter may be restarting, retrying for up to a minute`);
       told = true;
       await ctx.clock.sleep(1_000, signal);
     }
   }
 }
 
-/** So often in a row. */
+/** Maximum number of consecutive refusals of one step. */
 const refusalsMost = 15;
 
-/** Takes each step when the one before is done everywhere, and waits for the last one, too. Returns where that ends. */
+/**
+ * Starts each step when all nodes have completed the previous one, and waits for the last. Returns the step reached.
+ */
 export async function walk(
   ctx: Context,
   file: string,
@@ -60,18 +65,18 @@ export async function walk(
     for (;;) {
       const seen = await look(session);
       const { step, late } = seen;
-      const text = late.length === 0 ? caWords[step] : `${caWords[step]}; not yet: ${late.join(', ')}`;
+      const text = late.length === 0 ? caWords[step] : `${caWords[step]}; waiting for: ${late.join(', ')}`;
       if (!seen.silent && text !== told) await say(text);
       told = seen.silent ? told : text;
       const next = steps.find((one) => caSteps.indexOf(one) > caSteps.indexOf(step));
       const isReady = late.length === 0 && !seen.silent;
       if (isReady && next === undefined) return step;
-      // Before the next step: whoever interrupts this may be about to call it off.
+      // Check this before the next step: the operator may have interrupted the rotation to abort it.
       if (signal.aborted) {
         const again = `claudecluster ca rotate${steps.includes('people') ? '' : ' --continue'}`;
-        throw new ClusterError('unavailable', 'not waited for to the end', {
-          seen: told || 'no voter answers',
-          next: `go on with: ${again}`,
+        throw new ClusterError('unavailable', 'interrupted before the CA rotation finished', {
+          seen: told || 'no voter responds',
+          next: `continue with: ${again}`,
         });
       }
       if (isReady && next !== undefined) {
@@ -88,7 +93,9 @@ export async function walk(
   }
 }
 
-/** False: not now. What a heartbeat has just said one voter may know later than another. Throws what lasts. */
+/**
+ * Returns false when the step must be retried: voters learn of a heartbeat at different times. Throws permanent errors.
+ */
 async function take({ control }: Session, step: CaStep, by: string, isLast = false): Promise<boolean> {
   try {
     await control.changeMembers({ do: 'change-cas', step }, by);
@@ -99,7 +106,7 @@ async function take({ control }: Session, step: CaStep, by: string, isLast = fal
   }
 }
 
-/** `silent`: the voter that was asked starts anew. */
+/** `silent` means that the voter does not respond, as during its restart. */
 async function look({ control }: Session): Promise<{ step: CaStep; late: string[]; silent: boolean }> {
   try {
     const now = await control.status();

@@ -7,7 +7,7 @@ const commands: string[][] = [
   ['status'],
   ['update'],
   ...['list', 'show', 'report', 'watch', 'pause', 'resume', 'abort', 'revert'].map((verb) => ['updates', verb]),
-  ...['list', 'quarantine', 'unquarantine'].map((verb) => ['releases', verb]),
+  ...['list', 'quarantine', 'unquarantine', 'sign', 'verify'].map((verb) => ['releases', verb]),
   ...['init', 'add', 'rotate', 'revoke', 'sign', 'trust'].map((verb) => ['keys', verb]),
   ...['sign', 'verify'].map((verb) => ['release', verb]),
   ['exec'],
@@ -18,12 +18,16 @@ const commands: string[][] = [
   ...['status', 'rotate'].map((verb) => ['ca', verb]),
   ...['status', 'renew', 'revoke'].map((verb) => ['certs', verb]),
   ...['verify', 'tail', 'export'].map((verb) => ['audit', verb]),
+  ...['decrypt', 'open'].map((verb) => ['backup', verb]),
   ['init'],
   ['join'],
   ['leave'],
   ['dev', 'up'],
   ['dev', 'down'],
-  ...['stage', 'rehearse', 'activate', 'commit', 'rollback', 'status'].map((verb) => ['node', verb]),
+  ...['stage', 'rehearse', 'activate', 'commit', 'rollback', 'status', 'clear-hold', 'release-hold'].map((verb) => [
+    'node',
+    verb,
+  ]),
   ['daemon'],
   ['supervise'],
   ['mcp'],
@@ -32,9 +36,9 @@ const commands: string[][] = [
   ['self-test'],
 ];
 
-describe('help', () => {
+describe('--help', () => {
   it.each(commands.map((words) => [words.join(' '), words] as const))(
-    '%s says what it does, with an example, and what holds without each option',
+    'of %s shows the usage, an example and the default of each option',
     async (name, words) => {
       const { code, out } = await run([...words, '--help']);
       expect(code).toBe(0);
@@ -49,26 +53,46 @@ describe('help', () => {
     },
   );
 
-  it('of the program names every command, and none that is not for people', async () => {
+  it('lists every command except the internal ones', async () => {
     const { code, out } = await run(['--help']);
     expect(code).toBe(0);
     for (const name of commandNames) expect(out()).toMatch(new RegExp(`^  ${name}\\b`, 'm'));
     expect(out()).not.toContain('rsh');
   });
 
-  it('of the program begins with how a host gets into a cluster', async () => {
+  it('groups the commands under headings, but not the subcommands', async () => {
+    const headings = async (...words: string[]) => (await run(words)).out().match(/^[A-Z].*:$/gm);
+    const top = await headings('--help');
+    expect(top).toEqual(expect.arrayContaining(['Common commands:', 'Security:', 'Other commands:']));
+    expect(top).not.toContain('Commands:');
+    expect(await headings('help', 'token')).toEqual(['Options:', 'Commands:']);
+  });
+
+  it.each([
+    [[], 'releases', 'release'],
+    [['node'], 'clear-hold', 'release-hold'],
+    [['backup'], 'decrypt', 'open'],
+    [['join'], '--rejoin', '--anew'],
+    [['notify', 'add'], '--wait-threshold', '--waits'],
+  ])('of %j lists %s and hides its former name %s', async (words, name, former) => {
+    const help = (await run([...words, '--help'])).out();
+    expect(help).toContain(`\n  ${name} `);
+    expect(help).not.toContain(`\n  ${former} `);
+  });
+
+  it('starts its examples with init and join', async () => {
     const [, first] = (await run(['--help'])).out().split('Examples:');
     expect(first).toMatch(/^\s*claudecluster init .*\n\s*claudecluster join /);
   });
 
-  it('is what a call without a command gets, as a usage error', async () => {
+  it('is printed as a usage error when no command is given', async () => {
     const { code, err } = await run([]);
     expect(code).toBe(2);
     expect(err()).toContain('Usage: claudecluster');
   });
 });
 
-it('--version says what the command version says; after a command it is a mistake', async () => {
+it('--version prints the same as the version command, and is a usage error after a command', async () => {
   const [flag, command] = [await run(['--version']), await run(['version'])];
   expect([flag.code, flag.out()]).toEqual([0, command.out()]);
   expect(flag.out()).toContain('claudecluster');
@@ -78,14 +102,14 @@ it('--version says what the command version says; after a command it is a mistak
 });
 
 describe('usage errors', () => {
-  it('an unknown command ends with 2 and names the nearest one', async () => {
+  it('an unknown command exits with 2 and suggests the closest one', async () => {
     const { code, err } = await run(['statsu']);
     expect(code).toBe(2);
     expect(err()).toContain("unknown command 'statsu'");
     expect(err()).toContain('Did you mean status?');
   });
 
-  it('an unknown flag ends with 2 and names the help to read', async () => {
+  it('an unknown flag exits with 2 and points to --help', async () => {
     const { code, out, err } = await run(['update', '--frobnicate']);
     expect(code).toBe(2);
     expect(out()).toBe('');
@@ -101,23 +125,23 @@ describe('usage errors', () => {
     expect(err()).toBe('');
   });
 
-  it('a missing argument ends with 2', async () => {
+  it('a missing argument exits with 2', async () => {
     expect((await run(['updates', 'show'])).code).toBe(2);
     expect((await run(['exec', 'n1'])).code).toBe(2);
   });
 
-  it('an argument too many ends with 2', async () => {
+  it('an extra argument exits with 2', async () => {
     expect((await run(['status', 'everything'])).code).toBe(2);
   });
 
-  it('no configuration anywhere ends with 2 and says how to name one', async () => {
+  it('a missing configuration exits with 2 and explains how to specify one', async () => {
     const { code, err } = await run(['status'], fakeWorld(fakeSession(), { env: {} }));
     expect(code).toBe(2);
     expect(err()).toContain('--config FILE, or CLAUDECLUSTER_CONFIG');
   });
 });
 
-describe('configuration', () => {
+describe('the configuration file', () => {
   const opened = async (argv: string[], env: Record<string, string>): Promise<string[]> => {
     const files: string[] = [];
     const connect = async (file: string) => {
@@ -128,7 +152,7 @@ describe('configuration', () => {
     return files;
   };
 
-  it('is named by the flag of the command, the flag of the program, or the environment, in this order', async () => {
+  it('comes from the command flag, the global flag or the environment, in this order', async () => {
     expect(await opened(['status', '--config', 'a'], { CLAUDECLUSTER_CONFIG: 'c' })).toEqual(['a']);
     expect(await opened(['--config', 'b', 'status'], { CLAUDECLUSTER_CONFIG: 'c' })).toEqual(['b']);
     expect(await opened(['status'], { CLAUDECLUSTER_CONFIG: 'c' })).toEqual(['c']);
@@ -139,8 +163,8 @@ describe('configuration', () => {
   });
 });
 
-describe('errors', () => {
-  it('are printed as what, node, seen, wanted and next', async () => {
+describe('command errors', () => {
+  it('are printed with message, node, seen, wanted and next', async () => {
     const detail = { nodeId: 'n2', seen: 'two\nlines', wanted: 'one', next: 'look' };
     const status = async () => Promise.reject(new ClusterError('denied', 'not allowed', detail));
     const { code, err } = await run(['status'], fakeWorld(fakeSession({ status })));
@@ -150,12 +174,12 @@ describe('errors', () => {
     );
   });
 
-  it('cannot move the cursor of the one who reads them', async () => {
+  it('are printed without terminal control characters', async () => {
     const status = async () => Promise.reject(new ClusterError('internal', 'a\u001b[2Jb'));
     expect((await run(['status'], fakeWorld(fakeSession({ status })))).err()).toBe('error: a [2Jb\n');
   });
 
-  it('close the session all the same', async () => {
+  it('still close the session', async () => {
     let closed = 0;
     const session = fakeSession(
       { status: async () => Promise.reject(unavailable) },
@@ -177,7 +201,7 @@ describe('status', () => {
     expect(json()).toEqual([fakeStatus()]);
   });
 
-  it('--watch shows it again until Ctrl-C, and prints only what changed', async () => {
+  it('--watch refreshes until Ctrl-C and prints only changes', async () => {
     let calls = 0;
     const world: ReturnType<typeof fakeWorld> = fakeWorld(
       fakeSession({
@@ -194,7 +218,7 @@ describe('status', () => {
     expect(out().match(/quorum/g)).toHaveLength(2);
   });
 
-  it('--watch stays through a change of leader', async () => {
+  it('--watch continues through a leader change', async () => {
     let calls = 0;
     const world: ReturnType<typeof fakeWorld> = fakeWorld(
       fakeSession({
@@ -212,7 +236,7 @@ describe('status', () => {
     expect(out()).toContain('quorum 3 of 3');
   });
 
-  it('--watch that ends with an error gives the cursor back', async () => {
+  it('--watch restores the cursor when it fails', async () => {
     let calls = 0;
     const status = async () => {
       calls += 1;
@@ -235,14 +259,14 @@ describe('output that cannot be written', () => {
     expect(err()).toContain('ENOSPC');
   });
 
-  it('leaves the exit code of a command that failed anyway, and says why it failed on standard error', async () => {
+  it('keeps the exit code of a failed command and prints its error on stderr', async () => {
     const world = fakeWorld(() => Promise.reject(new ClusterError('refused', 'not now')), { stdoutFailure });
     const { code, err } = await run(['status', '--json'], world);
     expect(code).toBe(3);
     expect(err()).toContain('not now');
   });
 
-  it('is no failure when its reader has seen enough', async () => {
+  it('is not a failure when the reader closed the pipe', async () => {
     const world = fakeWorld(fakeSession(), { stdoutFailure: { seen: 'EPIPE', readerGone: true } });
     expect(await run(['status'], world)).toMatchObject({ code: 0 });
   });
@@ -260,7 +284,7 @@ describe('flags that depend on another', () => {
     expect([code, err()]).toEqual([2, expect.stringContaining(why)]);
   });
 
-  it('status --every shows the status again and again, as with --watch', async () => {
+  it('status --every implies --watch', async () => {
     let looks = 0;
     const world: FakeWorld = fakeWorld(
       fakeSession({

@@ -1,4 +1,4 @@
-/** The command line as a function: words in, an exit code out. Command files are loaded when they are asked for. */
+/** The command line as a function from arguments to an exit code. Command files are loaded on demand. */
 import { Command, CommanderError } from 'commander';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { type Context, jsonLine } from '../front/context.ts';
@@ -9,50 +9,69 @@ import { examples, type Register, type Registration, withGlobals } from './regis
 
 type Loader = () => Promise<{ register: Register }>;
 
-/** In the order of `--help`. A start loads one of them, so that verbs on a node do not pay for the others. */
+/** The commands under their headings, in the order of `--help`. A call loads only its own, so node commands start fast. */
+const groups: Record<string, Record<string, Loader>> = {
+  'Common commands:': {
+    init: () => import('./commands/init.ts'),
+    join: () => import('./commands/join.ts'),
+    status: () => import('./commands/status.ts'),
+    ui: () => import('./commands/ui.ts'),
+    update: () => import('./commands/update.ts'),
+    updates: () => import('./commands/updates.ts'),
+    releases: () => import('./commands/releases.ts'),
+    dev: () => import('./commands/dev.ts'),
+  },
+  'Nodes:': {
+    nodes: () => import('./commands/nodes.ts'),
+    token: () => import('./commands/token.ts'),
+    leave: () => import('./commands/leave.ts'),
+    exec: () => import('./commands/exec.ts'),
+  },
+  'Security:': {
+    operator: () => import('./commands/operator.ts'),
+    certs: () => import('./commands/certs.ts'),
+    ca: () => import('./commands/ca.ts'),
+    keys: () => import('./commands/keys.ts'),
+    audit: () => import('./commands/audit.ts'),
+  },
+  'Maintenance:': {
+    notify: () => import('./commands/notify.ts'),
+    backup: () => import('./commands/backup.ts'),
+    store: () => import('./commands/store.ts'),
+    recover: () => import('./commands/recover.ts'),
+    'support-bundle': () => import('./commands/support-bundle.ts'),
+  },
+  'Low-level commands:': {
+    node: () => import('./commands/node.ts'),
+    daemon: () => import('./commands/daemon.ts'),
+    supervise: () => import('./commands/supervise.ts'),
+    bootstrap: () => import('./commands/bootstrap.ts'),
+    'self-test': () => import('./commands/self-test.ts'),
+  },
+  'Other commands:': {
+    mcp: () => import('./commands/mcp.ts'),
+    version: () => import('./commands/version.ts'),
+    completion: () => import('./commands/completion.ts'),
+  },
+};
+
+const listed = Object.fromEntries(Object.values(groups).flatMap((group) => Object.entries(group)));
+
+/** All commands, including the hidden ones that the file of a listed command registers. */
 const commands: Record<string, Loader> = {
-  init: () => import('./commands/init.ts'),
-  join: () => import('./commands/join.ts'),
-  status: () => import('./commands/status.ts'),
-  ui: () => import('./commands/ui.ts'),
-  update: () => import('./commands/update.ts'),
-  updates: () => import('./commands/updates.ts'),
-  releases: () => import('./commands/releases.ts'),
-  keys: () => import('./commands/keys.ts'),
-  release: () => import('./commands/release.ts'),
-  exec: () => import('./commands/exec.ts'),
-  nodes: () => import('./commands/nodes.ts'),
-  token: () => import('./commands/token.ts'),
-  leave: () => import('./commands/leave.ts'),
-  ca: () => import('./commands/ca.ts'),
-  certs: () => import('./commands/certs.ts'),
-  recover: () => import('./commands/recover.ts'),
-  audit: () => import('./commands/audit.ts'),
-  backup: () => import('./commands/backup.ts'),
-  store: () => import('./commands/store.ts'),
-  notify: () => import('./commands/notify.ts'),
-  'support-bundle': () => import('./commands/support-bundle.ts'),
-  operator: () => import('./commands/operator.ts'),
-  bootstrap: () => import('./commands/bootstrap.ts'),
-  dev: () => import('./commands/dev.ts'),
-  node: () => import('./commands/node.ts'),
-  daemon: () => import('./commands/daemon.ts'),
-  supervise: () => import('./commands/supervise.ts'),
-  mcp: () => import('./commands/mcp.ts'),
-  version: () => import('./commands/version.ts'),
-  completion: () => import('./commands/completion.ts'),
+  ...listed,
+  release: () => import('./commands/releases.ts'),
   manual: () => import('./commands/completion.ts'),
-  'self-test': () => import('./commands/self-test.ts'),
 };
 
 const versionFlag = '--version';
 
-/** They tell of all the others. */
+/** These commands describe all others, so they need all of them loaded. */
 const ofAll = ['completion', 'manual'];
 
-export const commandNames = Object.keys(commands).filter((name) => name !== 'manual');
+export const commandNames = Object.keys(listed);
 
-/** Runs one command line (without the program's own name). Never throws: errors are printed, and are the exit code. */
+/** Runs one command line (without the program name). Never throws: it prints the error and returns its exit code. */
 export async function runCli(argv: string[], ctx: Context): Promise<ExitCode> {
   try {
     return await withOutputWritten(ctx, await dispatch(argv, ctx));
@@ -62,13 +81,16 @@ export async function runCli(argv: string[], ctx: Context): Promise<ExitCode> {
   }
 }
 
-/** A command that did its work has failed all the same when its output could not be written. A reader that ended first is no failure. */
+/**
+ * Fails a successful command whose output could not be written. A reader that closed the pipe early is not a failure.
+ */
 async function withOutputWritten(ctx: Context, code: ExitCode): Promise<ExitCode> {
-  // What was written without waiting for it comes before this.
+  // Flush earlier writes that were not awaited.
   await ctx.stdout.write('');
   const failure = ctx.stdout.failure();
   if (failure === null || failure.readerGone) return code;
-  const next = 'free some space or write to another place; see what the command has changed before you run it again';
+  const next =
+    'free disk space or redirect the output elsewhere; check what the command changed before you run it again';
   const error = new ClusterError('disk', 'the output of this command could not be written', {
     seen: failure.seen,
     next,
@@ -81,7 +103,7 @@ const printError = (ctx: Context, error: ClusterError): Promise<void> =>
   ctx.stderr.write(paintAll(errorLines(error), ctx.stderr.isTty && !ctx.env.NO_COLOR));
 
 async function dispatch(argv: string[], ctx: Context): Promise<ExitCode> {
-  // rsync calls it with arguments of its own: no option of ours may be looked for in them.
+  // rsync passes its own arguments, which must not be parsed as our options.
   if (argv[0] === 'rsh') return (await import('./compose/rsh.ts')).rsh(argv.slice(1));
   const word = firstWord(argv) ?? '';
   if (word === '' && argv.includes(versionFlag)) {
@@ -97,22 +119,32 @@ async function dispatch(argv: string[], ctx: Context): Promise<ExitCode> {
     },
   };
   const named = ofAll.includes(word) ? undefined : commands[word];
-  // The program's alone: after a command it is a mistake.
-  if (named === undefined) program.option(versionFlag, 'what build this is, as the command version says it');
-  const all = commandNames.flatMap((name) => commands[name] ?? []);
-  for (const load of named ? [named] : all) (await load()).register(registration);
+  if (named === undefined) await registerAll(registration);
+  else (await named()).register(registration);
   inheritSettings(program);
+  // Lists `help` under the last heading. This comes last so that subcommands do not inherit the heading.
+  program.helpCommand('help [command]', 'show help for a command');
   await program.parseAsync(argv, { from: 'user' });
   return code;
 }
 
+async function registerAll(registration: Registration): Promise<void> {
+  const { program } = registration;
+  // The flag is valid only without a command.
+  program.option(versionFlag, 'print the version and build information');
+  for (const [heading, group] of Object.entries(groups)) {
+    program.commandsGroup(heading);
+    for (const load of Object.values(group)) (await load()).register(registration);
+  }
+}
+
 function createProgram(ctx: Context): Command {
   const program = withGlobals(new Command('claudecluster'))
-    .description('Software on plain Linux hosts that updates itself in service and cannot be stranded')
+    .description('Run a cluster of Linux hosts that updates itself without downtime and rolls back automatically')
     .exitOverride()
     .configureOutput({
       writeOut: (text) => void ctx.stdout.write(text),
-      // Usage errors are printed with all others, by reportError.
+      // reportError prints usage errors, like all other errors.
       writeErr: (text) => void ctx.stderr.write(text),
       outputError: () => undefined,
       getOutHelpWidth: () => (ctx.stdout.isTty ? ctx.stdout.columns() : 110),
@@ -122,19 +154,19 @@ function createProgram(ctx: Context): Command {
     .addHelpText(
       'after',
       examples(
-        'claudecluster init --advertise 10.0.0.1       found a cluster with this host',
-        'claudecluster join 10.0.0.1 --token-file -    make this host a node of it',
-        'claudecluster dev up --nodes 3 --detach       or a cluster on this machine, to try it',
+        'claudecluster init --advertise 10.0.0.1       create a cluster on this host',
+        'claudecluster join 10.0.0.1 --token-file -    join it from another host',
+        'claudecluster dev up --nodes 3 --detach       or start a local development cluster',
         'export CLAUDECLUSTER_CONFIG=$PWD/.claudecluster-dev/config.yaml',
         'claudecluster status --watch',
-        'claudecluster update dist                     update it, live',
+        'claudecluster update dist                     roll out the build in ./dist',
       ),
     )
     .addHelpText('after', exitCodesHelp);
   return program;
 }
 
-/** exitOverride and outputs of the program, on every command below it. */
+/** Copies the program's exitOverride and output settings to all subcommands. */
 function inheritSettings(command: Command): void {
   for (const child of command.commands) {
     child.copyInheritedSettings(command);
@@ -142,7 +174,7 @@ function inheritSettings(command: Command): void {
   }
 }
 
-/** The command's name: the first word that is neither an option of the program nor its value. */
+/** Returns the command name: the first argument that is neither a global option nor its value. */
 function firstWord(argv: string[]): string | undefined {
   for (let index = 0; index < argv.length; index++) {
     const word = argv[index] ?? '';
@@ -158,7 +190,7 @@ function wantsJson(argv: string[]): boolean {
 }
 
 async function reportError(thrown: unknown, argv: string[], ctx: Context): Promise<ExitCode> {
-  // The help of a group ("updates" without a verb) is usage as well; it was printed already.
+  // A group without a subcommand, such as "updates", is a usage error. Commander has already printed its help.
   if (thrown instanceof CommanderError && thrown.code === 'commander.help') return exit.usage;
   const error = thrown instanceof CommanderError ? usageError(thrown, argv) : asClusterError(thrown);
   if (wantsJson(argv)) await jsonLine(ctx, { error });

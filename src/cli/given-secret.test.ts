@@ -8,7 +8,7 @@ import { readGiven, readInput } from './given-secret.ts';
 import { fakeWorld } from './testing/fakes.ts';
 
 const context = join(import.meta.dirname, 'compose/system-context.ts');
-/** A command that says when it is about to read, and then what it read. */
+/** A command that prints "ready", then echoes its input. */
 const command = `
   import { systemContext } from ${JSON.stringify(context)};
   const ctx = systemContext(process, process.exit);
@@ -30,17 +30,17 @@ function terminal(): { input: PassThrough & { isTTY: boolean }; shown: string[];
   return { input: Object.assign(new PassThrough(), { isTTY: true, setRawMode }), shown: [], modes };
 }
 
-it('on a terminal a token ends with Enter, after a prompt and without an echo', async () => {
+it('a token is read from a terminal after a prompt, without echo, until Enter', async () => {
   const { input, shown, modes } = terminal();
   const read = readInput(input, { write: async (chunk) => void shown.push(String(chunk)) }, 'Token: ');
   input.write('\r  CC1.abc \r');
   expect(String(await read)).toBe('CC1.abc');
   expect(shown).toEqual(['Token: ', '\n']);
-  // What follows in this terminal is shown again.
+  // Echo is restored.
   expect(modes).toEqual([true, false]);
 });
 
-it('Ctrl-D at the prompt gives nothing, and no token is a usage error that says how to give one', async () => {
+it('Ctrl-D at the token prompt is a usage error that explains how to pass a token', async () => {
   const { input, shown } = terminal();
   const read = readInput(input, { write: async (chunk) => void shown.push(String(chunk)) }, 'Token: ');
   input.write('\u0004');
@@ -54,7 +54,7 @@ it('Ctrl-D at the prompt gives nothing, and no token is a usage error that says 
   });
 });
 
-it('input that never ends is refused', async () => {
+it('a token larger than 1 MiB is refused', async () => {
   const input = new PassThrough();
   const { ctx } = fakeWorld(undefined, { readInput: (prompt) => readInput(input, ctx.stderr, prompt) });
   const read = readGiven(ctx, { what: 'token', flag: '--token-file', file: '-' });

@@ -1,4 +1,4 @@
-/** A token or secret that a person gives a command: in a file, on standard input, or at a prompt. Never as an argument. */
+/** Reads a token or secret from a file, standard input or a prompt. Secrets are never passed as arguments. */
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -8,11 +8,11 @@ import { decodeText } from '../base/written-text.ts';
 import { ClusterError } from '../errors.ts';
 import type { Context, Output } from '../front/context.ts';
 
-/** Far more than any token, key or secret has. */
+/** Far larger than any token, key or secret. */
 const bytesMax = 1 << 20;
 
 interface Given {
-  /** What it is, as the prompt and the errors call it: "token". */
+  /** The name used in the prompt and in errors, such as "token". */
   what: string;
   /** The option that names the file. */
   flag: string;
@@ -20,7 +20,7 @@ interface Given {
   file: string;
 }
 
-/** Throws ClusterError 'usage' when it cannot be read, or when there is nothing in it. */
+/** Throws ClusterError 'usage' if the input is unreadable or empty. */
 export async function readGiven(ctx: Context, { what, flag, file }: Given): Promise<string> {
   const from = file === '-' ? 'standard input' : file;
   const bytes = await read(ctx, file, what).catch((cause: unknown) => {
@@ -30,9 +30,9 @@ export async function readGiven(ctx: Context, { what, flag, file }: Given): Prom
   const text = decodeText(bytes).trim();
   if (text !== '') return text;
   throw new ClusterError('usage', `no ${what} in ${from}`, {
-    seen: `${bytes.length} bytes, all of them blank`,
+    seen: `${bytes.length} bytes of whitespace`,
     wanted: `the ${what}`,
-    next: `give it on standard input with ${flag} -, or name a file that holds it`,
+    next: `pass it on standard input with ${flag} -, or specify a file that contains it`,
   });
 }
 
@@ -43,8 +43,8 @@ async function read(ctx: Context, file: string, what: string): Promise<Buffer> {
 }
 
 /**
- * Standard input to its end; on a terminal one line, after the prompt, without an echo.
- * It is read as a stream: Node makes a pipe non-blocking, and a plain read of one whose sender is late fails with EAGAIN.
+ * Reads all of standard input. On a terminal it shows the prompt and reads one line without echo.
+ * It reads a stream because Node.js makes pipes non-blocking: a plain read fails with EAGAIN if the writer is slow.
  */
 export async function readInput(
   input: Readable & { isTTY?: boolean },
@@ -62,10 +62,10 @@ export async function readInput(
   return Buffer.concat(chunks);
 }
 
-/** The first line that is not blank; Ctrl-D ends it, and Ctrl-C the process, as anywhere else. */
+/** Reads the first non-blank line. Ctrl-D ends the input, and Ctrl-C ends the process. */
 async function readLine(input: Readable, prompts: Pick<Output, 'write'>, prompt: string): Promise<Buffer> {
   await prompts.write(prompt);
-  // Without an output of its own it echoes nothing.
+  // Without an output stream, readline does not echo.
   const lines = createInterface({ input, terminal: true });
   let isInterrupted = false;
   lines.once('SIGINT', () => {

@@ -1,4 +1,7 @@
-/** The files of people who sign releases: keys.json, which anybody may read, and a private key each, which belongs on no host of a cluster. */
+/**
+ * Reads and writes the files for signing releases: the public keys.json, and private keys, which must stay off cluster
+ * hosts.
+ */
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
@@ -13,19 +16,19 @@ import { keyName } from '../release/signed/keys.ts';
 import { type KeyRing, ringSchema } from '../release/signed/ring.ts';
 
 export interface KeyOptions extends GlobalOptions {
-  /** keys.json. */
+  /** Path to keys.json. */
   keys: string;
-  /** Files of private keys. */
+  /** Paths to private keys. */
   key?: string[];
 }
 
-/** Throws ClusterError 'refused' on a host of a cluster: who takes it over must not find a key that signs. */
+/** Throws ClusterError 'refused' on a cluster host: an attacker who takes it over must not find a signing key. */
 export function needOffline({ nodeConfig }: { nodeConfig: string } = hostPlaces()): void {
   if (!existsSync(nodeConfig)) return;
-  throw new ClusterError('refused', 'this host belongs to a cluster, and keys that sign releases must not lie here', {
+  throw new ClusterError('refused', 'this host belongs to a cluster and must not hold signing keys', {
     seen: nodeConfig,
-    wanted: 'a machine that is no node',
-    next: 'do it on another machine; docs/security.md says how to keep the keys',
+    wanted: 'a machine that is not a node',
+    next: 'run the command on another machine; docs/security.md explains how to store the keys',
   });
 }
 
@@ -33,14 +36,14 @@ export function readRing(ctx: Context, { keys }: Pick<KeyOptions, 'keys'>): KeyR
   const file = resolve(ctx.cwd, keys);
   const text = readWrittenOrNull(file);
   if (text === null) {
-    const next = 'claudecluster keys init NAME… makes it, or name it with --keys';
-    throw new ClusterError('usage', `${file} is not there`, { wanted: 'the document of keys', next });
+    const next = 'create it with `claudecluster keys init NAME…`, or specify its path with --keys';
+    throw new ClusterError('usage', `${file} does not exist`, { wanted: 'a keys.json file', next });
   }
   const parsed = parseAs(text, ringSchema);
   if ('value' in parsed) return parsed.value;
-  throw new ClusterError('refused', `${file} is cut or damaged`, {
+  throw new ClusterError('refused', `${file} is truncated or damaged`, {
     seen: oddLine(text) ?? parsed.problem,
-    next: 'take a whole copy of it',
+    next: 'restore it from an intact copy',
   });
 }
 
@@ -48,29 +51,29 @@ export function writeRing(ctx: Context, { keys }: Pick<KeyOptions, 'keys'>, ring
   writeTextAtomic(resolve(ctx.cwd, keys), `${JSON.stringify(ring, null, 2)}\n`, createDisk(), 0o644);
 }
 
-/** The private keys that were named. Throws ClusterError 'usage'. */
+/** Reads the private keys given with --key. Throws ClusterError 'usage'. */
 export function readSigners(ctx: Context, { key = [] }: Pick<KeyOptions, 'key'>): KeyObject[] {
   return key.map((name) => {
     const file = resolve(ctx.cwd, name);
     const text = existsSync(file) ? readPemText(file) : null;
     const found = readPrivateKey(text ?? '');
     if (found !== null) return found;
-    const seen = text === null ? 'there is no such file' : (oddLine(text) ?? 'no Ed25519 key in PEM');
-    throw new ClusterError('usage', `${file} is no private key`, {
+    const seen = text === null ? 'no such file' : (oddLine(text) ?? 'no Ed25519 key in PEM');
+    throw new ClusterError('usage', `${file} is not a private key`, {
       seen,
-      wanted: 'a file that `claudecluster keys` made',
+      wanted: 'a file created by `claudecluster keys`',
     });
   });
 }
 
-/** Makes NAME.key beside keys.json; one that is there is never overwritten. Throws ClusterError 'usage'. */
+/** Creates NAME.key beside keys.json, and never overwrites a file. Throws ClusterError 'usage'. */
 export function makeKey(
   ctx: Context,
   { keys }: Pick<KeyOptions, 'keys'>,
   name: string,
 ): NamedKey & { secret: KeyObject } {
   if (!keyName.test(name)) {
-    throw new ClusterError('usage', `a key cannot be called ${name}`, {
+    throw new ClusterError('usage', `invalid key name: ${name}`, {
       wanted: 'lower-case letters, digits, dots and dashes',
     });
   }
@@ -79,10 +82,10 @@ export function makeKey(
   try {
     writeFileSync(file, privateKey.export({ type: 'pkcs8', format: 'pem' }), { mode: 0o600, flag: 'wx' });
   } catch (cause) {
-    // A part of a key, from a full disk, would be in the way of the next try.
+    // A partial key, left by a full disk, would block the next attempt.
     if (errno(cause) !== 'EEXIST') rmSync(file, { force: true });
-    const next = 'take another name, or another directory';
-    throw new ClusterError('usage', `cannot make ${file}`, { seen: errno(cause), next }, cause);
+    const next = 'choose another name or directory';
+    throw new ClusterError('usage', `cannot create ${file}`, { seen: errno(cause), next }, cause);
   }
   return { name, key: publicHalf(privateKey), secret: privateKey };
 }

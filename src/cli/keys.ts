@@ -1,4 +1,4 @@
-/** What the commands `keys …` do: each makes the next version of keys.json, or has a node believe the newest one. */
+/** Implements `keys …`. Each command writes the next version of keys.json, or makes a node trust the newest one. */
 
 import type { KeyObject } from 'node:crypto';
 import { existsSync } from 'node:fs';
@@ -18,7 +18,7 @@ export interface ChangeOptions extends KeyOptions {
   threshold?: string;
 }
 
-/** What a command makes of the present document; a key that it makes signs as well. */
+/** Computes the next version of keys.json. A newly created key also signs that version. */
 export type Change = (
   before: Keys,
   options: ChangeOptions,
@@ -63,8 +63,8 @@ export async function init(ctx: Context, names: string[], options: ChangeOptions
   if (threshold > names.length)
     throw new ClusterError('usage', `--threshold ${threshold}`, { wanted: `at most ${names.length}` });
   if (existsSync(resolve(ctx.cwd, options.keys))) {
-    const next = 'claudecluster keys add NAME adds to it; for other keys name another file with --keys';
-    throw new ClusterError('usage', `${options.keys} is there already`, { next });
+    const next = 'add a key with `claudecluster keys add NAME`, or choose another file with --keys';
+    throw new ClusterError('usage', `${options.keys} already exists`, { next });
   }
   const made = names.map((name) => makeKey(ctx, options, name));
   const keys = { threshold, keys: made.map(({ name, key }) => ({ name, key })), revoked: [] };
@@ -90,13 +90,13 @@ export async function sign(ctx: Context, options: KeyOptions): Promise<ExitCode>
   return keep(ctx, options, signNext(readRing(ctx, options), readSigners(ctx, options)));
 }
 
-/** Writes keys.json and says what it holds. */
+/** Writes keys.json and prints a summary. */
 async function keep(ctx: Context, options: KeyOptions, ring: KeyRing): Promise<ExitCode> {
   writeRing(ctx, options, ring);
   const waiting = waitingFor(ring);
   await tell(ctx, options, newestOf(ring).keys, { waiting });
   if (waiting !== null && !options.json) {
-    const next = `version ${waiting.version} waits for signatures: ${waiting.wanted.join('; ')} (claudecluster keys sign --key FILE)`;
+    const next = `version ${waiting.version} needs more signatures: ${waiting.wanted.join('; ')} (claudecluster keys sign --key FILE)`;
     await ctx.stdout.write(`${next}\n`);
   }
   return exit.done;
@@ -110,7 +110,7 @@ async function tell(ctx: Context, { json }: KeyOptions, keys: Keys, more: object
   await ctx.stdout.write(`keys, version ${version}: ${threshold} of ${names.join(', ')} must sign a release${gone}\n`);
 }
 
-/** The base of the node that is meant; of an installed host also before it joins: then it is no node yet. */
+/** Returns the node's base directory. An installed host has one even before it joins; `isNode` is then false. */
 async function placeOf(ctx: Context, options: KeyOptions): Promise<{ base: string; isNode: boolean }> {
   const { base, nodeConfig } = hostPlaces();
   const named = options.config ?? ctx.env.CLAUDECLUSTER_CONFIG;
@@ -125,7 +125,8 @@ export async function trust(ctx: Context, options: KeyOptions): Promise<ExitCode
   if (isNode) {
     const { byHand } = await import('./compose/by-hand.ts');
     const what = `version ${keys.version}: ${keys.keys.map(({ name }) => name).join(', ')}`;
-    // Afterwards: only root may write whom the host trusts, and only the daemon's user its audit.
+    // The audit entry comes last because it drops root: only root may write the trusted keys, and only the daemon's
+    // user the audit log.
     await byHand(ctx, options, { verb: 'trust-keys', what }, async () => undefined);
   }
   await tell(ctx, options, keys);

@@ -1,13 +1,14 @@
-/** Entry of the bundle: `claudecluster …`. The only place that ends the process. */
+/** The entry point of `claudecluster`. No other file exits the process. */
 import { runCli } from './cli.ts';
 import { systemContext } from './compose/system-context.ts';
 
 async function main(): Promise<void> {
-  // grpc-js gives an IP address as TLS server name, which Node calls deprecated: nothing that an operator could mend.
+  // grpc-js uses an IP address as the TLS server name. Node.js warns that this is deprecated, but operators cannot fix
+  // it.
   process.noDeprecation = true;
   const ctx = systemContext(process, (code) => process.exit(code));
   const code = await runCli(process.argv.slice(2), ctx);
-  // What was written must leave the process before it ends.
+  // Flush the output before exiting.
   await ctx.stdout.write('');
   await ctx.stderr.write('');
   process.exit(code);

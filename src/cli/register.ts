@@ -1,4 +1,7 @@
-/** How a command file offers its commands: definitions and help at once, the work itself only when it is called. */
+/**
+ * Helpers for command files. A file registers its definitions and help immediately, and loads the implementation on
+ * demand.
+ */
 import type { Command } from 'commander';
 import type { Context, GlobalOptions } from '../front/context.ts';
 import type { ExitCode } from '../front/exit-codes.ts';
@@ -16,20 +19,20 @@ export type Register = (registration: Registration) => void;
 /** `--config` and `--json`, which every command has. */
 export function withGlobals(command: Command): Command {
   return command
-    .option('--config <file>', 'configuration of a client or a node (default: $CLAUDECLUSTER_CONFIG)')
-    .option('--json', 'JSON for machines: one document a line on stdout (default: text for people)');
+    .option('--config <file>', 'client or node configuration file (default: $CLAUDECLUSTER_CONFIG)')
+    .option('--json', 'print JSON, one document per line (default: text)');
 }
 
-/** For commands that go to the leader or another node themselves, which may not be reachable from here. */
+/** Adds `--via` to commands that connect to the leader or another node, which may not be reachable from the client. */
 export function withVia(command: Command): Command {
-  return command.option('--via <node>', 'a voter that can be reached, and passes the bytes on (default: directly)');
+  return command.option('--via <node>', 'relay the connection through this voter (default: connect directly)');
 }
 
 export function examples(...lines: string[]): string {
   return `\nExamples:\n${lines.map((text) => `  ${text}`).join('\n')}`;
 }
 
-/** Options of the command and, where it has none of its own, of the program. */
+/** Returns the command's options, merged with the global ones. */
 export function optionsOf<T extends object = object>(command: Command): T & GlobalOptions {
   return command.optsWithGlobals() as T & GlobalOptions;
 }

@@ -1,11 +1,11 @@
-/** What a verb answers: one JSON line, and an exit code. */
+/** Prints the result of a node command as one JSON line and maps it to an exit code. */
 import { asClusterError, type ClusterError } from '../errors.ts';
 import { type Context, type GlobalOptions, jsonLine } from '../front/context.ts';
 import { type ExitCode, exit, exitOfError } from '../front/exit-codes.ts';
 import { errorLines } from '../front/render/error.ts';
 import { paintAll } from '../front/render/text.ts';
 
-/** Answers in the form that leaders of other versions read, too. */
+/** Runs a node command and prints its result as one JSON line. Leaders of other versions parse this format. */
 export async function answer<Options extends GlobalOptions>(
   ctx: Context,
   options: Options,

@@ -1,4 +1,4 @@
-/** What the commands `node …` do on this host: the options of each made into the request of its verb (src/host/verbs.ts). */
+/** Implements `node …`: turns the options of each node command into its request (src/host/verbs.ts). */
 import { join } from 'node:path';
 import { type Context, configFile, type GlobalOptions } from '../front/context.ts';
 import { parseCount, parseDuration } from '../front/duration.ts';
@@ -21,7 +21,7 @@ export interface VerbOptions extends GlobalOptions {
   via?: string;
 }
 
-/** @param given the one argument of the command: a hash or its beginning, or a nodeId; '': it takes none */
+/** @param given the command's argument (a hash, a hash prefix or a node name), or '' if it takes none */
 export type Verb = (ctx: Context, options: VerbOptions, given: string) => Promise<object>;
 
 export async function stage(ctx: Context, options: VerbOptions, given: string): Promise<object> {
@@ -103,6 +103,7 @@ export async function releaseHold(ctx: Context, options: VerbOptions, holder: st
   ]);
   const config = loadNodeConfig(configFile(ctx, options, 'node'));
   const changed = await withStore(config, ctx.clock, (store) => takeBackByHand(store, holder));
+  // `verb` is machine-readable, so it keeps the released name of `clear-hold`.
   return { verb: 'release-hold', nodeId: config.nodeId, holder, changed };
 }
 

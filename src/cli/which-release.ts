@@ -1,9 +1,9 @@
-/** Which node and which release an operator means: by name or address, by a hash or its beginning. */
+/** Resolves node names to addresses, and hash prefixes to build hashes. */
 import { checkHashBeginning, isBuildHash, wholeHash } from '../base/build-hash.ts';
 import { ClusterError } from '../errors.ts';
 import type { Context } from '../front/context.ts';
 
-/** The cluster knows where its nodes are; an address is taken as it is. */
+/** Looks up the address of a node name. Returns an address unchanged. */
 export async function addressOf(ctx: Context, file: string, from: string): Promise<string> {
   if (/:\d{1,5}$/.test(from)) return from;
   const session = await ctx.connect(file);
@@ -13,14 +13,14 @@ export async function addressOf(ctx: Context, file: string, from: string): Promi
     if (node) return node.address;
     throw new ClusterError('usage', `no node is called ${from}`, {
       seen: nodes.map(({ nodeId }) => nodeId).join(', '),
-      wanted: '--from with a nodeId or host:port',
+      wanted: '--from with a node name or host:port',
     });
   } finally {
     await session.close();
   }
 }
 
-/** What the beginning of a hash means is what the node has that the release comes from. */
+/** Resolves a hash prefix against the releases of the source node. */
 export async function hashOn(ctx: Context, file: string, from: string, given: string): Promise<string> {
   if (isBuildHash(checkHashBeginning(given, 'HASH'))) return given;
   const session = await ctx.connect(file);
@@ -35,7 +35,7 @@ export async function hashOn(ctx: Context, file: string, from: string, given: st
   }
 }
 
-/** The same, of what is on this host's disk. */
+/** Resolves a hash prefix against the releases on this host. */
 export async function hashHere(base: string, given: string): Promise<string> {
   checkHashBeginning(given, 'HASH');
   const { releaseHashes } = await import('../release/store.ts');

@@ -1,11 +1,11 @@
-/** Options that every command has that signs, or looks at signatures. */
+/** Options shared by the commands that create or verify signatures. */
 import type { Command } from 'commander';
 import { withGlobals } from './register.ts';
 
-/** @param signs does it take private keys? */
+/** Adds the options for key files. @param signs whether the command takes private keys */
 export function withKeys(command: Command, signs = true): Command {
-  withGlobals(command).option('--keys <file>', 'the document of keys, which holds no secret', 'keys.json');
+  withGlobals(command).option('--keys <file>', 'file with the public signing keys', 'keys.json');
   if (!signs) return command;
   const collect = (file: string, before: string[] = []): string[] => [...before, file];
-  return command.option('--key <file>', 'a private key that signs; once for each of them (required)', collect);
+  return command.option('--key <file>', 'private key to sign with; repeat for each key (required)', collect);
 }

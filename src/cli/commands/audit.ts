@@ -1,4 +1,4 @@
-/** `claudecluster audit …`: who changed what on this node, from its own files, which only its host may read; the last of it on all voters. */
+/** `claudecluster audit …`: reads this node's audit log from its local files, or the latest entries from all voters. */
 import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
 import { type Context, configFile, type GlobalOptions, jsonLine } from '../../front/context.ts';
@@ -17,19 +17,16 @@ interface TailOptions extends GlobalOptions {
 }
 
 export const register: Register = ({ program, ctx, run }) => {
-  const audit = program.command('audit').description('who changed what on this node, and who was refused; on its host');
+  const audit = program.command('audit').description('inspect the audit log of changes and denied requests');
   withGlobals(audit.command('verify'))
-    .description('check that no line was changed or taken out, here and against what the cluster has seen')
+    .description("check this node's audit log for changed or removed entries, and compare it with the cluster's record")
     .addHelpText('after', examples('claudecluster audit verify', 'claudecluster audit verify --json'))
     .addHelpText('after', exitCodesHelp)
     .action((_: unknown, self) => run(verify(ctx, optionsOf(self))));
   withGlobals(audit.command('tail'))
-    .description('the last lines')
-    .option('--lines <count>', 'how many', '20')
-    .option(
-      '--all',
-      'what people changed on all voters, asked of them, from anywhere (default: the files of this node)',
-    )
+    .description('show the latest entries')
+    .option('--lines <count>', 'number of entries to show', '20')
+    .option('--all', "query all voters for changes made by users; works remotely (default: read this node's files)")
     .addHelpText(
       'after',
       examples(
@@ -40,7 +37,7 @@ export const register: Register = ({ program, ctx, run }) => {
     )
     .action((_: unknown, self) => run(tail(ctx, optionsOf<TailOptions>(self))));
   withGlobals(audit.command('export'))
-    .description('every line as it stands in the files, to keep it elsewhere')
+    .description("print this node's complete audit log as JSON lines, for archiving")
     .addHelpText('after', examples('claudecluster audit export > n1.jsonl'))
     .action((_: unknown, self) => run(exportAll(ctx, optionsOf(self))));
 };
@@ -58,26 +55,26 @@ async function verify(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   ]);
   const dir = nodePaths(own).audit;
   const read = <T>(work: Promise<T>): Promise<T> => work.catch(unreadable(dir));
-  // What is wrong on this disk is said whether the cluster answers or not. What it has seen is asked first: lines are added meanwhile.
+  // Report local damage even if the cluster does not respond. Query the cluster first, because the log keeps growing.
   const seen = await clusterQuestions(config, ctx.clock)
     .auditHeads(null)
     .catch((thrown: unknown) => thrown);
   const checked = await read(checkAudit(dir, Array.isArray(seen) ? seen : []));
   const { first, last, torn, compared, broken } = checked;
   if (broken !== null) {
-    throw new ClusterError('operator-needed', `the audit of ${nodeId} was tampered with, or its disk is bad`, {
+    throw new ClusterError('operator-needed', `the audit log of ${nodeId} was tampered with, or its disk is faulty`, {
       nodeId,
       seen: `${broken.at}: ${broken.why}`,
-      wanted: 'a chain without a gap, which ends where the cluster has seen it',
-      next: 'take this host for broken into until you know better (docs/security.md); keep a copy of its files',
+      wanted: 'an unbroken hash chain that contains the entries that the cluster recorded',
+      next: 'treat this host as compromised until you know the cause (docs/security.md), and keep a copy of its files',
     });
   }
   if (!Array.isArray(seen)) throw seen;
   if (options.json) await jsonLine(ctx, { nodeId, first, last, torn, compared });
   else {
-    const lines = last === null ? 'no line yet' : `lines ${first} to ${last.seq} are whole`;
-    const cut = torn === 0 ? '' : `; ${torn} unfinished, by a power cut or a full disk`;
-    await ctx.stdout.write(`${nodeId}: ${lines}${cut}; ${compared} of them are known to the cluster\n`);
+    const lines = last === null ? 'no entries yet' : `entries ${first} to ${last.seq} are intact`;
+    const cut = torn === 0 ? '' : `; ${torn} incomplete after a power failure or a full disk`;
+    await ctx.stdout.write(`${nodeId}: ${lines}${cut}; ${compared} checked against the cluster's record\n`);
   }
   return exit.done;
 }
@@ -100,8 +97,7 @@ async function tailOfAll(ctx: Context, options: GlobalOptions, wanted: number): 
     if (options.json) await jsonLine(ctx, line);
     else await ctx.stdout.write(paintAll([oneLine(`${line.nodeId}  ${inWords(line)}`)], false));
   }
-  for (const { nodeId, why } of missing)
-    await ctx.stderr.write(`${nodeId} did not say what was changed there: ${why}\n`);
+  for (const { nodeId, why } of missing) await ctx.stderr.write(`cannot read the audit log of ${nodeId}: ${why}\n`);
   return exit.done;
 }
 
@@ -116,17 +112,17 @@ async function exportAll(ctx: Context, options: GlobalOptions): Promise<ExitCode
 const unreadable =
   (path: string) =>
   (cause: unknown): never => {
-    const next = "run it as root, or as the daemon's user: nobody else may read it";
+    const next = "run the command as root or as the daemon's user";
     throw new ClusterError(
       'disk',
-      'the audit cannot be read',
+      'cannot read the audit log',
       { seen: `${path}: ${(cause as Error).message}`, next },
       cause,
     );
   };
 
 function inWords({ at, who, fingerprint, peer, method, what, outcome, why, times, since }: AuditLine): string {
-  const by = who === '' ? 'nobody known' : `${who} (${fingerprint.slice(0, 8)})`;
+  const by = who === '' ? 'unknown caller' : `${who} (${fingerprint.slice(0, 8)})`;
   const often = times === undefined ? '' : `, ${times} more since ${since}`;
-  return `${at}  ${by} from ${peer || 'several places'}  ${[method, what].filter(Boolean).join(' ')}: ${outcome}${why ? `, ${why}` : ''}${often}`;
+  return `${at}  ${by} from ${peer || 'several addresses'}  ${[method, what].filter(Boolean).join(' ')}: ${outcome}${why ? `, ${why}` : ''}${often}`;
 }

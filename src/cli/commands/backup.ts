@@ -1,4 +1,4 @@
-/** `claudecluster backup …`: copies of the store on this host's disk. */
+/** `claudecluster backup …`: manages the backups of the store on this host. */
 import { join, resolve } from 'node:path';
 import { ClusterError } from '../../errors.ts';
 import { type Context, configFile, type GlobalOptions, jsonLine, wantsColor } from '../../front/context.ts';
@@ -15,32 +15,33 @@ interface OpenOptions extends GlobalOptions {
 }
 
 export const register: Register = ({ program, ctx, run }) => {
-  const backup = program
-    .command('backup')
-    .description("copies of the cluster's store on this host: save, list, verify, open");
+  const backup = program.command('backup').description("manage backups of the cluster's store on this host");
   withGlobals(backup.command('save'))
-    .description("make one now, through this voter's own member")
+    .description("take a backup now from this voter's etcd member")
     .addHelpText('after', examples('claudecluster backup save'))
     .addHelpText('after', exitCodesHelp)
     .action((_, self) => run(save(ctx, optionsOf(self))));
   withGlobals(backup.command('list'))
-    .description('those on this host, the newest first; `claudecluster status` says where the last one failed')
+    .description('list the backups on this host, newest first; `claudecluster status` reports failed backups')
     .addHelpText('after', examples('claudecluster backup list', 'claudecluster backup list --json'))
     .action((_, self) => run(list(ctx, optionsOf(self))));
   withGlobals(backup.command('verify'))
-    .description('is it what was written, and a store that etcd would take?')
-    .argument('[BACKUP]', 'id from the list, or a file with its manifest beside it (default: all on this host)')
+    .description('check that a backup is intact and is a valid etcd snapshot')
+    .argument('[BACKUP]', 'backup ID, or a backup file with its manifest beside it (default: all on this host)')
     .addHelpText('after', examples('claudecluster backup verify', 'claudecluster backup verify /mnt/copies/ID.db'))
     .addHelpText('after', exitCodesHelp)
     .action((given: string | undefined, _: unknown, self) => run(verify(ctx, optionsOf(self), given)));
-  withGlobals(backup.command('open'))
-    .description('make of a sealed one the snapshot that etcd takes; needs no node, only the key')
-    .argument('<FILE>', 'a file that ends in .db.sealed')
-    .requiredOption('--key <file>', 'the private key, PEM (required)')
-    .requiredOption('--to <file>', 'the snapshot to write; it must not be there yet (required)')
-    .addHelpText('after', examples('claudecluster backup open ID.db.sealed --key backup.key --to store.db'))
-    .addHelpText('after', exitCodesHelp)
-    .action((file: string, _: unknown, self) => run(open(ctx, optionsOf<OpenOptions>(self), file)));
+  // `open` is the former name. It was released and keeps working (P11).
+  for (const name of ['decrypt', 'open']) {
+    withGlobals(backup.command(name, { hidden: name === 'open' }))
+      .description('decrypt a sealed backup into an etcd snapshot; needs only the key, not a node')
+      .argument('<FILE>', 'sealed backup (*.db.sealed)')
+      .requiredOption('--key <file>', 'private key in PEM format (required)')
+      .requiredOption('--to <file>', 'snapshot file to write; must not exist (required)')
+      .addHelpText('after', examples('claudecluster backup decrypt ID.db.sealed --key backup.key --to store.db'))
+      .addHelpText('after', exitCodesHelp)
+      .action((file: string, _: unknown, self) => run(open(ctx, optionsOf<OpenOptions>(self), file)));
+  }
 };
 
 async function save(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
@@ -68,11 +69,11 @@ async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
 }
 
 function listLines(dir: string, backups: BackupManifest[]): Line[] {
-  if (backups.length === 0) return [line(`No backup in ${dir}.`)];
+  if (backups.length === 0) return [line(`No backups in ${dir}.`)];
   const rows = backups.map(({ id, at, why, revision, bytes, by, sealed }) =>
     [id, at, why, String(revision), formatBytes(bytes), by.version, sealed ? 'yes' : 'no'].map((text) => line(text)),
   );
-  return [line(dir), ...table(['BACKUP', 'MADE', 'WHY', 'REVISION', 'SIZE', 'BY', 'SEALED'], rows)];
+  return [line(dir), ...table(['BACKUP', 'CREATED', 'REASON', 'REVISION', 'SIZE', 'VERSION', 'SEALED'], rows)];
 }
 
 async function verify(ctx: Context, options: GlobalOptions, given?: string): Promise<ExitCode> {
@@ -90,8 +91,8 @@ async function filesOf(ctx: Context, options: GlobalOptions, given?: string): Pr
   const { dir, backups } = await here(ctx, options);
   const asked = backups.filter(({ id }) => given === undefined || id === given);
   if (asked.length > 0) return asked.map(({ file }) => join(dir, file));
-  const next = 'claudecluster backup list; backup save makes one';
-  throw new ClusterError('not-found', `no backup ${given ?? 'at all'} on this host`, { seen: dir, next });
+  const next = 'run `claudecluster backup list`, or take a backup with `claudecluster backup save`';
+  throw new ClusterError('not-found', `no backup ${given ?? 'found'} on this host`, { seen: dir, next });
 }
 
 function findingLines({ file, ok, checks }: BackupFinding): Line[] {

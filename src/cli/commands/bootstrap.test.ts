@@ -26,7 +26,7 @@ afterEach(() => rmSync(dir, { recursive: true }));
 describe('bootstrap', () => {
   const voters = ['--voter', 'n1=127.0.0.1:3', 'n2=127.0.0.2:3', 'n3=127.0.0.3:3'];
 
-  it('writes what the node founds, once', async () => {
+  it('writes bootstrap.json, and refuses a second call', async () => {
     expect((await run('--cluster', 'c1', ...voters, '--worker', 'w1')).code).toBe(0);
     expect(JSON.parse(readFileSync(join(dir, 'data/bootstrap.json'), 'utf8'))).toMatchObject({
       clusterId: 'c1',
@@ -36,10 +36,10 @@ describe('bootstrap', () => {
     });
     const again = await run('--cluster', 'c2', ...voters);
     expect(again.code).toBe(2);
-    expect(again.stderr).toContain('founding happens once');
+    expect(again.stderr).toContain('bootstrapped only once');
   });
 
-  it('refuses the id of a cluster that is not the one in the certificate', async () => {
+  it('refuses a cluster ID that differs from the one in the certificate', async () => {
     const ca = await createCa('c1');
     const { certPem } = await issueCert(ca, { role: 'node', name: 'n1', days: 1 });
     writeFileSync(join(dir, 'n.pem'), certPem);
@@ -49,7 +49,7 @@ describe('bootstrap', () => {
     expect((await run('--cluster', 'c1', ...voters)).code).toBe(0);
   });
 
-  it('refuses voters that leave this node out, and words that are none', async () => {
+  it('refuses a voter list that is malformed or omits this node', async () => {
     expect((await run('--cluster', 'c1', '--voter', 'n2=127.0.0.2:3')).code).toBe(2);
     expect((await run('--cluster', 'c1', '--voter', 'n1')).code).toBe(2);
     expect(existsSync(join(dir, 'data/bootstrap.json'))).toBe(false);

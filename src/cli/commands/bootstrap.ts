@@ -1,4 +1,4 @@
-/** `claudecluster bootstrap`: the explicit, one-time founding of a cluster, told to one node. */
+/** `claudecluster bootstrap`: records once which cluster a node creates or joins. A node never decides that itself. */
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { ClusterError } from '../../errors.ts';
 import { type Context, configFile, type GlobalOptions, jsonLine } from '../../front/context.ts';
@@ -15,17 +15,11 @@ interface BootstrapOptions extends GlobalOptions {
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('bootstrap'))
-    .description('tell this node, once, which cluster it founds or joins; a node never does either by itself')
-    .requiredOption('--cluster <id>', "the cluster's id, the one in the certificates (required)")
-    .requiredOption(
-      '--voter <name=host:port...>',
-      'every first voter: nodeId and the address of its etcd for its peers (required)',
-    )
-    .option(
-      '--worker <name...>',
-      'workers that belong to the cluster from the start (default: none; later ones are approved)',
-    )
-    .option('--join', 'the member was added to a group that runs (etcdctl member add) (default: found a new one)')
+    .description('set the cluster that a manually configured node creates or joins')
+    .requiredOption('--cluster <id>', 'cluster ID, as in the certificates (required)')
+    .requiredOption('--voter <name=host:port...>', 'name and etcd peer address of each initial voter (required)')
+    .option('--worker <name...>', 'names of the initial workers (default: none; later workers need approval)')
+    .option('--join', 'join a running cluster after `etcdctl member add` (default: create a new cluster)')
     .addHelpText(
       'after',
       examples(
@@ -53,33 +47,33 @@ async function bootstrap(ctx: Context, options: BootstrapOptions): Promise<ExitC
   ]);
   const config = loadNodeConfig(configFile(ctx, options));
   const { cert } = config.tls;
-  // It may come later; where it is there a typing error is found before it is founded for good.
+  // The certificate may be installed later. If it exists, it catches a typo before the ID becomes permanent.
   const certified = existsSync(cert) ? identityOfPem(readFileSync(cert), cert).clusterId : options.cluster;
   if (certified !== options.cluster) {
-    throw new ClusterError('usage', `--cluster is not the cluster of this node's certificate`, {
+    throw new ClusterError('usage', "--cluster does not match this node's certificate", {
       nodeId: config.nodeId,
       seen: options.cluster,
       wanted: `${certified}, as in ${cert}`,
-      next: 'give that one, or issue the certificates for the other',
+      next: 'use the ID from the certificate, or issue certificates for the ID that you specified',
     });
   }
   const initialCluster = options.voter.map(parseVoter);
   if (config.role === 'voter' && !initialCluster.some(({ name }) => name === config.nodeId)) {
-    throw new ClusterError('usage', `--voter does not name this node, ${config.nodeId}`, {
+    throw new ClusterError('usage', `--voter does not include this node, ${config.nodeId}`, {
       nodeId: config.nodeId,
       seen: initialCluster.map(({ name }) => name).join(', '),
       wanted: `${config.nodeId} among the voters`,
-      next: 'give every first voter, this node too, or set role: worker',
+      next: 'list all initial voters including this node, or set role: worker',
     });
   }
   const paths = bootstrapPaths(nodePaths(config.base).data);
   for (const file of [paths.cluster, paths.bootstrap]) {
     if (!existsSync(file)) continue;
-    throw new ClusterError('usage', `${config.nodeId} was told already which cluster is its own`, {
+    throw new ClusterError('usage', `${config.nodeId} is already bootstrapped`, {
       nodeId: config.nodeId,
       seen: file,
       wanted: 'a node that belongs to no cluster yet',
-      next: 'founding happens once; to make a new node of it, use an empty base directory',
+      next: 'a node can be bootstrapped only once; use an empty base directory for a new node',
     });
   }
   const nodes = [...initialCluster.map(({ name }) => name), ...(options.worker ?? [])];
@@ -90,7 +84,7 @@ async function bootstrap(ctx: Context, options: BootstrapOptions): Promise<ExitC
   else
     await ctx.stdout.write(
       paintAll(
-        [line(`${config.nodeId} will ${kind === 'new' ? 'found' : 'join'} ${options.cluster}: start its daemon`)],
+        [line(`${config.nodeId} will ${kind === 'new' ? 'create' : 'join'} ${options.cluster}: start its daemon`)],
         false,
       ),
     );
@@ -100,5 +94,5 @@ async function bootstrap(ctx: Context, options: BootstrapOptions): Promise<ExitC
 function parseVoter(text: string): { name: string; peer: string } {
   const [, name, peer] = /^([a-z0-9][a-z0-9-]*)=(\S+:\d{1,5})$/.exec(text) ?? [];
   if (name !== undefined && peer !== undefined) return { name, peer };
-  throw new ClusterError('usage', `--voter ${text}: not a voter`, { wanted: 'NODE=HOST:PORT', next: 'see --help' });
+  throw new ClusterError('usage', `--voter ${text}: invalid format`, { wanted: 'NODE=HOST:PORT', next: 'see --help' });
 }

@@ -18,7 +18,7 @@ beforeAll(async () => {
 });
 afterAll(() => removeDir(root));
 
-/** A cluster whose nodes do at once what a step asks of them, but for those that are `late`. */
+/** A cluster whose nodes complete each step immediately, except those in `late`. */
 function clusterAt(step: CaStep | 'never', late: string[] = []) {
   const asked: string[] = [];
   const state = { cas: step === 'never' ? undefined : { id: 'c1', step }, late, onLook: (): void => undefined };
@@ -47,7 +47,7 @@ function clusterAt(step: CaStep | 'never', late: string[] = []) {
     /** Steps that the cluster was asked to take. */
     asked,
     ask: (...argv: string[]) => run(['ca', ...argv], world()),
-    /** Somebody presses Ctrl-C as soon as it has looked so often. */
+    /** Simulates Ctrl-C after this number of status polls. */
     async interrupted(looks: number, ...argv: string[]) {
       const mine = world();
       let left = looks;
@@ -60,23 +60,26 @@ function clusterAt(step: CaStep | 'never', late: string[] = []) {
   };
 }
 
-describe('a change of the CAs that was interrupted', () => {
+describe('an interrupted CA rotation', () => {
   it.each([
     ['trust', ['rotate'], 'claudecluster ca rotate\n', ['people']],
     ['reissue', ['rotate', '--continue'], 'claudecluster ca rotate --continue\n', ['drop', 'done']],
-  ] as const)('at "%s" names the command that ends it, and takes no step more', async (step, argv, next, rest) => {
-    for (const late of [['n3'], []]) {
-      const { state, asked, ask, interrupted } = clusterAt(step, late);
-      const { code, err } = await interrupted(2, ...argv);
-      expect([code === 0, err(), asked]).toEqual([false, expect.stringContaining(`go on with: ${next}`), []]);
-      state.late = [];
-      expect((await ask('status')).out()).toContain(`next    ${next}`);
-      expect((await ask(...argv)).code).toBe(0);
-      expect(asked).toEqual(rest);
-    }
-  });
+  ] as const)(
+    'at "%s" prints the command that continues it and takes no further step',
+    async (step, argv, next, rest) => {
+      for (const late of [['n3'], []]) {
+        const { state, asked, ask, interrupted } = clusterAt(step, late);
+        const { code, err } = await interrupted(2, ...argv);
+        expect([code === 0, err(), asked]).toEqual([false, expect.stringContaining(`continue with: ${next}`), []]);
+        state.late = [];
+        expect((await ask('status')).out()).toContain(`next    ${next}`);
+        expect((await ask(...argv)).code).toBe(0);
+        expect(asked).toEqual(rest);
+      }
+    },
+  );
 
-  it('leaves no trust in the old ones in the file of who saw it through', async () => {
+  it('removes the old CAs from the configuration of the operator who completes it', async () => {
     const trusted = (): unknown => parse(readFileSync(config, 'utf8')).tls.ca;
     await clusterAt('trust').ask('rotate');
     expect(trusted()).toBe(`${ca.certPem}${newCa.certPem}`);
@@ -84,32 +87,29 @@ describe('a change of the CAs that was interrupted', () => {
     expect(trusted()).toBe(newCa.certPem);
   });
 
-  it('right at its end is over when somebody goes on with it, and no other one begins', async () => {
+  it('is reported as complete by --continue after its last step, and no new rotation starts', async () => {
     const { asked, ask } = clusterAt('done');
     const { code, out } = await ask('rotate', '--continue');
-    expect([code, out(), asked]).toEqual([0, expect.stringContaining('Nothing is left to do'), []]);
+    expect([code, out(), asked]).toEqual([0, expect.stringContaining('Nothing to do'), []]);
     const never = await clusterAt('never').ask('rotate', '--continue');
-    expect([never.code, never.err()]).toEqual([3, expect.stringContaining('nothing to go on with')]);
+    expect([never.code, never.err()]).toEqual([3, expect.stringContaining('no CA rotation is ready to continue')]);
   });
 
   it.each([
     [5, 0, ['people']],
     [1_000, 1, []],
-  ])(
-    'goes on when the voter that is asked does not answer %i times, for it may be starting anew',
-    async (times, code, taken) => {
-      const { state, asked, ask } = clusterAt('trust');
-      let left = times;
-      state.onLook = () => {
-        left -= 1;
-        if (left >= 0) throw unavailable;
-      };
-      const ended = await ask('rotate');
-      expect([ended.code, asked, ended.err()]).toEqual([code, taken, expect.stringContaining('may be starting anew')]);
-    },
-  );
+  ])('retries for a minute when a restarting voter fails to respond %i times', async (times, code, taken) => {
+    const { state, asked, ask } = clusterAt('trust');
+    let left = times;
+    state.onLook = () => {
+      left -= 1;
+      if (left >= 0) throw unavailable;
+    };
+    const ended = await ask('rotate');
+    expect([ended.code, asked, ended.err()]).toEqual([code, taken, expect.stringContaining('may be restarting')]);
+  });
 
-  it('between its halves says who needs a new file first', async () => {
+  it('tells operators to renew their certificates before --continue', async () => {
     expect((await clusterAt('people').ask('status')).out()).toContain('claudecluster operator renew');
   });
 
@@ -127,7 +127,7 @@ describe('a change of the CAs that was interrupted', () => {
     expect([code, asked, existsSync(join(root, 'unseen.key'))]).toEqual([4, [], false]);
   });
 
-  it('before it began keeps the key that it wrote', async () => {
+  it('does not overwrite the root key of an earlier attempt', async () => {
     const { asked, ask } = clusterAt('never');
     writeFileSync(join(root, 'ca-root.key'), 'of another one');
     const { code, err } = await ask('rotate');
@@ -136,22 +136,22 @@ describe('a change of the CAs that was interrupted', () => {
   });
 });
 
-describe('a change of the CAs is called off', () => {
-  it('while nobody was certified by the new ones, also when a node never gets ready', async () => {
+describe('ca rotate --abort', () => {
+  it('succeeds before the new CAs have issued a certificate, even if a node is never ready', async () => {
     const { asked, ask } = clusterAt('trust', ['n3']);
     const { code, out } = await ask('rotate', '--abort');
-    expect([code, out(), asked]).toEqual([0, expect.stringContaining('The CAs stay as they were'), ['done']]);
+    expect([code, out(), asked]).toEqual([0, expect.stringContaining('The CAs are unchanged'), ['done']]);
     expect((await ask('rotate', '--abort')).code).toBe(0);
     expect(asked).toEqual(['done']);
   });
 
-  it.each(['people', 'reissue', 'drop'] as const)('not at "%s"', async (step) => {
+  it.each(['people', 'reissue', 'drop'] as const)('is refused at "%s"', async (step) => {
     const { asked, ask } = clusterAt(step);
     const { code, err } = await ask('rotate', '--abort');
     expect([code, err(), asked]).toEqual([3, expect.stringContaining('claudecluster ca rotate --continue'), []]);
   });
 
-  it('and who waits for it elsewhere hears that', async () => {
+  it('fails another command that is waiting for the rotation', async () => {
     const { state, ask } = clusterAt('trust', ['n3']);
     let looks = 0;
     state.onLook = () => {
@@ -159,6 +159,6 @@ describe('a change of the CAs is called off', () => {
       if (looks === 3) state.cas = { id: 'c1', step: 'done' };
     };
     const { code, err } = await ask('rotate');
-    expect([code, err()]).toEqual([3, expect.stringContaining('called this change off')]);
+    expect([code, err()]).toEqual([3, expect.stringContaining('aborted the CA rotation')]);
   });
 });

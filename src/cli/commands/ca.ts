@@ -1,4 +1,7 @@
-/** `claudecluster ca …`: new CAs for a cluster that runs, as after the theft of a voter (docs/adr/0038). */
+/**
+ * `claudecluster ca …`: rotates the CAs of a running cluster, for example after a voter was compromised
+ * (docs/adr/0038).
+ */
 
 import { errno } from '../../base/files.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
@@ -16,22 +19,20 @@ interface RotateOptions extends GlobalOptions {
 }
 
 export const register: Register = ({ program, ctx, run }) => {
-  const ca = program.command('ca').description('the certificate authorities of the cluster');
+  const ca = program.command('ca').description('inspect and rotate the certificate authorities (CAs)');
   withGlobals(ca.command('status'))
-    .description('how far the cluster is with new ones, and which nodes it waits for')
+    .description('show the progress of a CA rotation and the nodes that it waits for')
     .addHelpText('after', examples('claudecluster ca status', 'claudecluster ca status --json'))
     .addHelpText('after', exitCodesHelp)
     .action((_: unknown, self) => run(status(ctx, optionsOf(self))));
   withGlobals(ca.command('rotate'))
-    .description(
-      'new ones in the place of all that there are, as after the theft of a voter; voters restart in turn, twice',
-    )
+    .description('replace all CAs, for example after a voter was compromised; each voter restarts twice, one at a time')
     .option(
       '--continue',
-      'people have new files: certify the nodes anew, and trust the old ones no more (default: up to there)',
+      'after all users have renewed their certificates: reissue the node certificates and remove the old CAs (default: stop before this step)',
     )
-    .option('--abort', 'call it off, as long as nobody is certified by the new ones (default: go on with it)')
-    .option('--root-key <file>', "where the new root's sealed key goes (default: ca-root.key here)")
+    .option('--abort', 'cancel the rotation; possible until the new CAs issue certificates (default: proceed)')
+    .option('--root-key <file>', 'file for the encrypted key of the new root CA (default: ./ca-root.key)')
     .addHelpText(
       'after',
       examples('claudecluster ca rotate', 'claudecluster ca rotate --continue', 'claudecluster ca rotate --abort'),
@@ -40,17 +41,17 @@ export const register: Register = ({ program, ctx, run }) => {
     .action((_: unknown, self) => run(rotate(ctx, optionsOf<RotateOptions>(self))));
 };
 
-/** What nobody but the owners of files can do, between the two commands. */
+/** The steps that users must take between `ca rotate` and `ca rotate --continue`. */
 const newFiles = [
-  'The old CAs are still trusted. Before that ends, everybody needs a new file:',
+  'The old CAs are still trusted. Renew all user certificates before you continue:',
   '  as root on each other host:       claudecluster operator renew',
-  '  whoever has a file of his own:    claudecluster operator renew --config FILE, or operator create',
+  '  for each client configuration:    claudecluster operator renew --config FILE, or operator create',
   'Then: claudecluster ca rotate --continue',
 ].join('\n');
 
 const hasNewCas = [
-  'The cluster has new CAs. What the old ones certified is good for nothing at its nodes.',
-  "Other people's files still take a host with such a certificate for a node. If a key was stolen, renew each once more:",
+  'The cluster has new CAs. Its nodes no longer accept certificates from the old CAs.',
+  'Other client configurations still trust the old CAs. If a key was stolen, renew each of them again:',
   '  claudecluster operator renew',
 ].join('\n');
 
@@ -60,7 +61,7 @@ async function status(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
     const [step, waitsFor] = [now.cas?.step ?? 'done', lateNodes(now.nodes, now.cas)];
     if (options.json) await jsonLine(ctx, { step, waitsFor });
     else {
-      const rest = waitsFor.length === 0 ? '' : `; not yet: ${waitsFor.join(', ')}`;
+      const rest = waitsFor.length === 0 ? '' : `; waiting for: ${waitsFor.join(', ')}`;
       const next = step === 'people' ? newFiles : `next    ${goesOnWith(step)}`;
       await ctx.stdout.write(`${caWords[step]}${rest}\n${step === 'done' ? '' : `${next}\n`}`);
     }
@@ -68,13 +69,13 @@ async function status(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   });
 }
 
-/** Goes on from wherever it is: whoever was interrupted asks again. */
+/** Resumes at the current step, so an interrupted command can be run again. */
 async function rotate(ctx: Context, options: RotateOptions): Promise<ExitCode> {
   if (options.abort && options.continue) throw new ClusterError('usage', 'either --continue or --abort, not both');
   if (options.continue && options.rootKey !== undefined) {
     throw new ClusterError(
       'usage',
-      '--root-key is for the first half: `ca rotate` makes the root, --continue does not',
+      '--root-key cannot be used with --continue: `ca rotate` has already created the root CA',
     );
   }
   const file = configFile(ctx, options);
@@ -91,10 +92,15 @@ async function rotate(ctx: Context, options: RotateOptions): Promise<ExitCode> {
   if (options.continue !== true) {
     if (step === 'done') await begin(ctx, file, now, options);
     else if (step !== 'trust' && step !== 'people') {
-      throw new ClusterError('refused', 'that part is done', { seen: caWords[step], next: goesOnWith(step) });
+      throw new ClusterError('refused', 'the first part of the CA rotation is already complete', {
+        seen: caWords[step],
+        next: goesOnWith(step),
+      });
     }
     if ((await walk(ctx, file, ['people'], signal, say)) === 'done') {
-      throw new ClusterError('refused', 'somebody called this change off', { next: 'claudecluster ca rotate' });
+      throw new ClusterError('refused', 'another operator aborted the CA rotation', {
+        next: 'claudecluster ca rotate',
+      });
     }
     await renewOwn();
     if (options.json) await jsonLine(ctx, { step: 'people' });
@@ -102,49 +108,49 @@ async function rotate(ctx: Context, options: RotateOptions): Promise<ExitCode> {
     return exit.done;
   }
   if (step === 'trust' || now.cas === undefined) {
-    throw new ClusterError('refused', 'there is nothing to go on with', {
+    throw new ClusterError('refused', 'no CA rotation is ready to continue', {
       seen: caWords[step],
       next: goesOnWith('trust'),
     });
   }
   if (step === 'done') return ended(ctx, options);
-  // With an old one nobody could see this through: after the next step but one the voters do not know it any more.
+  // Renew our own certificate first: two steps from here the voters reject the old one.
   if (step !== 'drop') await renewOwn();
   await walk(ctx, file, ['reissue', 'drop', 'done'], signal, say);
-  // Until now the nodes had certificates of the old ones, and this file had to trust both.
+  // Renew again to remove the old CAs from this file. It had to trust them while the nodes had old certificates.
   await renewOwn();
   if (options.json) await jsonLine(ctx, { step: 'done' });
   else await ctx.stdout.write(`${hasNewCas}\n`);
   return exit.done;
 }
 
-/** Whoever was interrupted right at the end, and asks again, must not be sent to begin anew. */
+/** An operator who repeats a command that was interrupted at the very end must not be told to start a new rotation. */
 async function ended(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   if (options.json) await jsonLine(ctx, { step: 'done' });
-  else await ctx.stdout.write('Nothing is left to do: no change of the CAs is under way.\n');
+  else await ctx.stdout.write('Nothing to do: no CA rotation is in progress.\n');
   return exit.done;
 }
 
-/** Later there is no way back: somebody may have nothing but a certificate of the new ones. */
+/** Only the first step can be aborted. After it, a user's only certificate may come from the new CAs. */
 async function callOff(ctx: Context, options: RotateOptions, step: CaStep): Promise<ExitCode> {
   if (step === 'done') return ended(ctx, options);
   if (step !== 'trust') {
-    throw new ClusterError('refused', 'it is too late to call this change off', {
+    throw new ClusterError('refused', 'it is too late to abort the CA rotation', {
       seen: caWords[step],
       next: goesOnWith(step),
     });
   }
   await withSession(ctx, options, ({ control }) => control.changeMembers({ do: 'change-cas', step: 'done' }, ctx.user));
   const lines = [
-    'The CAs stay as they were. Voters that have started anew for the new ones do so once more, one after the other.',
-    `The key of the new root (${options.rootKey ?? 'ca-root.key'}) is of no use any more: remove it.`,
+    'The CAs are unchanged. Voters that restarted for the rotation restart again, one at a time.',
+    `Delete the new root key (${options.rootKey ?? 'ca-root.key'}): it is no longer needed.`,
   ];
   if (options.json) await jsonLine(ctx, { step: 'done' });
   else await ctx.stdout.write(`${lines.join('\n')}\n`);
   return exit.done;
 }
 
-/** Makes them here: the root's key is on no host of the cluster for a moment that it need not be. */
+/** Creates the CAs on the client, so the root key never has to be on a cluster host. */
 async function begin(ctx: Context, file: string, { cluster }: ClusterStatus, options: RotateOptions): Promise<void> {
   const [
     { createAuthorities, issuingKeysOf },
@@ -163,7 +169,7 @@ async function begin(ctx: Context, file: string, { cluster }: ClusterStatus, opt
     import('node:fs'),
     import('node:path'),
   ]);
-  // For who holds the key of the CA that certified us: the voters, and nobody else.
+  // Encrypt for the CA that issued our certificate. Only the voters have its key.
   const { ca, cert } = loadTls(loadClientConfig(file).tls);
   const sealFor = caThatCertified(String(cert), String(ca));
   const made = await createAuthorities(cluster.id);
@@ -172,16 +178,17 @@ async function begin(ctx: Context, file: string, { cluster }: ClusterStatus, opt
     writeFileSync(rootKey, made.sealedRoot, { mode: 0o600, flag: 'wx' });
   } catch (cause) {
     if (errno(cause) !== 'EEXIST') rmSync(rootKey, { force: true });
-    const next = 'name another one with --root-key; one of a change that never began is of no use, and can go';
-    throw new ClusterError('usage', `cannot make ${rootKey}`, { seen: errno(cause), next }, cause);
+    const next =
+      'choose another file with --root-key, or delete this one if it is left from a rotation that never started';
+    throw new ClusterError('usage', `cannot create ${rootKey}`, { seen: errno(cause), next }, cause);
   }
-  // Said before the cluster is asked: an answer that never comes must not cost the key.
-  const keys = `The new root's key is in ${rootKey}. What opens it; keep both off the hosts:\n  ${made.recoveryKey}\n`;
+  // Print the recovery key before the request, so that a lost response cannot lose the key.
+  const keys = `The new root key is in ${rootKey}. This recovery key decrypts it. Store both outside the cluster:\n  ${made.recoveryKey}\n`;
   await deliver(ctx.stderr, keys, {
-    what: 'the recovery key of the new root',
-    undone: 'the CAs stay as they were',
+    what: 'the recovery key of the new root CA',
+    undone: 'the CAs are unchanged',
     undo: async () => rmSync(rootKey),
-    next: () => `remove ${rootKey}: it is of no use`,
+    next: () => `delete ${rootKey}: it is not needed`,
   });
   const issuing = seal(JSON.stringify(issuingKeysOf(made)), sealFor);
   await withSession(ctx, options, ({ control }) =>

@@ -4,7 +4,7 @@ import { type MemberRequest, memberRequestSchema } from '../../members/member-re
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
 describe('certs revoke', () => {
-  /** @param knows does the leader know `node/NAME` and `person/NAME`? 0.4.0 does not */
+  /** @param knows whether the leader supports `node/NAME` and `person/NAME`; 0.4.0 does not */
   const leader = (knows: boolean) => {
     const revoked: string[] = [];
     const changeMembers = async (request: MemberRequest) => {
@@ -25,12 +25,12 @@ describe('certs revoke', () => {
     return { code, revoked, err: err() };
   };
 
-  it('passes on whose certificates are meant', async () => {
+  it('passes person/NAME to the leader', async () => {
     expect(await said(true, 'person/n1')).toMatchObject({ code: 0, revoked: ['person/n1'] });
     expect((await said(true, 'n1')).err).not.toContain('does not check');
   });
 
-  it('asks a leader of 0.4.0 by a name that means the same to it, and otherwise not at all', async () => {
+  it('sends a 0.4.0 leader the plain name if it means the same, and refuses otherwise', async () => {
     expect(await said(false, 'node/n1')).toMatchObject({ code: 0, revoked: ['n1'] });
     expect(await said(false, 'person/ann')).toMatchObject({ code: 0, revoked: ['ann'] });
     const refused = { code: 3, revoked: [] };
@@ -40,7 +40,7 @@ describe('certs revoke', () => {
   });
 });
 
-it('certs renew: what a node answers moves no cursor', async () => {
+it('certs renew removes terminal control characters from the response of a node', async () => {
   const answer = JSON.stringify({ until: '2027\u001b[2J\u009b31m' });
   const session = fakeSession(
     {},
@@ -53,7 +53,7 @@ it('certs renew: what a node answers moves no cursor', async () => {
   );
   for (const json of [[], ['--json']]) {
     const { out } = await run(['certs', 'renew', 'n1', ...json], fakeWorld(session));
-    // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is looked for
+    // biome-ignore lint/suspicious/noControlCharactersInRegex: the test checks for them
     expect(out()).toMatch(/^[^\u0000-\u0009\u000b-\u001f\u007f-\u009f]+$/);
   }
 });

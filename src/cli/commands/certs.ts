@@ -1,4 +1,4 @@
-/** `claudecluster certs …`: how long the nodes' certificates are good, and new ones before their time. */
+/** `claudecluster certs …`: shows, renews and revokes certificates. */
 import type { Control } from '../../cluster/control/control-api.ts';
 import type { NodeStatusView } from '../../cluster/control/status.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -10,27 +10,25 @@ import type { MemberAnswer } from '../../members/member-request.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 export const register: Register = ({ program, ctx, run }) => {
-  const certs = program.command('certs').description('certificates of the nodes: how long they are good, and new ones');
+  const certs = program.command('certs').description('inspect, renew and revoke certificates');
   withGlobals(certs.command('status'))
-    .description('when the certificate of each node ends; nodes renew them by themselves')
+    .description("show when each node's certificate expires; nodes renew them automatically")
     .addHelpText('after', examples('claudecluster certs status', 'claudecluster certs status --json'))
     .addHelpText('after', exitCodesHelp)
     .action((_: unknown, self) => run(status(ctx, optionsOf(self))));
   withGlobals(certs.command('renew'))
-    .description('renew them now, one node after the other; nothing restarts')
-    .argument('[NODES...]', 'nodeIds, as status shows them (default: all that are there)')
+    .description('renew node certificates now, one node at a time, without a restart')
+    .argument('[NODES...]', 'node names (default: all online nodes)')
     .addHelpText('after', examples('claudecluster certs renew', 'claudecluster certs renew n2'))
     .addHelpText('after', exitCodesHelp)
     .action((nodes: string[], _: unknown, self) => run(renew(ctx, nodes, optionsOf(self))));
   withGlobals(certs.command('revoke'))
-    .description(
-      'take certificates back: in seconds they are good for nothing; a node is taken out of the cluster, too',
-    )
+    .description('revoke certificates within seconds; revoking a node also removes it from the cluster')
     .argument(
       '<WHO>',
-      "name of a person, program or node (node/NAME or person/NAME where both have it), or one certificate's fingerprint",
+      'name of a user, program or node (node/NAME or person/NAME if ambiguous), or a certificate fingerprint',
     )
-    .option('--why <text>', 'for the record (default: none)')
+    .option('--why <text>', 'reason to record (default: none)')
     .addHelpText(
       'after',
       examples("claudecluster certs revoke ann --why 'laptop lost'", 'claudecluster certs revoke n4'),
@@ -44,27 +42,25 @@ async function revoke(ctx: Context, who: string, options: GlobalOptions & { why?
     const { revoked, removed, noted = 0, unambiguous } = await askToRevoke(control, who, options.why ?? '', ctx.user);
     if (options.json) await jsonLine(ctx, { revoked, ...(removed && { removed }) });
     else {
-      const what = revoked?.fingerprint
-        ? `certificate ${revoked.fingerprint}`
-        : `every certificate of ${who} until now`;
-      const out = removed ? `, and the ${removed} is out of the cluster` : '';
+      const what = revoked?.fingerprint ? `certificate ${revoked.fingerprint}` : `every existing certificate of ${who}`;
+      const out = removed ? `, and the ${removed} was removed from the cluster` : '';
       await ctx.stdout.write(paintAll([line(`${what} is revoked${out}`)], false));
       if (removed === 'voter')
         await ctx.stderr.write(
-          'its host has the keys of the CAs still: where somebody else may have it, go on with claudecluster ca rotate\n',
+          'its host still has the CA keys; if it may be compromised, run: claudecluster ca rotate\n',
         );
       if (removed && !unambiguous && !who.includes('/'))
         await ctx.stderr.write(
-          `the release of this cluster does not check whether a person is called ${who}, too: if so, run this command once more for that person's certificates\n`,
+          `the cluster's release does not check whether a person is called ${who} as well; if so, run this command again to revoke that person's certificates\n`,
         );
       if (!removed && noted === 0)
-        await ctx.stderr.write('the cluster has no note of such a certificate: see that it is written right\n');
+        await ctx.stderr.write('the cluster has no record of such a certificate: check the spelling\n');
     }
     return exit.done;
   });
 }
 
-/** Voters of 0.4.0 know names only, and refuse `node/NAME` and `person/NAME`: then it is worked out here what a name means to them. */
+/** Voters on 0.4.0 refuse `node/NAME` and `person/NAME`. Falls back to the plain name if it means the same to them. */
 async function askToRevoke(control: Control, who: string, why: string, by: string): Promise<MemberAnswer> {
   const ask = (whom: string): Promise<MemberAnswer> => control.changeMembers({ do: 'revoke', who: whom, why }, by);
   const [, kind, name] = /^(node|person)\/(.+)$/.exec(who) ?? [];
@@ -75,13 +71,13 @@ async function askToRevoke(control: Control, who: string, why: string, by: strin
     if (asClusterError(thrown).code !== 'usage') throw thrown;
     const { nodes } = await control.status();
     const isNode = nodes.some(({ nodeId }) => nodeId === name);
-    // To them a name means the node if there is one, and otherwise everybody who ever had it.
+    // In 0.4.0 a name means the node if one exists, and otherwise every certificate ever issued to that name.
     if (isNode === (kind === 'node')) return ask(name);
     throw new ClusterError('refused', `the leader's release cannot revoke ${who} alone; nothing was revoked`, {
-      seen: isNode ? `a node is called ${name}, too` : `no node is called ${name}`,
+      seen: isNode ? `a node is also called ${name}` : `no node is called ${name}`,
       next: isNode
         ? 'revoke the certificate by its fingerprint (`claudecluster audit tail` shows the first 8 digits), or update the cluster first'
-        : '`claudecluster status` has the names of the nodes',
+        : '`claudecluster status` lists the node names',
     });
   }
 }
@@ -98,10 +94,10 @@ async function status(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
     }
     const rows = nodes.map(({ nodeId, certificate, status: is }) => [
       line(nodeId, 'bold'),
-      line(certificate?.until ?? (is === 'offline' ? 'not known while it is offline' : 'its build does not say')),
+      line(certificate?.until ?? (is === 'offline' ? 'unknown (offline)' : 'unknown (not reported by its release)')),
       line(certificate === undefined ? '-' : `${certificate.daysLeft}`),
     ]);
-    await ctx.stdout.write(paintAll(table(['NODE', 'UNTIL', 'DAYS LEFT'], rows), wantsColor(ctx)));
+    await ctx.stdout.write(paintAll(table(['NODE', 'EXPIRES', 'DAYS LEFT'], rows), wantsColor(ctx)));
     return exit.done;
   });
 }
@@ -120,16 +116,16 @@ async function renew(ctx: Context, wanted: string[], options: GlobalOptions): Pr
     for (const node of chosen) {
       const until = await renewOne(session, node, stop);
       if (options.json) await jsonLine(ctx, { nodeId: node.nodeId, until });
-      else await ctx.stdout.write(paintAll([line(`${node.nodeId} has new certificates until ${until}`)], false));
+      else await ctx.stdout.write(paintAll([line(`${node.nodeId} has new certificates, valid until ${until}`)], false));
     }
     return exit.done;
   });
 }
 
-/** For a worker that has to ask one voter after the other, ms. */
+/** Long enough for a worker that has to try each voter in turn, in ms. */
 const renewMs = 60_000;
 
-/** By the node's own verb, on its host. Throws ClusterError with what it says. */
+/** Runs `node renew` on the node. Throws ClusterError with the node's error message. */
 async function renewOne(session: Session, node: NodeStatusView, stop: AbortSignal): Promise<string> {
   const out: Uint8Array[] = [];
   const sinks = { stdout: async (chunk: Uint8Array) => void out.push(chunk), stderr: async () => undefined };
@@ -139,10 +135,10 @@ async function renewOne(session: Session, node: NodeStatusView, stop: AbortSigna
   const answer = readAnswer(said);
   if (exitCode === 0 && answer.until !== undefined) return answer.until;
   const { nodeId } = node;
-  throw new ClusterError('refused', `${nodeId} has not renewed its certificates`, {
+  throw new ClusterError('refused', `${nodeId} failed to renew its certificates`, {
     nodeId,
     seen: answer.error?.message ?? `exit code ${exitCode}`,
-    next: answer.error?.next ?? `see the log of ${nodeId}; a build before 0.4.0 cannot`,
+    next: answer.error?.next ?? `see the log of ${nodeId}; releases before 0.4.0 cannot renew certificates`,
   });
 }
 

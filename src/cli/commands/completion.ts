@@ -1,4 +1,4 @@
-/** `claudecluster completion`, and the manual page (hidden: the package brings it). */
+/** `claudecluster completion`, and the hidden `manual`, which generates the man page for the package. */
 import { ClusterError } from '../../errors.ts';
 import { exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { ownVersion } from '../../front/own-version.ts';
@@ -9,7 +9,7 @@ import { examples, type Register, withGlobals } from '../register.ts';
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('completion'))
-    .description("print a script that completes this program's commands and options; the package installs them")
+    .description('print a shell completion script')
     .argument('<SHELL>', shells.join(', '))
     .addHelpText('after', examples('source <(claudecluster completion bash)'))
     .addHelpText('after', exitCodesHelp)
@@ -18,7 +18,7 @@ export const register: Register = ({ program, ctx, run }) => {
         (async () => {
           const shell = shells.find((one) => one === given);
           if (shell === undefined) {
-            throw new ClusterError('usage', `completion ${given}: not a shell that is known`, {
+            throw new ClusterError('usage', `unsupported shell: ${given}`, {
               wanted: shells.join(', '),
             });
           }

@@ -5,9 +5,9 @@ import { examples, optionsOf, type Register, withGlobals } from '../register.ts'
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('daemon'))
-    .description("this host's node, in the foreground; started by systemd or by claudecluster supervise")
+    .description('run the node in the foreground (started by systemd or `supervise`)')
     .addHelpText('after', examples('claudecluster daemon --config /etc/claudecluster/config.yaml'))
-    .addHelpText('after', '\nSIGTERM: drains, moves the Raft leader away, stops etcd and ends within 10s.')
+    .addHelpText('after', '\nOn SIGTERM the node drains, transfers Raft leadership, stops etcd and exits within 10s.')
     .action((_, self) => run(daemon(ctx, optionsOf(self))));
 };
 

@@ -13,7 +13,7 @@ beforeAll(async () => {
   certificate = certPem;
 });
 
-/** A command whose standard output does not arrive; `revokes` is false when the cluster stops answering meanwhile. */
+/** Runs a command whose stdout cannot be written. `revokes` is false when the cluster stops responding meanwhile. */
 async function undelivered(argv: string[], { revokes = true, readerGone = false } = {}) {
   const asked: MemberRequest[] = [];
   const session = fakeSession({
@@ -29,7 +29,7 @@ async function undelivered(argv: string[], { revokes = true, readerGone = false 
 }
 
 describe('a secret that was not delivered', () => {
-  it('is revoked: a certificate, also when the program that should have read it has ended', async () => {
+  it('is revoked: a certificate, even if the reader closed the pipe', async () => {
     for (const readerGone of [false, true]) {
       const { code, err, last } = await undelivered(['operator', 'create', 'ann'], { readerGone });
       expect(code).not.toBe(0);
@@ -72,7 +72,7 @@ describe('a secret that was not delivered', () => {
     }
   });
 
-  it('is named when it cannot be revoked, with the command that does', async () => {
+  it('is reported with the revoke command when automatic revocation fails', async () => {
     const { code, err } = await undelivered(['operator', 'create', 'ann'], { revokes: false });
     expect(code).not.toBe(0);
     expect(err).toContain(`claudecluster certs revoke ${fingerprint(certificate)}`);

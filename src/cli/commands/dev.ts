@@ -1,4 +1,4 @@
-/** `claudecluster dev …`: a cluster on this machine. */
+/** `claudecluster dev …`: runs a development cluster on this machine. */
 import { Option } from 'commander';
 import { shellWord } from '../../base/shell.ts';
 import { ClusterError } from '../../errors.ts';
@@ -23,25 +23,27 @@ interface DownOptions extends GlobalOptions {
   purge?: boolean;
 }
 
-/** etcd's own advice: more voters make every write slower and nothing safer. */
+/** The limit that etcd recommends: more voters slow down every write without adding safety. */
 const mostVoters = 7;
 
 export const register: Register = ({ program, ctx, run }) => {
-  const dev = program.command('dev').description('a throw-away cluster on this machine, with certificates of its own');
+  const dev = program.command('dev').description('run a local development cluster');
   withGlobals(dev.command('up'))
-    .description('make it if there is none in DIR, start it, wait until every node is healthy')
-    .option('--nodes <count>', 'voters, each with an etcd member of its own (default 3)')
-    .option('--workers <count>', 'nodes beside them that do not vote (default 0)')
-    .option('--dir <dir>', 'where it lives (default ./.claudecluster-dev)')
-    .option('--heartbeat <duration>', 'between two heartbeats of a node (default 5s)')
-    .addOption(new Option('--certificate-life <duration>', 'of the nodes, for tests of their renewal').hideHelp())
-    .option('--release <dir>', 'build that the nodes begin with (default: this one, or ./dist)')
+    .description('create the cluster if needed, start it and wait until all nodes are healthy')
+    .option('--nodes <count>', 'number of voters, each with its own etcd member (default: 3)')
+    .option('--workers <count>', 'number of workers (default: 0)')
+    .option('--dir <dir>', 'cluster directory (default: ./.claudecluster-dev)')
+    .option('--heartbeat <duration>', 'heartbeat interval (default: 5s)')
+    .addOption(
+      new Option('--certificate-life <duration>', 'lifetime of node certificates, for renewal tests').hideHelp(),
+    )
+    .option('--release <dir>', 'build that the nodes start with (default: this build, or ./dist)')
     .option(
       '--etcd <file>',
-      "the voters' `etcd` section, YAML: for one that runs already (default: members of their own)",
+      "YAML file with the voters' `etcd` section, to use an external etcd (default: each voter runs a member)",
     )
-    .option('--timeout <duration>', 'for all nodes to be healthy (default 60s)')
-    .option('--detach', 'leave it running in the background (default: stay, show the logs, stop it on Ctrl-C)')
+    .option('--timeout <duration>', 'how long to wait for all nodes to become healthy (default: 60s)')
+    .option('--detach', 'run in the background (default: stream the logs and stop on Ctrl-C)')
     .addHelpText(
       'after',
       examples('claudecluster dev up', 'claudecluster dev up --nodes 5 --heartbeat 1s --detach --json'),
@@ -49,9 +51,9 @@ export const register: Register = ({ program, ctx, run }) => {
     .addHelpText('after', exitCodesHelp)
     .action((_, self) => run(up(ctx, optionsOf<UpOptions>(self))));
   withGlobals(dev.command('down'))
-    .description('stop it; its data stays, and dev up starts it again')
-    .option('--dir <dir>', 'where it lives (default ./.claudecluster-dev)')
-    .option('--purge', 'remove the directory, too (default: keep it)')
+    .description('stop the cluster and keep its data for the next `dev up`')
+    .option('--dir <dir>', 'cluster directory (default: ./.claudecluster-dev)')
+    .option('--purge', 'also delete the cluster directory (default: keep it)')
     .addHelpText('after', examples('claudecluster dev down', 'claudecluster dev down --purge --dir /tmp/c1'))
     .addHelpText('after', exitCodesHelp)
     .action((_, self) => run(down(ctx, optionsOf<DownOptions>(self))));
@@ -63,7 +65,7 @@ export async function up(ctx: Context, options: UpOptions): Promise<ExitCode> {
     throw new ClusterError('usage', '--nodes: too many voters', {
       seen: `${voters}`,
       wanted: `at most ${mostVoters}`,
-      next: 'use --workers for more',
+      next: 'use --workers for additional nodes',
     });
   }
   const workers = options.workers === undefined ? undefined : parseCount(options.workers, '--workers', 0);
@@ -95,13 +97,15 @@ export async function up(ctx: Context, options: UpOptions): Promise<ExitCode> {
     await ctx.stdout.write(
       `${cluster.nodes.length} nodes are healthy in ${dir}\n${names}\n` +
         `  export CLAUDECLUSTER_CONFIG=${shellWord(config)}\n  claudecluster status\n` +
-        (options.detach ? `  claudecluster dev down --dir ${shellWord(dir)}\n` : '  Ctrl-C stops it\n'),
+        (options.detach
+          ? `  claudecluster dev down --dir ${shellWord(dir)}\n`
+          : '  Press Ctrl-C to stop the cluster.\n'),
     );
   }
   return options.detach ? exit.done : inForeground(ctx, dir, signal);
 }
 
-/** What is wrong in it the daemons say, as of any configuration. */
+/** The daemons validate the content, as they do for any configuration. */
 async function readSection(file: string): Promise<object> {
   const [{ readWritten }, { parseSettings }] = await Promise.all([
     import('../../base/written-text.ts'),
@@ -127,14 +131,14 @@ async function inForeground(ctx: Context, dir: string, signal: AbortSignal): Pro
 }
 
 export async function down(ctx: Context, options: DownOptions): Promise<ExitCode> {
-  // Half-stopped is worse than a second's patience.
+  // Ignore interrupts: stopping takes about a second, and a half-stopped cluster is worse than the wait.
   ctx.interrupts('ignore');
   const [{ devDir }, { devDown }] = await Promise.all([import('../dev/place.ts'), import('../dev/down.ts')]);
   const dir = devDir(ctx, options.dir);
   const done = await devDown(ctx, dir, options.purge === true);
   const what = done.nodes === 0 && !done.purged ? 'no cluster' : `${done.nodes} nodes are stopped`;
   if (options.json) await jsonLine(ctx, { dir, ...done });
-  else await ctx.stdout.write(`${what} in ${dir}${done.purged ? ', which is removed' : ''}\n`);
-  for (const process of done.ended) await ctx.stderr.write(`had to be ended: ${process}\n`);
+  else await ctx.stdout.write(`${what} in ${dir}${done.purged ? '; the directory was deleted' : ''}\n`);
+  for (const process of done.ended) await ctx.stderr.write(`killed leftover process: ${process}\n`);
   return exit.done;
 }

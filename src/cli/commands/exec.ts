@@ -14,19 +14,19 @@ interface ExecOptions extends GlobalOptions {
   env?: string[];
 }
 
-/** As timeout(1) has it. */
+/** The exit code of timeout(1). */
 const timedOutExit = 124;
-/** As a shell has it: 128 + SIGINT. */
+/** The shell convention: 128 + SIGINT. */
 const interruptedExit = 130;
 
 export const register: Register = ({ program, ctx, run }) => {
   withVia(withGlobals(program.command('exec')))
-    .description('run a command on a node; both outputs come as they are written')
-    .argument('<NODE>', 'nodeId, as status shows it')
-    .argument('<CMD...>', 'after --: the program and its arguments; no shell looks at them')
-    .option('--timeout <duration>', 'the whole process group is killed after this time (default 10m)')
+    .description('run a command on a node and stream its output')
+    .argument('<NODE>', 'node name, as shown by `status`')
+    .argument('<CMD...>', 'program and arguments, after --; no shell interprets them')
+    .option('--timeout <duration>', "kill the command's process group after this time (default: 10m)")
     .option('--cwd <dir>', "working directory (default: the node's base directory)")
-    .option('--env <name=value...>', "added to the node's own environment (default: nothing)")
+    .option('--env <name=value...>', "variables to add to the node's environment (default: none)")
     .addHelpText(
       'after',
       examples(
@@ -37,8 +37,8 @@ export const register: Register = ({ program, ctx, run }) => {
     .addHelpText(
       'after',
       `
-Exit codes: the command's own; 128 + n when signal n ended it; 124 at the timeout; 130 after Ctrl-C, which ends it.
-            When it could not be run, or its end is not known: 1, 2 or 3, with the reason on stderr.`,
+Exit codes: the command's exit code; 128 + n if signal n killed it; 124 on timeout; 130 if Ctrl-C stopped it.
+If the command could not start or its result is unknown: 1, 2 or 3, with the reason on stderr.`,
     )
     .action((node: string, argv: string[], _: unknown, self) =>
       run(exec(ctx, node, argv, optionsOf<ExecOptions>(self))),
@@ -55,7 +55,7 @@ export async function exec(ctx: Context, nodeId: string, argv: string[], options
     try {
       return await (options.json ? execJson : execPlain)(ctx, session, node, task, stop);
     } catch (thrown) {
-      // The call is cut off with the one who made it, and the node ends the command: that is what was asked for.
+      // Ctrl-C cancels the call and the node stops the command, which is what the user wanted.
       if (!stop.aborted) throw thrown;
       if (options.json) await jsonLine(ctx, { error: asClusterError(thrown) });
       return interruptedExit;
@@ -75,7 +75,7 @@ async function execPlain(
     stderr: (chunk: Uint8Array) => ctx.stderr.write(chunk),
   };
   const end = await session.exec(node, task, sinks, stop);
-  if (end.timedOut) await ctx.stderr.write(`claudecluster: ended after ${task.timeoutMs} ms (--timeout)\n`);
+  if (end.timedOut) await ctx.stderr.write(`claudecluster: timed out after ${task.timeoutMs} ms (--timeout)\n`);
   return stop.aborted ? interruptedExit : exitOfTask(end);
 }
 
@@ -110,7 +110,7 @@ async function nodeOf(session: Session, nodeId: string): Promise<NodePlace> {
   if (node) return node;
   throw new ClusterError('not-found', `no node is called ${nodeId}`, {
     seen: nodes.map((each) => each.nodeId).join(', '),
-    wanted: 'a nodeId of this cluster',
+    wanted: 'the name of a node in this cluster',
     next: 'claudecluster status',
   });
 }
@@ -119,7 +119,7 @@ function environmentOf(pairs: string[]): Record<string, string> {
   const env: Record<string, string> = {};
   for (const pair of pairs) {
     const at = pair.indexOf('=');
-    if (at < 1) throw new ClusterError('usage', '--env: not a pair', { seen: pair, wanted: 'NAME=value' });
+    if (at < 1) throw new ClusterError('usage', '--env: invalid format', { seen: pair, wanted: 'NAME=value' });
     env[pair.slice(0, at)] = pair.slice(at + 1);
   }
   return env;

@@ -1,4 +1,4 @@
-/** `claudecluster init`: the first node of a new cluster, on this host. */
+/** `claudecluster init`: creates a cluster with this host as its first node. */
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Context, deliver, type GlobalOptions } from '../../front/context.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
@@ -10,15 +10,15 @@ interface InitOptions extends GlobalOptions {
   cluster?: string;
 }
 
-/** For the first start of etcd and the daemon on a slow host, ms. */
+/** Long enough for the first start of etcd and the daemon on a slow host, in ms. */
 const startMs = 120_000;
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('init'))
-    .description('found a cluster with this host as its first voter; as root, once')
-    .requiredOption('--advertise <address>', 'IP address or name that the other hosts reach this one by (required)')
-    .option('--node <name>', "the node's name (default: the host's)")
-    .option('--cluster <id>', "the cluster's name, as in its certificates (default: made up)")
+    .description('create a cluster with this host as its first voter (requires root)')
+    .requiredOption('--advertise <address>', 'IP address or DNS name at which other hosts reach this host (required)')
+    .option('--node <name>', 'node name (default: the hostname)')
+    .option('--cluster <id>', 'cluster ID, used in its certificates (default: generated)')
     .addHelpText('after', examples('claudecluster init --advertise 10.0.0.1'))
     .addHelpText('after', exitCodesHelp)
     .action((_: unknown, self) => run(init(ctx, optionsOf<InitOptions>(self))));
@@ -57,14 +57,14 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
   await checkHost(places, systemctl);
   await checkEtcd();
   const clusterId = options.cluster ?? `cluster-${ctx.clock.randomId(4)}`;
-  await say(`making the certificates of ${clusterId}`);
+  await say(`creating certificates for ${clusterId}`);
   const { files, sealedRoot, recoveryKey } = await foundCluster(clusterId, addresses, {
     lifeMs: certificateLifeSet(places),
   });
   const { nodeId } = addresses;
   const rootKey = join(dirname(places.operatorConfig), 'root.key');
   let token: string;
-  // From the first file on: whoever interrupts this has it undone, and does not interrupt that.
+  // From the first file on, an interrupt undoes the setup. A second interrupt must not stop that cleanup.
   ctx.interrupts('ignore');
   const isFounded = markFounding(places);
   try {
@@ -72,45 +72,45 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
     writeFileSync(rootKey, sealedRoot, { mode: 0o600 });
     await say(`starting ${daemonUnit}`);
     await systemctl(['enable', '--quiet', daemonUnit]);
-    // Its first start may take longer than systemd is waited for.
+    // The first start may take longer than the timeout for systemctl.
     await systemctl(['restart', '--no-block', daemonUnit]);
     await untilPart(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs });
     const session = await ctx.connect(places.operatorConfig);
     const wish = { do: 'create-token', role: 'voter', uses: 2, ttlMs: 3_600_000 } as const;
     ({ token = '' } = await session.control.changeMembers(wish, ctx.user).finally(() => session.close()));
   } catch (thrown) {
-    // Nobody has joined, and nobody has seen its keys: half a founding would only be in the way of the next one.
+    // No host has joined and the keys were never shown. A partial cluster would only block the next attempt.
     const isUndone = await unmake(places, ctx.clock).then(
       () => true,
       () => false,
     );
     const { code, message, detail } = asClusterError(thrown);
     const next = isUndone
-      ? 'see journalctl -u claudecluster, and call it again: this host is no node, as before'
-      : 'see journalctl -u claudecluster; what was made could not all be removed: apt purge claudecluster, and install it again';
-    throw new ClusterError(code, `no cluster was founded: ${message}`, { ...detail, next }, thrown);
+      ? 'all changes to this host were undone; check `journalctl -u claudecluster`, then try again'
+      : 'the cleanup failed; check `journalctl -u claudecluster`, then run `apt purge claudecluster` and reinstall the package';
+    throw new ClusterError(code, `no cluster was created: ${message}`, { ...detail, next }, thrown);
   }
-  // Before anybody sees the keys: who has them has a cluster, which nothing may take from him.
+  // Mark the cluster as complete before the keys are shown, so that no later cleanup removes a cluster in use.
   isFounded();
   const command = `claudecluster join ${options.advertise} --token-file -`;
   const text = [
     `${nodeId} is the first voter of ${clusterId}.`,
     '',
-    'On two more hosts, within an hour, with this token on standard input:',
+    'Within an hour, run this on two more hosts and enter the token:',
     `  ${command}`,
     `  ${token}`,
     '',
-    "The recovery key opens the cluster's root key. Keep both off these hosts; they are not needed day to day:",
+    'The recovery key decrypts the root key. Store both outside the cluster; daily operation does not need them:',
     `  ${recoveryKey}`,
     `  ${rootKey}`,
   ].join('\n');
   const document = { clusterId, nodeId, address: addresses.node, token, recoveryKey, rootKey };
-  // Nobody could ever open the root's key of a cluster whose recovery key was lost here.
+  // If the recovery key is lost here, the root key can never be decrypted.
   await deliver(ctx.stdout, `${options.json ? JSON.stringify(document) : text}\n`, {
     what: `the recovery key of ${clusterId}`,
-    undone: 'no cluster was founded, and this host is no node, as before',
+    undone: 'no cluster was created, and all changes to this host were undone',
     undo: () => unmake(places, ctx.clock),
-    next: () => 'apt purge claudecluster, and install it again',
+    next: () => 'run `apt purge claudecluster` and reinstall the package',
   });
   return exit.done;
 }

@@ -1,5 +1,6 @@
-/** `claudecluster join`: this host becomes a node of a cluster that runs. */
+/** `claudecluster join`: makes this host a node of a running cluster. */
 import { existsSync } from 'node:fs';
+import { Option } from 'commander';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine } from '../../front/context.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
@@ -10,26 +11,37 @@ interface JoinOptions extends GlobalOptions {
   tokenFile: string;
   advertise?: string;
   node?: string;
-  anew?: boolean;
+  rejoin?: boolean;
 }
 
-/** A voter learns first, which takes at least one look of the leader; after five minutes without progress it is given up, ms. */
+/**
+ * Start timeout, in ms. A voter begins as an etcd learner for at least one poll of the leader, which gives up after
+ * five minutes without progress.
+ */
 const startMs = 360_000;
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('join'))
-    .description('make this host a node of a running cluster, with a token that says as what; as root, once')
-    .argument('<HOST>', 'a voter of the cluster: address or name, with :port where it is not the usual one')
-    .requiredOption('--token-file <file>', 'file with the token, - for standard input (required)')
-    .option('--advertise <address>', 'what the others reach this host by (default: the address that leads to HOST)')
-    .option('--node <name>', "the node's name (default: the host's)")
-    .option(
-      '--anew',
-      'this host was of the cluster before `recover` founded it anew: what it has of that is put aside (default: it is no node yet)',
+    .description('join this host to an existing cluster (requires root)')
+    .argument('<HOST>', 'address or DNS name of a voter, with :port if it is not the default')
+    .requiredOption(
+      '--token-file <file>',
+      'file with the join token, or - for standard input; the token sets the role (required)',
     )
+    .option(
+      '--advertise <address>',
+      'address at which other hosts reach this host (default: the local address that routes to HOST)',
+    )
+    .option('--node <name>', 'node name (default: the hostname)')
+    .option(
+      '--rejoin',
+      "rejoin after `recover`, and move this node's old data aside (default: the host must not be a node)",
+    )
+    // The former name was released and keeps working (P11).
+    .addOption(new Option('--anew').implies({ rejoin: true }).hideHelp())
     .addHelpText(
       'after',
-      examples('claudecluster join 10.0.0.1 --token-file -', 'claudecluster join 10.0.0.1 --anew --token-file -'),
+      examples('claudecluster join 10.0.0.1 --token-file -', 'claudecluster join 10.0.0.1 --rejoin --token-file -'),
     )
     .addHelpText('after', exitCodesHelp)
     .action((host: string, _: unknown, self) => run(join(ctx, host, optionsOf<JoinOptions>(self))));
@@ -63,7 +75,7 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
   const places = hostPlaces();
   const at = joinAddress(host);
   const say = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
-  const isNode = options.anew === true && existsSync(places.nodeConfig);
+  const isNode = options.rejoin === true && existsSync(places.nodeConfig);
   needRoot();
   if (options.advertise !== undefined) await checkOwnAddress(options.advertise, say);
   const token = await readGiven(ctx, { what: 'token', flag: '--token-file', file: options.tokenFile });
@@ -72,7 +84,7 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
   const again = ended !== null;
   if (!isNode) await checkHost(places, systemctl, again);
   const version = await ownVersion(ctx.bundle);
-  if (version === null) throw new ClusterError('release-invalid', 'this program has no version.json beside it');
+  if (version === null) throw new ClusterError('release-invalid', 'version.json is missing beside this program');
   const etcd = await checkEtcd().catch((thrown: unknown) => asClusterError(thrown));
   const former = isNode
     ? await (await import('../host/leave-former.ts')).leaveFormer(ctx, places, { at, token })
@@ -84,11 +96,11 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
   const { nodeId } = addresses;
   const untilNextTry = waitForApproval(ctx, nodeId, say);
   const files = await askToJoin({ at, token, addresses, version, isWorker: again, etcd, untilNextTry });
-  await say(`${nodeId} was let in as a ${files.role}`);
+  await say(`${nodeId} was admitted as a ${files.role}`);
   writeNodeFiles(places, ownerNamed(daemonUser), files, again);
   await say(`starting ${daemonUnit}`);
   await systemctl(['enable', '--quiet', daemonUnit]);
-  // One that runs has the certificate that ended.
+  // Restart, because a running daemon still uses the expired certificate.
   await systemctl(['restart', '--no-block', daemonUnit]);
   await untilPart(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs });
   const { clusterId } = files.trust;
@@ -97,7 +109,7 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
   return exit.done;
 }
 
-/** Between two looks whether an operator has approved this host, ms. */
+/** Poll interval while this host waits for approval, in ms. */
 const approvalLookMs = 2_000;
 
 function waitForApproval(ctx: Context, nodeId: string, say: (text: string) => Promise<void>): () => Promise<void> {
@@ -105,11 +117,11 @@ function waitForApproval(ctx: Context, nodeId: string, say: (text: string) => Pr
   let said = false;
   return async () => {
     if (!said)
-      await say(`waiting for an operator, as long as the token is good: claudecluster nodes approve ${nodeId}`);
+      await say(`waiting for an operator to run this before the token expires: claudecluster nodes approve ${nodeId}`);
     said = true;
     await ctx.clock.sleep(approvalLookMs, signal);
     if (!signal.aborted) return;
-    const next = `join again, after: claudecluster nodes remove ${nodeId}`;
-    throw new ClusterError('refused', `nobody has approved ${nodeId}`, { nodeId, next });
+    const next = `run \`claudecluster nodes remove ${nodeId}\`, then join again`;
+    throw new ClusterError('refused', `interrupted before ${nodeId} was approved`, { nodeId, next });
   };
 }

@@ -1,4 +1,4 @@
-/** Keys and signatures as people make them: files in a directory that is on no host. */
+/** Tests signing keys and signatures as users create them: as files on a machine outside the cluster. */
 import { chmodSync, existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -20,32 +20,38 @@ const cli = async (...argv: string[]): Promise<{ code: number; said: Record<stri
 };
 const key = (...names: string[]): string[] => names.flatMap((name) => ['--key', `${name}.key`]);
 
-it('keys are made once, private, and a build is signed by one person after the other', async () => {
-  expect(await cli('keys', 'init', 'ann', 'bob', 'cid')).toMatchObject({ code: 0, said: { version: 1, threshold: 2 } });
-  expect(statSync(join(dir, 'ann.key')).mode & 0o777).toBe(0o600);
-  const before = readFileSync(join(dir, 'keys.json'), 'utf8');
-  expect(before).not.toContain('PRIVATE');
-  expect((await cli('keys', 'init', 'dee')).code).toBe(2);
-  expect(readFileSync(join(dir, 'keys.json'), 'utf8')).toBe(before);
+it.each(['releases', 'release'])(
+  '`%s sign` adds signatures from private keys until the build verifies',
+  async (group) => {
+    expect(await cli('keys', 'init', 'ann', 'bob', 'cid')).toMatchObject({
+      code: 0,
+      said: { version: 1, threshold: 2 },
+    });
+    expect(statSync(join(dir, 'ann.key')).mode & 0o777).toBe(0o600);
+    const before = readFileSync(join(dir, 'keys.json'), 'utf8');
+    expect(before).not.toContain('PRIVATE');
+    expect((await cli('keys', 'init', 'dee')).code).toBe(2);
+    expect(readFileSync(join(dir, 'keys.json'), 'utf8')).toBe(before);
 
-  const buildHash = await makeRelease(join(dir, 'dist'));
-  chmodSync(join(dir, 'dist/version.json'), 0o444);
-  expect(await cli('release', 'verify', 'dist')).toMatchObject({ code: 3 });
-  expect(await cli('release', 'sign', 'dist', ...key('ann'))).toMatchObject({
-    code: 0,
-    said: { buildHash, missing: 1 },
-  });
-  expect(await cli('release', 'verify', 'dist')).toMatchObject({ code: 3 });
-  expect(await cli('release', 'sign', 'dist', ...key('cid'))).toMatchObject({
-    said: { signedBy: ['ann', 'cid'], missing: 0 },
-  });
-  expect(await cli('release', 'verify', 'dist')).toMatchObject({
-    code: 0,
-    said: { buildHash, signedBy: ['ann', 'cid'] },
-  });
-});
+    const buildHash = await makeRelease(join(dir, 'dist'));
+    chmodSync(join(dir, 'dist/version.json'), 0o444);
+    expect(await cli(group, 'verify', 'dist')).toMatchObject({ code: 3 });
+    expect(await cli(group, 'sign', 'dist', ...key('ann'))).toMatchObject({
+      code: 0,
+      said: { buildHash, missing: 1 },
+    });
+    expect(await cli(group, 'verify', 'dist')).toMatchObject({ code: 3 });
+    expect(await cli(group, 'sign', 'dist', ...key('cid'))).toMatchObject({
+      said: { signedBy: ['ann', 'cid'], missing: 0 },
+    });
+    expect(await cli(group, 'verify', 'dist')).toMatchObject({
+      code: 0,
+      said: { buildHash, signedBy: ['ann', 'cid'] },
+    });
+  },
+);
 
-it('keys are added, changed and taken back by as many as must sign, and builds are revoked', async () => {
+it('adding, rotating or revoking a signing key, or revoking a build, needs the threshold of signatures', async () => {
   await cli('keys', 'init', 'ann', 'bob', '--threshold', '2');
   const added = await cli('keys', 'add', 'cid', ...key('ann'));
   expect(added).toMatchObject({ code: 0, said: { version: 1, waiting: { version: 2, wanted: ['1 of bob'] } } });
@@ -63,22 +69,22 @@ it('keys are added, changed and taken back by as many as must sign, and builds a
     keys: ['ann-2', 'cid'],
   });
   const buildHash = await makeRelease(join(dir, 'dist'));
-  await cli('release', 'sign', 'dist', ...key('ann-2', 'cid'));
-  expect((await cli('release', 'verify', 'dist')).code).toBe(0);
+  await cli('releases', 'sign', 'dist', ...key('ann-2', 'cid'));
+  expect((await cli('releases', 'verify', 'dist')).code).toBe(0);
   expect((await cli('keys', 'revoke', buildHash, ...key('ann-2', 'cid'))).said).toMatchObject({
     version: 5,
     revoked: [buildHash],
   });
-  expect((await cli('release', 'verify', 'dist')).code).toBe(3);
-  expect((await cli('release', 'sign', 'dist', ...key('bob'))).code).toBe(2);
+  expect((await cli('releases', 'verify', 'dist')).code).toBe(3);
+  expect((await cli('releases', 'sign', 'dist', ...key('bob'))).code).toBe(2);
 });
 
-it('a name that would lead elsewhere makes no file', async () => {
+it('keys init refuses a name that is a path', async () => {
   expect((await cli('keys', 'init', '../ann')).code).toBe(2);
   expect(existsSync(join(dir, '../ann.key'))).toBe(false);
 });
 
-it('no key is made or used on a host of a cluster', () => {
+it('signing keys cannot be created or used on a cluster host', () => {
   const nodeConfig = join(dir, 'config.yaml');
   expect(() => needOffline({ nodeConfig })).not.toThrow();
   writeFileSync(nodeConfig, '');

@@ -1,4 +1,4 @@
-/** `claudecluster keys …`: who signs releases, and whom a node believes. Their words and options; what each does is in ../keys.ts. */
+/** `claudecluster keys …`: manages the keys that sign releases, and the keys that a node trusts. */
 import type { Command } from 'commander';
 import { exitCodesHelp } from '../../front/exit-codes.ts';
 import type { KeyOptions } from '../key-files.ts';
@@ -8,24 +8,24 @@ import { withKeys } from '../with-keys.ts';
 
 export const register: Register = (registration) => {
   const { program, ctx, run } = registration;
-  const keys = program
-    .command('keys')
-    .description('keys that sign releases, kept off the hosts; and what a node trusts');
+  const keys = program.command('keys').description('manage the keys that sign releases');
   withThreshold(withKeys(keys.command('init'), false))
-    .description('make a key for each person, and keys.json, which names them')
-    .argument('<NAME...>', 'whose keys: each gets a file NAME.key beside keys.json')
+    .description('create a private key for each signer, and keys.json with the public keys; run outside the cluster')
+    .argument('<NAME...>', 'signer names; each key is written to NAME.key beside keys.json')
     .addHelpText('after', examples('claudecluster keys init ann bob cid --threshold 2'))
     .addHelpText('after', exitCodesHelp)
     .action((names: string[], _: unknown, self) => run(init(ctx, names, optionsOf<ChangeOptions>(self))));
   registerChanges(keys, registration);
   withKeys(keys.command('sign'))
-    .description('sign the version of keys.json that waits: for keys that are with several people')
+    .description('sign the pending version of keys.json, when several people hold the keys')
     .addHelpText('after', examples('claudecluster keys sign --key bob.key'))
     .addHelpText('after', exitCodesHelp)
     .action((_: unknown, self) => run(sign(ctx, optionsOf<KeyOptions>(self))));
   withGlobals(keys.command('trust'))
-    .description('have this node believe these keys: as root, on every host; later versions come with signed releases')
-    .argument('<FILE>', 'keys.json, which holds no secret')
+    .description(
+      'make this node trust the keys; run as root on every host (later versions arrive with signed releases)',
+    )
+    .argument('<FILE>', 'path to keys.json, which contains only public keys')
     .addHelpText('after', examples('claudecluster keys trust keys.json'))
     .addHelpText('after', exitCodesHelp)
     .action((file: string, _: unknown, self) => run(trust(ctx, { ...optionsOf<KeyOptions>(self), keys: file })));
@@ -34,7 +34,7 @@ export const register: Register = (registration) => {
 function withThreshold(command: Command): Command {
   return command.option(
     '--threshold <count>',
-    'so many must sign from now on (default: as before; at first more than half)',
+    'number of signatures required (default: unchanged; initially a majority)',
   );
 }
 
@@ -56,20 +56,20 @@ function registerChanges(keys: Command, { ctx, run }: Registration): void {
         return run(alter(ctx, optionsOf<ChangeOptions>(self), change(self.args)));
       });
   };
-  const fresh: [string, string] = ['<NAME>', 'whose key: it gets a file NAME.key beside keys.json'];
-  add('add', 'one more key', 'claudecluster keys add dee --key ann.key --key bob.key', [fresh], addKey);
+  const fresh: [string, string] = ['<NAME>', 'signer name; the key is written to NAME.key beside keys.json'];
+  add('add', 'add a signing key', 'claudecluster keys add dee --key ann.key --key bob.key', [fresh], addKey);
   add(
     'rotate',
-    'a new key in the place of an old one',
+    'replace a signing key with a new one',
     'claudecluster keys rotate ann ann-2 --key ann.key --key bob.key',
-    [['<OLD>', 'name of the key that goes'], fresh],
+    [['<OLD>', 'name of the key to replace'], fresh],
     rotateKey,
   );
   add(
     'revoke',
-    'take back a key, or a build that must run nowhere any more',
+    'revoke a signing key, or a build that must no longer run',
     'claudecluster keys revoke ann --key bob.key --key cid.key',
-    [['<KEY|HASH>', 'name of a key, or a whole buildHash']],
+    [['<KEY|HASH>', 'key name, or full build hash']],
     revoke,
   );
 }

@@ -4,14 +4,14 @@ import { fakeRecord, fakeStatus } from '../../front/testing/documents.ts';
 import { fakeWorld } from '../../front/testing/world.ts';
 import { costOfLeaving, isDispensable, mayLeave, refuseAmidUpdate } from './leave.ts';
 
-it('nobody leaves amid an update, nor amid a trial', () => {
+it('leave is refused during an update or a trial', () => {
   const running = fakeStatus({ update: fakeRecord({ outcome: null }) });
   expect(() => refuseAmidUpdate(fakeStatus(), 'n1', false)).not.toThrow();
-  expect(() => refuseAmidUpdate(running, 'n1', false)).toThrow('u-1 runs');
+  expect(() => refuseAmidUpdate(running, 'n1', false)).toThrow('u-1 is running');
   expect(() => refuseAmidUpdate(fakeStatus(), 'n1', true)).toThrow('n1 is on trial');
 });
 
-it('a voter stops before its vote is gone only where the others have a quorum without it (P1)', () => {
+it('a leaving voter stops before its removal only if the other voters keep the quorum (P1)', () => {
   const status = fakeStatus();
   expect(isDispensable(status, 'n1')).toBe(true);
   const [, , n3] = status.nodes;
@@ -19,10 +19,10 @@ it('a voter stops before its vote is gone only where the others have a quorum wi
   expect(isDispensable(status, 'n1')).toBe(false);
 });
 
-describe('a voter that leaves few others', () => {
+describe('leave with fewer than three remaining voters', () => {
   const { nodes } = fakeStatus();
 
-  it('hears what the cluster can no longer stand, and how to avoid it', () => {
+  it('warns about the lost fault tolerance and explains how to avoid it', () => {
     const pair = { nodes: nodes.slice(0, 2) };
     expect(costOfLeaving(pair, 'n1')).toMatch(
       /^n2 will be the only voter\..*\n.*on n2:\n {2}claudecluster token create/s,
@@ -32,11 +32,11 @@ describe('a voter that leaves few others', () => {
     const more = [...nodes, { ...n1, nodeId: 'n4' }];
     expect(costOfLeaving({ nodes: more }, 'n1')).toBeNull();
     expect(costOfLeaving({ nodes: [...pair.nodes, { ...n1, nodeId: 'w1', role: 'worker' }] }, 'w1')).toBeNull();
-    // Refused with words of its own.
+    // The last voter is refused with a separate error.
     expect(costOfLeaving({ nodes: [n1] }, 'n1')).toBeNull();
   });
 
-  it('is asked on a terminal; a script is warned and goes on', async () => {
+  it('asks for confirmation on a terminal, and only warns in a script', async () => {
     const asked = async (change: Partial<Context>, options = {}) => {
       const { ctx, err } = fakeWorld(undefined, change);
       return [await mayLeave(ctx, 'a risk', options), err()];

@@ -1,4 +1,4 @@
-/** `claudecluster leave`: this host stops being a node, while the others go on. */
+/** `claudecluster leave`: removes this host from a cluster that keeps running. */
 import { existsSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { hostAndPort } from '../../base/address.ts';
@@ -15,10 +15,10 @@ interface LeaveOptions extends GlobalOptions {
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('leave'))
-    .description('take this host out of its cluster: it drains, stops, and gives its vote and name back; as root')
+    .description('drain this node and remove it from the cluster (requires root)')
     .option(
       '--yes',
-      'leave without a question, whatever it costs (default: ask on a terminal if no voter may fail then)',
+      'skip the confirmation (default: ask on a terminal if the cluster could no longer tolerate a voter failure)',
     )
     .addHelpText('after', examples('claudecluster leave'))
     .addHelpText('after', exitCodesHelp)
@@ -33,7 +33,7 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
   ]);
   const places = hostPlaces();
   if (!existsSync(places.nodeConfig)) {
-    throw new ClusterError('refused', 'this host is no node', { seen: `no ${places.nodeConfig}` });
+    throw new ClusterError('refused', 'this host is not a node', { seen: `no ${places.nodeConfig}` });
   }
   const config = loadNodeConfig(places.nodeConfig);
   const { nodeId, base } = config;
@@ -52,7 +52,7 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
   let isKnown = status !== null;
   try {
     if (drains) {
-      await say(`${nodeId} hands over what it leads, and stops`);
+      await say(`draining and stopping ${nodeId}`);
       await stopDaemon(ctx.clock);
     }
     if (status !== null) isKnown = await giveBack(ctx, places, config, status);
@@ -60,28 +60,31 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
     if (drains) await startDaemon();
     throw thrown;
   }
-  await say(isKnown ? `${nodeId} has given its vote and its name back` : `the cluster has taken ${nodeId} out already`);
+  await say(`${nodeId} was ${isKnown ? '' : 'already '}removed from the cluster`);
   const aside = await putAside(places, ctx.clock, 'left');
-  // Who is no voter any more certifies nobody.
+  // A former voter must not be able to issue certificates.
   rmSync(issuingKeysFile(nodePaths(aside).data), { force: true });
   const rootKey = keepRootKey(dirname(places.operatorConfig), stampOf(ctx.clock));
   if (options.json) await jsonLine(ctx, { nodeId, left: true, data: aside, ...(rootKey && { rootKey }) });
   else {
-    await ctx.stdout.write(`${nodeId} has left. What it kept is in ${aside}; remove it when nobody needs it.\n`);
+    await ctx.stdout.write(`${nodeId} has left. Its data is in ${aside}; delete it when you no longer need it.\n`);
     if (rootKey)
-      await ctx.stdout.write(`The key of the cluster's root was still here: ${rootKey}. Keep it off this host.\n`);
+      await ctx.stdout.write(`The cluster's root key is still on this host: ${rootKey}. Move it to a safe location.\n`);
   }
   return exit.done;
 }
 
-/** A script goes on after the warning, as it always did. */
+/** Scripts continue after the warning, as they do in released versions. */
 export async function mayLeave(ctx: Context, cost: string | null, { yes, json }: LeaveOptions): Promise<boolean> {
   if (cost === null) return true;
   await ctx.stderr.write(`warning: ${cost}\n`);
-  return yes === true || json === true || !ctx.canAsk || ctx.ask('Leave all the same? [y/N] ');
+  return yes === true || json === true || !ctx.canAsk || ctx.ask('Leave anyway? [y/N] ');
 }
 
-/** What the cluster can no longer stand without this voter, and how to avoid that. null: nothing, or this is the last voter. */
+/**
+ * Describes the fault tolerance that is lost without this voter, and how to keep it. Returns null if there is no risk,
+ * or for the last voter.
+ */
 export function costOfLeaving({ nodes }: Pick<ClusterStatus, 'nodes'>, nodeId: string): string | null {
   const voters = nodes.filter((one) => one.role === 'voter');
   const others = voters.filter((one) => one.nodeId !== nodeId);
@@ -96,7 +99,10 @@ export function costOfLeaving({ nodes }: Pick<ClusterStatus, 'nodes'>, nodeId: s
   return `${cost}.\nTo avoid that, add a voter first, on ${first.nodeId}:\n  ${next}`;
 }
 
-/** root's file is good for nothing any more; the key of the cluster's root may be the only one. Returns where it is; '': not here. */
+/**
+ * Deletes root's client configuration but keeps the root key, which may be the only copy. Returns its path, or '' if it
+ * is not on this host.
+ */
 function keepRootKey(operator: string, stamp: string): string {
   const [from, to] = [join(operator, 'root.key'), `${operator}.left-${stamp}.root.key`];
   const isHere = existsSync(from);
@@ -112,18 +118,18 @@ export function refuseAmidUpdate(
   isOnTrial: boolean,
 ): void {
   if (isOnTrial) {
-    const next = 'wait for its end (claudecluster updates watch), or: claudecluster node rollback';
+    const next = 'wait for the trial to end (`claudecluster updates watch`), or run `claudecluster node rollback`';
     throw new ClusterError('trial-busy', `${nodeId} is on trial`, { nodeId, next });
   }
   const update = status?.update ?? null;
   if (update === null) return;
-  const next = 'wait for it (claudecluster updates watch), or: claudecluster updates abort';
-  throw new ClusterError('update-running', `${update.id} runs: nobody leaves before it has ended`, { nodeId, next });
+  const next = 'wait for the update to end (`claudecluster updates watch`), or run `claudecluster updates abort`';
+  throw new ClusterError('update-running', `cannot leave while update ${update.id} is running`, { nodeId, next });
 }
 
 /**
- * Do the others have a quorum while it is down and still has its vote? Then it ends as for a restart first, and nobody misses it.
- * Else its vote goes while it still answers.
+ * Returns whether the other voters keep the quorum while this node is down but still has its vote. If so, it first
+ * shuts down gracefully, as for a restart. Otherwise it is removed while it still runs.
  */
 export function isDispensable({ nodes, cluster }: ClusterStatus, nodeId: string): boolean {
   if (nodes.find((one) => one.nodeId === nodeId)?.role !== 'voter') return true;

@@ -12,16 +12,16 @@ interface McpOptions extends GlobalOptions {
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('mcp'))
-    .description('serve the tools for AI agents (Model Context Protocol), with the rights of your certificate')
+    .description("run an MCP server for AI agents, with your certificate's permissions")
     .option(
       '--listen <host:port>',
-      'over HTTPS there, for callers with a certificate of the same name (default: over stdio)',
+      'serve over HTTPS to clients whose certificate has the same name as yours (default: stdio)',
     )
     .option(
       '--cert <file>',
-      'with --listen: PEM that it shows its callers (default: its own, good for this machine only)',
+      'server certificate for --listen, in PEM format (default: your certificate, valid only on this machine)',
     )
-    .option('--key <file>', 'key of that (default: its own)')
+    .option('--key <file>', "private key for --cert (default: your certificate's key)")
     .addHelpText(
       'after',
       examples(
@@ -35,11 +35,11 @@ export const register: Register = ({ program, ctx, run }) => {
 export async function mcp(ctx: Context, options: McpOptions): Promise<ExitCode> {
   const { listen, cert, key } = options;
   if (listen === undefined && (cert ?? key) !== undefined) {
-    throw new ClusterError('usage', '--cert and --key are for --listen', { wanted: '--listen HOST:PORT' });
+    throw new ClusterError('usage', '--cert and --key require --listen', { wanted: '--listen HOST:PORT' });
   }
   const show = async (url: string): Promise<void> => {
     if (options.json) await jsonLine(ctx, { url });
-    else await ctx.stdout.write(`${url}\nCtrl-C ends it; what it started goes on.\n`);
+    else await ctx.stdout.write(`${url}\nPress Ctrl-C to stop the server. Running updates continue.\n`);
   };
   const http = listen === undefined ? undefined : { listen, show, ...(cert && { cert }), ...(key && { key }) };
   await ctx.serveMcp(configFile(ctx, options), http);

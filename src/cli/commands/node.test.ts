@@ -1,8 +1,14 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, describe, expect, it } from 'vitest';
+import { afterAll, describe, expect, it, vi } from 'vitest';
 import { fakeWorld, newRelease, oldRelease, run } from '../testing/fakes.ts';
+
+// These tests have no etcd: every change to the store succeeds.
+vi.mock(import('../compose/cluster-questions.ts'), async (original) => ({
+  ...(await original()),
+  withStore: vi.fn().mockResolvedValue(true),
+}));
 
 const base = mkdtempSync(join(tmpdir(), 'claudecluster-verbs-'));
 afterAll(() => rmSync(base, { recursive: true, force: true }));
@@ -16,8 +22,8 @@ writeFileSync(
 );
 const verb = (...argv: string[]) => run(['node', ...argv, '--config', config, '--json'], fakeWorld());
 
-describe('node verbs', () => {
-  it('status says what is on the disk while the daemon is down', async () => {
+describe('node commands', () => {
+  it('status reports the state on disk while the daemon is down', async () => {
     const { code, json } = await verb('status');
     expect(code).toBe(0);
     expect(json()).toEqual([
@@ -25,7 +31,7 @@ describe('node verbs', () => {
     ]);
   });
 
-  it('stage leaves alone what the configuration keeps free of the disk: nothing is fetched', async () => {
+  it('stage fetches nothing when it would use the disk reserve', async () => {
     const strict = join(base, 'strict.yaml');
     writeFileSync(strict, `${readFileSync(config, 'utf8')}diskReserveBytes: ${Number.MAX_SAFE_INTEGER}\n`);
     const argv = ['node', 'stage', newRelease.buildHash, '--from', '127.0.0.1:1', '--config', strict, '--json'];
@@ -41,7 +47,7 @@ describe('node verbs', () => {
     expect(err()).toBe('');
   });
 
-  it('what is done by hand stands in the audit; what the daemon was asked to run stands there already', async () => {
+  it('a manual command is written to the audit log; one that the daemon runs is not logged twice', async () => {
     const lines = async () => (await run(['audit', 'tail', '--config', config, '--json'], fakeWorld())).json();
     const before = (await lines()).length;
     await verb('rollback', '--why', 'it eats the memory');
@@ -57,12 +63,25 @@ describe('node verbs', () => {
     expect(await lines()).toHaveLength(before + 2);
   });
 
-  it('for a person the reason stands on stderr, too', async () => {
+  it.each(['clear-hold', 'release-hold'])(
+    '%s clears the voter hold and reports it under the released name',
+    async (name) => {
+      const { code, json } = await verb(name, 'n2');
+      expect([code, json()]).toEqual([
+        0,
+        [{ ok: true, verb: 'release-hold', nodeId: 'n1', holder: 'n2', changed: true }],
+      ]);
+      const audit = await run(['audit', 'tail', '--lines', '1', '--config', config, '--json'], fakeWorld());
+      expect(audit.json()).toMatchObject([{ method: 'node release-hold', what: 'n2', outcome: 'done' }]);
+    },
+  );
+
+  it('without --json the error is also printed on stderr', async () => {
     const { err } = await run(['node', 'rollback', '--config', config], fakeWorld());
     expect(err()).toContain('error: n1 is not on trial');
   });
 
-  it('rehearse names every check, and ends with 3 where the way back would not work', async () => {
+  it('rehearse lists every check, and exits with 3 if a rollback would fail', async () => {
     const { code, json, err } = await verb('rehearse', newRelease.buildHash);
     const [answer] = json() as [{ checks: { name: string; ok: boolean }[] }];
     expect([code, err()]).toEqual([3, '']);
@@ -78,7 +97,7 @@ describe('node verbs', () => {
     ]);
   });
 
-  it('rehearse and activate take the beginning of a hash of a release on this disk', async () => {
+  it('rehearse and activate accept a hash prefix of a local release', async () => {
     const { json } = await verb('rehearse', oldRelease.buildHash.slice(0, 8));
     expect(json()).toEqual([expect.objectContaining({ release: oldRelease.buildHash })]);
     for (const name of ['rehearse', 'activate', 'stage']) {

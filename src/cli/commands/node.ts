@@ -1,6 +1,7 @@
 /**
- * `claudecluster node …`: the verbs that a leader has a node do, and that an operator on the host can do by hand
- * (docs/architecture.md, "Node commands"). Their words and options; what each does is in ../verbs.ts.
+ * `claudecluster node …`: the node commands, which the leader runs during an update and an operator can run manually
+ * (docs/architecture.md, "Node commands"). This file defines names and options; ../verbs.ts implements them.
+ * sim/mixed/source.ts reads the names and flags from this file's text.
  */
 import type { Command } from 'commander';
 import { examples, optionsOf, type Register, type Registration, withGlobals } from '../register.ts';
@@ -21,35 +22,39 @@ import {
 } from '../verbs.ts';
 
 const exitHelp = `
-One JSON line on stdout: {"ok":true,…} or {"ok":false,"error":{code,message,nodeId?,seen?,wanted?,next?}}.
+Prints one JSON line on stdout: {"ok":true,…} or {"ok":false,"error":{code,message,nodeId?,seen?,wanted?,next?}}.
 Exit codes: 0 done, or nothing to do · 2 usage · 3 refused (stale epoch, quorum, trial, quarantine)
-            4 failed (transfer, verification, self-test, disk) · 1 nobody answered (unavailable: call again), or unexpected`;
+            4 failed (transfer, verification, self-test, disk) · 1 no response (unavailable: retry), or unexpected error`;
 
 export const register: Register = (registration) => {
   const node = registration.program
     .command('node')
-    .description(
-      "this host's node: stage, rehearse, activate, commit, rollback, release-hold, status, renew, readvertise",
-    );
-  const add = (words: Words): Command => addVerb(node, registration, words);
+    .description("run an update step or a maintenance task on this host's node");
+  const add = (words: Words): Command => {
+    if (words.formerName) addVerb(node, registration, words, words.formerName);
+    return addVerb(node, registration, words);
+  };
   registerForward(add);
   registerEnds(add);
 };
 
-/** Those that have lines in the audit, whoever calls them. */
+/** These commands are written to the audit log, regardless of the caller. */
 const changing = ['stage', 'activate', 'commit', 'rollback', 'release-hold', 'renew'];
 
 interface Words {
   name: string;
+  /** A released name that keeps working, hidden from the help (P11). The audit log records both under this name. */
+  formerName?: string;
   description: string;
-  /** Its one argument, as in the usage, and what it is; absent: it takes none. */
+  /** Name and description of the only argument, if the command takes one. */
   argument?: [name: string, description: string];
   example: string;
   work: Verb;
 }
 
-function addVerb(node: Command, { ctx, run }: Registration, words: Words): Command {
-  const command = withGlobals(node.command(words.name)).description(words.description);
+function addVerb(node: Command, { ctx, run }: Registration, words: Words, name = words.name): Command {
+  const command = withGlobals(node.command(name, { hidden: name !== words.name })).description(words.description);
+  const auditName = words.formerName ?? words.name;
   if (words.argument) command.argument(...words.argument);
   return command
     .addHelpText('after', examples(words.example))
@@ -60,102 +65,101 @@ function addVerb(node: Command, { ctx, run }: Registration, words: Words): Comma
       return run(
         answer(ctx, optionsOf<VerbOptions>(self), async (options) => {
           const work = () => words.work(ctx, options, argument);
-          if (!changing.includes(words.name)) return work();
+          if (!changing.includes(auditName)) return work();
           const { byHand } = await import('../compose/by-hand.ts');
-          return byHand(ctx, options, { verb: words.name, what: argument || (options.why ?? '') }, work);
+          return byHand(ctx, options, { verb: auditName, what: argument || (options.why ?? '') }, work);
         }),
       );
     });
 }
 
-/** What brings a release onto the node, up to its trial. */
+/** Registers the commands that bring a release to the node and start its trial. */
 function registerForward(add: (words: Words) => Command): void {
   add({
     name: 'stage',
-    description: 'bring a release onto this disk: transfer, verification of the whole tree, its own self-test',
-    argument: ['<HASH>', 'buildHash, or 8 digits and more of one that the other node has'],
+    description: 'fetch a release from another node, verify its files and run its self-test',
+    argument: ['<HASH>', 'build hash of a release on the other node (at least 8 digits)'],
     example: 'claudecluster node stage HASH --from n1',
     work: stage,
   })
-    .requiredOption('--from <node>', 'nodeId or host:port of a node that has it (required)')
-    .option('--timeout <duration>', 'for all of it (default 10m)');
+    .requiredOption('--from <node>', 'name or host:port of a node that has the release (required)')
+    .option('--timeout <duration>', 'overall timeout (default: 10m)');
   add({
     name: 'rehearse',
-    description: 'check that the way back works: known-good release, guard, disk, service manager; changes nothing',
-    argument: ['<HASH>', 'buildHash of the release that is to come, or 8 digits and more of one on this disk'],
+    description: 'check that a rollback would work (known-good release, guard, disk, service manager); changes nothing',
+    argument: ['<HASH>', 'build hash of the new release (8 digits are enough if it is staged)'],
     example: 'claudecluster node rehearse HASH --json',
     work: rehearse,
   });
   add({
     name: 'verify',
-    description:
-      'hash the known-good release, and every one that is marked damaged; marks them, or takes the mark back',
+    description: 'verify the known-good release and all releases marked as damaged, and update the marks',
     example: 'claudecluster node verify --json',
     work: verify,
   });
   add({
     name: 'activate',
-    description: 'put a staged release on trial: last quorum check, switch, restart',
-    argument: ['<HASH>', 'buildHash of a staged release, or 8 digits and more of it'],
+    description: 'start the trial of a staged release: check the quorum, switch and restart',
+    argument: ['<HASH>', 'build hash of a staged release (at least 8 digits)'],
     example: 'claudecluster node activate HASH --update u-3f9c0a51 --epoch 7 --trial 120s',
     work: activate,
   })
-    .requiredOption('--update <id>', 'the update that this belongs to (required)')
+    .requiredOption('--update <id>', 'update ID (required)')
     .requiredOption(
       '--epoch <number>',
-      'epoch of the leader that says so; an older one than this node has seen is refused (required)',
+      'leader epoch; the node refuses one that is older than the newest it has seen (required)',
     )
-    .option('--trial <duration>', 'not committed by then: the node goes back by itself (default 120s)')
-    .option('--health-timeout <duration>', 'not healthy by then: the node goes back by itself (default 60s)')
-    .option('--boots <count>', 'starts of the release before the node goes back (default 3)')
-    .option('--accept-downtime', 'without the quorum check: for clusters of one or two voters (default: refuse)');
+    .option('--trial <duration>', 'roll back automatically if not committed within this time (default: 120s)')
+    .option('--health-timeout <duration>', 'roll back automatically if not healthy within this time (default: 60s)')
+    .option('--boots <count>', 'number of start attempts before the node rolls back (default: 3)')
+    .option('--accept-downtime', 'skip the quorum check, for clusters of one or two voters (default: refuse)');
 }
 
-/** What ends a trial, or says how the node stands. */
+/** Registers the commands that end a trial, report the node's state or maintain it. */
 function registerEnds(add: (words: Words) => Command): void {
   add({
     name: 'commit',
-    description: 'end the trial in favour of the new release',
+    description: 'end the trial and keep the new release',
     example: 'claudecluster node commit --update u-3f9c0a51 --epoch 7',
     work: commit,
   })
-    .requiredOption('--update <id>', 'the update that the trial belongs to (required)')
-    .requiredOption('--epoch <number>', 'epoch of the leader that says so (required)')
-    .option('--incarnation <id>', 'only if this start of the daemon is the one that is healthy now (default: any)');
+    .requiredOption('--update <id>', 'ID of the update that started the trial (required)')
+    .requiredOption('--epoch <number>', 'leader epoch (required)')
+    .option('--incarnation <id>', 'commit only if this run of the daemon is the healthy one (default: any)');
   add({
     name: 'rollback',
-    description: 'end the trial in favour of the known-good release; needs nothing of the new one',
-    example: "claudecluster node rollback --why 'it eats the memory'",
+    description: 'end the trial and restore the known-good release; works even if the new release is broken',
+    example: "claudecluster node rollback --why 'memory leak'",
     work: rollback,
   })
-    .option('--update <id>', 'only if the trial belongs to this update (default: any)')
-    .option('--epoch <number>', "a leader's epoch (default: none, the command is an operator's)")
-    .option('--why <text>', 'kept in the audit (default: none)');
+    .option('--update <id>', 'roll back only if the trial belongs to this update (default: any)')
+    .option('--epoch <number>', 'leader epoch (default: none, for a manual rollback)')
+    .option('--why <text>', 'reason to record in the audit log (default: none)');
   add({
-    name: 'release-hold',
-    description: 'give up the place of a voter that was taken out of service by hand and does not come back by itself',
-    argument: ['<NODE>', 'nodeId, as `claudecluster status` shows it'],
-    example: 'claudecluster node release-hold n2',
+    name: 'clear-hold',
+    formerName: 'release-hold',
+    description: 'clear the voter hold of a voter that was taken out of service manually and will not return',
+    argument: ['<NODE>', 'node name, as shown by `claudecluster status`'],
+    example: 'claudecluster node clear-hold n2',
     work: releaseHold,
   });
   add({
     name: 'status',
-    description: "what is on this node's disk; works while the daemon is down",
+    description: "show this node's state on disk; works while the daemon is down",
     example: 'claudecluster node status --json',
     work: status,
   });
   add({
     name: 'renew',
-    description: 'new certificates for this node now, from its own daemon; nothing restarts',
+    description: "make the daemon renew this node's certificates now, without a restart",
     example: 'claudecluster node renew',
     work: renew,
   });
   add({
     name: 'readvertise',
-    description:
-      'after this host has got another address: certificates, configuration and the way of the others to it; as root',
-    argument: ['<ADDRESS>', 'IP address or name that the other hosts reach this one by'],
+    description: "update certificates, configuration and membership after this host's address changed (requires root)",
+    argument: ['<ADDRESS>', 'IP address or DNS name at which other hosts reach this host'],
     example: 'claudecluster node readvertise 10.0.0.7',
     work: readvertise,
-  }).option('--via <host:port>', 'a voter to ask for it (default: those that this host knows)');
+  }).option('--via <host:port>', 'voter to send the request to (default: the known voters)');
 }

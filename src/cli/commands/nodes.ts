@@ -7,26 +7,25 @@ import { examples, optionsOf, type Register, withGlobals } from '../register.ts'
 import { deliverToken } from './token.ts';
 
 export const register: Register = ({ program, ctx, run }) => {
-  const nodes = program.command('nodes').description('who belongs to the cluster');
+  const nodes = program.command('nodes').description('approve, remove and replace nodes');
   withGlobals(nodes.command('approve'))
-    .description('let a node in that waits as pending_approval')
-    .argument('<NODE>', 'nodeId, as status shows it')
+    .description('admit a node that is waiting for approval (pending_approval)')
+    .argument('<NODE>', 'node name, as shown by `status`')
     .addHelpText('after', examples('claudecluster nodes approve w4'))
     .addHelpText('after', exitCodesHelp)
     .action((node: string, _: unknown, self) => run(approve(ctx, node, optionsOf(self))));
   withGlobals(nodes.command('remove'))
-    .description('take a node that is gone out of the cluster for good: its vote and its name')
-    .argument('<NODE>', 'nodeId, as status shows it')
-    .option('--dead', 'also one that still answers: it is cut off, whatever it does (default: refuse)')
-    .addHelpText('after', examples('claudecluster nodes remove n4', 'on its own host, alive: claudecluster leave'))
+    .description('permanently remove a failed node from the cluster')
+    .argument('<NODE>', 'node name, as shown by `status`')
+    .option('--dead', 'remove and disconnect the node even if it still responds (default: refuse)')
+    .addHelpText('after', examples('claudecluster nodes remove n4'))
+    .addHelpText('after', '\nTo remove a running node, run `claudecluster leave` on its host.')
     .addHelpText('after', exitCodesHelp)
     .action((node: string, _: unknown, self) => run(remove(ctx, node, optionsOf<{ dead?: boolean }>(self))));
   withGlobals(nodes.command('replace'))
-    .description(
-      'take a node that is gone out for good, and print the token with which another host joins as what it was',
-    )
-    .argument('<DEAD>', 'nodeId, as status shows it')
-    .requiredOption('--with <node>', 'name of the host that takes its place: the only one that may join so (required)')
+    .description('permanently remove a failed node and print a join token for a replacement with the same role')
+    .argument('<DEAD>', 'name of the failed node, as shown by `status`')
+    .requiredOption('--with <node>', 'name of the replacement node; only it can use the token (required)')
     .addHelpText(
       'after',
       examples('claudecluster nodes replace n2 --with n4 | ssh n4 claudecluster join 10.0.0.1 --token-file -'),
@@ -35,7 +34,7 @@ export const register: Register = ({ program, ctx, run }) => {
     .action((dead: string, _: unknown, self) => run(replace(ctx, dead, optionsOf<{ with: string }>(self))));
 };
 
-/** Of the token for a successor, ms. */
+/** Lifetime of the replacement's join token, in ms. */
 const successorTtlMs = 3_600_000;
 
 async function replace(ctx: Context, dead: string, options: GlobalOptions & { with: string }): Promise<ExitCode> {
@@ -48,7 +47,7 @@ async function replace(ctx: Context, dead: string, options: GlobalOptions & { wi
       const next = `claudecluster token create --role ${removed} --node ${node}`;
       throw new ClusterError(
         code,
-        `${dead} is out of the cluster, but there is no token`,
+        `${dead} was removed from the cluster, but the join token could not be created`,
         { seen: message, next },
         cause,
       );
@@ -57,7 +56,7 @@ async function replace(ctx: Context, dead: string, options: GlobalOptions & { wi
     if (options.json) {
       await deliverToken(ctx, control, secret, { removed: dead, role: removed, nodeId: node, token: secret });
     } else {
-      const next = `${dead}, a ${removed}, is out of the cluster; within an hour, on ${node}: claudecluster join VOTER --token-file -`;
+      const next = `${removed} ${dead} was removed from the cluster. Within an hour, run on ${node}: claudecluster join VOTER --token-file -`;
       await ctx.stderr.write(`${next}\n`);
       await deliverToken(ctx, control, secret);
     }
@@ -69,7 +68,7 @@ async function remove(ctx: Context, node: string, options: GlobalOptions & { dea
   return withSession(ctx, options, async ({ control }) => {
     const { removed } = await control.changeMembers({ do: 'remove', node, dead: options.dead === true }, ctx.user);
     if (options.json) await jsonLine(ctx, { nodeId: node, removed });
-    else await ctx.stdout.write(paintAll([line(`${node}, a ${removed}, is out of the cluster`)], false));
+    else await ctx.stdout.write(paintAll([line(`${removed} ${node} was removed from the cluster`)], false));
     return exit.done;
   });
 }

@@ -15,26 +15,16 @@ function telling(answer: NoticeAnswer) {
   return { asked, world };
 }
 
-it('prints a new secret alone on stdout, so that it can be piped', async () => {
+it.each(['--wait-threshold', '--waits'])('notify add %s prints only the new secret on stdout', async (flag) => {
   const { asked, world } = telling({ secret: 'whsec_abc' });
-  const words = [
-    'notify',
-    'add',
-    'chat',
-    'https://chat.example/hook',
-    '--only',
-    'update',
-    'node.away',
-    '--waits',
-    '1h',
-  ];
+  const words = ['notify', 'add', 'chat', 'https://chat.example/hook', '--only', 'update', 'node.away', flag, '1h'];
   const { code, out, err } = await run(words, world);
   expect([code, out(), err()]).toEqual([0, 'whsec_abc\n', expect.stringContaining('not shown again')]);
   const wish = { name: 'chat', url: 'https://chat.example/hook', types: ['update', 'node.away'], waitMinutes: 60 };
   expect(asked).toEqual([{ do: 'add', ...wish }]);
 });
 
-it('says who does not hear anything, why, and what to do', async () => {
+it('notify list and notify test report failed deliveries with their reason', async () => {
   const row = {
     name: 'chat',
     url: 'https://chat.example/…',
@@ -60,16 +50,25 @@ it.each([
   ['https://discord.com/api/webhooks/1/x/slack', [], undefined],
   ['https://chat.example/hooks/x', ['--format', 'mattermost'], 'mattermost'],
   ['https://chat.example/hooks/x', [], undefined],
-])('asks for the form that %s reads (%j: %s)', async (url, more, format) => {
+])('notify add selects the message format for %s (%j: %s)', async (url, more, format) => {
   const { asked, world } = telling(format === undefined ? { secret: 'whsec_abc' } : { format: format as 'slack' });
   const { code } = await run(['notify', 'add', 'chat', url, ...more], world);
   expect([code, asked]).toEqual([0, [expect.objectContaining({ do: 'add', url, ...(format && { format }) })]]);
   expect('format' in (asked[0] ?? {})).toBe(format !== undefined);
 });
 
-it('takes a receiver back whose leader knows no chats, and says what to do', async () => {
+it('notify add removes the webhook again if the leader does not support chat formats', async () => {
   const { asked, world } = telling({ secret: 'whsec_abc' });
   const { code, err } = await run(['notify', 'add', 'chat', 'https://chat.example/x', '--format', 'slack'], world);
   expect([code, err()]).toEqual([3, expect.stringContaining('update the cluster first')]);
   expect(asked.map((request) => request.do)).toEqual(['add', 'remove']);
 });
+
+it.each(['update.action-required', 'update.needs-somebody'])(
+  'notify add --only %s sends the name that 0.4.0 knows',
+  async (type) => {
+    const { asked, world } = telling({ secret: 'whsec_abc' });
+    await run(['notify', 'add', 'chat', 'https://chat.example/hook', '--only', type], world);
+    expect(asked).toMatchObject([{ types: ['update.needs-somebody'] }]);
+  },
+);

@@ -1,6 +1,7 @@
-/** `claudecluster notify …`: who is told of what happens while nobody looks. */
+/** `claudecluster notify …`: manages the webhooks that receive notifications. */
 import { Option } from 'commander';
 import { type ChatFormat, chatFormats } from '../../cluster/notices/message.ts';
+import { displayTypeName, storedTypeName } from '../../cluster/notices/notice.ts';
 import type { NoticeAnswer, NoticeRequest, ReceiverRow } from '../../cluster/notices/request.ts';
 import { noticeWords } from '../../cluster/notices/request.ts';
 import { ClusterError } from '../../errors.ts';
@@ -15,46 +16,47 @@ interface AddOptions extends GlobalOptions {
   secretFile?: string;
   format?: ChatFormat;
   only?: string[];
-  waits: string;
+  waitThreshold: string;
+  /** The former name of --wait-threshold. It was released and keeps working (P11). */
+  waits?: string;
 }
 
 export const register: Register = ({ program, ctx, run }) => {
-  const notify = program
-    .command('notify')
-    .description('webhooks that hear of updates, nodes that are away, and the like');
+  const notify = program.command('notify').description('manage webhooks for notifications about updates and nodes');
   withGlobals(notify.command('add'))
-    .description('have an address told, and print the secret that it checks the signatures with')
-    .argument('<NAME>', 'what you call it')
-    .argument('<URL>', 'https://…: it gets CloudEvents in the envelope of Standard Webhooks')
-    .option('--only <type...>', `only these: ${noticeWords.join(', ')} (default: all)`)
+    .description('add a webhook and print the secret for verifying its signatures')
+    .argument('<NAME>', 'name for the webhook')
+    .argument('<URL>', 'HTTPS URL that receives CloudEvents, signed according to Standard Webhooks')
+    .option('--only <type...>', `send only these types: ${noticeWords.join(', ')} (default: all)`)
     .addOption(
       new Option(
         '--format <chat>',
-        'send messages as this chat reads them (default: by the address, else CloudEvents)',
+        'format messages for this chat service (default: detected from the URL, otherwise CloudEvents)',
       ).choices(chatFormats),
     )
-    .option('--waits <duration>', 'from when on a wait of an update is told of', '10m')
+    .option('--wait-threshold <duration>', 'notify when an update has been waiting for this long', '10m')
+    .addOption(new Option('--waits <duration>').hideHelp())
     .option(
       '--secret-file <file>',
-      'a secret that the receiver has already, whsec_…; - for standard input (default: a new one is made)',
+      'file with an existing secret (whsec_…), or - for standard input (default: generate one)',
     )
     .addHelpText(
       'after',
       examples(
-        'claudecluster notify add on-call https://alerts.example/hook --only update.needs-somebody quorum node',
+        'claudecluster notify add on-call https://alerts.example/hook --only update.action-required quorum node',
         'claudecluster notify add chat https://chat.example/hook --only update --format mattermost',
       ),
     )
     .addHelpText('after', exitCodesHelp)
     .action((name: string, url: string, _: unknown, self) => run(add(ctx, name, url, optionsOf<AddOptions>(self))));
   withGlobals(notify.command('list'))
-    .description('who is told, and whether it reaches them')
+    .description('list the webhooks and their delivery status')
     .addHelpText('after', examples('claudecluster notify list', 'claudecluster notify list --json'))
     .addHelpText('after', exitCodesHelp)
     .action((_: unknown, self) => run(list(ctx, optionsOf(self))));
   withGlobals(notify.command('history'))
-    .description('what was worth telling, the newest first: also while nobody was told')
-    .option('--limit <count>', 'so many', '20')
+    .description('list past notifications, newest first, including those that no webhook received')
+    .option('--limit <count>', 'number of notifications to show', '20')
     .addHelpText('after', examples('claudecluster notify history', 'claudecluster notify history --limit 100 --json'))
     .addHelpText('after', exitCodesHelp)
     .action((_: unknown, self) => run(history(ctx, optionsOf<GlobalOptions & { limit: string }>(self))));
@@ -64,7 +66,9 @@ export const register: Register = ({ program, ctx, run }) => {
     example: string,
     work: (options: GlobalOptions, of: string) => NoticeRequest,
   ) => {
-    const command = withGlobals(notify.command(name)).description(what).argument('<NAME>', 'as `notify list` has it');
+    const command = withGlobals(notify.command(name))
+      .description(what)
+      .argument('<NAME>', 'webhook name, as shown by `notify list`');
     command
       .addHelpText('after', examples(example))
       .addHelpText('after', exitCodesHelp)
@@ -74,26 +78,30 @@ export const register: Register = ({ program, ctx, run }) => {
       });
     return command;
   };
-  named('test', 'send it a notice now, and say whether it took it', 'claudecluster notify test chat', (_, name) => ({
+  named('test', 'send a test notification and report the result', 'claudecluster notify test chat', (_, name) => ({
     do: 'test',
     name,
   }));
   named(
     'rotate',
-    'a new secret beside the old one, until --finish',
-    'claudecluster notify rotate chat; then, when the receiver has it: notify rotate chat --finish',
+    'create a new secret; the old one stays in use until --finish',
+    'claudecluster notify rotate chat\n  claudecluster notify rotate chat --finish    after the receiver has the new secret',
     (options, name) => ({ do: 'rotate', name, finish: (options as { finish?: boolean }).finish === true }),
-  ).option('--finish', 'the old secret signs no more');
-  named('remove', 'tell it nothing more', 'claudecluster notify remove chat', (_, name) => ({ do: 'remove', name }));
+  ).option('--finish', 'stop signing with the old secret');
+  named('remove', 'remove a webhook', 'claudecluster notify remove chat', (_, name) => ({ do: 'remove', name }));
 };
 
 const ask = (ctx: Context, options: GlobalOptions, request: NoticeRequest): Promise<NoticeAnswer> =>
   withSession(ctx, options, ({ control }) => control.changeNotices(request, ctx.user));
 
 async function add(ctx: Context, name: string, url: string, options: AddOptions): Promise<ExitCode> {
-  const { only: types = [], waits, secretFile } = options;
-  const waitMinutes = Math.max(1, Math.round(parseDuration(waits, '--waits') / 60_000));
-  // Not on the command line: others on the host see that.
+  const { only = [], waitThreshold, waits, secretFile } = options;
+  // A 0.4.0 leader rejects the aliases of types.
+  const types = only.map(storedTypeName);
+  const waitMs =
+    waits === undefined ? parseDuration(waitThreshold, '--wait-threshold') : parseDuration(waits, '--waits');
+  const waitMinutes = Math.max(1, Math.round(waitMs / 60_000));
+  // The secret is never an argument, because other users of the host can read command lines.
   const given = { what: 'secret', flag: '--secret-file', file: secretFile ?? '' };
   const secret = secretFile === undefined ? {} : { secret: await readGiven(ctx, given) };
   const format = options.format ?? formatFor(url);
@@ -101,7 +109,7 @@ async function add(ctx: Context, name: string, url: string, options: AddOptions)
   return change(ctx, options, format === undefined ? request : { ...request, format });
 }
 
-/** These two accept nothing but messages of their own form. */
+/** Slack and Discord accept only their own message formats. */
 function formatFor(url: string): ChatFormat | undefined {
   const { hostname, pathname } = URL.canParse(url) ? new URL(url) : { hostname: '', pathname: '' };
   if (hostname === 'hooks.slack.com') return 'slack';
@@ -119,29 +127,31 @@ async function change(ctx: Context, options: GlobalOptions, request: NoticeReque
   }
   if (seen !== undefined && seen !== '') {
     const next =
-      'see that it answers, with HTTP 2xx and without a redirect; `claudecluster notify list` has its address';
-    throw new ClusterError('unavailable', `${name} did not take it`, { seen, next });
+      'check that the receiver responds with HTTP 2xx and does not redirect; `claudecluster notify list` shows its URL';
+    throw new ClusterError('unavailable', `${name} did not accept the notification`, { seen, next });
   }
   if (secret !== undefined) {
     const isNew = request.do === 'add';
     await deliver(ctx.stdout, `${options.json ? jsonForTerminal({ name, secret }) : secret}\n`, {
       what: `the secret of ${name}`,
-      undone: isNew ? `${name} is removed again` : 'it is revoked, and the earlier one stays valid',
+      undone: isNew ? `${name} was removed` : 'it is revoked, and the previous secret stays valid',
       undo: () => ask(ctx, options, isNew ? { do: 'remove', name } : { do: 'revoke-secret', name, secret }),
-      // Not another `rotate`: a leader of version 0.4.0 would drop the secret that the receiver has.
+      // Do not suggest another `rotate`: a 0.4.0 leader would drop the secret that the receiver has.
       next: () => `claudecluster notify remove ${name}, then add it again`,
     });
-    if (!options.json) await ctx.stderr.write(`${name} checks the signatures with it. It is not shown again.\n`);
+    if (!options.json)
+      await ctx.stderr.write(`Configure ${name} to verify signatures with this secret. It is not shown again.\n`);
   } else if (options.json) await jsonLine(ctx, { name, ...(format === undefined ? {} : { format }) });
-  else if (format !== undefined) await ctx.stdout.write(`${name}: gets messages for ${format}\n`);
-  else await ctx.stdout.write(`${name}: ${request.do === 'test' ? 'it took it' : 'done'}\n`);
+  else if (format !== undefined) await ctx.stdout.write(`${name}: receives messages in ${format} format\n`);
+  else await ctx.stdout.write(`${name}: ${request.do === 'test' ? 'test notification delivered' : 'done'}\n`);
   return exit.done;
 }
 
 async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const { receivers = [] } = await ask(ctx, options, { do: 'list' });
   if (options.json) await jsonLine(ctx, receivers);
-  else if (receivers.length === 0) await ctx.stdout.write('nobody is told: `claudecluster notify add NAME URL`\n');
+  else if (receivers.length === 0)
+    await ctx.stdout.write('No webhooks. Add one with `claudecluster notify add NAME URL`.\n');
   else await ctx.stdout.write(paintAll(listLines(receivers), wantsColor(ctx)));
   return exit.done;
 }
@@ -150,10 +160,10 @@ async function history(ctx: Context, options: GlobalOptions & { limit: string })
   const limit = parseCount(options.limit, '--limit');
   const notices = await withSession(ctx, options, ({ control }) => control.listNotices(limit));
   if (options.json) await jsonLine(ctx, notices);
-  else if (notices.length === 0) await ctx.stdout.write('nothing yet\n');
+  else if (notices.length === 0) await ctx.stdout.write('No notifications yet.\n');
   else {
     const rows = notices.map(({ at, text }) => [[span(at, 'dim')], [span(text)]]);
-    await ctx.stdout.write(paintAll(table(['WHEN', 'WHAT'], rows), wantsColor(ctx)));
+    await ctx.stdout.write(paintAll(table(['TIME', 'NOTIFICATION'], rows), wantsColor(ctx)));
   }
   return exit.done;
 }
@@ -162,16 +172,16 @@ function listLines(receivers: ReceiverRow[]): Line[] {
   const rows = receivers.map((one) => [
     [span(one.name, 'bold')],
     [span(one.url)],
-    // `--json` has all of them.
-    fit([span(one.types.join(', ') || 'all')], 30),
-    [span(one.heardAt === '' ? 'nothing yet' : `${one.heardAt.slice(0, 16).replace('T', ' ')}Z`)],
+    // `--json` prints the full list.
+    fit([span(one.types.map(displayTypeName).join(', ') || 'all')], 30),
+    [span(one.heardAt === '' ? 'never' : `${one.heardAt.slice(0, 16).replace('T', ' ')}Z`)],
     [stateOf(one)],
   ]);
-  return table(['NAME', 'ADDRESS', 'TYPES', 'LAST HEARD', 'STATE'], rows);
+  return table(['NAME', 'ADDRESS', 'TYPES', 'LAST DELIVERY', 'STATE'], rows);
 }
 
 function stateOf({ gone, problem, missed }: ReceiverRow) {
-  if (gone) return span('wants no more (HTTP 410): remove it, or add it anew', 'warn');
+  if (gone) return span('disabled by the receiver (HTTP 410): remove it or add it again', 'warn');
   if (problem !== null) return span(`${problem.seen}, tried ${problem.tries} times`, 'bad');
-  return missed > 0 ? span(`well; ${missed} were given up`, 'warn') : span('well', 'good');
+  return missed > 0 ? span(`healthy; ${missed} dropped`, 'warn') : span('healthy', 'good');
 }

@@ -1,4 +1,4 @@
-/** `claudecluster operator create`: a certificate for a person or a program that is on none of the hosts. */
+/** `claudecluster operator …`: issues client certificates for users and programs outside the cluster. */
 import { stringify } from 'yaml';
 import { ClusterError } from '../../errors.ts';
 import { type Context, configFile, deliver, type GlobalOptions, jsonLine, withSession } from '../../front/context.ts';
@@ -14,17 +14,21 @@ interface OperatorOptions extends GlobalOptions {
 const roles = ['operator', 'deployer', 'viewer'] as const;
 
 export const register: Register = ({ program, ctx, run }) => {
-  const operator = program.command('operator').description('who may speak to the cluster from elsewhere');
+  const operator = program.command('operator').description('manage client certificates for users and programs');
   withGlobals(operator.command('create'))
-    .description('make a certificate, and print the file that its owner gives as --config')
-    .argument('<NAME>', 'of the person or program: what records and logs will say')
-    .option('--role <role>', 'operator: everything; deployer: releases and updates; viewer: looks', 'viewer')
-    .option('--days <count>', 'how long it is good', '365')
+    .description('issue a client certificate and print a configuration file for use with --config')
+    .argument('<NAME>', 'name of the user or program, as it appears in records and logs')
+    .option(
+      '--role <role>',
+      'operator (full access), deployer (releases and updates) or viewer (read-only access)',
+      'viewer',
+    )
+    .option('--days <count>', 'validity in days', '365')
     .addHelpText('after', examples('claudecluster operator create ann --role deployer > ann.yaml'))
     .addHelpText('after', exitCodesHelp)
     .action((name: string, _: unknown, self) => run(create(ctx, name, optionsOf<OperatorOptions>(self))));
   withGlobals(operator.command('renew'))
-    .description("give this file's owner a new certificate, in the place of the old one")
+    .description('replace the certificate in a client configuration with a new one')
     .addHelpText('after', examples('claudecluster operator renew', 'claudecluster operator renew --config ann.yaml'))
     .addHelpText('after', exitCodesHelp)
     .action((_: unknown, self) => run(renew(ctx, optionsOf(self))));
@@ -34,13 +38,14 @@ async function renew(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const { renewOperator } = await import('../host/renew-operator.ts');
   const renewed = await renewOperator(ctx, configFile(ctx, options));
   if (options.json) await jsonLine(ctx, renewed);
-  else await ctx.stdout.write(`${renewed.name} has a new certificate until ${renewed.until}\n`);
+  else await ctx.stdout.write(`${renewed.name} has a new certificate, valid until ${renewed.until}\n`);
   return exit.done;
 }
 
 async function create(ctx: Context, name: string, options: OperatorOptions): Promise<ExitCode> {
   const role = roles.find((one) => one === options.role);
-  if (role === undefined) throw new ClusterError('usage', `--role ${options.role}`, { wanted: roles.join(', ') });
+  if (role === undefined)
+    throw new ClusterError('usage', `invalid --role ${options.role}`, { wanted: roles.join(', ') });
   const days = parseCount(options.days, '--days');
   const [{ createRequest }, { fingerprint }] = await Promise.all([
     import('../../grpc/ca.ts'),

@@ -22,7 +22,7 @@ describe('updates', () => {
         return [];
       },
     });
-    expect((await run(['updates', 'list'], fakeWorld(session))).out()).toBe('No update was ever recorded.\n');
+    expect((await run(['updates', 'list'], fakeWorld(session))).out()).toBe('No updates recorded.\n');
     expect((await run(['updates', 'list', '--limit', '5', '--json'], fakeWorld(session))).json()).toEqual([[]]);
     expect(limits).toEqual([20, 5]);
   });
@@ -32,7 +32,7 @@ describe('updates', () => {
     expect((await run(['updates', 'show', 'u-1'])).out()).toContain('took 30.0s');
   });
 
-  it('watch goes on after a number, and ends with the exit code of the update', async () => {
+  it('watch --from resumes after an event number and exits with the code of the update', async () => {
     const world = fakeWorld(fakeSession({ getUpdate: async () => fakeRecord({ outcome: 'rolled-back' }) }));
     const { code, json } = await run(['updates', 'watch', 'u-1', '--from', '2', '--json'], world);
     expect(code).toBe(4);
@@ -40,7 +40,7 @@ describe('updates', () => {
     expect(json().at(-1)).toMatchObject({ outcome: 'rolled-back' });
   });
 
-  it('watch from the last event of an ended update on, or beyond it, waits for no other one', async () => {
+  it('watch returns immediately at or after the last event of a finished update', async () => {
     const watch: Session['watch'] = () => {
       throw new Error('watched');
     };
@@ -54,14 +54,14 @@ describe('updates', () => {
     }
   });
 
-  it('watch without an id takes the running one, then the last one, and otherwise says that there is none', async () => {
+  it('watch without an ID follows the running or latest update, and fails if there is none', async () => {
     expect((await run(['updates', 'watch'])).code).toBe(2);
     const running = fakeSession({ status: async () => fakeStatus({ update: fakeRecord() }) });
     expect((await run(['updates', 'watch'], fakeWorld(running))).code).toBe(0);
   });
 
   it.each(['pause', 'resume', 'abort', 'revert'])(
-    '%s is passed on for the running update, with by whom and why',
+    '%s is sent for the running update with the user and the reason',
     async (action) => {
       const asked: unknown[] = [];
       const session = fakeSession({
@@ -74,18 +74,18 @@ describe('updates', () => {
       const { code, out } = await run(['updates', action, '--why', 'lunch'], fakeWorld(session));
       expect(code).toBe(0);
       expect(asked).toEqual([['u-1', action, 'op@host', 'lunch']]);
-      expect(out()).toContain(`${action} taken for u-1`);
+      expect(out()).toContain(`${action} requested for u-1`);
     },
   );
 
-  it('a pause of nothing says that nothing runs', async () => {
+  it('pause fails when no update is running', async () => {
     const { code, err } = await run(['updates', 'pause']);
     expect(code).toBe(2);
     expect(err()).toContain('there is nothing to pause');
   });
 });
 
-describe('an update whose record no build here can read', () => {
+describe('an update with an unreadable record', () => {
   const problem = {
     message: 'an update runs whose record cannot be read',
     seen: 'v: 2',
@@ -93,7 +93,7 @@ describe('an update whose record no build here can read', () => {
   };
   const session = fakeSession({ status: async () => ({ ...fakeStatus(), updateProblem: problem }) });
 
-  it('is told by status, beside everything else', async () => {
+  it('is reported by status together with the nodes', async () => {
     const { code, out } = await run(['status'], fakeWorld(session));
     expect(code).toBe(0);
     for (const words of [problem.message, problem.seen, problem.next, 'n3']) expect(out()).toContain(words);
@@ -115,7 +115,7 @@ describe('releases', () => {
     quarantine: null,
   }));
 
-  it('quarantine and unquarantine take the beginning of a hash that names exactly one', async () => {
+  it('quarantine and unquarantine accept a unique hash prefix', async () => {
     const asked: unknown[] = [];
     const session = fakeSession({
       listReleases: async () => rows,
@@ -134,7 +134,7 @@ describe('releases', () => {
     expect(asked).toHaveLength(2);
   });
 
-  it('the old word for unquarantine goes on working, says so on stderr, and is in no help', async () => {
+  it('`releases release` still works, points to unquarantine on stderr and is hidden from the help', async () => {
     const asked: unknown[] = [];
     const session = fakeSession({ setQuarantine: async (...words) => void asked.push(words) });
     const { code, err, json } = await run(
@@ -157,7 +157,7 @@ describe('releases', () => {
 });
 
 describe('nodes approve', () => {
-  it('lets the node in', async () => {
+  it('admits the node', async () => {
     const approved: string[] = [];
     const approveNode = async (id: string) => void approved.push(id);
     const { code, json } = await run(['nodes', 'approve', 'w1', '--json'], fakeWorld(fakeSession({ approveNode })));
@@ -179,7 +179,7 @@ describe('nodes replace', () => {
       }),
     );
 
-  it('takes the dead one out, and prints a token for the other alone, as what the dead one was', async () => {
+  it('removes the failed node and prints a token for the named replacement with the same role', async () => {
     const world = changing(async () => ({ token: 'CC1.x' }));
     const { code, out } = await run(['nodes', 'replace', 'n2', '--with', 'n4'], world);
     expect([code, out()]).toEqual([0, 'CC1.x\n']);
@@ -189,11 +189,11 @@ describe('nodes replace', () => {
     ]);
   });
 
-  it('says what is done and what is left where it ends half-way', async () => {
+  it('reports the removal and the remaining step when the token cannot be created', async () => {
     const world = changing(() => Promise.reject(new ClusterError('unavailable', 'no node answers')));
     const { code, err } = await run(['nodes', 'replace', 'n2', '--with', 'n4'], world);
     expect(code).not.toBe(0);
-    expect(err()).toContain('n2 is out of the cluster');
+    expect(err()).toContain('n2 was removed from the cluster');
     expect(err()).toContain('claudecluster token create --role voter --node n4');
   });
 });
@@ -213,7 +213,7 @@ describe('exec', () => {
     return { session: fakeSession({}, { exec }), tasks };
   };
 
-  it('passes bytes through as they are, and the exit code on', async () => {
+  it('passes output bytes and the exit code through unchanged', async () => {
     const { session, tasks } = executing({ exitCode: 7 }, [Buffer.from([0, 255, 10]), Buffer.from('oops')]);
     const argv = ['exec', 'n2', '--timeout', '3s', '--env', 'A=b=c', '--cwd', '/tmp', '--', 'ls', '-l', '--json'];
     const { code, bytes, err } = await run(argv, fakeWorld(session));
@@ -228,14 +228,14 @@ describe('exec', () => {
   it.each([
     [{ exitCode: null, signal: 'SIGKILL' }, 137],
     [{ exitCode: null, signal: 'SIGKILL', timedOut: true }, 124],
-  ])('%j ends with %d', async (end, wanted) => {
+  ])('%j exits with %d', async (end, wanted) => {
     expect((await run(['exec', 'n1', '--', 'x'], fakeWorld(executing(end).session))).code).toBe(wanted);
   });
 
-  it.each([[[]], [['--json']]])('Ctrl-C cuts the call off, and is exit code 130: %j', async (words) => {
+  it.each([[[]], [['--json']]])('Ctrl-C cancels the call and exits with 130: %j', async (words) => {
     const exec: Session['exec'] = async (_address, _task, _sinks, signal) => {
       world.interrupt.abort();
-      // As the wire says it: a call that its own caller cancelled.
+      // This is how gRPC reports a call that its caller cancelled.
       throw new ClusterError('unavailable', `the call failed (CANCELLED), ${signal.aborted}`);
     };
     const world = fakeWorld(fakeSession({}, { exec }));
@@ -249,7 +249,7 @@ describe('exec', () => {
     expect(json()).toEqual([{ exitCode: 0, signal: null, timedOut: false, stdout: 'out', stderr: 'err' }]);
   });
 
-  it('a node that is not there is named, with those that are', async () => {
+  it('an unknown node is reported with the list of nodes', async () => {
     const { code, err } = await run(['exec', 'n9', '--', 'x']);
     expect(code).toBe(2);
     expect(err()).toContain('no node is called n9\n  seen:   n1, n2, n3');

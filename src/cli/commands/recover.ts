@@ -1,4 +1,4 @@
-/** `claudecluster recover`: the quorum is lost for good, and this host founds its cluster anew. */
+/** `claudecluster recover`: recovers the cluster on this host after a permanent loss of quorum. */
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { hostAndPort } from '../../base/address.ts';
@@ -22,18 +22,22 @@ interface RecoverOptions extends GlobalOptions {
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('recover'))
-    .description('the quorum is lost for good: found the cluster anew on this host, once; as root')
-    .option('--from-survivor', "from this voter's own data (default: say which)")
+    .description('recover the cluster after a permanent loss of quorum (requires root)')
+    .option('--from-survivor', "recover from this voter's data (this or --from-snapshot is required)")
     .option(
       '--from-snapshot <file>',
-      'from a backup: a file, or an id of `claudecluster backup list` (default: say which)',
+      'recover from a backup file, or an ID from `claudecluster backup list` (this or --from-survivor is required)',
     )
-    .option('--key <file>', 'with --from-snapshot: private key of a sealed backup, PEM (default: it is not sealed)')
-    .option('--despite-trial', 'though a release is on trial on this host (default: refused)')
-    .option('--yes', 'begin without a question')
+    .option('--key <file>', 'private key of a sealed backup, in PEM format (default: the backup is not sealed)')
+    .option('--despite-trial', 'proceed even if a release is on trial on this host (default: refuse)')
+    .option('--yes', 'skip the confirmation')
     .addHelpText(
       'after',
       examples('claudecluster recover --from-survivor', 'claudecluster recover --from-snapshot ID.db'),
+    )
+    .addHelpText(
+      'after',
+      '\nRun this on one host only. It becomes the only voter; the other voters then use `join --rejoin`.',
     )
     .addHelpText('after', exitCodesHelp)
     .action((_: unknown, self) => run(recoverHere(ctx, optionsOf<RecoverOptions>(self))));
@@ -50,7 +54,7 @@ async function recoverHere(ctx: Context, options: RecoverOptions): Promise<ExitC
   const { data } = nodePaths(deps.config.own);
   const source = sourceOf(ctx, deps, options);
   const last = asOwner(deps.owner, () => readRecovery(data));
-  // One that was not seen to its end, and whose store has lost its quorum since, is over.
+  // An unfinished recovery is not resumed if its store has lost the quorum since.
   const begun = last?.phase === 'starting' && !(await isServed(deps)) ? null : last;
   if (begun === null || begun.phase === 'making') {
     await mayBegin(deps, source, options);
@@ -66,7 +70,7 @@ async function recoverHere(ctx: Context, options: RecoverOptions): Promise<ExitC
   else await ctx.stdout.write(lines(deps, done).join('\n'));
   const failure = ctx.stdout.failure();
   if (failure !== null) {
-    const next = 'the same command again: it shows them once more';
+    const next = 'run the same command again to print them';
     throw new ClusterError('disk', 'the new recovery key and the token were not delivered', {
       seen: failure.seen,
       next,
@@ -76,7 +80,7 @@ async function recoverHere(ctx: Context, options: RecoverOptions): Promise<ExitC
   return exit.done;
 }
 
-/** Throws ClusterError 'operator-needed', 'refused': this is no host that could do it. */
+/** Throws ClusterError 'operator-needed' or 'refused' if this host cannot run a recovery. */
 async function depsHere(): Promise<RecoverDeps> {
   const [{ loadNodeConfig, isInstalled }, { daemonUser, hostPlaces }, { ownerNamed }] = await Promise.all([
     import('../../daemon/config.ts'),
@@ -85,18 +89,18 @@ async function depsHere(): Promise<RecoverDeps> {
   ]);
   const places = hostPlaces();
   if (process.getuid?.() !== 0) {
-    throw new ClusterError('operator-needed', 'this founds a cluster, which only root may', { next: 'sudo …' });
+    throw new ClusterError('operator-needed', 'only root can recover a cluster', { next: 'run the command with sudo' });
   }
-  // The daemon reads its configuration, whatever umask root has.
+  // The daemon must be able to read its configuration, regardless of root's umask.
   process.umask(0o022);
-  const next = 'run it on an installed host that was a voter; on a new one first: claudecluster init';
+  const next = 'run this on an installed host that was a voter; on a new host, run `claudecluster init` first';
   if (!existsSync(places.nodeConfig)) {
-    throw new ClusterError('refused', 'this host is no node', { seen: `no ${places.nodeConfig}`, next });
+    throw new ClusterError('refused', 'this host is not a node', { seen: `no ${places.nodeConfig}`, next });
   }
   const config = loadNodeConfig(places.nodeConfig);
   const { etcd, nodeId, role } = config;
   if (!isInstalled(config) || role !== 'voter' || etcd === undefined || 'endpoints' in etcd) {
-    throw new ClusterError('refused', `${nodeId} runs no member of the store`, { nodeId, seen: role, next });
+    throw new ClusterError('refused', `${nodeId} does not run an etcd member`, { nodeId, seen: role, next });
   }
   return { config, etcd, places, owner: ownerNamed(daemonUser), tool: () => toolFor(etcd.binary) };
 }
@@ -113,10 +117,12 @@ async function toolFor(binary: string): Promise<SnapshotTool> {
 function sourceOf(ctx: Context, { config }: RecoverDeps, options: RecoverOptions): Source {
   const { fromSnapshot: given, fromSurvivor, key } = options;
   if ((given === undefined) === (fromSurvivor !== true)) {
-    throw new ClusterError('usage', 'from what?', { wanted: '--from-survivor, or --from-snapshot FILE' });
+    throw new ClusterError('usage', 'specify exactly one source for the recovery', {
+      wanted: '--from-survivor, or --from-snapshot FILE',
+    });
   }
   if (given === undefined && key !== undefined) {
-    throw new ClusterError('usage', '--key opens a sealed backup', { wanted: '--from-snapshot FILE with it' });
+    throw new ClusterError('usage', '--key applies only to a sealed backup', { wanted: '--from-snapshot FILE' });
   }
   if (given === undefined) return { kind: 'survivor' };
   const here = resolve(ctx.cwd, given);
@@ -126,7 +132,7 @@ function sourceOf(ctx: Context, { config }: RecoverDeps, options: RecoverOptions
     throw new ClusterError('not-found', `no backup ${given}`, { next: 'claudecluster backup list' });
   if (file.endsWith('.sealed') && key === undefined) {
     throw new ClusterError('usage', `${file} is sealed`, {
-      wanted: '--key FILE, the private key that it was sealed for',
+      wanted: '--key FILE with the private key that decrypts it',
     });
   }
   return { kind: 'snapshot', file, ...(key === undefined ? {} : { key: resolve(ctx.cwd, key) }) };
@@ -156,19 +162,21 @@ async function isAgreed(
 ): Promise<boolean> {
   if (options.yes) return true;
   if (options.json || !ctx.canAsk) {
-    throw new ClusterError('usage', 'nobody can be asked', { wanted: '--yes to begin without a question' });
+    throw new ClusterError('usage', 'cannot ask for confirmation in non-interactive mode', {
+      wanted: '--yes to skip the confirmation',
+    });
   }
-  const what = phase === 'making' ? `found the cluster anew from ${from}` : `go on with the recovery from ${from}`;
+  const what = phase === 'making' ? `recover the cluster from ${from}` : `resume the recovery from ${from}`;
   await ctx.stdout.write(
     [
       `This will ${what}, with ${config.nodeId} as its only voter.`,
-      'Every other voter has to join it anew, and gets what is in that data. What one of them wrote later is lost to the cluster.',
-      'Switch off, or cut off, other voters that you cannot reach from here: they may be running as the former cluster.',
+      'All other voters must rejoin. Any changes that are newer than this data will be lost.',
+      'Shut down or isolate the voters that you cannot reach from here: they may still be running as the old cluster.',
       '',
     ].join('\n'),
   );
-  if (await ctx.ask('Begin? [y/N] ')) return true;
-  await ctx.stderr.write('Nothing was begun.\n');
+  if (await ctx.ask('Continue? [y/N] ')) return true;
+  await ctx.stderr.write('Nothing was changed.\n');
   return false;
 }
 
@@ -178,25 +186,26 @@ function lines({ places }: RecoverDeps, done: Recovered): string[] {
   const root = join(places.operatorConfig, '..', 'root.key');
   const them = others.length === 0 ? 'other hosts' : others.join(' and ');
   return [
-    `${clusterId} was founded anew: ${nodeId} is its only voter. What it had before is in ${aside}.`,
+    `${clusterId} was recovered: ${nodeId} is its only voter. Its previous data is in ${aside}.`,
     '',
-    `On ${them}, one after the other, as root, within four hours, with this token on standard input:`,
-    `  claudecluster join ${at} --anew --token-file -`,
+    `Within four hours, run this as root on ${them}, one at a time, and enter the token:`,
+    `  claudecluster join ${at} --rejoin --token-file -`,
     `  ${token}`,
-    'That puts aside what the host has of the former cluster, says where, and deletes nothing.',
-    ...others.map((one) => `If ${one} never comes back: claudecluster nodes remove ${one} --dead`),
+    "The command moves the host's old data aside and deletes nothing. In version 0.4.0 the flag is called --anew.",
+    ...others.map((one) => `If ${one} is permanently lost: claudecluster nodes remove ${one} --dead`),
     '',
     ...(newHost
       ? [
-          'This host was none of that cluster before: what workers and operators have of it opens nothing here.',
-          `On each worker, as root, with a token of: claudecluster token create --role worker --uses 20 --ttl 2h`,
+          'This host was not part of the old cluster, so existing worker and user certificates are no longer valid.',
+          'Create a token for the workers: claudecluster token create --role worker --uses 20 --ttl 2h',
+          'Then run as root on each worker:',
           `  claudecluster join ${at} --token-file -`,
-          'For each person: claudecluster operator create NAME',
+          'For each user: claudecluster operator create NAME',
         ]
-      : ['Workers, and the files of operators, go on as they are.']),
-    'Former voters that come back and reach this host serve nobody.',
+      : ['Workers and client configurations keep working.']),
+    'Former voters that return stop serving requests once they reach this host.',
     '',
-    'The root is a new one. Keep its recovery key and its key off these hosts; the former ones are of no use any more:',
+    'The cluster has a new root CA. Store its recovery key and root key outside the cluster; the old keys are obsolete:',
     `  ${recoveryKey}`,
     `  ${root}`,
     '',

@@ -1,6 +1,7 @@
-/** `claudecluster release sign|verify`: a build on this disk and its signature. What the cluster has: `claudecluster releases`. */
+/** `claudecluster releases sign|verify`: signs a local build and verifies its signature, without a cluster. */
 import { readFileSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import type { Command } from 'commander';
 import { createDisk, writeTextAtomic } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import { type Context, type InspectedRelease, jsonLine } from '../../front/context.ts';
@@ -11,7 +12,7 @@ import { newestOf } from '../../release/signed/ring.ts';
 import { defaultDays, signRelease } from '../../release/signed/sign.ts';
 import { needNotRevoked, needSignature, signatureOf, statementOf } from '../../release/signed/signature.ts';
 import { type KeyOptions, needOffline, readRing, readSigners } from '../key-files.ts';
-import { examples, optionsOf, type Register } from '../register.ts';
+import { examples, optionsOf, type Registration } from '../register.ts';
 import { withKeys } from '../with-keys.ts';
 
 interface SignOptions extends KeyOptions {
@@ -19,34 +20,32 @@ interface SignOptions extends KeyOptions {
   days?: string;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
-  const release = program
-    .command('release')
-    .description('sign a build, and look at its signature; no cluster is asked');
+/** Adds `sign` and `verify` to a command group. Both work on local files and need no cluster. */
+export function registerSigning(release: Command, { ctx, run }: Registration): void {
   withKeys(release.command('sign'))
-    .description('sign a build, or add a signature to those that it has')
-    .argument('<DIR>', 'a stamped build; its version.json gets the signature, its buildHash stays')
+    .description('sign a local build, or add another signature; run outside the cluster')
+    .argument('<DIR>', 'build directory; the signature goes into its version.json and does not change the build hash')
     .option(
       '--serial <number>',
-      'begin a new signature with this number, which must grow (default: seconds since 1970)',
+      'start a new signature with this serial number, which must increase (default: Unix time)',
     )
-    .option('--days <count>', `begin a new signature that is good for so long (default: ${defaultDays})`)
+    .option('--days <count>', `start a new signature that is valid for this many days (default: ${defaultDays})`)
     .addHelpText(
       'after',
       examples(
-        'claudecluster release sign dist --key ann.key --key bob.key',
-        'claudecluster release sign dist --key cid.key    adds one',
+        'claudecluster releases sign dist --key ann.key --key bob.key',
+        'claudecluster releases sign dist --key cid.key    add another signature',
       ),
     )
     .addHelpText('after', exitCodesHelp)
     .action((dir: string, _: unknown, self) => run(sign(ctx, dir, optionsOf<SignOptions>(self))));
   withKeys(release.command('verify'), false)
-    .description('would a node take this build that trusts these keys?')
-    .argument('<RELEASE>', 'a stamped build, or an archive of one')
-    .addHelpText('after', examples('claudecluster release verify dist --keys keys.json'))
+    .description('check that a node that trusts keys.json would accept a local build')
+    .argument('<RELEASE>', 'build directory or archive')
+    .addHelpText('after', examples('claudecluster releases verify dist --keys keys.json'))
     .addHelpText('after', exitCodesHelp)
     .action((path: string, _: unknown, self) => run(verify(ctx, path, optionsOf<KeyOptions>(self))));
-};
+}
 
 const stampOf = ({ dir }: InspectedRelease): string => readFileSync(join(dir, 'version.json'), 'utf8');
 
@@ -54,16 +53,19 @@ async function sign(ctx: Context, given: string, options: SignOptions): Promise<
   needOffline();
   const path = resolve(ctx.cwd, given);
   if (!statSync(path, { throwIfNoEntry: false })?.isDirectory()) {
-    const next = 'sign the build first; npm run package -- --release DIR then makes an archive of it';
-    throw new ClusterError('usage', `${given} is no directory`, { wanted: 'a stamped build', next });
+    const next = 'sign the build directory, then create the archive with `npm run package -- --release DIR`';
+    throw new ClusterError('usage', `${given} is not a directory`, {
+      wanted: 'a build directory with version.json',
+      next,
+    });
   }
   const ring = readRing(ctx, options);
   const { keys } = newestOf(ring);
   const signers = readSigners(ctx, options);
-  if (signers.length === 0) throw new ClusterError('usage', 'nobody signs', { wanted: '--key FILE' });
+  if (signers.length === 0) throw new ClusterError('usage', 'no signing key specified', { wanted: '--key FILE' });
   if (signers.some((one) => !keys.keys.some(({ key }) => key === publicHalf(one)))) {
     const seen = `version ${keys.version}: ${keys.keys.map(({ name }) => name).join(', ')}`;
-    throw new ClusterError('usage', 'a key that is not in keys.json signs nothing', {
+    throw new ClusterError('usage', 'cannot sign with a key that is not in keys.json', {
       seen,
       next: 'claudecluster keys add NAME',
     });
@@ -79,7 +81,7 @@ async function sign(ctx: Context, given: string, options: SignOptions): Promise<
   const missing = Math.max(0, keys.threshold - good.length);
   if (options.json) await jsonLine(ctx, { buildHash: hash, signedBy: good, missing });
   else {
-    const more = missing === 0 ? '' : `; ${missing} more must sign it`;
+    const more = missing === 0 ? '' : `; signatures still required: ${missing}`;
     await ctx.stdout.write(`${hash} is signed by ${good.join(', ')}${more}\n`);
   }
   return exit.done;
@@ -97,7 +99,7 @@ async function verify(ctx: Context, path: string, options: KeyOptions): Promise<
     const { serial, expires } = statementOf(signature, keys);
     const { good } = signersOf(signature, keys.keys);
     if (options.json) await jsonLine(ctx, { buildHash: hash, signedBy: good, serial, expires });
-    else await ctx.stdout.write(`${hash} is signed by ${good.join(', ')}: serial ${serial}, good until ${expires}\n`);
+    else await ctx.stdout.write(`${hash} is signed by ${good.join(', ')}: serial ${serial}, valid until ${expires}\n`);
     return exit.done;
   } finally {
     await inspected.done();

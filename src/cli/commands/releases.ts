@@ -6,35 +6,38 @@ import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { releasesTable } from '../../front/render/report.ts';
 import { line, paintAll } from '../../front/render/text.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { registerSigning } from './release.ts';
 
 interface QuarantineOptions extends GlobalOptions {
   why?: string;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
-  const releases = program
-    .command('releases')
-    .description('builds that the cluster knows, and which of them must not run');
+export const register: Register = (registration) => {
+  const { program, ctx, run } = registration;
+  const releases = program.command('releases').description('list, quarantine and sign releases');
   withGlobals(releases.command('list'))
-    .description('every release: which nodes have it, which run it, quarantine')
+    .description('list all releases, the nodes that have or run them, and their quarantine status')
     .addHelpText('after', examples('claudecluster releases list', 'claudecluster releases list --json'))
     .action((_, self) => run(list(ctx, optionsOf(self))));
   withGlobals(releases.command('quarantine'))
-    .description('refuse this build in the whole cluster')
-    .argument('<HASH>', 'buildHash, or 8 digits and more of one that the cluster knows')
-    .option('--why <text>', 'for the record (default: none)')
+    .description('prevent a release from being activated on any node')
+    .argument('<HASH>', 'build hash (8 digits are enough if the cluster knows the release)')
+    .option('--why <text>', 'reason to record (default: none)')
     .addHelpText('after', examples("claudecluster releases quarantine 1f3c5e7a90 --why 'leaks memory'"))
     .addHelpText('after', exitCodesHelp)
     .action((hash: string, _: unknown, self) => run(quarantine(ctx, hash, true, optionsOf<QuarantineOptions>(self))));
   lifting(withGlobals(releases.command('unquarantine')), 'unquarantine').action((hash: string, _: unknown, self) =>
     run(quarantine(ctx, hash, false, optionsOf<QuarantineOptions>(self))),
   );
-  // Its former name: what was scripted against one version works on the next one, too (P11).
+  registerSigning(releases, registration);
+  // The former names below were released and keep working, hidden from the help (P11).
+  registerSigning(
+    program.command('release', { hidden: true }).description('sign and verify builds; see `releases`'),
+    registration,
+  );
   lifting(withGlobals(releases.command('release', { hidden: true })), 'release').action(
     async (hash: string, _: unknown, self) => {
-      await ctx.stderr.write(
-        '`releases release` is called `releases unquarantine` now, and goes in the next version\n',
-      );
+      await ctx.stderr.write('`releases release` is an alias of `releases unquarantine`\n');
       return run(quarantine(ctx, hash, false, optionsOf<QuarantineOptions>(self)));
     },
   );
@@ -42,13 +45,10 @@ export const register: Register = ({ program, ctx, run }) => {
 
 function lifting(command: Command, name: string): Command {
   return command
-    .description('lift the quarantine of a build: it may run again')
-    .argument('<HASH>', 'buildHash, or 8 digits and more of one that the cluster knows')
-    .option('--why <text>', 'for the record (default: none)')
-    .addHelpText(
-      'after',
-      examples(`claudecluster releases ${name} 1f3c5e7a90 --why 'the disk was full, not the build bad'`),
-    )
+    .description('allow a quarantined release to run again')
+    .argument('<HASH>', 'build hash (8 digits are enough if the cluster knows the release)')
+    .option('--why <text>', 'reason to record (default: none)')
+    .addHelpText('after', examples(`claudecluster releases ${name} 1f3c5e7a90 --why 'failed because of a full disk'`))
     .addHelpText('after', exitCodesHelp);
 }
 
@@ -74,7 +74,10 @@ export async function quarantine(
     const buildHash = wholeHash(hash, known, 'that the cluster knows');
     await session.control.setQuarantine(buildHash, on, ctx.user, options.why ?? '');
     if (options.json) await jsonLine(ctx, { buildHash, quarantined: on });
-    else await ctx.stdout.write(paintAll([line(`${buildHash} ${on ? 'is quarantined' : 'may run again'}`)], false));
+    else
+      await ctx.stdout.write(
+        paintAll([line(`${buildHash} ${on ? 'is quarantined' : 'is no longer quarantined'}`)], false),
+      );
     return exit.done;
   });
 }

@@ -9,13 +9,16 @@ import { examples, optionsOf, type Register, withGlobals } from '../register.ts'
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('self-test'))
-    .description('does this build load on this host? Asked of every release before it may be switched to')
+    .description('check that this build loads on this host')
     .addHelpText('after', examples('node releases/HASH/index.js self-test', 'claudecluster self-test --json'))
-    .addHelpText('after', '\nExit codes: 0 it loads · anything else: it does not, with the reason on stderr')
+    .addHelpText(
+      'after',
+      '\nEvery release must pass this test before activation.\nExit codes: 0 passed · otherwise failed, with the reason on stderr',
+    )
     .action((_, self) => run(runSelfTest(ctx, optionsOf(self))));
 };
 
-/** 0 or 1, whatever it was: who asks only wants to know whether the build may be switched to. */
+/** Returns 1 for every kind of failure: the caller only needs to know whether the build may be activated. */
 export async function runSelfTest(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   try {
     const worked = await selfTest(ctx.bundle, process.versions.node);

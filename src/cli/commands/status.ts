@@ -18,9 +18,9 @@ interface StatusOptions extends GlobalOptions {
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('status'))
-    .description('quorum, leader, and every node with what it runs')
-    .option('--watch', 'show it again and again, until Ctrl-C (default: once)')
-    .option('--every <duration>', 'as --watch, with this pause between two requests (default 1s)')
+    .description("show the quorum, the leader, and each node's health and release")
+    .option('--watch', 'refresh until Ctrl-C (default: print once)')
+    .option('--every <duration>', 'refresh interval; implies --watch (default: 1s)')
     .addHelpText(
       'after',
       examples('claudecluster status', 'claudecluster status --json', 'claudecluster status --watch --every 500ms'),
@@ -61,14 +61,14 @@ async function watchStatus(ctx: Context, session: Session, json: boolean, everyM
   return exit.done;
 }
 
-/** What there is to show, for people (in `rowsMost` lines) and for machines. */
+/** Returns the status as text (at most `rowsMost` lines) and as a JSON document. */
 async function look(session: Session, rowsMost?: number): Promise<[Line[], unknown]> {
   try {
     const seen: ClusterStatus = await session.control.status();
     return [statusLines(seen, rowsMost), seen];
   } catch (thrown) {
     const error = asClusterError(thrown);
-    // A cluster in the middle of a change of leader answers again; anything else will not get better by waiting.
+    // A cluster responds again after a leader change. Waiting does not fix other errors.
     if (error.code !== 'unavailable' && error.code !== 'no-leader') throw error;
     return [errorLines(error), { error }];
   }

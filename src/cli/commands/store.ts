@@ -5,12 +5,10 @@ import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 export const register: Register = ({ program, ctx, run }) => {
-  const store = program.command('store').description("the cluster's store: give its room back");
+  const store = program.command('store').description("reclaim disk space in the cluster's store");
   withGlobals(store.command('compact'))
-    .description(
-      'when the store is full, or nearly: compact it, defragment one member after the other, and take writes again',
-    )
-    .addHelpText('after', examples('claudecluster store compact', 'on a voter, as root'))
+    .description('compact a full or nearly full store, defragment one member at a time and allow writes again')
+    .addHelpText('after', examples('claudecluster store compact    run as root on a voter'))
     .addHelpText('after', exitCodesHelp)
     .action((_: unknown, self) => run(compact(ctx, optionsOf(self))));
 };
@@ -23,7 +21,7 @@ async function compact(ctx: Context, options: GlobalOptions): Promise<ExitCode> 
     const lines = done.members.map(
       ({ nodeId, beforeBytes, afterBytes }) => `${nodeId}: ${formatBytes(beforeBytes)}, now ${formatBytes(afterBytes)}`,
     );
-    if (done.disarmed) lines.push('The store takes writes again.');
+    if (done.disarmed) lines.push('The store accepts writes again.');
     await ctx.stdout.write(`${lines.join('\n')}\n`);
   }
   return exit.done;

@@ -16,11 +16,11 @@ interface SuperviseOptions extends GlobalOptions {
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('supervise'))
-    .description('keep the daemon of one node running where there is no systemd: guard, daemon, again and again')
-    // Only a supervisor calls its successor like that (docs/adr/0018): the words are part of what builds say to each other.
-    .addOption(new Option('--take-over', 'from the supervisor that starts this one').hideHelp())
+    .description('run the guard and keep the daemon running on a host without systemd')
+    // Only a supervisor passes this flag, to its successor (docs/adr/0018). Other releases depend on its name.
+    .addOption(new Option('--take-over', 'take over from the supervisor that started this one').hideHelp())
     .addHelpText('after', examples('claudecluster supervise --config /srv/node/config.yaml'))
-    .addHelpText('after', '\nSIGTERM or SIGINT stops the daemon and ends. Logs go to stderr.')
+    .addHelpText('after', '\nOn SIGTERM or SIGINT the supervisor stops the daemon and exits. Logs go to stderr.')
     .action((_, self) => run(supervise(ctx, optionsOf<SuperviseOptions>(self))));
 };
 
@@ -49,7 +49,7 @@ export async function supervise(ctx: Context, options: SuperviseOptions): Promis
     base: config.base,
     clock: ctx.clock,
     logger,
-    // A supervisor that is told twice to stop must not leave its daemon behind.
+    // A second signal must not make the supervisor exit and leave its daemon running.
     signal: ctx.interrupts('ignore'),
     convert: (base) =>
       convertDist({
@@ -65,20 +65,21 @@ export async function supervise(ctx: Context, options: SuperviseOptions): Promis
 }
 
 /**
- * What no release brings and no start would get far without is said at once, instead of by a daemon again and again.
- * Throws ClusterError 'operator-needed' without etcd on a voter; not during a trial or a probation, which must end whatever is missing (P3).
+ * Reports missing host programs once at startup, instead of at every failed start of the daemon.
+ * Throws ClusterError 'operator-needed' if a voter has no etcd, except during a trial or probation, which must be able
+ * to end regardless (P3).
  */
 async function lookAtHost(ctx: Context, config: NodeConfig, logger: Logger): Promise<void> {
   const { findPrograms } = await import('../../daemon/etcd/find.ts');
   const places = { path: ctx.env.PATH, cwd: config.base };
   const complain = (thrown: unknown): void =>
-    logger.error({ err: asClusterError(thrown).toJSON() }, 'something is missing on this host');
+    logger.error({ err: asClusterError(thrown).toJSON() }, 'a required program is missing on this host');
   if (config.role === 'voter' && config.etcd !== undefined && !('endpoints' in config.etcd)) {
     const { trial, trialEnding, probation } = nodePaths(config.base);
     const onTrial = [trial, trialEnding, probation].some((path) => existsSync(path));
     const looking = findPrograms([{ name: 'etcd', binary: config.etcd.binary }], places);
     await (onTrial ? looking.catch(complain) : looking);
   }
-  // Needed when a release is to be fetched, and not before.
+  // rsync is needed only to fetch a release, so the node can start without it.
   await findPrograms([{ name: 'rsync' }], places).catch(complain);
 }

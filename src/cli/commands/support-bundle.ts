@@ -1,4 +1,4 @@
-/** `claudecluster support-bundle`: one file for somebody who helps. */
+/** `claudecluster support-bundle`: writes diagnostics to one archive. */
 import { execFile } from 'node:child_process';
 import { chmodSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -17,11 +17,13 @@ interface BundleOptions extends GlobalOptions {
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('support-bundle'))
-    .description(
-      'what a helper needs to see of this host and its cluster, without keys and tokens; works while the daemon is down',
+    .description('collect logs and diagnostics into an archive, without keys or tokens')
+    .option(
+      '--to <file>',
+      '.tar.gz file to write; must not exist (default: a timestamped file in the current directory)',
     )
-    .option('--to <file>', 'the .tar.gz to write; it must not be there yet (default: here, named by the time)')
     .addHelpText('after', examples('claudecluster support-bundle', 'claudecluster support-bundle --to /tmp/n1.tar.gz'))
+    .addHelpText('after', '\nThis command also works while the daemon is down.')
     .addHelpText('after', exitCodesHelp)
     .action((_, self) => run(supportBundle(ctx, optionsOf<BundleOptions>(self))));
 };
@@ -31,13 +33,13 @@ async function supportBundle(ctx: Context, options: BundleOptions): Promise<Exit
   const name = `claudecluster-support-${ctx.clock.wallIso().replace(/[-:]|\.\d+/g, '')}`;
   const to = resolve(ctx.cwd, options.to ?? `${name}.tar.gz`);
   if (existsSync(to))
-    throw new ClusterError('refused', `${to} is there already`, { next: 'name another file: --to FILE' });
+    throw new ClusterError('refused', `${to} already exists`, { next: 'choose another file with --to FILE' });
   const files = await collect(ctx, options);
   const work = mkdtempSync(join(tmpdir(), 'claudecluster-support-'));
   try {
     mkdirSync(join(work, name));
     for (const [file, text] of files) writeFileSync(join(work, name, file), text, { mode: 0o600 });
-    // Made where nobody else looks, and there for its owner alone.
+    // Create the file first, so that only its owner can ever read it.
     writeFileSync(to, '', { mode: 0o600, flag: 'wx' });
     await promisify(execFile)('tar', ['--create', '--gzip', '--file', to, '--directory', work, name]);
     chmodSync(to, 0o600);
@@ -51,7 +53,8 @@ async function supportBundle(ctx: Context, options: BundleOptions): Promise<Exit
   if (options.json) await jsonLine(ctx, { file: to, contents });
   else {
     const rows = contents.map(({ file, bytes }) => `  ${file.padEnd(16)} ${formatBytes(bytes)}\n`).join('');
-    const advice = 'Keys and tokens are left out; names, addresses and logs are in it: look before you pass it on.';
+    const advice =
+      'The bundle has no keys or tokens, but it contains names, addresses and logs. Review it before you share it.';
     await ctx.stdout.write(`${to}\n${rows}${advice}\n`);
   }
   return exit.done;

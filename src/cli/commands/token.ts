@@ -1,4 +1,4 @@
-/** `claudecluster token …`: what lets hosts join. */
+/** `claudecluster token …`: manages join tokens. */
 import type { Control } from '../../cluster/control/control-api.ts';
 import { ClusterError } from '../../errors.ts';
 import { type Context, deliver, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
@@ -17,13 +17,13 @@ interface TokenOptions extends GlobalOptions {
 }
 
 export const register: Register = ({ program, ctx, run }) => {
-  const token = program.command('token').description('what lets a new host join');
+  const token = program.command('token').description('manage join tokens');
   withGlobals(token.command('create'))
-    .description('make a token, and print it: whoever has it can add a node, as long as it is good')
-    .option('--role <role>', 'what may join with it: voter or worker', 'worker')
-    .option('--ttl <duration>', 'how long it is good, at most 7 days', '1h')
-    .option('--uses <count>', 'how many nodes may join with it', '1')
-    .option('--node <name>', 'the only name that may join with it (default: any)')
+    .description('create and print a join token; anyone who has it can add a node until it expires')
+    .option('--role <role>', 'role of the joining node: voter or worker', 'worker')
+    .option('--ttl <duration>', 'token lifetime, at most 7 days', '1h')
+    .option('--uses <count>', 'number of nodes that can join with the token', '1')
+    .option('--node <name>', 'restrict the token to this node name (default: any)')
     .addHelpText(
       'after',
       examples(
@@ -34,13 +34,13 @@ export const register: Register = ({ program, ctx, run }) => {
     .addHelpText('after', exitCodesHelp)
     .action((_: unknown, self) => run(create(ctx, optionsOf<TokenOptions>(self))));
   withGlobals(token.command('list'))
-    .description('those that have not expired, the newest first; never their secrets')
+    .description('list unexpired tokens, newest first, without their secrets')
     .addHelpText('after', examples('claudecluster token list'))
     .addHelpText('after', exitCodesHelp)
     .action((_: unknown, self) => run(list(ctx, optionsOf(self))));
   withGlobals(token.command('revoke'))
-    .description('take one back: nobody joins with it any more; who has joined stays')
-    .argument('<ID>', 'as `token list` has it, or the token itself')
+    .description('revoke a token; nodes that have already joined are not affected')
+    .argument('<ID>', 'token ID from `token list`, or the token itself')
     .addHelpText('after', examples('claudecluster token revoke 3f9a0c1b2d4e'))
     .addHelpText('after', exitCodesHelp)
     .action((id: string, _: unknown, self) => run(revoke(ctx, id, optionsOf(self))));
@@ -48,7 +48,7 @@ export const register: Register = ({ program, ctx, run }) => {
 
 function roleOf(text: string): NodeRole {
   if (text === 'voter' || text === 'worker') return text;
-  throw new ClusterError('usage', `--role ${text}`, { wanted: 'voter or worker' });
+  throw new ClusterError('usage', `invalid --role ${text}`, { wanted: 'voter or worker' });
 }
 
 async function create(ctx: Context, options: TokenOptions): Promise<ExitCode> {
@@ -68,7 +68,10 @@ async function create(ctx: Context, options: TokenOptions): Promise<ExitCode> {
   });
 }
 
-/** Prints it, alone or in its document; one that does not arrive is revoked. Throws ClusterError 'disk'. */
+/**
+ * Prints the token, or the JSON document that contains it, and revokes it if the write fails. Throws ClusterError
+ * 'disk'.
+ */
 export async function deliverToken(ctx: Context, control: Control, token: string, document?: object): Promise<void> {
   const id = (): string => parseToken(token).id;
   await deliver(ctx.stdout, `${document === undefined ? token : JSON.stringify(document)}\n`, {
@@ -92,10 +95,10 @@ async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
       line(one.node ?? 'any'),
       line(one.ended === undefined ? `${one.uses}` : '-'),
       line(one.until ?? '-'),
-      line(one.ended ?? `made by ${one.by}`, one.ended === undefined ? undefined : 'dim'),
+      line(one.ended ?? `created by ${one.by}`, one.ended === undefined ? undefined : 'dim'),
     ]);
-    const text = paintAll(table(['ID', 'ROLE', 'NODE', 'USES', 'UNTIL', ''], rows), wantsColor(ctx));
-    await ctx.stdout.write(tokens.length === 0 ? 'no tokens: claudecluster token create\n' : text);
+    const text = paintAll(table(['ID', 'ROLE', 'NODE', 'USES', 'EXPIRES', ''], rows), wantsColor(ctx));
+    await ctx.stdout.write(tokens.length === 0 ? 'No tokens. Create one with `claudecluster token create`.\n' : text);
     return exit.done;
   });
 }
@@ -103,7 +106,7 @@ async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
 async function revoke(ctx: Context, given: string, options: GlobalOptions): Promise<ExitCode> {
   const id = given.startsWith('CC1.') ? parseToken(given).id : given;
   if (!/^[0-9a-f]{12}$/.test(id)) {
-    throw new ClusterError('usage', 'this is no id of a token', {
+    throw new ClusterError('usage', 'invalid token ID', {
       wanted: '12 hex digits',
       next: 'claudecluster token list',
     });

@@ -12,11 +12,12 @@ interface UiOptions extends GlobalOptions {
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('ui'))
-    .description(
-      'the cluster as a page in your browser, with the rights of your certificate; on this machine, until Ctrl-C',
+    .description("serve the web UI locally, with your certificate's permissions")
+    .option('--port <number>', 'port to listen on at 127.0.0.1; 0 picks a free port', '0')
+    .option(
+      '--at <url>',
+      'print a login link for the web UI that a voter serves at this URL, and exit (default: serve it locally)',
     )
-    .option('--port <number>', 'of 127.0.0.1 (default: a free one)', '0')
-    .option('--at <url>', 'log in to the page that a voter serves there, and end (default: serve one here)')
     .addHelpText('after', examples('claudecluster ui', 'claudecluster ui --at http://127.0.0.1:7425'))
     .action((_, self) => run(ui(ctx, optionsOf<UiOptions>(self))));
 };
@@ -24,15 +25,15 @@ export const register: Register = ({ program, ctx, run }) => {
 export async function ui(ctx: Context, options: UiOptions): Promise<ExitCode> {
   const port = parseCount(options.port, '--port', 0);
   if (options.at !== undefined && port !== 0) {
-    throw new ClusterError('usage', 'either --port, for a page of this machine, or --at, for that of a voter');
+    throw new ClusterError('usage', "use either --port (local web UI) or --at (a voter's web UI), not both");
   }
   const show = async (url: string, then: string): Promise<void> => {
     if (options.json) await jsonLine(ctx, { url });
-    else await ctx.stdout.write(`Open this within a minute; it works once:\n  ${url}\n${then}`);
+    else await ctx.stdout.write(`Open this single-use link within a minute:\n  ${url}\n${then}`);
   };
   const file = configFile(ctx, options);
   if (options.at === undefined) {
-    await ctx.serveUi(file, port, (url) => show(url, 'Enter gives another one. Ctrl-C ends the page.\n'));
+    await ctx.serveUi(file, port, (url) => show(url, 'Press Enter for a new link, or Ctrl-C to stop.\n'));
   } else {
     const { openPage } = await import('../host/open-page.ts');
     await show(await openPage(ctx, file, options.at), 'You stay logged in for eight hours.\n');

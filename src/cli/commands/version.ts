@@ -6,7 +6,7 @@ import { examples, optionsOf, type Register, withGlobals } from '../register.ts'
 
 export const register: Register = ({ program, ctx, run }) => {
   withGlobals(program.command('version'))
-    .description('what build this is')
+    .description('print the version and build information')
     .addHelpText('after', examples('claudecluster version', 'claudecluster version --json'))
     .action((_, self) => run(version(ctx, optionsOf(self))));
 };
@@ -21,7 +21,7 @@ export async function version(ctx: Context, options: GlobalOptions): Promise<Exi
     own === null
       ? `claudecluster from source (${ctx.bundle})\n`
       : `claudecluster ${own.version}\n  build   ${own.buildHash}\n  commit  ${own.gitCommit}\n  built   ${own.builtAt}\n` +
-        `  speaks  protocol ${own.protocol.min} to ${own.protocol.max}\n  needs   Node ${own.node}\n`;
+        `  speaks  protocol ${own.protocol.min} to ${own.protocol.max}\n  needs   Node.js ${own.node}\n`;
   await ctx.stdout.write(text);
   return exit.done;
 }

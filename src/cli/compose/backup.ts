@@ -1,4 +1,4 @@
-/** What `claudecluster backup` does on this host, with the rights of its daemon: what it writes there must be the daemon's own. */
+/** Runs `claudecluster backup` on this host as the daemon's user, because the daemon must own the files. */
 import { noteBackup } from '../../cluster/aftercare/backups.ts';
 import { saveDeps } from '../../daemon/backup.ts';
 import { etcdTlsPaths, isInstalled, loadNodeConfig, type NodeConfig, withEtcd } from '../../daemon/config.ts';
@@ -12,7 +12,10 @@ import { becomeDaemonUser } from './node-verbs.ts';
 
 const timeoutMs = 600_000;
 
-/** This host's node. Throws ClusterError 'config'. */
+/**
+ * Loads the node's configuration and, on an installed host, switches to the daemon's user. Throws ClusterError
+ * 'config'.
+ */
 export async function ownNode(configFile: string): Promise<NodeConfig> {
   const config = loadNodeConfig(configFile);
   if (isInstalled(config)) await becomeDaemonUser();
@@ -20,9 +23,9 @@ export async function ownNode(configFile: string): Promise<NodeConfig> {
 }
 
 const noBackup = (): ClusterError =>
-  notOurs('nobody here makes backups of it', 'etcdctl snapshot save FILE, where that etcd is run');
+  notOurs('claudecluster does not back it up', 'run `etcdctl snapshot save FILE` against that etcd');
 
-/** Throws ClusterError as `saveBackup`, and 'config' or 'refused' on a node without a member of its own. */
+/** Throws ClusterError like `saveBackup`, and 'config' or 'refused' on a node without its own etcd member. */
 export async function saveHere(configFile: string, ctx: Pick<Context, 'clock' | 'bundle'>): Promise<BackupManifest> {
   const config = withEtcd(await ownNode(configFile));
   const { etcd } = config;

@@ -1,4 +1,4 @@
-/** What somebody has this node do by hand, on its host, stands in the same audit as what is asked of it from elsewhere. */
+/** Writes manually run node commands to the same audit log as remote requests. */
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError } from '../../errors.ts';
 import { type Context, configFile, type GlobalOptions } from '../../front/context.ts';
@@ -7,8 +7,9 @@ import { calledByDaemon } from '../../host/tasks/request.ts';
 import { verbDeps } from './node-verbs.ts';
 
 /**
- * Runs `work`, a verb of this node, between two lines of its audit. A way back waits for none.
- * @param verb its name @param what its argument, or why
+ * Runs a node command between two audit entries. A rollback does not wait for its entry to be written.
+ * @param verb the command name
+ * @param what its argument or reason
  */
 export async function byHand<T>(
   ctx: Context,
@@ -16,8 +17,8 @@ export async function byHand<T>(
   { verb, what }: { verb: string; what: string },
   work: () => Promise<T>,
 ): Promise<T> {
-  if (ctx.env[calledByDaemon] !== undefined) return work(); // The call has its lines.
-  const { config } = await verbDeps(configFile(ctx, options, 'node'), ctx); // From here on as the daemon's user.
+  if (ctx.env[calledByDaemon] !== undefined) return work(); // The daemon has already logged the call.
+  const { config } = await verbDeps(configFile(ctx, options, 'node'), ctx); // Switches to the daemon's user.
   const { audit: dir, auditLock: lock } = nodePaths(config.own);
   const warn = (fields: object, message: string): void =>
     void ctx.stderr.write(`${message}: ${JSON.stringify(fields)}\n`);

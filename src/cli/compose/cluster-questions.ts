@@ -1,6 +1,6 @@
 /**
- * What a verb asks of the cluster: through this node's daemon, whose connections are warm, and by itself where there is none: a
- * voter the store, a worker the voters, and the store only where no voter knows the question.
+ * The cluster queries of node commands. They go through the local daemon, which has open connections. Without a daemon,
+ * a voter queries the store directly. A worker asks the voters, and uses the store only if no voter supports the query.
  */
 import type { QuorumDeps } from '../../cluster/quorum-check.ts';
 import { etcdTlsPaths, type NodeConfig, storeEndpoints, storePrefix, withEtcd } from '../../daemon/config.ts';
@@ -10,7 +10,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
 
-/** A verb has one thing to say, and says it with its answer. */
+/** A node command prints only its result, so log messages are discarded. */
 const quiet: Logger = {
   debug: () => undefined,
   info: () => undefined,
@@ -24,7 +24,7 @@ export function clusterQuestions(config: NodeConfig, clock: Clock): OwnQuestions
   return askOwnDaemon(config.own, () => (config.role === 'voter' ? inStore : voterQuestions(config, clock, inStore)));
 }
 
-/** Each of them opens a connection of its own, and closes it. */
+/** Each query opens and closes its own connection. */
 function storeQuestions(config: NodeConfig, clock: Clock): OwnQuestions {
   const answered = <T>(ask: (questions: OwnQuestions) => Promise<T>): Promise<T> =>
     withCluster(config, clock, async (deps) => {
@@ -74,7 +74,9 @@ function voterQuestions(config: NodeConfig, clock: Clock, inStore: OwnQuestions)
   };
 }
 
-/** Runs `work` with a connection of this process to the store. gRPC and etcd are loaded here and by no other verb. */
+/**
+ * Runs `work` with a direct connection to the store. gRPC and etcd load only here, so other node commands start fast.
+ */
 export function withStore<T>(config: NodeConfig, clock: Clock, work: (store: Store) => Promise<T>): Promise<T> {
   return withCluster(config, clock, ({ store }) => work(store));
 }

@@ -1,4 +1,7 @@
-/** `claudecluster store compact`: by a voter's own certificates for etcd, for a full store takes no request of an operator's. */
+/**
+ * Runs `claudecluster store compact` with the voter's etcd certificates, because a full store accepts no operator
+ * requests.
+ */
 import { createEtcdMaintenance } from '../../adapters/etcd/maintenance.ts';
 import { createEtcdStore } from '../../adapters/etcd/store.ts';
 import { nodePaths } from '../../base/paths.ts';
@@ -12,14 +15,14 @@ import type { Context } from '../../front/context.ts';
 import { loadTls } from '../../grpc/tls.ts';
 import { ownNode } from './backup.ts';
 
-/** Throws ClusterError as `compactStore`, and 'config' or 'refused' on a node without a member of its own. */
+/** Throws ClusterError like `compactStore`, and 'config' or 'refused' on a node without its own etcd member. */
 export async function compactHere(configFile: string, { clock, stderr }: Context): Promise<Compacted> {
   const config = withEtcd(await ownNode(configFile));
   const { etcd, own } = config;
   if ('endpoints' in etcd) {
     throw notOurs(
-      'its room is not for this cluster to give back',
-      'etcdctl compact, defrag and alarm disarm, where that etcd is run',
+      'claudecluster does not compact it',
+      'run etcdctl compact, defrag and alarm disarm against that etcd',
     );
   }
   const tls = loadTls(etcdTlsPaths(config));
@@ -28,9 +31,9 @@ export async function compactHere(configFile: string, { clock, stderr }: Context
   const admin = createEtcdMaintenance({ endpoints, tls, clock });
   const store = createEtcdStore({ endpoints, tls, clock });
   const busy = async (): Promise<string> => {
-    if ((await store.get(keys.update)) !== null) return 'an update runs';
+    if ((await store.get(keys.update)) !== null) return 'an update is running';
     const held = await readByHand(store);
-    return held === null ? '' : `${held.nodeId} is out of service, or changes who votes`;
+    return held === null ? '' : `${held.nodeId} has the voter hold: it is out of service, joining or leaving`;
   };
   try {
     return await compactStore({ admin, clock, busy, say: async (text) => stderr.write(`${text}\n`) });

@@ -14,7 +14,7 @@ const setModes = (program: number, others: number): void => {
 };
 let hash: string;
 beforeEach(async () => {
-  // Only root writes over a file that is read-only.
+  // Only root can overwrite a read-only file.
   for (const name of Object.keys(shape)) rmSync(join(dir, name), { force: true });
   writeFiles(dir, shape);
   setModes(0o555, 0o444);
@@ -24,7 +24,7 @@ beforeEach(async () => {
 it.each([
   ['npm installed', 0o755, 0o644],
   ['was copied under umask 077', 0o500, 0o400],
-])('a build that %s is the build that it was, and its copy goes when it is done with', async (_, program, others) => {
+])('inspectRelease restores the modes of a build that %s in a temporary copy', async (_, program, others) => {
   setModes(program, others);
   const release = await inspectRelease(dir);
   expect((await hashRelease(release.dir)).hash).toBe(hash);
@@ -33,7 +33,7 @@ it.each([
   expect(existsSync(dir)).toBe(true);
 });
 
-it('a build with another content is refused, whatever its modes', async () => {
+it('inspectRelease refuses a build with changed content, regardless of its modes', async () => {
   setModes(0o755, 0o644);
   writeFileSync(join(dir, 'index.js'), 'changed');
   await expect(inspectRelease(dir)).rejects.toMatchObject({ code: 'release-invalid' });

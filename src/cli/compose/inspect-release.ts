@@ -1,4 +1,4 @@
-/** Looks at a directory as the release that it claims to be, before a byte of it is sent anywhere (P7). */
+/** Verifies a build against its version.json before any of it is uploaded (P7). */
 import { statSync } from 'node:fs';
 import { chmod, cp, mkdtemp } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -11,7 +11,7 @@ import { sum } from '../../release/tree-hash.js';
 import { readVersion } from '../../release/version.ts';
 import { openArchive } from './open-archive.ts';
 
-/** Throws ClusterError 'release-invalid' for what is no release, or not the one that its stamp names. */
+/** Throws ClusterError 'release-invalid' if the path is not a release or does not match its version.json. */
 export async function inspectRelease(path: string): Promise<InspectedRelease> {
   const given = resolve(path);
   if (!statSync(given).isFile()) return { ...(await inspectDirectory(given)), runtimes: null };
@@ -38,11 +38,11 @@ async function inspectDirectory(dir: string): Promise<Inspected> {
     if (copy !== null) return { dir: copy, version, done: () => removeTree(copy) };
     throw new ClusterError(
       'release-invalid',
-      `${dir} is not the build that its version.json names`,
+      `${dir} does not match the build hash in its version.json`,
       {
         seen: error.detail.seen ?? error.message,
         wanted: version.buildHash,
-        next: 'something was changed after the build: build it again, or stamp it again with node scripts/write-version.js DIR',
+        next: 'files changed after the build: rebuild it, or update version.json with `node scripts/write-version.js DIR`',
       },
       error,
     );
@@ -50,12 +50,12 @@ async function inspectDirectory(dir: string): Promise<Inspected> {
   return { dir, version, done: async () => undefined };
 }
 
-/** What `npm run build` gives the files of a release. */
+/** The file modes that `npm run build` sets. */
 const builtMode = (mode: number): number => (mode & 0o100 ? 0o555 : 0o444);
 
 /**
- * `npm install`, and a copy made under a strict umask, change the modes of a build, which are part of its hash, and nothing else of it.
- * Returns a temporary copy that has them again; null: more than the modes differs.
+ * `npm install` and copying under a strict umask change file modes, which are part of the build hash.
+ * Returns a temporary copy with the original modes, or null if more than the modes differs.
  */
 async function copyWithBuiltModes(dir: string, hash: string): Promise<string | null> {
   const { entries } = await hashRelease(dir);

@@ -1,4 +1,4 @@
-/** What the node verbs need of this host. */
+/** Builds the dependencies of the node commands on this host. */
 import { admitReleases } from '../../daemon/admit-releases.ts';
 import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
 import type { Context } from '../../front/context.ts';
@@ -9,7 +9,7 @@ import { clusterQuestions } from './cluster-questions.ts';
 export interface HostTools {
   config: NodeConfig;
   deps: VerbDeps;
-  /** Where root owns the releases, the verbs go this way; null: this process does it all itself. */
+  /** Runs the commands through the root helper when root owns the releases. null: this process runs them itself. */
   host: HostVerbs | null;
   serviceManagerAnswers(): Promise<string>;
 }
@@ -37,7 +37,7 @@ export async function verbDeps(
     verifyRelease: async (base, hash) => (await import('../../release/store.ts')).verifyRelease(base, hash),
     admit: admitReleases(config),
     prune: (base) => pruneAll(base, config.keepReleases),
-    // A verb that is told to end takes its hook with it.
+    // An interrupted node command also stops its hook.
     ...(hooked
       ? { hooks: createHooks({ base: own, nodeId, config: config.hooks, clock, signal: () => interrupts() }) }
       : {}),
@@ -61,8 +61,8 @@ export async function verbDeps(
 }
 
 /**
- * An operator on the host is root, and the verbs are the daemon's: what they write must be its own, and what they ask for is asked
- * of the root helper like anybody's request.
+ * Drops from root to the daemon's user. The daemon must own the files that node commands write, and their requests go
+ * through the root helper like any other.
  */
 export async function becomeDaemonUser(): Promise<void> {
   if (process.geteuid?.() !== 0) return;
@@ -76,7 +76,7 @@ export async function becomeDaemonUser(): Promise<void> {
   process.setuid?.(uid);
 }
 
-/** After an update: releases that nothing needs, and every tree that was left half done. */
+/** Removes unneeded releases and incomplete directories after an update. */
 async function pruneAll(base: string, keepReleases: number): Promise<void> {
   const [{ prune }, { removeStale }] = await Promise.all([
     import('../../release/prune.ts'),

@@ -17,9 +17,9 @@ const pack = (from: string, ...names: string[]): string => {
 
 it.each([
   ['a release', ['release', '.'], false],
-  ['a directory with one', ['.', 'release'], false],
-  ['a directory with one, and its Nodes', ['.', 'release', 'runtimes'], true],
-] as const)('%s comes out of its archive', async (_, [from, ...names], withNodes) => {
+  ['a directory with a release', ['.', 'release'], false],
+  ['a directory with a release, and its Node.js runtimes', ['.', 'release', 'runtimes'], true],
+] as const)('openArchive extracts %s', async (_, [from, ...names], withNodes) => {
   const { dir: release, runtimes, remove } = await openArchive(pack(from, ...names));
   expect(existsSync(join(release, 'index.js'))).toBe(true);
   expect(runtimes !== null && existsSync(join(runtimes, 'abc/node'))).toBe(withNodes);
@@ -27,7 +27,7 @@ it.each([
   expect(existsSync(release)).toBe(false);
 });
 
-it('is unpacked below TMPDIR, or where a disk is', async () => {
+it('openArchive extracts into TMPDIR, or /var/tmp by default', async () => {
   const place = join(dir, 'place');
   mkdirSync(place);
   const file = pack('release', '.');
@@ -41,7 +41,7 @@ it('is unpacked below TMPDIR, or where a disk is', async () => {
   }
 });
 
-it('a full disk is not called a bad archive, and keeps nothing', async () => {
+it('openArchive distinguishes a full disk from an invalid archive and leaves no files', async () => {
   const bin = join(dir, 'bin');
   const place = join(dir, 'full');
   for (const one of [bin, place]) mkdirSync(one);

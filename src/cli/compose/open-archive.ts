@@ -1,4 +1,4 @@
-/** A release that comes as one file: unpacked beside everything else, for as long as it is looked at and sent. */
+/** Extracts a release archive into a temporary directory for verification and upload. */
 import { execFile } from 'node:child_process';
 import { mkdtemp, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -8,27 +8,28 @@ import { ClusterError } from '../../errors.ts';
 import { removeTree } from '../../release/tree.ts';
 
 const run = promisify(execFile);
-/** For a large release from a slow disk, ms. */
+/** Long enough for a large release on a slow disk, in ms. */
 const timeoutMs = 600_000;
-/** As tar says it. */
+/** tar has no exit code for a full disk, only these messages. */
 const noRoom = /No space left on device|Disk quota exceeded|Wrote only \d+ of \d+ bytes/;
 
 export interface OpenArchive {
-  /** The release. */
+  /** The release directory. */
   dir: string;
-  /** Directory with the Nodes that came with it, `<sha256>/node`; null: it came alone. */
+  /** Directory with the bundled Node.js runtimes (`<sha256>/node`), or null if there are none. */
   runtimes: string | null;
   remove(): Promise<void>;
 }
 
 /**
- * A tar, packed by gzip or zstd or not at all, of a release or of one directory with it, and `runtimes` beside that.
- * It is unpacked below TMPDIR or /var/tmp: /tmp is memory on many hosts. Throws ClusterError 'release-invalid', or 'disk'.
+ * Extracts a tar file (plain, gzip or zstd). It contains a release, or one directory with a release and optionally
+ * `runtimes` beside it. Uses TMPDIR or /var/tmp, because /tmp is in memory on many hosts.
+ * Throws ClusterError 'release-invalid' or 'disk'.
  */
 export async function openArchive(file: string, env: NodeJS.ProcessEnv = process.env): Promise<OpenArchive> {
   const place = env.TMPDIR || '/var/tmp';
   const dir = await mkdtemp(join(place, 'claudecluster-release-')).catch((cause: unknown) => {
-    const next = 'name another directory in TMPDIR';
+    const next = 'set TMPDIR to another directory';
     throw new ClusterError(
       'disk',
       `cannot unpack ${file} in ${place}`,
@@ -38,10 +39,10 @@ export async function openArchive(file: string, env: NodeJS.ProcessEnv = process
   });
   const remove = (): Promise<void> => removeTree(dir);
   try {
-    // Modes are part of a release's hash; owners are nobody's business. tar itself lets no name out of the directory.
+    // Modes are part of the build hash; owners are not. tar itself keeps all paths inside the directory.
     await run('tar', ['--extract', '--file', file, '--directory', dir, '--same-permissions', '--no-same-owner'], {
       timeout: timeoutMs,
-      // Its errors are read below.
+      // The error messages are matched below.
       env: { ...env, LC_ALL: 'C' },
     });
   } catch (cause) {
@@ -49,10 +50,10 @@ export async function openArchive(file: string, env: NodeJS.ProcessEnv = process
     const { stderr = '', message } = cause as { stderr?: string; message: string };
     const seen = stderr.trim().split('\n')[0] || message;
     if (noRoom.test(stderr)) {
-      const next = 'free space there, or name another directory in TMPDIR';
+      const next = 'free disk space there, or set TMPDIR to another directory';
       throw new ClusterError(
         'disk',
-        `no room to unpack ${file} in ${place}`,
+        `not enough disk space to unpack ${file} in ${place}`,
         { seen: noRoom.exec(stderr)?.[0] ?? seen, next },
         cause,
       );
@@ -60,7 +61,7 @@ export async function openArchive(file: string, env: NodeJS.ProcessEnv = process
     throw new ClusterError(
       'release-invalid',
       `${file} cannot be unpacked`,
-      { seen, wanted: 'a tar of a release, packed by gzip or zstd', next: 'npm run package makes one' },
+      { seen, wanted: 'a release as a tar archive (gzip or zstd)', next: 'create one with `npm run package`' },
       cause,
     );
   }

@@ -1,4 +1,4 @@
-/** Who of a cluster's voters still answers, seen from one of their hosts: before it is founded anew there. */
+/** Checks which voters still respond, before a recovery starts on this host. */
 import { createEtcdMaintenance } from '../../adapters/etcd/maintenance.ts';
 import { createEtcdStore } from '../../adapters/etcd/store.ts';
 import { systemClock as clock } from '../../adapters/system-clock.ts';
@@ -13,12 +13,12 @@ import { findLater, readFellows } from '../../members/fellows.ts';
 import { firstFounding, readFounding } from '../../members/founding.ts';
 import type { RecoverFacts } from '../../members/may-recover.ts';
 
-/** An election may be under way, ms. */
+/** Long enough for an election to finish, in ms. */
 const answerMs = 4_000;
 
 export type SeenOfOthers = Pick<RecoverFacts, 'serving' | 'members' | 'ownIndex' | 'others' | 'later'>;
 
-/** Never rejects for a voter that does not answer. Throws ClusterError 'config' for certificates that cannot be used. */
+/** A voter that does not respond is not an error. Throws ClusterError 'config' for unusable certificates. */
 export async function lookAtVoters(
   config: NodeConfig,
   { client, others: configured }: ManagedEtcd,

@@ -5,7 +5,7 @@ import { makeRelease } from '../../../test/support/releases.ts';
 import { tempDir } from '../../../test/support/temp.ts';
 import { importerOf } from './releases.ts';
 
-it('a build of this host is not taken in where the configuration keeps the disk free for something else', async () => {
+it('a local build is not imported when it would use the disk reserve', async () => {
   const scratch = tempDir('importer');
   const dir = join(scratch, 'build');
   await makeRelease(dir);

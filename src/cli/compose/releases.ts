@@ -1,4 +1,4 @@
-/** Releases into this host's store, moved by rsync: for the verb `stage`, the supervisor and `dev up`. */
+/** Copies releases to this host with rsync, for `node stage`, the supervisor and `dev up`. */
 import { rsync, rsyncApart } from '../../adapters/rsync/index.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import type { HostVerbs } from '../../host/managers/systemd/host-verbs.ts';
@@ -15,7 +15,7 @@ export function stageHere(options: Omit<StageOptions, 'transfer'>): Promise<Stag
   return stageRelease({ transfer: rsync, ...options });
 }
 
-/** Fetched into the daemon's own directory, for root to take in from there; and so is the Node that it runs on. */
+/** Fetches a release and its Node.js runtime into the daemon's directory. The root helper imports them from there. */
 export async function stageForRoot(
   options: Omit<StageOptions, 'transfer' | 'onVerified'> & { store: string },
   root: Pick<HostVerbs, 'takeIn' | 'takeInRuntime'>,
@@ -29,7 +29,7 @@ export async function stageForRoot(
     await bringNode(there.path);
     return { version: there.version, bytesTransferred: 0, alreadyThere: true, durationMs: 0 };
   }
-  // Its self-test has no business with this node's keys: root has it run without rights.
+  // The self-test must not have access to this node's keys, so the root helper runs it without privileges.
   const onVerified = (dir: string, signal: AbortSignal): Promise<void> => bringNode(dir, signal, cameIn);
   const staged = await stageRelease({ ...options, transfer, onVerified });
   try {
@@ -47,7 +47,7 @@ export function importHere(base: string, dir: string, reserveBytes?: number): Pr
   return importDirectory({ transfer: rsync, base, dir, reserveBytes });
 }
 
-/** The same, within the bounds of a node's configuration. */
+/** Like `importHere`, but respects the node's disk reserve. */
 export function importerOf({ diskReserveBytes }: Pick<NodeConfig, 'diskReserveBytes'>): typeof importHere {
   return (base, dir) => importHere(base, dir, diskReserveBytes);
 }

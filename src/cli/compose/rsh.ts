@@ -1,4 +1,7 @@
-/** `claudecluster rsh` (hidden): rsync's remote shell, a pipe into the cluster's own channel. No SSH, no keys but ours (P9). */
+/**
+ * `claudecluster rsh` (hidden): the remote shell for rsync. It uses the cluster's own channel, so no SSH or extra keys
+ * are needed (P9).
+ */
 import type { ExitCode } from '../../front/exit-codes.ts';
 import { parseRshWords } from '../../front/rsh-command.ts';
 

@@ -10,7 +10,7 @@ afterAll(() => rmSync(dir, { recursive: true, force: true }));
 const bundle = join(dir, 'index.js');
 
 describe('self-test', () => {
-  it('without a stamp ends with 1 and says what is missing', async () => {
+  it('exits with 1 when version.json is missing', async () => {
     const { code, err } = await run(['self-test'], fakeWorld(undefined, { bundle: '/nowhere/index.js' }));
     expect(code).toBe(1);
     expect(err()).toContain('version.json is missing');
@@ -22,7 +22,7 @@ describe('self-test', () => {
     ['24.0.0', '>=20.19 <23'],
     ['21.0.0', '^20.19.0 || >=22'],
     ['20.20.0', 'nonsense'],
-  ])('refuses Node %s for a build that needs %s', async (seen, wanted) => {
+  ])('refuses Node.js %s for a build that needs %s', async (seen, wanted) => {
     writeFileSync(join(dir, 'version.json'), JSON.stringify({ ...newVersion, node: wanted }));
     await expect(selfTest(bundle, seen)).rejects.toMatchObject({
       code: 'self-test-failed',
@@ -35,7 +35,7 @@ describe('self-test', () => {
     ['24.0.0', '>= 20.19'],
     ['22.1.0', '^20.19.0 || >=22'],
     ['25.0.0-nightly20260217', '>=20.19'],
-  ])('takes Node %s for a build that needs %s', async (seen, wanted) => {
+  ])('accepts Node.js %s for a build that needs %s', async (seen, wanted) => {
     writeFileSync(join(dir, 'version.json'), JSON.stringify({ ...newVersion, node: wanted }));
     await expect(selfTest(bundle, seen)).resolves.toContain(`Node ${seen} in ${wanted}`);
   });
@@ -47,7 +47,7 @@ describe('self-test', () => {
     expect(json()).toEqual([{ ok: true, worked: expect.arrayContaining(['wire contract', 'gRPC', 'daemon']) }]);
   });
 
-  it('version says which build this is', async () => {
+  it('version --json prints the content of version.json', async () => {
     writeFileSync(join(dir, 'version.json'), JSON.stringify(newVersion));
     const { code, json } = await run(['version', '--json'], fakeWorld(undefined, { bundle }));
     expect(code).toBe(0);

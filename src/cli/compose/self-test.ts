@@ -1,24 +1,24 @@
-/** What staging asks of a build before it may be switched to: that it loads here, on this Node. Fast, and without effects. */
+/** Checks during staging that a build loads on this host with this Node.js. It is fast and has no side effects. */
 import satisfies from 'semver/functions/satisfies.js';
 import { ClusterError } from '../../errors.ts';
 import { ownVersion } from '../../front/own-version.ts';
 
-/** Throws ClusterError 'self-test-failed' or 'release-invalid'; returns what was found to work. */
+/** Returns the checks that passed. Throws ClusterError 'self-test-failed' or 'release-invalid'. */
 export async function selfTest(bundle: string, nodeVersion: string): Promise<string[]> {
   const own = await ownVersion(bundle);
   if (own === null) {
     throw new ClusterError('release-invalid', 'version.json is missing beside the bundle', {
       seen: bundle,
-      wanted: 'a stamped build',
+      wanted: 'a build with version.json',
       next: 'npm run build, or node scripts/write-version.js DIR',
     });
   }
-  // A nightly or a release candidate of a Node that fits, fits.
+  // Accept nightlies and release candidates of a supported Node.js version.
   if (!satisfies(nodeVersion, own.node, { includePrerelease: true })) {
-    throw new ClusterError('self-test-failed', 'this Node is not one that the build runs on', {
+    throw new ClusterError('self-test-failed', 'the build does not support this Node.js version', {
       seen: nodeVersion,
       wanted: own.node,
-      next: 'install a Node in this range on the host',
+      next: 'install a Node.js version in this range on the host',
     });
   }
   const { loadProto } = await import('../../grpc/proto.ts');

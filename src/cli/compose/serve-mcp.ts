@@ -1,4 +1,4 @@
-/** The tools for agents over HTTP, from this machine, with the certificate of the configuration. */
+/** Serves the MCP tools over HTTPS from this machine, with the configured certificate. */
 import { resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
@@ -21,7 +21,7 @@ export async function serveMcpHere(ctx: Context, file: string, http: McpListenin
   };
   const { listen, cert, key } = http;
   if ((cert === undefined) !== (key === undefined)) {
-    throw new ClusterError('usage', 'a certificate and its key belong together', { wanted: '--cert FILE --key FILE' });
+    throw new ClusterError('usage', '--cert and --key must be used together', { wanted: '--cert FILE --key FILE' });
   }
   const served = await serveMcpHttp(ctx, file, {
     listen,

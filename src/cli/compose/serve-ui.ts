@@ -1,4 +1,4 @@
-/** The page of a cluster, served from this machine with the operator's own certificate, until he has seen enough. */
+/** Serves the web UI from this machine with the operator's certificate, until it is interrupted. */
 import { systemClock } from '../../adapters/system-clock.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
@@ -6,7 +6,7 @@ import type { Context } from '../../front/context.ts';
 import { loadTls } from '../../grpc/tls.ts';
 import { serveUi } from '../../http/ui/serve.ts';
 
-/** @param show is called with each address that opens the page once */
+/** @param show called with each single-use login URL */
 export async function serveUiHere(
   ctx: Pick<Context, 'connect' | 'interrupts' | 'canAsk'>,
   file: string,

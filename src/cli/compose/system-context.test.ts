@@ -11,15 +11,15 @@ afterAll(() => {
   removeDir(root);
 });
 
-/** A stream as Node makes it for that file; `write` is only used for what is no file. */
+/** A stream like the one that Node.js creates for this path. `write` is used only for pipes and terminals. */
 function streamTo(path: string, write: OutputStream['write'] = () => undefined): OutputStream {
   const fd = openSync(path, 'a');
   files.push(fd);
   return { fd, isTTY: false, columns: 80, rows: 24, on: vi.fn(), write } as unknown as OutputStream;
 }
 
-describe('an output', () => {
-  it('to a file has everything that was written', async () => {
+describe('command output', () => {
+  it('to a file is written completely', async () => {
     const file = join(root, 'out.txt');
     const output = outputOf(streamTo(file), vi.fn());
     await output.write('one\n');
@@ -28,7 +28,7 @@ describe('an output', () => {
     expect(readFileSync(file, 'utf8')).toBe('one\ntwo\n');
   });
 
-  it('to a full disk says so, and stops the command that writes', async () => {
+  it('to a full disk reports the failure and stops the command', async () => {
     const stopped = vi.fn();
     const output = outputOf(streamTo('/dev/full'), stopped);
     await output.write('one\n');
@@ -37,13 +37,13 @@ describe('an output', () => {
     expect(stopped).toHaveBeenCalledOnce();
   });
 
-  it('that nobody wants is no failure', async () => {
+  it('to /dev/null is not a failure', async () => {
     const output = outputOf(streamTo('/dev/null'), vi.fn());
     await output.write('one\n');
     expect(output.failure()).toBeNull();
   });
 
-  it('to a terminal carries no words that move its cursor or retitle it, but the colours of its own', async () => {
+  it('to a terminal keeps colours and removes other control sequences', async () => {
     const seen: string[] = [];
     const write: OutputStream['write'] = (chunk, done) => {
       seen.push(String(chunk));

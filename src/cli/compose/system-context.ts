@@ -1,4 +1,4 @@
-/** The world of a command when it is run for real: this process, this terminal, this machine. */
+/** The real Context of a command: this process, terminal and machine. */
 
 import { fstatSync, fsyncSync, realpathSync, writeSync } from 'node:fs';
 import { getPriority, hostname, setPriority, userInfo } from 'node:os';
@@ -10,7 +10,7 @@ import type { Context, Output, OutputFailure } from '../../front/context.ts';
 import { cleanOutput } from '../../front/render/text.ts';
 import { readInput } from '../given-secret.ts';
 
-/** `leave` ends the process at a second signal: for one who does not want to wait for the first to be honoured. */
+/** `leave` exits the process on a second signal, for a user who does not want to wait for a graceful stop. */
 export function systemContext(process: NodeJS.Process, leave: (code: number) => void): Context {
   const controller = new AbortController();
   const bundle = realpathSync(process.argv[1] ?? '');
@@ -71,7 +71,7 @@ export function systemContext(process: NodeJS.Process, leave: (code: number) => 
   };
 }
 
-/** What is used of a process's stdout or stderr. */
+/** The used subset of stdout and stderr. */
 export type OutputStream = Pick<NodeJS.WriteStream, 'isTTY' | 'columns' | 'rows' | 'on'> & {
   fd: number;
   write(chunk: string | Uint8Array, done: (error?: Error | null) => void): unknown;
@@ -104,14 +104,14 @@ export function outputOf(stream: OutputStream, stopped: () => void): Output {
       new Promise((done) => {
         if (failure !== null) return done();
         if (isFile) {
-          // Node's own stream for files takes a part that fitted on the disk for the whole.
+          // The file stream of Node.js treats a partial write as complete.
           attempt(() => writeWhole(stream.fd, chunk));
           unsynced ||= chunk.length > 0;
           return done();
         }
-        // Texts may quote what a node, a release or a file says. What is meant to reach the terminal as it is comes as bytes.
+        // Strings may quote a node, a release or a file, so they are sanitised. Raw terminal output is passed as bytes.
         const safe = typeof chunk === 'string' && stream.isTTY ? cleanOutput(chunk) : chunk;
-        // The callback comes when the chunk is on its way, and with an error when the reader is gone.
+        // The callback runs when the chunk is flushed, with an error if the reader has closed the pipe.
         stream.write(safe, (error) => {
           if (error) fail(error);
           done();
@@ -150,7 +150,7 @@ async function ask(process: NodeJS.Process, question: string): Promise<boolean> 
   const lines = createInterface({ input: process.stdin, output: process.stdout });
   try {
     const answer = await new Promise<string>((done) => {
-      // Ctrl-C or Ctrl-D at the question is a no.
+      // Ctrl-C or Ctrl-D at the prompt means no.
       lines.once('close', () => done(''));
       lines.once('SIGINT', () => lines.close());
       lines.question(question).then(done, () => done(''));
@@ -166,7 +166,7 @@ function whoAmI(process: NodeJS.Process): string {
   try {
     name = userInfo().username;
   } catch {
-    // A uid without an entry in passwd: the number will do.
+    // The uid has no passwd entry, so use the number.
     name ||= `uid ${process.getuid?.() ?? '?'}`;
   }
   return `${name}@${hostname()}`;

@@ -1,4 +1,4 @@
-/** Completion scripts. Each finds out which command was typed so far, and offers what may follow it. */
+/** Generates completion scripts. Each script finds the command typed so far and offers its subcommands and options. */
 import { quoted } from '../../base/shell.ts';
 import type { CommandWords } from './words.ts';
 
@@ -13,7 +13,7 @@ const wordsAfter = ({ below, options }: CommandWords): string =>
   [...below, ...options.map(({ long }) => long)].join(' ');
 const pathOf = ({ path }: CommandWords): string => quoted(path.join(' '));
 
-/** What both of these shells understand: `typed` becomes the command, `words` what may follow. */
+/** Shell code for both bash and zsh. It sets `typed` to the command so far and `words` to the candidates. */
 function lookUp(commands: CommandWords[]): string {
   const known = commands.filter(({ path }) => path.length > 0).map(pathOf);
   const cases = commands.map((one) => `    ${pathOf(one)}) words=${quoted(wordsAfter(one))} ;;`);

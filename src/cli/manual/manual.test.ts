@@ -8,8 +8,8 @@ import { run } from '../testing/fakes.ts';
 const dir = mkdtempSync(join(tmpdir(), 'claudecluster-manual-'));
 afterAll(() => rmSync(dir, { recursive: true, force: true }));
 
-describe('what is made from the commands', () => {
-  it('bash offers what may follow, whatever was typed before', async () => {
+describe('shell completion and man page', () => {
+  it('bash completes commands, subcommands and flags, but not former names', async () => {
     const { code, out } = await run(['completion', 'bash']);
     expect(code).toBe(0);
     const file = join(dir, 'bash');
@@ -23,21 +23,28 @@ describe('what is made from the commands', () => {
     expect(offered('upd')).toEqual(['update', 'updates']);
     expect(offered('updates', 'wa')).toEqual(['watch']);
     expect(offered('--json', 'update', 'dist', '--dry')).toEqual(['--dry-run']);
+    expect(offered('rel')).toEqual(['releases']);
+    expect(offered('releases', 's')).toEqual(['sign']);
+    expect(offered('node', 'cl')).toEqual(['clear-hold']);
+    expect(offered('backup', 'd')).toEqual(['decrypt']);
+    expect(offered('join', '--re')).toEqual(['--rejoin']);
+    expect(offered('notify', 'add', '--w')).toEqual(['--wait-threshold']);
   });
 
-  it.each(['zsh', 'fish'])('%s knows every command', async (shell) => {
+  it.each(['zsh', 'fish'])('the %s script contains the commands', async (shell) => {
     const { code, out } = await run(['completion', shell]);
     expect(code).toBe(0);
     for (const name of ['update', 'token', 'leave', 'quarantine']) expect(out()).toContain(name);
   });
 
-  it('another shell is a usage error', async () => {
+  it('an unsupported shell is a usage error', async () => {
     expect((await run(['completion', 'tcsh'])).code).toBe(2);
   });
 
-  it('the manual page has every command, and no line that would be taken for an instruction', async () => {
+  it('the man page lists commands and arguments, and has no accidental roff requests', async () => {
     const { out } = await run(['manual']);
     expect(out()).toContain('.SS "claudecluster updates watch');
+    expect(out()).toContain('.I SHELL\nbash, zsh, fish');
     const instructions = out()
       .split('\n')
       .filter((line) => line.startsWith('.'))

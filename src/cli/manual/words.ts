@@ -1,18 +1,19 @@
-/** All commands as plain data: what completions and the manual page are made from, so that neither can say something else. */
+/** Describes all commands as plain data. Completions and the man page are generated from it, so they match `--help`. */
 import type { Command } from 'commander';
 
 export interface CommandWords {
-  /** Without the program's own name: ['updates', 'watch']. */
+  /** The command without the program name: ['updates', 'watch']. */
   path: string[];
   /** As in the usage: '<NODE> [options]'. */
   usage: string;
   description: string;
+  args: { name: string; description: string }[];
   options: { long: string; flags: string; description: string }[];
-  /** Names of the commands below it. */
+  /** Names of the subcommands. */
   below: string[];
 }
 
-/** The program and every command below it that is shown, in the order of `--help`. */
+/** Lists the command and all its visible subcommands, in the order of `--help`. */
 export function wordsOf(command: Command, path: string[] = []): CommandWords[] {
   const below = command
     .createHelp()
@@ -22,6 +23,7 @@ export function wordsOf(command: Command, path: string[] = []): CommandWords[] {
     path,
     usage: command.usage(),
     description: command.description(),
+    args: command.registeredArguments.map((one) => ({ name: one.name(), description: describe(one) })),
     options: command
       .createHelp()
       .visibleOptions(command)

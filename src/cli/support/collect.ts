@@ -1,6 +1,6 @@
 /**
- * What somebody who helps has to see of this host and its cluster, as texts by file name. Each part stands for itself: one that
- * cannot be had says why, for it is wanted most when something is broken.
+ * Collects diagnostics of this host and its cluster, as texts by file name. A part that fails contains its error and
+ * does not affect the others, because the bundle is needed most when something is broken.
  */
 import { execFile } from 'node:child_process';
 import { closeSync, existsSync, fstatSync, readSync } from 'node:fs';
@@ -18,11 +18,11 @@ import { ownerNamed } from '../../host/managers/systemd/owner-of.ts';
 import { daemonUnit, daemonUser, guardUnit, helperUnit } from '../../host/managers/systemd/places.ts';
 import { configWithoutSecrets, withoutSecrets } from './redact.ts';
 
-/** Of each log. */
+/** Maximum size of each log. */
 const logBytesMax = 512 * 1024;
-/** Whole records of so many updates. */
+/** Number of updates whose full record is included. */
 const lastUpdates = 5;
-/** Programs that are asked have so long, ms. */
+/** Timeout for external programs, in ms. */
 const askMs = 20_000;
 
 type Part = () => Promise<unknown>;
@@ -72,7 +72,7 @@ function ofNode(ctx: Context, config: NodeConfig): Record<string, Part> {
   const ends = Object.entries(logs).map(([name, path]): [string, Part] => [name, async () => endOf(path, config)]);
   const [program = '', ...words] = ctx.program;
   return {
-    // A process of its own: on an installed host it gives up root's rights for good.
+    // Use a child process: on an installed host, `node status` permanently drops root privileges.
     'disk.json': async () => {
       const answer = await said(program, [...words, 'node', 'status', '--json', '--config', config.file]);
       const { blocks, bavail, bsize } = await statfs(config.own);
@@ -99,12 +99,15 @@ async function said(program: string, argv: string[]): Promise<string> {
   return stdout;
 }
 
-/** From the first whole line on. Root reads a log as its owner would: a link there leads to nothing of root's. */
+/**
+ * Returns the end of a log, from its first complete line. Root reads as the log's owner, so a symlink cannot expose
+ * root's files.
+ */
 function endOf(path: string, config: NodeConfig): string {
   const owner = isInstalled(config)
     ? ownerNamed(daemonUser)
     : { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
-  if (!existsSync(path)) return 'there is none\n';
+  if (!existsSync(path)) return 'no such file\n';
   const fd = openPlain(path, owner);
   try {
     const from = Math.max(0, fstatSync(fd).size - logBytesMax);

@@ -1,4 +1,4 @@
-/** What leaves a host for somebody else's eyes: no key, token or recovery key is in it, whoever wrote it there. */
+/** Removes keys, tokens and recovery keys from text that leaves the host. */
 import type { NodeConfig } from '../../daemon/config.ts';
 import { withoutSecrets as hideSecrets } from '../../host/audit/secrets.ts';
 
@@ -6,7 +6,7 @@ const removed = '(removed)';
 
 export const withoutSecrets = (text: string): string => hideSecrets(text, removed);
 
-/** Only what this build knows of a configuration, and of a hook its program: its arguments are an operator's own. */
+/** Keeps only known configuration keys. Hook arguments are removed, because they may contain secrets. */
 export function configWithoutSecrets(config: NodeConfig): object {
   const hooks = Object.entries(config.hooks).flatMap(([name, hook]) => {
     if (hook === undefined) return [];

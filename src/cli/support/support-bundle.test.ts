@@ -20,7 +20,7 @@ const recoveryKey = 'ABCD-EFGH-JKLM-NPQR-STUV-WXYZ-2345-6789';
 const keyLines = privateKey.split('\n').filter((text) => text !== '' && !text.startsWith('-'));
 const secrets = [...keyLines, 'c0ffee', recoveryKey, 'hunter2', 'gesagt'];
 
-it('is whole while the daemon is down, and no key, token or recovery key is in it', async () => {
+it('a support bundle is complete while the daemon is down and contains no key, token or recovery key', async () => {
   for (const dir of ['log', 'data/tls']) mkdirSync(join(base, dir), { recursive: true });
   writeFileSync(join(base, 'data/tls/node.key'), privateKey);
   const pasted = { token, recoveryKey, key: privateKey, text: 'password=hunter2' };
@@ -28,7 +28,7 @@ it('is whole while the daemon is down, and no key, token or recovery key is in i
     join(base, 'log/daemon.log'),
     `${JSON.stringify(pasted)}\n${privateKey}\n${recoveryKey}\nthe last line\n`,
   );
-  // The end that is kept begins in the middle of a key.
+  // The retained end of this log starts in the middle of a key.
   writeFileSync(join(base, 'log/etcd.log'), `${privateKey}${'y'.repeat(512 * 1024 - 161)}\n`);
   const config = join(base, 'config.yaml');
   const settings = {

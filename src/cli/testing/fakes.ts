@@ -1,11 +1,11 @@
-/** What tests of commands need: the fakes of all faces, and a command line to run in them. */
+/** Test support for commands: the shared front-end fakes, and a function that runs a command line against them. */
 import { type FakeWorld, fakeWorld } from '../../front/testing/world.ts';
 import { runCli } from '../cli.ts';
 
 export * from '../../front/testing/documents.ts';
 export * from '../../front/testing/world.ts';
 
-/** Runs one command line in a world of its own. */
+/** Runs one command line in a fake environment. */
 export async function run(argv: string[], world: FakeWorld = fakeWorld()): Promise<{ code: number } & FakeWorld> {
   return { code: await runCli(argv, world.ctx), ...world };
 }

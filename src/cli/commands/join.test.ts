@@ -1,0 +1,17 @@
+import { Command } from 'commander';
+import { expect, it, vi } from 'vitest';
+import { fakeWorld } from '../testing/fakes.ts';
+import { register } from './join.ts';
+
+it.each([
+  [['--rejoin'], true],
+  [['--anew'], true],
+  [[], undefined],
+])('join %j sets the rejoin option to %s', async (flags, rejoin) => {
+  const program = new Command().exitOverride();
+  register({ program, ctx: fakeWorld().ctx, run: vi.fn() });
+  // The real action would set this machine up as a node.
+  const join = program.commands[0]?.action(vi.fn());
+  await program.parseAsync(['join', 'n1', '--token-file', '-', ...flags], { from: 'user' });
+  expect(join?.opts().rejoin).toBe(rejoin);
+});
