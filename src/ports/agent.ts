@@ -3,7 +3,7 @@ import type { ReleaseRef } from './releases.ts';
 /** A trial as the node reports it. */
 export interface TrialView {
   updateId: string;
-  /** buildHash on trial, and the one that the node goes back to. */
+  /** The buildHashes of the release on trial and of the rollback target. */
   release: string;
   knownGood: string;
   epoch: number;
@@ -14,13 +14,15 @@ export interface TrialView {
   /** Milliseconds left for becoming healthy (null: it did) and for the commit. */
   healthyInMs: number | null;
   commitInMs: number;
-  /** Starts that did not count, for the process before had been stopped or restarted from outside. Absent: none. */
+  /** Starts that did not count, because the previous process was stopped or restarted externally. Absent: none. */
   spared?: number;
-  /** Incarnations in whose place the present one runs, for they were cut short from outside or with their boot. Absent: none. */
+  /**
+   * Earlier incarnations that the current one replaces, because an external stop or a reboot ended them. Absent: none.
+   */
   replaced?: string[];
 }
 
-/** A committed build whose starts still count: three without becoming healthy, and the node goes back to `previous`. */
+/** A committed release on probation. After three starts without becoming healthy, the node rolls back to `previous`. */
 export interface ProbationView {
   updateId: string;
   /** buildHash that is on probation, and the one before it. */
@@ -28,7 +30,7 @@ export interface ProbationView {
   previous: string;
 }
 
-/** What a node remembers of its last rollback. */
+/** A node's record of its last rollback. */
 export interface RollbackView {
   updateId: string;
   release: string;
@@ -36,26 +38,28 @@ export interface RollbackView {
   /** Which limit ended it: boots | healthy-deadline | commit-deadline | leader | operator | trial-unreadable | probation. */
   cause: string;
   why: string;
-  /** Of the last run of the bad build. */
+  /** How the last run of the failed release ended. */
   exitCode: number | null;
   signal: string | null;
   logTail: string[];
   at: string;
 }
 
-/** A release on a node's disk that is not what its name says. */
+/** A release on a node's disk whose content does not match its hash. */
 export interface DamageView {
   /** buildHash. */
   release: string;
   why: string;
-  /** It runs, or would be gone back to. */
+  /** The release is running, or is the rollback target. */
   inUse: boolean;
 }
 
-/** What the leader of an update waits for at this moment. In the record it stands as of a few seconds ago (P12). */
+/** What the leader of an update is waiting for right now. The copy in the record is a few seconds old (P12). */
 export interface LiveWait {
   updateId: string;
   nodeId: string | null;
+  /** Identifies the wait for programs. Absent in 0.1.0 and 0.4.0, which send only `what`. */
+  code?: string;
   what: string;
   seen: string;
   waitedMs: number;
@@ -64,32 +68,32 @@ export interface LiveWait {
 
 /** The etcd that a voter's next start would use. */
 export interface NextEtcd {
-  /** As it says itself; null: it did not say. */
+  /** The version that etcd reports; null if it reported none. */
   version: string | null;
-  /** Why none could start. Absent: one could. */
+  /** Why etcd could not start. Absent if it could. */
   problem?: string;
 }
 
-/** HealthCheck's whole answer: the node as it sees itself. */
+/** The response to HealthCheck: the node's own view of its state. */
 export interface NodeHealth {
   nodeId: string;
   service: string;
   incarnation: string;
   healthy: boolean;
-  /** Why not; empty when healthy. */
+  /** Why the node is unhealthy; empty when healthy. */
   reasons: string[];
-  /** What the answering process runs. */
+  /** The release of the responding process. */
   release: ReleaseRef;
   /** What `dist` points to: differs from `release` between a switch and the restart. */
   installed: string;
   trial: TrialView | null;
-  /** Absent in the answers of builds that know no probation. */
+  /** Absent in releases without probation. */
   probation?: ProbationView | null;
-  /** Why a trial on this node could not end by itself; '' when it could. Absent in the answers of older builds. */
+  /** Why this node could not roll back a trial automatically; '' if it could. Absent in older releases. */
   wayBack?: string;
-  /** Releases on its disk that are not whole. Absent in the answers of older builds. */
+  /** Damaged releases on its disk. Absent in older releases. */
   damage?: DamageView[];
-  /** ms since it last hashed the release that it would go back to; null: not yet. Absent in the answers of older builds. */
+  /** Time since it last verified its rollback target, ms; null if it has not yet. Absent in older releases. */
   lastLookMsAgo?: number | null;
   lastRollback: RollbackView | null;
   /** Verified releases on its disk. */
@@ -100,19 +104,22 @@ export interface NodeHealth {
   draining: boolean;
   runningTasks: number;
   diskFreeBytes: number;
-  /** Of these, what releases leave alone. Absent in the answers of builds up to 0.1.0. */
+  /** The part of the free space that releases may not use. Absent in 0.1.0. */
   diskReserveBytes?: number;
-  /** Files that its disk still takes, and how many of them releases leave alone. Absent: no limit there, or an older build answers. */
+  /** Free inodes, and how many of them releases may not use. Absent if there is no limit, and in older releases. */
   diskFreeInodes?: number;
   diskReserveInodes?: number;
   heartbeatMs: number;
-  /** Only of a leader whose update waits. */
+  /** Set only by a leader whose update is waiting. */
   waitsFor?: LiveWait;
-  /** This node reaches its cluster through voters only: builds up to 0.2.2 cannot run there. Absent: they can. */
+  /** This node reaches the cluster only through voters, so 0.1.0 cannot run on it. Absent: false. */
   needsVoter?: boolean;
-  /** Which founding of its cluster this voter belongs to (members/founding.ts). Absent: the first, a worker, or an older build. */
+  /**
+   * The cluster generation of this voter (members/founding.ts). Absent for the first, for workers, and in older
+   * releases.
+   */
   founding?: string;
-  /** Absent: a worker, an etcd that runs apart, or an older build. */
+  /** Absent for workers, with external etcd, and in older releases. */
   nextEtcd?: NextEtcd;
 }
 
@@ -144,8 +151,8 @@ export interface AgentClient {
 
 /** Connections by address (host:port). */
 export interface ClientPool {
-  /** @param nodeId who must answer there: an address that was altered leads to nobody else */
+  /** @param nodeId the node that must respond, so that an altered address cannot lead to another node */
   getConnection(address: string, nodeId: string): AgentClient;
-  /** Drops the channel, so that the next call dials anew. */
+  /** Drops the channel, so that the next call reconnects. */
   closeConnection(address: string): void;
 }

@@ -1,6 +1,6 @@
 import type { Readable } from 'node:stream';
 
-/** How a program that ran apart ended. */
+/** How a sandboxed program ended. */
 export interface EndedApart {
   /** null when a signal ended it, or when it did not start. */
   exitCode: number | null;
@@ -10,15 +10,15 @@ export interface EndedApart {
 }
 
 /**
- * Runs one program in `cwd` where it reaches nothing but what it works on: no keys, no network, no other path. Throws
- * ClusterError 'service-manager' where the host has nothing that does so.
+ * Runs a program in `cwd`, in a sandbox without access to keys, the network or other paths.
+ * @throws ClusterError 'service-manager' if the host provides no sandbox
  */
 export type RunApart = (
   argv: string[],
   cwd: string,
   io: {
     stdin: Readable;
-    /** A promise holds the program back until it resolves; one that rejects ends it. */
+    /** A returned promise pauses the program until it resolves. A rejection ends the program. */
     onStdout: (chunk: Uint8Array) => void | Promise<void>;
     onStderr: (chunk: Uint8Array) => void | Promise<void>;
     signal: AbortSignal;

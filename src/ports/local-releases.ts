@@ -1,10 +1,10 @@
 import type { VersionInfo } from './releases.ts';
 
-/** The leader's own store, as preflight needs it. */
+/** The releases on the leader's disk, as preflight needs them. */
 export interface LocalReleases {
   /**
-   * Verifies the whole tree of a release in this node's store (P7); undefined: the one that `dist` points to.
-   * What is wrong comes back in words, with what to do about it. `inodes`: its files, links and directories.
+   * Verifies the whole tree of a release on this node (P7); by default the one that `dist` points to. For an invalid
+   * release it returns the problem and what to do. `inodes` counts files, links and directories.
    */
   inspect(
     buildHash: string | undefined,

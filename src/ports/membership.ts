@@ -3,23 +3,23 @@ import type { ReleaseRef } from './releases.ts';
 export type NodeRole = 'voter' | 'worker';
 export type NodeStatus = 'active' | 'draining' | 'offline' | 'pending_approval';
 
-/** What an installed host has beside its releases, as versions; nothing of it changes with a release. */
+/** The versions of an installed host's package and its programs. A release changes none of them. */
 export interface HostPackage {
   package: string;
   helper: string;
-  /** Another one than the package's: the new guard did not pass its rehearsal, and the one before is in charge. */
+  /** Differs from the package's version if the new guard failed its rehearsal and the previous one is still in use. */
   guard: string;
-  /** What both can do for a release (src/host/managers/systemd/host-contract.ts). */
+  /** The contract that helper and guard offer to releases (src/host/managers/systemd/host-contract.ts). */
   contract: number;
 }
 
-/** Of a node's certificate. */
+/** The validity of a node's certificate. */
 export interface CertificateLife {
   /** ISO 8601. */
   until: string;
-  /** From its issue to its end. */
+  /** The time from issue to expiry. */
   lifeMs: number;
-  /** How far it is with new CAs (members/ca-steps.ts). Absent: they are those of the founding, or it has not begun. */
+  /** The node's progress in a CA rotation (members/ca-steps.ts). Absent with the original CAs, or before it starts. */
   cas?: string | undefined;
 }
 
@@ -41,19 +41,22 @@ export interface NodeInfo {
   release: ReleaseRef | null;
   /** buildHash on trial, or null. */
   trial: string | null;
-  /** nodeId of the voter that hears this worker. Absent: offline, or it writes its heartbeats itself. */
+  /** The voter that relays this worker's heartbeats. Absent if the node is offline or writes them itself. */
   via?: string;
-  /** What it thinks of itself. Absent: offline, or its build does not say. */
+  /** The health that the node reports. Absent if it is offline, and in older releases. */
   healthy?: boolean;
-  /** It has no way into the store: a build that knows no other way cannot run there. Absent: it has, or its build does not say. */
+  /** The node has no direct access to the store, so 0.1.0 cannot run on it. Absent if it has, and in older releases. */
   needsVoter?: boolean;
-  /** It says that a release on its disk is not whole. Absent: it does not, or its build cannot. */
+  /** The node reports a damaged release on its disk. Absent otherwise, and in older releases. */
   damaged?: boolean;
-  /** Absent: offline, or no installed host. */
+  /** Absent if the node is offline or not on an installed host. */
   host?: HostPackage;
-  /** Absent: offline, or its build does not say. */
+  /** Absent if the node is offline, and in older releases. */
   certificate?: CertificateLife;
-  /** By how much its clock is ahead of the other nodes', ms; negative: behind. Absent: about a minute at most, or it does not say. */
+  /**
+   * How far its clock is ahead of the other nodes', ms; negative if behind. Absent within about a minute, or if
+   * unknown.
+   */
   clockAheadMs?: number;
   protocol: { min: number; max: number };
 }

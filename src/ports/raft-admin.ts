@@ -1,4 +1,4 @@
-/** What the Raft engine (etcd) answers about its members; src/cluster/raft.ts makes the `Raft` port from it. */
+/** The member API of the Raft engine (etcd). src/cluster/raft.ts builds the `Raft` port on it. */
 
 export interface RaftMember {
   /** Hex. */
@@ -15,40 +15,40 @@ export interface RaftMemberStatus {
   memberId: string;
   version: string;
   term: number;
-  /** Committed, and applied by this member. */
+  /** The committed index, and the index that this member has applied. */
   index: number;
   appliedIndex: number;
-  /** As this member believes; '' for none. */
+  /** The Raft leader according to this member; '' for none. */
   leaderMemberId: string;
   /** Alarms, or that it has no leader. */
   errors: string[];
   dbSizeBytes: number;
 }
 
-/** All methods throw ClusterError 'unavailable' when nobody answers in time. */
+/** All methods throw ClusterError 'unavailable' when no member responds in time. */
 export interface RaftAdmin {
   members(): Promise<RaftMember[]>;
-  /** Of the member at that address and no other. `timeoutMs` default 1,000. */
+  /** The status of exactly the member at that address. `timeoutMs` defaults to 1,000. */
   status(address: string, timeoutMs?: number): Promise<RaftMemberStatus>;
   /** Must be sent to the Raft leader's own address. */
   moveLeader(leaderAddress: string, toMemberId: string): Promise<void>;
-  /** A member that learns and has no vote; its id. etcd takes one at a time. */
+  /** Adds a non-voting member and returns its id. etcd allows one learner at a time. */
   addLearner(peerUrl: string): Promise<string>;
-  /** Throws ClusterError 'refused' for one that has not caught up. */
+  /** Throws ClusterError 'refused' for a learner that has not caught up. */
   promote(memberId: string): Promise<void>;
   removeMember(memberId: string): Promise<void>;
-  /** Where the others reach a voter from now on. Never of a learner: it could not be promoted any more (etcd#21694). */
+  /** Changes a voter's peer URL. Never use it on a learner, which could then not be promoted (etcd#21694). */
   updateMember(memberId: string, peerUrl: string): Promise<void>;
   alarms(): Promise<{ memberId: string; alarm: string }[]>;
   close(): Promise<void>;
 }
 
-/** What gives room in the store back. All methods throw ClusterError 'unavailable' when nobody answers in time. */
+/** Reclaims space in the store. All methods throw ClusterError 'unavailable' when no member responds in time. */
 export interface StoreSpace {
-  /** Takes the history of every key out, up to now, and resolves when the member that was asked has done so. */
+  /** Discards the history of every key, and resolves when the contacted member has done so. */
   compact(): Promise<void>;
-  /** Of the member at that address: it answers nobody until it has written its database anew. */
+  /** Rewrites the database of the member at that address. The member does not respond meanwhile. */
   defragment(address: string): Promise<void>;
-  /** Has etcd take writes again. Its alarm for damaged data (CORRUPT) stays. */
+  /** Clears the NOSPACE alarm, so that etcd accepts writes again. A CORRUPT alarm stays. */
   disarmNoSpace(memberId: string): Promise<void>;
 }

@@ -13,14 +13,14 @@ export interface RaftPeer {
   isRaftLeader: boolean;
   /** Size of its store; absent when it did not answer. */
   storeBytes?: number;
-  /** Of its etcd; absent when it did not answer. */
+  /** Its etcd version; absent when it did not answer. */
   version?: string;
   /** Why it is not healthy; '' when it is. */
   reason: string;
 }
 
 export interface Leadership {
-  /** nodeId of the holder; null: nobody. */
+  /** nodeId of the leader; null if there is none. */
   leader: string | null;
   /** Fencing number: grows with every change of leader. */
   epoch: number;
@@ -29,7 +29,7 @@ export interface Leadership {
 export interface Raft {
   /** One call per member, each pinned to that member's endpoint. */
   getPeers(): Promise<RaftPeer[]>;
-  /** Present Raft term; 0 when unknown. */
+  /** Current Raft term; 0 when unknown. */
   term(): Promise<number>;
   /** Does this node hold the leadership lease, as far as it knows? */
   isLeader(): boolean;

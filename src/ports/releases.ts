@@ -1,4 +1,4 @@
-/** What is known of a build: the content of its `version.json`. */
+/** The content of a release's `version.json`. */
 export interface VersionInfo {
   /** SHA-256 (64 lower-case hex) over every entry of the tree but version.json; the release's name. */
   buildHash: string;
@@ -9,21 +9,21 @@ export interface VersionInfo {
   version: string;
   /** Versions of the cluster protocol that the build speaks, both ends included. */
   protocol: { min: number; max: number };
-  /** semver range of Node that the build needs. */
+  /** semver range of Node.js that the build needs. */
   node: string;
-  /** What it expects of an installed host's package. Absent: it knows of none, and cannot run there. */
+  /** The contract that it needs from an installed host's package. Absent: it cannot run on installed hosts. */
   host?: number;
-  /** Absent: nothing. Not known before 0.2.0: older leaders do not ask. */
+  /** Absent if it has no requirements. A 0.1.0 leader does not check them. */
   needs?: ReleaseNeeds;
 }
 
-/** What a build needs of the cluster that it comes into. Names that are not listed here come from a newer build. */
+/** What a release requires of the cluster. A newer release may add fields. */
 export interface ReleaseNeeds {
   /** Protocol that every node must speak. */
   protocol?: number;
-  /** semver range of the versions that it can follow. */
+  /** semver range of the versions that can be updated to it directly. */
   from?: string;
-  /** Version to go through where a node is older: one that `from` takes. */
+  /** The version that older nodes must be updated to first. It lies in `from`. */
   through?: string;
 }
 

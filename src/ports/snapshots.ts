@@ -1,16 +1,16 @@
-/** The whole store as one file, as its engine (etcd) gives it: what a backup is made of. */
+/** The whole store as one file in the format of its engine (etcd). A backup is made from it. */
 export interface StoreSnapshot {
-  /** Of the store right before: the snapshot has this revision, or a later one. */
+  /** The store's revision just before the snapshot. The snapshot has this revision or a later one. */
   revision: number;
-  /** What the engine calls itself, for whoever restores it. */
+  /** Identifies the engine, for a later restore. */
   engine: string;
-  /** About so much will come. */
+  /** The approximate size. */
   bytes: number;
-  /** To be read once. Throws ClusterError 'unavailable' when the member goes away in the middle. */
+  /** Can be read once. Throws ClusterError 'unavailable' if the member fails during the transfer. */
   chunks: AsyncIterable<Uint8Array>;
 }
 
 export interface SnapshotSource {
-  /** From one member and no other. `timeoutMs`: for all of it. Throws ClusterError 'unavailable'. */
+  /** Reads from exactly one member. `timeoutMs` covers the whole transfer. Throws ClusterError 'unavailable'. */
   open(timeoutMs: number): Promise<StoreSnapshot>;
 }

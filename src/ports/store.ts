@@ -3,7 +3,7 @@
 export interface KeyValue {
   key: string;
   value: string;
-  /** Revision of the last change; what a compare names. */
+  /** Revision of the last change, as used in a `Compare`. */
   modRevision: number;
   /** Hex id of the lease that the key is on, '' for none. */
   leaseId: string;
@@ -18,13 +18,13 @@ export interface Compare {
 /** `removeAll`: every key below the prefix. */
 export type Op = { put: string; value: string; leaseId?: string } | { remove: string } | { removeAll: string };
 
-/** What became of the keys below a prefix since some revision. */
+/** The changes below a prefix since a given revision. */
 export interface Changes {
-  /** As they are now, sorted; what was removed is not among them. */
+  /** The changed keys with their current values, sorted. Removed keys are not included. */
   changed: KeyValue[];
-  /** How many keys there are now: more were known than that, so some are gone. */
+  /** The current number of keys. If the caller knows more keys, some were removed. */
   count: number;
-  /** Of the store when it answered: what to ask from the next time. */
+  /** The store's revision at the time of the response. Pass it as `since` next time. */
   revision: number;
 }
 
@@ -33,9 +33,9 @@ export interface Lease {
   readonly id: string;
   /** Aborts when the lease is known or must be assumed to be lost. */
   readonly lost: AbortSignal;
-  /** By the monotonic clock at this very moment; a process that was frozen must ask this, its timers come late. */
+  /** Checks the monotonic clock on every call. A process that was frozen needs this, because its timers fire late. */
   alive(): boolean;
-  /** Ends the lease now: every key on it goes. Never rejects. */
+  /** Revokes the lease, which removes every key on it. Never rejects. */
   revoke(): Promise<void>;
 }
 
@@ -51,16 +51,18 @@ export interface Store {
     prefix: string,
     options?: { limit?: number; descending?: boolean; keysOnly?: boolean; after?: string },
   ): Promise<KeyValue[]>;
-  /** Every key below the prefix that was put after revision `since` (0: all). What is sent grows with what changed (P12). */
+  /**
+   * Every key below the prefix written after revision `since` (0: all). The response grows only with the changes (P12).
+   */
   changes(prefix: string, since: number): Promise<Changes>;
-  /** The same below several prefixes by one question, all of one revision, in the order of the questions. */
+  /** Like `changes` for several prefixes, in one request and at one revision. Results are in the order of `asked`. */
   changesOf(asked: readonly { prefix: string; since: number }[]): Promise<Changes[]>;
   put(key: string, value: string, leaseId?: string): Promise<void>;
-  /** All of `then` if every compare holds: the revision that it was done at. Otherwise nothing: 0. */
+  /** Applies `then` and returns the new revision if every comparison holds. Otherwise changes nothing and returns 0. */
   txn(compares: Compare[], then: Op[]): Promise<number>;
-  /** A hint, not the truth: `onChange` may be called too often, late, or after a gap. Read again after it. */
+  /** Only a hint: `onChange` may be called too often, late, or after a gap. Read the keys again after each call. */
   watch(prefix: string, onChange: () => void): Promise<Watch>;
-  /** `kept` (default true): as long as this process lives; otherwise it ends by itself when its time is over. */
+  /** With `kept` (default true), this process keeps renewing the lease. Otherwise it expires after its TTL. */
   grantLease(ttlSeconds: number, kept?: boolean): Promise<Lease>;
   close(): Promise<void>;
 }

@@ -1,6 +1,6 @@
 import type { Readable, Writable } from 'node:stream';
 
-/** As the client sees it: a pull reads the release of the serving end, a push fills one there. */
+/** From the client's side: a pull reads a release from the server, and a push writes one to it. */
 export type Direction = 'pull' | 'push';
 
 /** What a transfer cost. */
@@ -10,24 +10,24 @@ export interface Moved {
   durationMs: number;
 }
 
-/** How long it may take, and who may call it off. */
+/** The timeout and cancellation of a transfer. */
 export interface TransferLimits {
   signal?: AbortSignal;
-  /** Milliseconds for the whole of it. Default 600,000. */
+  /** Timeout of the whole transfer, ms. Default 600,000. */
   timeoutMs?: number;
 }
 
-/** Where the other end is: the words of a program that opens the channel to it. */
+/** The command that opens the channel to the server. */
 export interface Channel extends TransferLimits {
   rshCommand: string[];
 }
 
 export interface PullRequest extends Channel {
-  /** buildHash of the release that is asked for. */
+  /** buildHash of the requested release. */
   hash: string;
-  /** Directory that is filled; it exists. What is in it already and equal is left alone. */
+  /** The destination directory, which must exist. Identical files in it are kept. */
   into: string;
-  /** Releases on this disk: what they have is not moved. Nothing in them is believed without a comparison. */
+  /** Local releases whose files need not be transferred. Each file is compared before it is reused. */
   have: string[];
 }
 
@@ -47,7 +47,7 @@ export interface ServeRequest {
   direction: Direction;
   /** The one directory that is read (pull) or filled (push). */
   directory: string;
-  /** What the client's program announced; nothing else of it is taken. */
+  /** The capabilities that the client announced. No other argument of the client is used. */
   capabilities: string;
   /** As in PullRequest, for a push. */
   have: string[];
@@ -56,30 +56,30 @@ export interface ServeRequest {
   signal?: AbortSignal;
 }
 
-/** How a serving end ended. */
+/** The result on the server's side. */
 export interface Served {
-  /** 0, or what is handed to the client; null: a signal ended it. */
+  /** The exit code that is passed to the client; null if a signal ended the program. */
   exitCode: number | null;
   stderr: string;
-  /** Did this node's disk refuse? */
+  /** Whether this node's disk caused the failure. */
   diskFailed: boolean;
 }
 
 /**
- * Moves trees of files, whole and as they are: names, links, permissions, contents. Whatever arrives is compared by its
- * content, and is only a partial: a release it becomes in the store. Clients throw ClusterError 'transfer-failed', 'disk',
- * or what the other end said.
+ * Transfers file trees exactly: names, links, permissions and contents. Files are compared by content. The result is a
+ * partial tree, which only the release store turns into a release. Client methods throw ClusterError 'transfer-failed',
+ * 'disk', or the server's error.
  */
 export interface Transfer {
   pull(request: PullRequest): Promise<Moved>;
-  /** As `pull`, on a tree that should be complete: `changed` names what was not as the other end has it. */
+  /** Like `pull`, on a tree that should be complete. `changed` lists the entries that differed from the server's. */
   pullItemized(request: PullRequest): Promise<Moved & { changed: string[] }>;
   push(request: PushRequest): Promise<Moved>;
   /** From directory to directory on this host. */
   copy(request: CopyRequest): Promise<Moved>;
   /**
-   * The serving end, with arguments of its own making. Ends when the client does, when a stream breaks off, or when
-   * `signal` aborts. Throws ClusterError 'usage' for capabilities that are none.
+   * Runs the server side, with arguments that it builds itself. Ends when the client ends, a stream breaks, or `signal`
+   * aborts. Throws ClusterError 'usage' for invalid capabilities.
    */
   serve(request: ServeRequest): Promise<Served>;
 }

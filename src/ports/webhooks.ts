@@ -1,7 +1,7 @@
-/** Letters to addresses on the web, where somebody wants to hear of something. */
+/** Sends notifications to webhooks. */
 
 export interface Letter {
-  /** The same at every try, so that who has it already can tell. */
+  /** The same for every attempt, so that the receiver can detect duplicates. */
   id: string;
   /** JSON. */
   body: string;
@@ -11,12 +11,12 @@ export interface Letter {
 
 export interface Webhook {
   url: string;
-  /** `whsec_…`; signed with each of them, so that the receiver may change from one to the other. */
+  /** `whsec_…`. A message is signed with each secret, so that the receiver can switch between them. */
   secrets: string[];
 }
 
-/** `gone`: it wants to hear nothing more, ever. */
+/** `gone` means that the receiver has unsubscribed permanently. */
 export type Delivery = { kind: 'delivered' | 'gone' } | { kind: 'failed'; seen: string };
 
-/** Never rejects. Ends in time, whatever the other end does. */
+/** Never rejects, and times out if the receiver hangs. */
 export type SendLetter = (to: Webhook, letter: Letter) => Promise<Delivery>;
