@@ -1,11 +1,13 @@
-/** What an operator asks about who is told: `claudecluster notify …`. */
+/**
+ * Adds, lists, tests and removes the receivers of notifications, and rotates their secrets: `claudecluster notify …`.
+ */
 import { withoutSecrets } from '../../base/address.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Store } from '../../ports/store.ts';
 import type { Delivery } from '../../ports/webhooks.ts';
-import type { Notice } from './notice.ts';
+import { type Notice, storedTypeName } from './notice.ts';
 import { listReceivers, placeOf, type Receiver } from './receivers.ts';
 import type { NoticeAnswer, NoticeRequest, ReceiverRow } from './request.ts';
 
@@ -16,10 +18,10 @@ export interface ChangeReceiversDeps {
   send(to: Receiver, notice: Notice): Promise<Delivery>;
 }
 
-/** More would be somebody's mistake, and each is asked for at every look. */
+/** More receivers are probably a mistake, and every poll reads all of them. */
 const receiversMost = 20;
 const secretBytes = 32;
-/** Each signs every notice. */
+/** Every notification is signed with each secret. */
 const secretsMost = 5;
 
 /** Throws ClusterError 'usage', 'not-found', 'refused', 'unavailable'. */
@@ -34,28 +36,29 @@ export async function changeReceivers(
   const { name } = request;
   if (request.do === 'add') {
     if (receivers.has(name)) {
-      const next = `claudecluster notify remove ${name}, or take another name`;
-      throw new ClusterError('refused', `there is a receiver ${name} already`, { next });
+      const next = `claudecluster notify remove ${name}, or choose another name`;
+      throw new ClusterError('refused', `receiver ${name} already exists`, { next });
     }
     if (receivers.size >= receiversMost) {
-      const next = 'let one receiver pass the notices on';
+      const next = 'use one receiver that forwards the notifications';
       throw new ClusterError('refused', 'there are too many receivers', { seen: String(receivers.size), next });
     }
-    const { url, types, waitMinutes, format } = request;
+    const { url, waitMinutes, format } = request;
+    const types = request.types.map(storedTypeName);
     const secret = request.secret ?? newSecret(clock);
     const as = format === undefined ? {} : { format };
     const receiver: Receiver = { url, secrets: [secret], types, waitMinutes, at: clock.wallIso(), by, ...as };
-    // Of one that had this name before.
+    // Remove the position of an earlier receiver with this name.
     await store.txn([], [{ remove: keys.notices.place(name) }]);
     await placeOf(store, name);
     await store.put(keys.notices.receiver(name), JSON.stringify(receiver));
-    // A chat checks no signatures.
+    // Chat services do not check signatures.
     return { ...as, ...(request.secret === undefined && format === undefined ? { secret } : {}) };
   }
   const receiver = receivers.get(name);
   if (receiver === undefined) {
-    const seen = [...receivers.keys()].join(', ') || 'there is none';
-    throw new ClusterError('not-found', `no receiver is called ${name}`, { seen, next: 'claudecluster notify list' });
+    const seen = [...receivers.keys()].join(', ') || 'no receivers';
+    throw new ClusterError('not-found', `receiver ${name} not found`, { seen, next: 'claudecluster notify list' });
   }
   if (request.do === 'remove') {
     await store.txn([], [{ remove: keys.notices.receiver(name) }, { remove: keys.notices.place(name) }]);
@@ -64,8 +67,8 @@ export async function changeReceivers(
   if (request.do === 'rotate') {
     const [newest = '', ...older] = receiver.secrets;
     if (request.finish && older.length === 0) {
-      const next = `claudecluster notify rotate ${name} first, and give the new secret to the receiver`;
-      throw new ClusterError('refused', `${name} has one secret only`, { next });
+      const next = `run \`claudecluster notify rotate ${name}\` first, and give the new secret to the receiver`;
+      throw new ClusterError('refused', `${name} has only one secret`, { next });
     }
     // A new secret can get lost on its way to the receiver, which then still checks with an earlier one.
     const secrets = request.finish ? [newest] : [newSecret(clock), ...receiver.secrets].slice(0, secretsMost);
@@ -76,20 +79,20 @@ export async function changeReceivers(
     const secrets = receiver.secrets.filter((secret) => secret !== request.secret);
     if (secrets.length === 0) {
       const next = `claudecluster notify rotate ${name}`;
-      throw new ClusterError('refused', `${name} has one secret only`, { next });
+      throw new ClusterError('refused', `${name} has only one secret`, { next });
     }
     await store.put(keys.notices.receiver(name), JSON.stringify({ ...receiver, secrets }));
     return {};
   }
   const at = clock.wallIso();
-  const text = `${by} asked for a test: notices reach ${name}`;
+  const text = `test notification for ${name}, requested by ${by}`;
   const test: Notice = { type: 'test', subject: name, text, data: { by }, id: `${at}-test-${clock.randomId(4)}`, at };
   const delivery = await deps.send(receiver, test);
-  // Whoever waits before the next try to reach it waits no longer.
+  // A successful test ends the backoff for this receiver.
   if (delivery.kind === 'delivered') {
     await store.put(keys.notices.receiver(name), JSON.stringify({ ...receiver, testedAt: at }));
   }
-  if (delivery.kind === 'gone') return { seen: 'HTTP 410: it wants no notices' };
+  if (delivery.kind === 'gone') return { seen: 'HTTP 410: the receiver has unsubscribed' };
   return { seen: delivery.kind === 'failed' ? delivery.seen : '' };
 }
 

@@ -1,29 +1,33 @@
-/** What is so for a while, and is told when it begins and when it ends; read off the cluster's status. Pure. */
+/**
+ * Derives conditions from the cluster's status: lasting states that cause a notification when they begin and end. Pure.
+ */
 import type { ClusterStatus } from '../control/status.ts';
-import { anOperator } from '../update/step.ts';
+import { describeWait, waitCode } from '../update/waits.ts';
 import type { Draft } from './notice.ts';
 
 export interface Condition {
-  /** The same as long as it is the same. */
+  /** Identifies the condition. It is stored, so it must be the same in every release. */
   key: string;
-  /** So long it must hold before anybody is told, ms: most of what a restart brings is over by then. */
+  /** How long the condition must last before it is reported, ms. This hides most effects of a restart. */
   holdsMs: number;
   begins: Draft;
-  /** null: its end is no news. */
+  /** null if the end is not reported. */
   ends: Draft | null;
 }
 
 const minuteMs = 60_000;
-/** A wait is told of when it has gone on for so many minutes; who listens says from which on, and hears of that one, too. */
+/**
+ * A wait is reported after these many minutes. Each receiver gets its own threshold and the later ones of this list.
+ */
 export const usualWaits = [1, 5, 10, 30, 60, 180, 720, 1_440];
-/** Below this a certificate should have been renewed long ago, days. */
+/** A certificate with fewer days left should have been renewed long ago. */
 const certificateDays = 7;
-/** A node that restarts is not away. */
+/** Long enough that a restarting node is not reported as offline, ms. */
 const awayMs = 30_000;
-/** An update takes a voter out of service, and puts it back. */
-const marginMs = { inPeace: 30_000, inUpdate: 3 * minuteMs };
+/** Longer during an update, which takes voters out of service on purpose. */
+const marginMs = { idle: 30_000, inUpdate: 3 * minuteMs };
 
-/** @param waits minutes that somebody wants to hear of beside the usual ones */
+/** @param waits the receivers' own thresholds, in minutes */
 export function conditionsOf(status: ClusterStatus, waits: readonly number[] = []): Condition[] {
   return [...ofUpdate(status, waits), ...ofQuorum(status), ...ofNodes(status), ...ofBackup(status)];
 }
@@ -34,8 +38,8 @@ function ofUpdate({ update }: ClusterStatus, waits: readonly number[]): Conditio
   const { what, seen, waitedMs, nodeId } = waiting;
   const about = { subject: id };
   const data = { updateId: id, nodeId, what, seen };
-  if (what === anOperator) {
-    const text = `update ${id} waits for ${what}: ${seen}`;
+  if (waitCode(waiting) === 'operator') {
+    const text = `update ${id} is waiting for ${describeWait(waiting)}: ${seen}`;
     const begins: Draft = { ...about, type: 'update.needs-somebody', text, data };
     return [{ key: `needs ${id} ${what}`, holdsMs: 0, begins, ends: null }];
   }
@@ -43,7 +47,7 @@ function ofUpdate({ update }: ClusterStatus, waits: readonly number[]): Conditio
     .toSorted((one, two) => one - two)
     .filter((minutes) => waitedMs >= minutes * minuteMs)
     .map((minutes) => {
-      const text = `update ${id} has waited for ${minutes} min for ${what}: ${seen}`;
+      const text = `update ${id} has been waiting ${minutes} min for ${describeWait(waiting)}: ${seen}`;
       const begins: Draft = { ...about, type: 'update.waits', text, data: { ...data, minutes } };
       return { key: `waits ${id} ${what} ${minutes}`, holdsMs: 0, begins, ends: null };
     });
@@ -51,15 +55,15 @@ function ofUpdate({ update }: ClusterStatus, waits: readonly number[]): Conditio
 
 function ofQuorum({ cluster, update }: ClusterStatus): Condition[] {
   const { id: subject, voters, healthyVoters, quorum } = cluster;
-  // One voter alone has no margin to lose.
+  // One or two voters have no margin to lose.
   if (voters < 3 || healthyVoters > quorum) return [];
   const data = { voters, healthyVoters, quorum };
-  const text = `${healthyVoters} of ${voters} voters are healthy, and ${quorum} are needed: no other one may fail`;
-  const back = 'one more voter may fail again';
+  const text = `${healthyVoters} of ${voters} voters are healthy, and ${quorum} are needed: the cluster cannot tolerate another voter failure`;
+  const back = 'the cluster can tolerate a voter failure again';
   return [
     {
       key: 'margin',
-      holdsMs: update === null ? marginMs.inPeace : marginMs.inUpdate,
+      holdsMs: update === null ? marginMs.idle : marginMs.inUpdate,
       begins: { type: 'quorum.margin-lost', subject, text, data },
       ends: { type: 'quorum.margin-back', subject, text: back, data: { voters, quorum } },
     },
@@ -74,13 +78,13 @@ function ofNodes({ nodes }: ClusterStatus): Condition[] {
       found.push({
         key: `away ${nodeId}`,
         holdsMs: awayMs,
-        begins: { ...about, type: 'node.away', text: `${nodeId} is away` },
-        ends: { ...about, type: 'node.back', text: `${nodeId} is back` },
+        begins: { ...about, type: 'node.away', text: `${nodeId} is offline` },
+        ends: { ...about, type: 'node.back', text: `${nodeId} is back online` },
       });
     }
     if (certificate !== undefined && certificate.daysLeft < certificateDays) {
       const { until } = certificate;
-      const text = `the certificate of ${nodeId} ends at ${until}, and was not renewed`;
+      const text = `the certificate of ${nodeId} expires at ${until} and has not been renewed`;
       const begins: Draft = { ...about, type: 'certificate.ends-soon', text, data: { nodeId, until } };
       found.push({ key: `certificate ${nodeId}`, holdsMs: 0, begins, ends: null });
     }
@@ -99,15 +103,15 @@ function ofBackup({ backup, cluster }: ClusterStatus): Condition[] {
       begins: {
         type: 'backup.failed',
         subject,
-        text: `no backup could be made on ${nodeId}: ${seen}`,
+        text: `backup failed on ${nodeId}: ${seen}`,
         data: { nodeId, seen, next },
       },
-      ends: { type: 'backup.works', subject, text: 'backups are made again', data: {} },
+      ends: { type: 'backup.works', subject, text: 'backups are working again', data: {} },
     },
   ];
 }
 
-/** Who belongs to the cluster and did not before, and the other way round. @param before nodeIds; null: nobody knows */
+/** Notifications for nodes that joined or left. @param before the previous nodeIds; null if unknown */
 export function membersChanged(before: readonly string[] | null, now: readonly string[]): Draft[] {
   if (before === null) return [];
   const about = (nodeId: string) => ({ subject: nodeId, data: { nodeId } });
@@ -115,12 +119,10 @@ export function membersChanged(before: readonly string[] | null, now: readonly s
   const left = before.filter((nodeId) => !now.includes(nodeId));
   return [
     ...joined.map((nodeId): Draft => ({ ...about(nodeId), type: 'node.joined', text: `${nodeId} has joined` })),
-    ...left.map(
-      (nodeId): Draft => ({ ...about(nodeId), type: 'node.left', text: `${nodeId} belongs to the cluster no more` }),
-    ),
+    ...left.map((nodeId): Draft => ({ ...about(nodeId), type: 'node.left', text: `${nodeId} has left the cluster` })),
   ];
 }
 
-/** Without those that only ask to join. */
+/** The cluster's nodeIds, without nodes that await approval. */
 export const membersOf = ({ nodes }: ClusterStatus): string[] =>
   nodes.filter(({ status }) => status !== 'pending_approval').map(({ nodeId }) => nodeId);

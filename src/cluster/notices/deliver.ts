@@ -16,65 +16,67 @@ export interface DeliverDeps {
   logger: Pick<Logger, 'info' | 'warn'>;
   leads(): boolean;
   /** Never rejects. */
-  send(to: Receiver, notice: Notice): Promise<Delivery>;
-  /** What the configuration of this node has run for each notice; null: nothing. Never rejects. */
-  hook: ((notice: Notice) => Promise<Delivery>) | null;
+  send(to: Receiver, notification: Notice): Promise<Delivery>;
+  /** Runs the hook that this node's configuration sets for notifications; null if there is none. Never rejects. */
+  hook: ((notification: Notice) => Promise<Delivery>) | null;
 }
 
-/** After the first try that failed, the second and so on, ms; the last one from then on. */
+/** The backoff after each failed attempt, ms. The last value repeats. */
 const pausesMs = [5_000, 30_000, 120_000, 600_000, 1_800_000, 3_600_000];
-/** After so long nobody waits for a notice any more, ms. */
+/** An undeliverable notification is dropped at this age, ms. */
 const givenUpMs = 3 * 86_400_000;
 const atOnce = 50;
-/** In the place of a receiver's name: none of those has a dot. */
+/** The receiver name of the hook. It cannot collide, because other names have no dot. */
 const hookName = '.hook';
 const everything: Receiver = { url: '', secrets: [], types: [], waitMinutes: 10, at: '', by: '' };
 
 const asKnown = ({ at, testedAt = '' }: Receiver): string => `${at} ${testedAt}`;
 
-/** One look, again and again: it begins what is due, and waits for none of it. Throws ClusterError 'unavailable'. */
+/** Returns a poll function that starts due deliveries without awaiting them. It throws ClusterError 'unavailable'. */
 export function createDeliverer(deps: DeliverDeps): () => Promise<void> {
   const { store, clock, logger } = deps;
   const busy = new Set<string>();
-  /** Not before, ms of the monotonic clock; how often it was tried in vain by this leader; and as what it was known then. */
+  /**
+   * Backoff by receiver: its end (monotonic ms), this leader's failed attempts, and the receiver's version at the time.
+   */
   const pauses = new Map<string, { untilMs: number; tries: number; as: string }>();
 
   const failed = async (
     { name, as }: { name: string; as: string },
     place: ReceiverPlace,
-    notice: Notice,
+    notification: Notice,
     seen: string,
   ): Promise<ReceiverPlace> => {
     const tries = (pauses.get(name)?.tries ?? 0) + 1;
     const pauseMs = pausesMs[Math.min(tries, pausesMs.length) - 1] ?? 0;
     pauses.set(name, { untilMs: clock.nowMs() + pauseMs, tries, as });
     const at = clock.wallIso();
-    const isOld = Date.parse(at) - Date.parse(notice.at) > givenUpMs;
-    if (tries === 1) logger.warn({ receiver: name, seen }, 'a notice was not taken: it is sent again');
+    const isOld = Date.parse(at) - Date.parse(notification.at) > givenUpMs;
+    if (tries === 1) logger.warn({ receiver: name, seen }, `notification failed, retrying in ${pauseMs / 1_000}s`);
     const problem = { at, seen, tries: (place.problem?.tries ?? 0) + 1 };
     return isOld ? { ...place, problem, missed: place.missed + 1 } : { ...place, problem };
   };
 
-  /** Goes on until there is nothing more for it, or one was not taken. */
+  /** Delivers to one receiver until nothing is left or a delivery fails. */
   const serve = async (
     name: string,
     receiver: Receiver,
-    send: (notice: Notice) => Promise<Delivery>,
+    send: (notification: Notice) => Promise<Delivery>,
   ): Promise<void> => {
     let place = await placeOf(store, name);
     while (!place.gone && deps.leads()) {
       const letters = await lettersAfter(store, place.after, atOnce);
       if (letters.length === 0) return;
-      for (const { number, notice } of letters) {
-        // Between them were some that nobody kept for so long.
+      for (const { number, notification } of letters) {
+        // A gap in the numbers means that notifications were pruned before delivery.
         place = { ...place, missed: place.missed + Math.max(0, number - place.after - 1), after: number - 1 };
-        if (notice === null || !wants(receiver, notice)) {
+        if (notification === null || !wants(receiver, notification)) {
           place = { ...place, after: number };
           continue;
         }
-        const delivery = await send(notice);
+        const delivery = await send(notification);
         if (delivery.kind === 'failed') {
-          const after = await failed({ name, as: asKnown(receiver) }, place, notice, delivery.seen);
+          const after = await failed({ name, as: asKnown(receiver) }, place, notification, delivery.seen);
           const isGivenUp = after.missed > place.missed;
           await writePlace(store, name, isGivenUp ? { ...after, after: number } : after);
           return;
@@ -82,26 +84,29 @@ export function createDeliverer(deps: DeliverDeps): () => Promise<void> {
         pauses.delete(name);
         place = { ...place, after: number, heardAt: clock.wallIso(), problem: null, gone: delivery.kind === 'gone' };
         await writePlace(store, name, place);
-        if (place.gone) logger.info({ receiver: name }, 'it wants no more notices (HTTP 410)');
+        if (place.gone) logger.info({ receiver: name }, 'receiver unsubscribed from notifications (HTTP 410)');
         if (place.gone || !deps.leads()) return;
       }
       await writePlace(store, name, place);
     }
   };
 
-  const begin = (name: string, receiver: Receiver, send: (notice: Notice) => Promise<Delivery>): void => {
-    // Added anew, or tested with success: what was wrong before is no reason to wait.
+  const begin = (name: string, receiver: Receiver, send: (notification: Notice) => Promise<Delivery>): void => {
+    // The backoff ends if the receiver was added again or passed a test.
     if (pauses.get(name)?.as !== asKnown(receiver)) pauses.delete(name);
     if (busy.has(name) || clock.nowMs() < (pauses.get(name)?.untilMs ?? 0)) return;
     busy.add(name);
     serve(name, receiver, send)
-      .catch((thrown: unknown) => logger.warn({ receiver: name, seen: String(thrown) }, 'notices: later'))
+      .catch((thrown: unknown) =>
+        logger.warn({ receiver: name, seen: String(thrown) }, 'notifications failed, will retry'),
+      )
       .finally(() => busy.delete(name));
   };
 
   return async () => {
     const receivers = await listReceivers(store);
-    for (const [name, receiver] of receivers) begin(name, receiver, (notice) => deps.send(receiver, notice));
+    for (const [name, receiver] of receivers)
+      begin(name, receiver, (notification) => deps.send(receiver, notification));
     if (deps.hook !== null) begin(hookName, everything, deps.hook);
   };
 }

@@ -2,6 +2,7 @@
 import type { UpdateEvent } from '../update/event.ts';
 import type { Draft } from './notice.ts';
 
+/** The notifications that an event of an update causes. Pure. */
 export function noticesOf({ kind, updateId, nodeId, phase, text, outcome, operatorMust, by }: UpdateEvent): Draft[] {
   const about = { subject: updateId, data: { updateId } };
   if (kind === 'started') return [{ ...about, type: 'update.started', text }];
@@ -12,7 +13,7 @@ export function noticesOf({ kind, updateId, nodeId, phase, text, outcome, operat
     const data = { updateId, outcome: outcome ?? null, by };
     const ended: Draft = { ...about, type: 'update.ended', text: `update ${updateId}: ${text}`, data };
     if (operatorMust === undefined) return [ended];
-    // For who wants to hear only of what he has to do.
+    // A separate notification, for receivers that subscribe only to required actions.
     return [ended, { ...about, type: 'update.needs-somebody', text: `update ${updateId}: ${operatorMust}`, data }];
   }
   return [];

@@ -20,33 +20,35 @@ export interface GatherDeps {
   status(): Promise<ClusterStatus>;
 }
 
-/** A transaction of the store takes 128 changes; what is left comes at the next look. */
+/** A store transaction allows 128 operations. The next poll handles the rest. */
 const draftsMost = 25;
 
-/** How the cluster is costs a question to every voter, and nobody is told of it in the first seconds: every so manieth look does. */
+/**
+ * Conditions are checked at every Nth poll: the status costs a request to every voter, and a few seconds do not matter.
+ */
 const conditionsEvery = 3;
 
 interface Conditions extends Pick<OutboxState, 'told' | 'members'> {
   drafts: Draft[];
 }
 
-/** The members as far as these drafts tell of them. */
+/** Applies the joins and departures in `drafts` to the list of nodes. */
 const noted = (members: string[], drafts: Draft[]): string[] => {
   const left = drafts.filter(({ type }) => type === 'node.left').map(({ subject }) => subject);
   const joined = drafts.filter(({ type }) => type === 'node.joined').map(({ subject }) => subject);
   return [...members.filter((nodeId) => !left.includes(nodeId)), ...joined];
 };
 
-/** One look, again and again. Throws ClusterError 'unavailable'. */
+/** Returns a poll function that appends new notifications to the outbox. It throws ClusterError 'unavailable'. */
 export function createGatherer(deps: GatherDeps): () => Promise<void> {
   const { store, journal, clock, logger } = deps;
-  /** Since when a condition holds, by its key: until it has held for long enough nobody is told. */
+  /** When each condition began, by key. A condition is reported only after its `holdsMs`. */
   const since = new Map<string, number>();
   let looks = 0;
-  /** How far a story was read in which nothing is worth telling: not written down, only not read again. */
+  /** The position after events that caused no notification. It is kept only in memory, to avoid reading them again. */
   let read: OutboxState['update'] = { id: '', after: 0, ended: true };
 
-  /** The update after that one, by their ids, which sort by time; null: there is none yet. */
+  /** The id of the next update (ids sort by time); null if there is none yet. */
   const nextUpdate = async (id: string): Promise<string | null> => {
     const [ended] = await store.list(keys.updates, { after: keys.updateRecord(id), limit: 1, keysOnly: true });
     if (ended !== undefined) return ended.key.slice(keys.updates.length);
@@ -70,12 +72,12 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
         if (drafts.length >= draftsMost) break;
       }
       if (at.ended) continue;
-      // Its last words were removed with it, or it goes on.
+      // Either the update is still running, or its last events were pruned with it.
       const isOver = events.length === 0 && (await journal.current())?.id !== at.id;
       if (!isOver) break;
       at = { ...at, ended: true };
     }
-    // What is worth telling is read again until it was written down.
+    // Events that cause notifications are read again until these are stored.
     if (drafts.length === 0) read = at;
     return { at, drafts };
   };
@@ -91,7 +93,7 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     for (const key of since.keys()) if (!held.has(key)) since.delete(key);
     const there = membersOf(status);
     const changed = membersChanged(members, there);
-    // Of more than can be written at once all are told at the next look.
+    // Changes that do not fit into one transaction are reported at the next poll.
     const drafts = changed.slice(0, draftsMost);
     const isAll = drafts.length === changed.length;
     const now: OutboxState['told'] = {};
@@ -113,7 +115,7 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
   return async () => {
     const before = await readState(store);
     if (before === null) {
-      // What has ended already is history; an update that runs is told from its start.
+      // Finished updates are not reported. A running update is reported from its start.
       const [last] = await journal.list(1);
       const runs = (await journal.current())?.id === last?.id && last !== undefined;
       await append(
@@ -135,7 +137,7 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
       (members !== null) === (conditions.members !== null) &&
       Object.keys(conditions.told).join('\n') === Object.keys(told).join('\n');
     if (drafts.length === 0 && isSame) return;
-    // In the journal of the host first: said twice is better than never.
+    // Log first: a duplicate line is better than a missing one.
     for (const { type, text, data } of drafts) logger.info({ notice: type, ...data }, text);
     const after = { update: stories.at, told: conditions.told, members: conditions.members };
     await append(store, before, after, drafts, clock.wallIso());

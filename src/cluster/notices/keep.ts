@@ -6,11 +6,11 @@ import { createGatherer, type GatherDeps } from './gather.ts';
 export interface NoticesDeps extends GatherDeps, Omit<DeliverDeps, 'store' | 'logger'> {
   store: GatherDeps['store'] & DeliverDeps['store'];
   logger: GatherDeps['logger'] & DeliverDeps['logger'];
-  /** Between two looks, ms. */
+  /** Interval between polls, ms. */
   everyMs: number;
 }
 
-/** Until `signal` aborts. Never rejects. */
+/** Collects and delivers notifications while this node is the leader, until `signal` aborts. Never rejects. */
 export async function keepNotices(deps: NoticesDeps, signal: AbortSignal): Promise<void> {
   const { clock, logger, everyMs } = deps;
   let gather = createGatherer(deps);
@@ -22,12 +22,13 @@ export async function keepNotices(deps: NoticesDeps, signal: AbortSignal): Promi
         await gather();
         await deliver();
       } else {
-        // Whoever leads next goes on from the store, and so does this one when it leads again.
+        // Drop the in-memory state. The next leader continues from the store, even if it is this node.
         gather = createGatherer(deps);
       }
       failed = false;
     } catch (thrown) {
-      if (!failed) logger.warn({ seen: asClusterError(thrown).message }, 'notices: later');
+      if (!failed)
+        logger.warn({ seen: asClusterError(thrown).message }, `notifications failed, retrying in ${everyMs / 1_000}s`);
       failed = true;
     }
     await clock.sleep(everyMs, signal);

@@ -13,13 +13,13 @@ const notice: Notice = {
 };
 const bodyOf = (format?: Parameters<typeof messageFor>[2]) => JSON.parse(messageFor('c', notice, format).body);
 
-it('gives each chat the member that it reads, in which nothing calls people', () => {
+it('a chat notification uses the field that the chat service reads, with mentions disabled', () => {
   expect(bodyOf('slack')).toEqual({ text: 'n2 went back: &lt;!channel&gt; &amp; @everyone' });
   expect(bodyOf('mattermost')).toEqual({ text: 'n2 went back: <!channel> & @\u200beveryone' });
   expect(bodyOf('discord')).toEqual({ content: text, allowed_mentions: { parse: [] } });
   expect(messageFor('c', notice, 'slack').type).toBe('application/json; charset=utf-8');
 });
 
-it('is a CloudEvent for everybody else', () => {
+it('a notification is a CloudEvent by default', () => {
   expect(bodyOf()).toMatchObject({ specversion: '1.0', type: 'claudecluster.update.node-went-back', data: { text } });
 });

@@ -10,14 +10,14 @@ export interface Message {
   body: string;
 }
 
-/** Discord refuses a longer one. */
+/** Discord rejects longer messages. */
 const discordMost = 2_000;
 
-/** Texts quote names and words of releases: none of them may call people, or be read as markup. */
+/** Texts can quote names and output of releases, which must not act as mentions or markup. */
 const chatBody: Record<ChatFormat, (text: string) => object> = {
   slack: (text) => ({ text: text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;') }),
   discord: (text) => ({ content: text.slice(0, discordMost), allowed_mentions: { parse: [] } }),
-  // A mention needs the letters right behind its sign.
+  // A zero-width space after the @ disables the mention.
   mattermost: (text) => ({ text: text.replaceAll('@', '@\u200b') }),
 };
 
@@ -28,7 +28,7 @@ export function messageFor(clusterId: string, notice: Notice, format?: ChatForma
   return { type: 'application/json; charset=utf-8', body: JSON.stringify(chatBody[format](notice.text)) };
 }
 
-/** In its JSON form. */
+/** The notification as a CloudEvent in JSON format. */
 export function cloudEvent(clusterId: string, { id, type, at, subject, text, data }: Notice): string {
   return JSON.stringify({
     specversion: '1.0',

@@ -20,9 +20,20 @@ export const noticeTypes = [
 ] as const;
 export type NoticeType = (typeof noticeTypes)[number];
 
-/** A notice that has no place yet. */
+/** Clearer names that users can choose for a type. Receivers, the store and 0.4.0 always get the original name. */
+const typeAliases: readonly { type: NoticeType; alias: string }[] = [
+  { type: 'update.needs-somebody', alias: 'update.action-required' },
+];
+
+/** Resolves an alias to the name that is stored and sent. Other names are returned unchanged. */
+export const storedTypeName = (name: string): string => typeAliases.find(({ alias }) => alias === name)?.type ?? name;
+
+/** The name of a type in help and tables: its alias, if it has one. */
+export const displayTypeName = (name: string): string => typeAliases.find(({ type }) => type === name)?.alias ?? name;
+
+/** A notification that is not in the outbox yet. */
 export const draftSchema = z.object({
-  /** A later build may know more of them. */
+  /** A newer release may add types. */
   type: z.string(),
   /** The update or the node that it is about. */
   subject: z.string(),
@@ -33,7 +44,7 @@ export const draftSchema = z.object({
 export type Draft = z.infer<typeof draftSchema> & { type: NoticeType };
 
 export const noticeSchema = draftSchema.extend({
-  /** The same at every try, and on whichever node. */
+  /** The same for every delivery attempt, on every node. */
   id: z.string(),
   /** ISO 8601. */
   at: z.string(),

@@ -1,4 +1,4 @@
-/** From the story of an update to whoever wants to hear of it, whoever leads, and whatever the receivers do. */
+/** Notifications from event to receiver, with leader changes and failing receivers. */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { type SteppedClock, steppedClock } from '../../../test/support/stepped-clock.ts';
 import { keys } from '../../base/store-keys.ts';
@@ -14,7 +14,7 @@ import { keepNotices } from './keep.ts';
 import type { Draft, Notice } from './notice.ts';
 import { append, lastLetters } from './outbox.ts';
 import type { Receiver } from './receivers.ts';
-import type { NoticeRequest } from './request.ts';
+import { type NoticeRequest, noticeRequestSchema } from './request.ts';
 
 const logger = { info: () => undefined, warn: () => undefined } as unknown as Logger;
 const well = {
@@ -34,7 +34,7 @@ let before: (call: string, key: string) => void;
 let status: ClusterStatus;
 let stories: Record<string, UpdateEvent[]>;
 let running: string | null;
-/** By receiver, in the order in which they came. */
+/** Received notifications by receiver, in order of arrival. */
 let heard: Record<string, Notice[]>;
 let answers: Record<string, (notice: Notice) => Delivery | Promise<Delivery>>;
 
@@ -55,7 +55,7 @@ const send = async ({ url }: Receiver, notice: Notice): Promise<Delivery> => {
   return (await answers[name]?.(notice)) ?? { kind: 'delivered' };
 };
 
-/** So often in a row. */
+/** A receiver that fails this many times in a row. */
 function failing(times: number): () => Delivery {
   let left = times;
   return () => {
@@ -64,7 +64,7 @@ function failing(times: number): () => Delivery {
   };
 }
 
-/** A leader, until the function that is returned is called. */
+/** Runs a leader until the returned function is called. */
 function lead(hook: ((notice: Notice) => Promise<Delivery>) | null = null, everyMs = 1_000): () => void {
   const ending = new AbortController();
   const journal: Pick<Journal, 'list' | 'current' | 'events'> = {
@@ -102,8 +102,8 @@ function tell(updateId: string, event: Partial<UpdateEvent>): void {
 
 const typesOf = (name: string): string[] => (heard[name] ?? []).map(({ type }) => type);
 
-describe('an update', () => {
-  it('is told from start to end, in order, and only what is worth it', async () => {
+describe('notifications of an update', () => {
+  it('report its important events from start to end, in order', async () => {
     lead();
     await clock.pass(1_000);
     await add('chat');
@@ -117,17 +117,24 @@ describe('an update', () => {
     expect(heard.chat?.[1]?.data).toEqual({ updateId: 'u-1', nodeId: 'n2' });
   });
 
-  it('that leaves somebody something to do tells so also who wants to hear of nothing else', async () => {
-    lead();
-    await clock.pass(1_000);
-    await add('on-call', { types: ['update.needs-somebody'] } as Partial<NoticeRequest>);
-    tell('u-1', { kind: 'started' });
-    tell('u-1', { kind: 'ended', outcome: 'failed', operatorMust: 'see the log of n2' });
-    await clock.pass(2_000);
-    expect(heard['on-call']?.map(({ text }) => text)).toEqual(['update u-1: see the log of n2']);
-  });
+  it.each(['update.action-required', 'update.needs-somebody'])(
+    'reach a receiver of %s under the original type',
+    async (type) => {
+      lead();
+      await clock.pass(1_000);
+      const request = { do: 'add', name: 'on-call', url: 'https://on-call/', types: [type], waitMinutes: 10 };
+      await add('on-call', noticeRequestSchema.parse(request));
+      // A 0.4.0 leader knows only the original name.
+      expect(JSON.parse(world.held[keys.notices.receiver('on-call')] ?? '').types).toEqual(['update.needs-somebody']);
+      tell('u-1', { kind: 'started' });
+      tell('u-1', { kind: 'ended', outcome: 'failed', operatorMust: 'see the log of n2' });
+      await clock.pass(2_000);
+      expect(heard['on-call']?.map(({ text }) => text)).toEqual(['update u-1: see the log of n2']);
+      expect(typesOf('on-call')).toEqual(['update.needs-somebody']);
+    },
+  );
 
-  it('that began and ended between two looks, or before anybody looked for the first time', async () => {
+  it('are sent if it ran between two polls, but not if it ended before the first poll', async () => {
     tell('u-0', { kind: 'started' });
     tell('u-0', { kind: 'ended', outcome: 'committed' });
     lead();
@@ -146,7 +153,7 @@ describe('an update', () => {
     ]);
   });
 
-  it('is told when the store answers again, by the same leader', async () => {
+  it('are sent by the same leader once the store responds again', async () => {
     lead();
     await clock.pass(1_000);
     await add('chat');
@@ -163,7 +170,7 @@ describe('an update', () => {
     expect(typesOf('chat')).toEqual(['update.started', 'update.ended']);
   });
 
-  it('is not written over by a former leader that comes late', async () => {
+  it('are not overwritten by a late write of a former leader', async () => {
     const { store } = world;
     const after = { update: { id: '', after: 0, ended: true }, told: {}, members: null };
     const draft = (text: string): Draft => ({ type: 'test', subject: 'c', text, data: {} });
@@ -173,7 +180,7 @@ describe('an update', () => {
     expect((await lastLetters(store, 5)).map(({ text }) => text)).toEqual(['new']);
   });
 
-  it('loses nothing with its leader, at whichever write that one dies', async () => {
+  it('survive a crash of the leader at any write', async () => {
     for (let dies = 1; dies <= 6; dies += 1) {
       const stop = lead();
       await clock.pass(1_000);
@@ -202,13 +209,13 @@ describe('an update', () => {
   });
 });
 
-describe('a receiver', () => {
+describe('a notification receiver', () => {
   beforeEach(async () => {
     lead();
     await clock.pass(1_000);
   });
 
-  it('that fails is asked again with the same id, less and less often, and hears the rest in order', async () => {
+  it('that fails is retried with the same id and a growing backoff, then gets the rest in order', async () => {
     await add('flaky');
     await add('calm');
     answers.flaky = failing(3);
@@ -221,7 +228,7 @@ describe('a receiver', () => {
     expect(new Set(heard.flaky?.slice(0, 4).map(({ id }) => id)).size).toBe(1);
   });
 
-  it('that works again, or was added anew, hears the rest at once', async () => {
+  it('that passes a test or is added again gets notifications without delay', async () => {
     await add('mended');
     answers.mended = failing(4);
     tell('u-1', { kind: 'started' });
@@ -245,7 +252,7 @@ describe('a receiver', () => {
     expect(heard.mended?.at(-1)?.subject).toBe('u-2');
   });
 
-  it('that hangs holds up nobody else', async () => {
+  it('that hangs does not delay other receivers', async () => {
     await add('hangs');
     await add('calm');
     answers.hangs = () => new Promise(() => undefined);
@@ -254,20 +261,20 @@ describe('a receiver', () => {
     expect([typesOf('hangs').length, typesOf('calm').length]).toEqual([1, 1]);
   });
 
-  it('is told how many it missed, each once, though the next one has to be sent again and again', async () => {
+  it('has each missed notification counted once, even while the next one is retried', async () => {
     await add('flaky');
     answers.flaky = failing(3);
     tell('u-1', { kind: 'started' });
     tell('u-1', { kind: 'ended', outcome: 'committed' });
     await clock.pass(2_000);
-    // As if it had been away for longer than anything is kept.
+    // Simulates a receiver that was unreachable until the notification was pruned.
     delete world.held[keys.notices.letter(1)];
     await clock.pass(300_000);
     const { receivers } = await changeReceivers({ store: world.store, clock, send }, { do: 'list' }, '');
     expect([typesOf('flaky').at(-1), receivers?.[0]?.missed]).toEqual(['update.ended', 1]);
   });
 
-  it('hears what comes, though what was noted of the last notices is damaged', async () => {
+  it('gets new notifications even if the state of the outbox is damaged', async () => {
     await add('chat');
     tell('u-1', { kind: 'started' });
     tell('u-1', { kind: 'ended', outcome: 'committed' });
@@ -279,7 +286,7 @@ describe('a receiver', () => {
     expect(heard.chat?.at(-1)?.subject).toBe('u-2');
   });
 
-  it('that says 410 hears nothing more', async () => {
+  it('that responds with HTTP 410 gets no more notifications', async () => {
     await add('gone');
     answers.gone = () => ({ kind: 'gone' });
     tell('u-1', { kind: 'started' });
@@ -288,7 +295,7 @@ describe('a receiver', () => {
     expect(typesOf('gone')).toEqual(['update.started']);
   });
 
-  it('hears only what it wants', async () => {
+  it('gets only the types that it subscribed to', async () => {
     await add('ended', { types: ['update.ended'] } as Partial<NoticeRequest>);
     tell('u-1', { kind: 'started' });
     tell('u-1', { kind: 'ended', outcome: 'committed' });
@@ -296,7 +303,7 @@ describe('a receiver', () => {
     expect(typesOf('ended')).toEqual(['update.ended']);
   });
 
-  it('is shown without its secrets, which sign together while they are changed', async () => {
+  it('is listed without its secrets, and has two of them during a rotation', async () => {
     const { secret } = await add('chat');
     expect(secret).toMatch(/^whsec_/);
     const ask = (request: NoticeRequest) => changeReceivers({ store: world.store, clock, send }, request, 'ann');
@@ -312,7 +319,7 @@ describe('a receiver', () => {
     await expect(ask({ do: 'test', name: 'chta' })).rejects.toMatchObject({ code: 'not-found' });
   });
 
-  it('keeps the secret that it has when a newer one reached nobody', async () => {
+  it('keeps its earlier secret if a newer one was lost', async () => {
     const { secret = '' } = await add('chat');
     const ask = (request: NoticeRequest) => changeReceivers({ store: world.store, clock, send }, request, 'ann');
     const secrets = (): string[] => JSON.parse(world.held[keys.notices.receiver('chat')] ?? '').secrets;
@@ -320,7 +327,7 @@ describe('a receiver', () => {
     const lost = await rotate();
     const second = await rotate();
     expect(secrets()).toEqual([second, lost, secret]);
-    // Also when it is asked for once more.
+    // Revoking is idempotent.
     for (const _ of [1, 2]) await ask({ do: 'revoke-secret', name: 'chat', secret: second });
     expect(secrets()).toEqual([lost, secret]);
     await ask({ do: 'revoke-secret', name: 'chat', secret: lost });
@@ -329,13 +336,13 @@ describe('a receiver', () => {
   });
 });
 
-describe('the cluster', () => {
+describe('notifications about the cluster', () => {
   const without = (healthyVoters: number): ClusterStatus => ({
     ...well,
     cluster: { ...well.cluster, healthyVoters },
   });
 
-  it('tells who has joined and who has left, and of nobody who was there before', async () => {
+  it('report nodes that joined or left, but not existing nodes', async () => {
     lead();
     await clock.pass(1_000);
     await add('chat');
@@ -349,7 +356,7 @@ describe('the cluster', () => {
     ]);
   });
 
-  it('whose margin is gone for a moment says nothing; for longer, once, and once more when it is back', async () => {
+  it('ignore a brief loss of the quorum margin, and report a longer loss and its end once each', async () => {
     lead();
     await clock.pass(1_000);
     await add('chat');
@@ -365,7 +372,7 @@ describe('the cluster', () => {
     expect(typesOf('chat')).toEqual(['quorum.margin-lost', 'quorum.margin-back']);
   });
 
-  it('tells of a node that is away, of a certificate, and of a backup; whoever leads next does not say it again', async () => {
+  it('report an offline node, an expiring certificate and a failed backup once, across a leader change', async () => {
     const stop = lead();
     await clock.pass(1_000);
     await add('chat');
@@ -385,7 +392,7 @@ describe('the cluster', () => {
     expect(typesOf('chat').toSorted()).toEqual(['backup.failed', 'certificate.ends-soon', 'node.away']);
   });
 
-  it('tells of a wait when it is long, from when on each receiver says; of one for a person at once', async () => {
+  it('report a long wait from the threshold of each receiver, and a wait for an operator immediately', async () => {
     lead();
     await clock.pass(1_000);
     await add('soon', { waitMinutes: 1 } as Partial<NoticeRequest>);
@@ -399,7 +406,7 @@ describe('the cluster', () => {
     status = waits(6 * 60_000, 'n2 to be healthy');
     await clock.pass(5_000);
     expect([minutesOf('soon'), typesOf('late'), typesOf('odd')]).toEqual([[1, 5], [], []]);
-    // Exactly when he said, and nobody else then.
+    // A custom threshold notifies only the receiver that set it.
     status = waits(11 * 60_000, 'n2 to be healthy');
     await clock.pass(5_000);
     expect([minutesOf('soon'), typesOf('late'), minutesOf('odd')]).toEqual([[1, 5, 10], [], [7, 10]]);
@@ -409,7 +416,7 @@ describe('the cluster', () => {
   });
 });
 
-it('a receiver that is away for three days misses what is older, and no more', async () => {
+it('a receiver that is unreachable for three days misses only the notifications older than that', async () => {
   lead(null, 600_000);
   await clock.pass(600_000);
   await add('away');
@@ -424,7 +431,7 @@ it('a receiver that is away for three days misses what is older, and no more', a
   expect(receivers).toEqual([expect.objectContaining({ missed: 1, problem: null })]);
 });
 
-it("the configuration's own command hears everything too", async () => {
+it('the notification hook gets every notification', async () => {
   const told: string[] = [];
   lead(async ({ type }) => {
     told.push(type);

@@ -1,6 +1,6 @@
 /**
- * What is to be told, in the store: numbered notices, and beside them how far the updates' stories and the cluster's conditions
- * were read. Both are written in one transaction, so that whoever leads next tells nothing twice and leaves nothing out.
+ * The outbox in the store: numbered notifications, and how far events and conditions have been processed. Both are
+ * written in one transaction, so that the next leader neither repeats nor skips a notification.
  */
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
@@ -8,17 +8,17 @@ import { keys } from '../../base/store-keys.ts';
 import type { Store } from '../../ports/store.ts';
 import { type Draft, draftSchema, type Notice, noticeSchema } from './notice.ts';
 
-/** Who has not heard one of the last so many will not. */
+/** How many notifications are kept. A receiver that falls further behind misses the older ones. */
 const keptMost = 500;
 
 const stateSchema = z.object({
-  /** Number of the next notice. */
+  /** Number of the next notification. */
   next: z.int(),
-  /** The update whose story was read last, up to which event, and whether that was its end. '': none ever ran. */
+  /** The last processed update, its last processed event, and whether it has ended. The id is '' if none ever ran. */
   update: z.object({ id: z.string(), after: z.int(), ended: z.boolean() }),
-  /** Conditions that were told of, by key, with what is told when they are over. */
+  /** Reported conditions by key, each with the notification for its end. */
   told: z.record(z.string(), draftSchema.nullable()),
-  /** nodeIds of who belonged to the cluster; null: nobody has looked yet. */
+  /** The cluster's nodeIds at the last check; null before the first check. */
   members: z.array(z.string()).nullable().default(null),
 });
 export type OutboxState = z.infer<typeof stateSchema>;
@@ -28,7 +28,7 @@ export interface Read {
   modRevision: number;
 }
 
-/** null: nobody has begun yet, or what is there is damaged and is begun anew. */
+/** Returns null if the state is missing or damaged. The caller then initialises it. */
 export async function readState(store: Pick<Store, 'get'>): Promise<Read | null> {
   const kv = await store.get(keys.notices.state);
   if (kv === null) return null;
@@ -37,9 +37,9 @@ export async function readState(store: Pick<Store, 'get'>): Promise<Read | null>
 }
 
 /**
- * Puts the drafts behind those that are there. false: somebody else wrote meanwhile, and nothing was done.
+ * Appends the drafts to the outbox. Returns null and writes nothing if another node wrote in the meantime.
  * @param at ISO 8601
- * Throws ClusterError 'unavailable'.
+ * @throws ClusterError 'unavailable'
  */
 export async function append(
   store: Pick<Store, 'get' | 'list' | 'txn'>,
@@ -53,8 +53,8 @@ export async function append(
   const modRevision = before?.modRevision ?? (await store.get(keys.notices.state))?.modRevision ?? 0;
   const letters = drafts.map((draft, index) => {
     const number = first + index;
-    const notice: Notice = { ...draft, id: `${at}-${number}`, at };
-    return { put: keys.notices.letter(number), value: JSON.stringify(notice) };
+    const notification: Notice = { ...draft, id: `${at}-${number}`, at };
+    return { put: keys.notices.letter(number), value: JSON.stringify(notification) };
   });
   const old = letters.flatMap((_, index) => {
     const number = first + index - keptMost;
@@ -67,13 +67,15 @@ export async function append(
   return written === 0 ? null : { state, modRevision: written };
 }
 
-/** Of the notices that there are, where nobody knows the next one: who has heard them waits for later ones. */
+/**
+ * The highest stored number. Numbering continues there if the state is lost, because receivers wait for higher numbers.
+ */
 async function lastNumber(store: Pick<Store, 'list'>): Promise<number> {
   const [last] = await store.list(keys.notices.letters, { descending: true, limit: 1, keysOnly: true });
   return last === undefined ? 0 : Number(last.key.slice(keys.notices.letters.length));
 }
 
-/** The newest so many, newest first. Throws ClusterError 'unavailable'. */
+/** The last `limit` notifications, newest first. Throws ClusterError 'unavailable'. */
 export async function lastLetters(store: Pick<Store, 'list'>, limit: number): Promise<Notice[]> {
   const found = await store.list(keys.notices.letters, { descending: true, limit });
   return found.flatMap(({ value }) => {
@@ -82,15 +84,20 @@ export async function lastLetters(store: Pick<Store, 'list'>, limit: number): Pr
   });
 }
 
-/** Those after number `after`, oldest first. One that cannot be read is null. Throws ClusterError 'unavailable'. */
+/**
+ * The notifications after number `after`, oldest first; null for an unreadable one. Throws ClusterError 'unavailable'.
+ */
 export async function lettersAfter(
   store: Pick<Store, 'list'>,
   after: number,
   limit: number,
-): Promise<{ number: number; notice: Notice | null }[]> {
+): Promise<{ number: number; notification: Notice | null }[]> {
   const found = await store.list(keys.notices.letters, { after: keys.notices.letter(after), limit });
   return found.map(({ key, value }) => {
     const parsed = parseAs(value, noticeSchema);
-    return { number: Number(key.slice(keys.notices.letters.length)), notice: 'value' in parsed ? parsed.value : null };
+    return {
+      number: Number(key.slice(keys.notices.letters.length)),
+      notification: 'value' in parsed ? parsed.value : null,
+    };
   });
 }

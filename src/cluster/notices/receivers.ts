@@ -1,4 +1,4 @@
-/** Who is told, and how far each of them is; in the store, so that whoever leads goes on. */
+/** The receivers of notifications and their positions in the outbox. Both are stored, so the next leader can continue. */
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
@@ -10,31 +10,31 @@ import { readState } from './outbox.ts';
 
 export const receiverSchema = z.object({
   url: z.string(),
-  /** The newest first. They leave the store to sign, and for nothing else. */
+  /** Newest first. They are read from the store only for signing. */
   secrets: z.array(z.string()).min(1),
-  /** Only these types, or all that begin so (`update`). Empty: everything. */
+  /** The subscribed types, or prefixes such as `update`. Empty means all. */
   types: z.array(z.string()),
-  /** Waits of an update are told of from so many minutes on. */
+  /** The wait of an update is reported after this many minutes. */
   waitMinutes: z.int(),
   at: z.string(),
   by: z.string(),
-  /** A chat that reads a message of its own form. Default: a CloudEvent. */
+  /** The message format of a chat service. Default: a CloudEvent. */
   format: z.enum(chatFormats).optional(),
-  /** When it last took a test. */
+  /** When it last accepted a test notification. */
   testedAt: z.string().optional(),
 });
 export type Receiver = z.infer<typeof receiverSchema>;
 
 const placeSchema = z.object({
-  /** Number of the last notice that it has, or that was not for it. */
+  /** Number of the last notification that was delivered or skipped. */
   after: z.int(),
-  /** ISO 8601 of the last one that it took; '': none yet. */
+  /** Time of the last delivery, ISO 8601; '' if there was none. */
   heardAt: z.string().default(''),
-  /** Why the next one has not reached it. */
+  /** Why the next delivery failed. */
   problem: z.object({ at: z.string(), seen: z.string(), tries: z.int() }).nullable().default(null),
-  /** Notices that were given up. */
+  /** How many notifications were dropped. */
   missed: z.int().default(0),
-  /** It said that it wants no more (HTTP 410). */
+  /** The receiver unsubscribed (HTTP 410). */
   gone: z.boolean().default(false),
 });
 export type ReceiverPlace = z.infer<typeof placeSchema>;
@@ -44,7 +44,7 @@ const read = <T>({ value }: KeyValue, schema: z.ZodType<T>): T | null => {
   return 'value' in parsed ? parsed.value : null;
 };
 
-/** By name; one that this build cannot read is left out. Throws ClusterError 'unavailable'. */
+/** The receivers by name, without those that this release cannot read. Throws ClusterError 'unavailable'. */
 export async function listReceivers(store: Pick<Store, 'list'>): Promise<Map<string, Receiver>> {
   const found = new Map<string, Receiver>();
   for (const kv of await store.list(keys.notices.receivers)) {
@@ -54,7 +54,7 @@ export async function listReceivers(store: Pick<Store, 'list'>): Promise<Map<str
   return found;
 }
 
-/** Who is new gets a place: it hears what comes from now on. Throws ClusterError 'unavailable'. */
+/** The receiver's position in the outbox. A new receiver starts at the end. Throws ClusterError 'unavailable'. */
 export async function placeOf(store: Pick<Store, 'get' | 'put'>, name: string): Promise<ReceiverPlace> {
   const kv = await store.get(keys.notices.place(name));
   const known = kv === null ? null : read(kv, placeSchema);
@@ -67,7 +67,7 @@ export async function placeOf(store: Pick<Store, 'get' | 'put'>, name: string): 
 export const writePlace = (store: Pick<Store, 'put'>, name: string, place: ReceiverPlace): Promise<void> =>
   store.put(keys.notices.place(name), JSON.stringify(place));
 
-/** Is it for this one? Pure. */
+/** Whether the receiver subscribes to this notification. Pure. */
 export function wants({ types, waitMinutes }: Pick<Receiver, 'types' | 'waitMinutes'>, notice: Notice): boolean {
   const { type, data } = notice;
   if (type === 'update.waits') {
