@@ -4,7 +4,7 @@ import { keys } from '../base/store-keys.ts';
 import { ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
-import { newCas, parseByHand, readByHand, reserveByHand } from './by-hand.ts';
+import { isForNewStart, newCas, parseByHand, readByHand, reserveByHand, voterChangeOf } from './by-hand.ts';
 import { createJournal } from './journal/journal.ts';
 import { stayAfterAll } from './new-start.ts';
 import { memoryStore } from './testing/memory-store.ts';
@@ -15,20 +15,23 @@ const logger = { warn: () => undefined } as unknown as Logger;
 const place = JSON.stringify({ v: 1, nodeId: 'n2', updateId: 'by-hand-1', at: 'then' });
 const began = JSON.stringify(aRecord({}, { id: 'u-1' }));
 
-describe('out of service by hand, or by an update: never both (P1)', () => {
-  it('no update begins while a voter is out by hand, whatever preflight saw before', async () => {
+describe('the voter hold and an update exclude each other (P1)', () => {
+  it('no update starts while a voter has the hold, even if preflight passed earlier', async () => {
     const { store, held } = memoryStore({ [keys.epoch]: '1', [keys.byHand]: place });
     await expect(
       createJournal(store, clock, 'n1', logger).create(aRecord({}, { id: 'u-1' }), 'go'),
     ).rejects.toMatchObject({
       code: 'quorum-unsafe',
-      message: 'n2 is out of service by hand',
-      detail: { seen: 'n2 holds it for by-hand-1 since then', next: expect.stringContaining('release-hold n2') },
+      message: 'n2 is out of service for maintenance',
+      detail: {
+        seen: 'n2 has the voter hold for by-hand-1 since then',
+        next: expect.stringContaining('release-hold n2'),
+      },
     });
     expect(held[keys.update]).toBeUndefined();
   });
 
-  it('a voter that an update leaves in the middle keeps the place, and a worker has none', async () => {
+  it('an update that ends during a trial leaves the hold to a voter, but not to a worker', async () => {
     for (const [role, holder] of [
       ['voter', 'n2'],
       ['worker', null],
@@ -42,19 +45,21 @@ describe('out of service by hand, or by an update: never both (P1)', () => {
     }
   });
 
-  it('an update that runs already is named before that', async () => {
+  it('a running update is reported before the hold', async () => {
     const { store } = memoryStore({ [keys.epoch]: '1', [keys.byHand]: place, [keys.update]: began });
     const journal = createJournal(store, clock, 'n1', logger);
     await expect(journal.create(aRecord({}, { id: 'u-2' }), 'go')).rejects.toMatchObject({ code: 'update-running' });
   });
 
-  it('nobody takes the place when an update has begun since the look', async () => {
+  it('the hold cannot be acquired once an update has started', async () => {
     const { store, held } = memoryStore({ [keys.update]: began });
-    await expect(reserveByHand({ store, clock }, 'n1', 'by-hand-1')).rejects.toMatchObject({ code: 'unavailable' });
+    await expect(reserveByHand({ store, clock }, 'n1', { trial: 'by-hand-1' })).rejects.toMatchObject({
+      code: 'unavailable',
+    });
     expect(held[keys.byHand]).toBeUndefined();
   });
 
-  it('whose write was applied and never answered finds that it has the place', async () => {
+  it('a retry after a lost response finds that the node has the hold already', async () => {
     const { store, held } = memoryStore();
     const deaf = {
       ...store,
@@ -63,14 +68,14 @@ describe('out of service by hand, or by an update: never both (P1)', () => {
         throw new ClusterError('unavailable', 'the store does not answer');
       },
     };
-    await expect(reserveByHand({ store: deaf, clock }, 'n1', 'by-hand-1')).rejects.toMatchObject({
+    await expect(reserveByHand({ store: deaf, clock }, 'n1', { trial: 'by-hand-1' })).rejects.toMatchObject({
       code: 'unavailable',
     });
-    expect(await reserveByHand({ store, clock }, 'n1', 'by-hand-1')).toBe(false);
+    expect(await reserveByHand({ store, clock }, 'n1', { trial: 'by-hand-1' })).toBe(false);
     expect(parseByHand(held[keys.byHand] ?? '')).toMatchObject({ nodeId: 'n1', updateId: 'by-hand-1' });
   });
 
-  it('is taken anew for a second new start, so that the first one gives nothing back that the second needs', async () => {
+  it('a second restart acquires the hold again, so that the first restart cannot release it', async () => {
     const { store } = memoryStore({ [keys.epoch]: '1' });
     for (const at of ['one', 'two']) {
       await reserveByHand({ store, clock: { wallIso: () => at } }, 'n1', newCas);
@@ -80,16 +85,62 @@ describe('out of service by hand, or by an update: never both (P1)', () => {
     expect(await readByHand(store)).toMatchObject({ nodeId: 'n1' });
     await stayAfterAll(store, 'n1', newCas);
     expect(await readByHand(store)).toBeNull();
-    await reserveByHand({ store, clock }, 'n1', 'by-hand-1');
+    await reserveByHand({ store, clock }, 'n1', { trial: 'by-hand-1' });
     await stayAfterAll(store, 'n1', newCas);
     expect(await readByHand(store)).toMatchObject({ updateId: 'by-hand-1' });
   });
 
-  it('is nowhere that a build which does not know of it looks', async () => {
+  it('the key of the hold is outside every prefix that 0.1.0 lists', async () => {
     const { store } = memoryStore({ [keys.byHand]: place, [keys.epoch]: '1' });
     for (const prefix of [keys.nodes, keys.members, keys.update, keys.updates, keys.quarantine, keys.events('u-1')]) {
       expect(await store.list(prefix), prefix).toEqual([]);
     }
     expect(await readByHand(store)).toMatchObject({ nodeId: 'n2' });
+  });
+});
+
+describe('the kind of a voter hold', () => {
+  const reserved = ['voter-join', 'voter-promote', 'voter-remove', 'readvertise', 'new-cas'] as const;
+  const stored = (fields: object): string => JSON.stringify({ v: 1, nodeId: 'n1', at: 'then', ...fields });
+
+  it.each(reserved)('%s is stored beside the updateId that 0.4.0 expects', async (kind) => {
+    const { store, held } = memoryStore();
+    await reserveByHand({ store, clock }, 'n1', kind);
+    expect(JSON.parse(held[keys.byHand] ?? '')).toEqual({
+      v: 1,
+      nodeId: 'n1',
+      kind,
+      updateId: kind,
+      at: clock.wallIso(),
+    });
+  });
+
+  it('is derived from the updateId of a hold that 0.4.0 wrote', () => {
+    for (const updateId of reserved) expect(parseByHand(stored({ updateId })).kind).toBe(updateId);
+    for (const updateId of ['by-hand-1', 'u-1']) expect(parseByHand(stored({ updateId })).kind).toBe('trial');
+  });
+
+  it('is derived from the updateId if a newer release wrote an unknown kind', () => {
+    expect(parseByHand(stored({ kind: 'newer', updateId: 'readvertise' })).kind).toBe('readvertise');
+  });
+
+  it.each(reserved)('is trial for a manual trial named %s, also when 0.4.0 reads it', async (trial) => {
+    const { store, held } = memoryStore();
+    await reserveByHand({ store, clock }, 'n1', { trial });
+    const text = held[keys.byHand] ?? '';
+    const hold = parseByHand(text);
+    expect(hold).toMatchObject({ kind: 'trial', updateId: trial });
+    expect([voterChangeOf(hold), isForNewStart(hold)]).toEqual([null, false]);
+    expect(JSON.parse(text).updateId).toBe(`trial-${trial}`);
+    expect(await reserveByHand({ store, clock }, 'n1', { trial })).toBe(false);
+    await stayAfterAll(store, 'n1', newCas);
+    expect(held[keys.byHand]).toBe(text);
+  });
+
+  it('keeps a manual trial from sharing the hold of a voter change with the same name', async () => {
+    const { store } = memoryStore();
+    await reserveByHand({ store, clock }, 'n1', 'voter-remove');
+    const trial = reserveByHand({ store, clock }, 'n1', { trial: 'voter-remove' });
+    await expect(trial).rejects.toMatchObject({ code: 'quorum-unsafe' });
   });
 });

@@ -1,7 +1,7 @@
 /**
- * The place of one voter that an operator activates by hand (P1, ADR 14): the cluster can spare one, and two hands on two
- * hosts do not see each other. A record and no lease, for a node that stops revokes its own lease, and is down all the same.
- * Written and removed with compare-and-swap; an update's own reservation is in its record.
+ * The voter hold reserves the only voter that may stop, join or leave outside an update (P1, ADR 14). Without it, two
+ * operators on two hosts could each stop a voter. It is a plain key without a lease, because a node revokes its lease
+ * when it stops. It is written and removed with compare-and-swap. An update keeps its own reservation in its record.
  */
 import { keys } from '../base/store-keys.ts';
 import { ClusterError } from '../errors.ts';
@@ -10,35 +10,65 @@ import type { KeyValue, Op, Store } from '../ports/store.ts';
 import type { UpdateRecord } from './update/record.ts';
 import { inFlightPhases } from './update/states.ts';
 
+const voterChanges = ['voter-join', 'voter-promote', 'voter-remove'] as const;
+/** A change of the set of voters (voters/change.ts). The node that makes the change releases the hold, or the leader does. */
+export type VoterChange = (typeof voterChanges)[number];
+
+/** The kind of hold for a restart at another address. */
+export const readvertised = 'readvertise';
+/** The kind of hold for a restart during a CA rotation. */
+export const newCas = 'new-cas';
+/** A restart of the voter. Its next process releases the hold once it is healthy. */
+export type VoterRestart = typeof readvertised | typeof newCas;
+
+/** `trial` is a manual trial, or one that an update left unfinished. The voter releases the hold after the trial. */
+export type VoterHoldKind = 'trial' | VoterChange | VoterRestart;
+const holdKinds: readonly VoterHoldKind[] = ['trial', ...voterChanges, readvertised, newCas];
+
+/** What a hold is acquired for. A trial comes with its name (`--update`). */
+export type HoldPurpose = VoterChange | VoterRestart | { trial: string };
+
 export interface ByHand {
   v: 1;
-  /** The voter that is down, or may be. */
+  kind: VoterHoldKind;
+  /** The voter that is, or may be, out of service. */
   nodeId: string;
-  /** The name that the operator gave the trial (`--update`). */
+  /** The name of the trial. For other kinds it repeats `kind`, because 0.4.0 reads the kind from this field. */
   updateId: string;
-  /** ISO time, for people. */
+  /** When the hold was acquired, ISO 8601. */
   at: string;
 }
 
-/** Who holds the place to change who votes (voters/change.ts), and what becomes of that node. */
-export type VoterChange = 'voter-join' | 'voter-promote' | 'voter-remove';
-const voterChanges: readonly string[] = ['voter-join', 'voter-promote', 'voter-remove'] satisfies VoterChange[];
+/** Returns null if the hold leaves the set of voters unchanged. */
+export const voterChangeOf = ({ kind }: ByHand): VoterChange | null => voterChanges.find((one) => one === kind) ?? null;
 
-/** null: a voter is out of service, and the group stays as it is. */
-export const voterChangeOf = ({ updateId }: ByHand): VoterChange | null =>
-  voterChanges.includes(updateId) ? (updateId as VoterChange) : null;
+export const isForNewStart = ({ kind }: ByHand): boolean => kind === readvertised || kind === newCas;
 
-/** What the store says of it. A value that cannot be understood holds the place, too: for whom is not known. */
+/** The kind as 0.4.0 understands it: that release neither writes nor reads `kind`. */
+const kindByUpdateId = (updateId: unknown): VoterHoldKind => holdKinds.find((one) => one === updateId) ?? 'trial';
+
+/**
+ * An operator can give a trial the name of another kind, and a 0.4.0 leader would remove a voter whose trial is named
+ * `voter-remove`. Such a name is stored in `trial`, and `updateId` gets a prefix.
+ */
+function serializeHold(held: ByHand): string {
+  const { kind, updateId } = held;
+  const isAmbiguous = kindByUpdateId(updateId) !== kind;
+  return JSON.stringify(isAmbiguous ? { ...held, updateId: `trial-${updateId}`, trial: updateId } : held);
+}
+
+/** Parses the stored value. An unreadable value counts as a hold of an unknown node. */
 export function parseByHand(text: string): ByHand {
   try {
-    const { nodeId, updateId, at } = JSON.parse(text) as Partial<Record<keyof ByHand, unknown>>;
+    const { nodeId, kind: stored, updateId, trial, at } = JSON.parse(text) as Record<string, unknown>;
     if (typeof nodeId === 'string' && nodeId !== '') {
-      return { v: 1, nodeId, updateId: wordOf(updateId), at: wordOf(at) };
+      const kind = holdKinds.find((one) => one === stored) ?? kindByUpdateId(updateId);
+      return { v: 1, kind, nodeId, updateId: wordOf(trial ?? updateId), at: wordOf(at) };
     }
   } catch {
-    // Said below.
+    // Handled below.
   }
-  return { v: 1, nodeId: '?', updateId: '?', at: '?' };
+  return { v: 1, kind: 'trial', nodeId: '?', updateId: '?', at: '?' };
 }
 
 const wordOf = (value: unknown): string => (typeof value === 'string' ? value : '?');
@@ -49,21 +79,25 @@ export async function readByHand(store: Pick<Store, 'get'>): Promise<ByHand | nu
 }
 
 /**
- * Holds the place for `nodeId`, as long as no update runs and nobody else has it. True: it is held now and was not before.
- * Throws ClusterError 'quorum-unsafe' with who has it, 'conflict' when an update has begun, or 'unavailable'.
+ * Acquires the hold for `nodeId`, unless an update is running or another node has it. Returns false if the node already
+ * has it for this purpose.
+ * @throws ClusterError 'quorum-unsafe' with the holder, or 'unavailable' (also when an update has started)
  */
 export async function reserveByHand(
   deps: { store: Store; clock: Pick<Clock, 'wallIso'> },
   nodeId: string,
-  updateId: string,
+  purpose: HoldPurpose,
 ): Promise<boolean> {
   const { store, clock } = deps;
+  const kind = typeof purpose === 'string' ? purpose : 'trial';
+  const updateId = typeof purpose === 'string' ? purpose : purpose.trial;
   const before = await store.get(keys.byHand);
   const mine = holdsIt(before, nodeId);
-  // For a second new start it is taken anew: what the first one held is given back at any moment (own-upkeep.ts).
-  if (mine !== null && mine.updateId === updateId && updateId !== newCas) return false;
+  // Each restart of a CA rotation writes a new hold, because the previous one may be released at any moment
+  // (own-upkeep.ts).
+  if (mine?.kind === kind && mine.updateId === updateId && kind !== newCas) return false;
   if (mine !== null && voterChangeOf(mine) !== null) throw heldByHand(mine, nodeId);
-  const value = JSON.stringify({ v: 1, nodeId, updateId, at: clock.wallIso() } satisfies ByHand);
+  const value = serializeHold({ v: 1, kind, nodeId, updateId, at: clock.wallIso() });
   const compares = [
     { key: keys.update, modRevision: 0 },
     { key: keys.byHand, modRevision: before?.modRevision ?? 0 },
@@ -71,19 +105,23 @@ export async function reserveByHand(
   if ((before === null || mine !== null) && (await store.txn(compares, [{ put: keys.byHand, value }]))) return true;
   const now = await readByHand(store);
   if (now !== null && now.nodeId !== nodeId) throw heldByHand(now, nodeId);
-  // Our own write whose answer was lost, or an update that has begun: whoever asks again sees which.
-  throw new ClusterError('unavailable', 'the place by hand changed while it was taken', { nodeId, next: 'ask again' });
+  // Either the response to our own write was lost, or an update has started. A retry shows which.
+  throw new ClusterError('unavailable', 'the voter hold changed while it was being acquired', {
+    nodeId,
+    next: 'try again',
+  });
 }
 
 /**
- * For the transaction that ends an update: a voter that it leaves in the middle, for a fault of ours ended it, stops once more
- * when its guard takes it back, and nobody else may until then. It gives the place back itself (own-upkeep.ts).
+ * Operations for the transaction that ends an update. If an internal error ends the update while a voter is on trial,
+ * that voter stops once more when its guard rolls back, and no other voter may stop until then. The voter releases the
+ * hold itself (own-upkeep.ts).
  */
 export function placeLeftBy({ id, tasks, endedAt }: UpdateRecord): Op[] {
   const voter = tasks.find(({ role, phase }) => role === 'voter' && inFlightPhases.includes(phase));
   if (voter === undefined) return [];
-  const held: ByHand = { v: 1, nodeId: voter.nodeId, updateId: id, at: endedAt };
-  return [{ put: keys.byHand, value: JSON.stringify(held) }];
+  const held: ByHand = { v: 1, kind: 'trial', nodeId: voter.nodeId, updateId: id, at: endedAt };
+  return [{ put: keys.byHand, value: serializeHold(held) }];
 }
 
 function holdsIt(kv: KeyValue | null, nodeId: string): ByHand | null {
@@ -91,7 +129,7 @@ function holdsIt(kv: KeyValue | null, nodeId: string): ByHand | null {
   return found?.nodeId === nodeId ? found : null;
 }
 
-/** Gives the place of `nodeId` back. False: it holds none. Throws ClusterError 'unavailable'. */
+/** Releases the hold of `nodeId`. Returns false if it has none. Throws ClusterError 'unavailable'. */
 export async function releaseByHand(store: Pick<Store, 'get' | 'txn'>, nodeId: string): Promise<boolean> {
   const kv = await store.get(keys.byHand);
   if (kv === null || parseByHand(kv.value).nodeId !== nodeId) return false;
@@ -99,62 +137,55 @@ export async function releaseByHand(store: Pick<Store, 'get' | 'txn'>, nodeId: s
 }
 
 /**
- * An operator's word that this voter is gone for good, or does not stop after all. It costs no promise: a voter that is down
- * counts as not healthy at everybody's last question. False: nobody holds the place. Throws ClusterError 'refused' when another
- * one does, or 'unavailable'.
+ * Releases the hold because an operator states that the voter is permanently lost, or will not stop. This is safe:
+ * every quorum check counts a stopped voter as unhealthy. Returns false if there is no hold.
+ * @throws ClusterError 'refused' if another node has the hold, or 'unavailable'
  */
 export async function takeBackByHand(store: Pick<Store, 'get' | 'txn'>, nodeId: string): Promise<boolean> {
   if (await releaseByHand(store, nodeId)) return true;
   const held = await readByHand(store);
   if (held === null) return false;
-  throw new ClusterError('refused', `the place is not ${nodeId}'s`, {
+  throw new ClusterError('refused', `${nodeId} does not have the voter hold`, {
     seen: describeByHand(held),
-    wanted: `${nodeId} to hold it`,
+    wanted: `${nodeId} to have the voter hold`,
     next: wayOutOf(held),
   });
 }
 
-const doings: Record<string, string> = {
+const doings: Record<VoterChange, string> = {
   'voter-join': 'is joining as a voter',
-  'voter-promote': 'is being given its vote',
-  'voter-remove': 'is being taken out of the cluster',
+  'voter-promote': 'is being promoted to voter',
+  'voter-remove': 'is being removed from the cluster',
 };
 
-/** Who has it, and the way out: its trial's end, or an operator's word where the node never comes back. */
+/** The error that names the holder and explains how the hold ends. */
 export function heldByHand(held: ByHand, nodeId?: string): ClusterError {
-  const what =
-    voterChangeOf(held) === null
-      ? `${held.nodeId} is out of service by hand`
-      : `${held.nodeId} ${doings[held.updateId]}`;
+  const change = voterChangeOf(held);
+  const what = `${held.nodeId} ${change === null ? 'is out of service for maintenance' : doings[change]}`;
   return new ClusterError('quorum-unsafe', what, {
     ...(nodeId === undefined ? {} : { nodeId }),
     seen: describeByHand(held),
-    wanted: 'no voter out of service by hand',
+    wanted: 'no voter hold',
     next: wayOutOf(held),
   });
 }
 
-/** "n2 holds it for by-hand-1 since 2026-11-24T16:00:00.000Z" */
+/** "n2 has the voter hold for by-hand-1 since 2026-11-24T16:00:00.000Z" */
 export function describeByHand({ nodeId, updateId, at }: ByHand): string {
-  return `${nodeId} holds it for ${updateId} since ${at}`;
+  return `${nodeId} has the voter hold for ${updateId} since ${at}`;
 }
 
-/** The names of the place of a voter that starts anew: at another address, or for other CAs. */
-export const readvertised = 'readvertise';
-export const newCas = 'new-cas';
-
-/** Whoever is to start anew holds it until its next process is well. */
-export const isForNewStart = ({ updateId }: ByHand): boolean => updateId === readvertised || updateId === newCas;
-
+/** What an operator can do to end the hold. */
 export function wayOutOf(held: ByHand): string {
-  const { nodeId, updateId } = held;
-  if (voterChangeOf(held) !== null) return 'try again in a moment: the leader ends what takes longer than 40 s';
-  if (updateId === newCas) return `wait until ${nodeId} is back; if it does not come: restart its daemon`;
-  if (updateId === readvertised) {
-    return `wait until ${nodeId} is back; if it does not come: \`claudecluster node readvertise ADDRESS\` on it, once more`;
+  const { nodeId, kind } = held;
+  if (voterChangeOf(held) !== null)
+    return 'try again in a moment: the leader finishes or cancels the change after 40 s';
+  if (kind === newCas) return `wait until ${nodeId} is back; if it does not return, restart its daemon`;
+  if (kind === readvertised) {
+    return `wait until ${nodeId} is back; if it does not return, run \`claudecluster node readvertise ADDRESS\` on it again`;
   }
   return (
     `end its trial on ${nodeId}: \`claudecluster node commit\` or \`rollback\`; ` +
-    `if ${nodeId} is gone for good, on any voter: \`claudecluster node release-hold ${nodeId}\``
+    `if ${nodeId} is permanently lost, run on any voter: \`claudecluster node release-hold ${nodeId}\``
   );
 }

@@ -22,7 +22,7 @@ const alive = (runs: string): string =>
   });
 const quarantined = (buildHash: string) => ({ [keys.quarantined(buildHash)]: JSON.stringify({ buildHash }) });
 
-/** The cluster runs `now`, and `before` until then; w1 has been away, and runs `own`. */
+/** The cluster runs `now`, and ran `before` previously. w1 was offline and runs `own`. */
 const cluster = {
   [keys.member('n1')]: member('voter', 'now'),
   [keys.member('w1')]: member('worker', 'own'),
@@ -40,7 +40,7 @@ function updating(direction: 'forward' | 'back' = 'forward'): Record<string, str
 }
 
 const all = ['now', 'before', 'long-ago', 'own', 'old', 'next', 'of-another', 'waits'];
-/** Those of all releases that the node may have. */
+/** The releases that the node may fetch. */
 async function served(entries: Record<string, string>, nodeId = 'w1', revoked = false): Promise<string[]> {
   const { store } = memoryStore(entries);
   const deps = { store, journal: createJournal(store, steppedClock(), 'n1', logger) };
@@ -49,36 +49,39 @@ async function served(entries: Record<string, string>, nodeId = 'w1', revoked = 
 }
 
 describe('a worker may fetch', () => {
-  it('what the cluster runs and ran, and what it runs itself; no build that waits for its update', async () => {
+  it('current and past releases of the cluster and its own, but no release whose update has not started', async () => {
     expect(await served(cluster)).toEqual(['now', 'before', 'long-ago', 'own']);
   });
 
-  it('what it has run since it started, where an operator updated it alone', async () => {
+  it('the release that it runs now, if an operator updated it separately', async () => {
     expect(await served({ ...cluster, [keys.node('w1')]: alive('old') })).toContain('old');
   });
 
-  it.each(['forward', 'back'] as const)('what an update that goes %s brings it to, and from', async (direction) => {
-    const known = ['now', 'before', 'long-ago', 'own'];
-    expect(await served({ ...cluster, ...updating(direction) })).toEqual([...known, 'old', 'next']);
-  });
+  it.each(['forward', 'back'] as const)(
+    'the source and target of its task in an update that goes %s',
+    async (direction) => {
+      const known = ['now', 'before', 'long-ago', 'own'];
+      expect(await served({ ...cluster, ...updating(direction) })).toEqual([...known, 'old', 'next']);
+    },
+  );
 
-  it('nothing that is in quarantine, or was taken back, unless it runs it or an update goes back to it (P3)', async () => {
+  it('no quarantined or revoked release, unless it runs it or an update rolls back to it (P3)', async () => {
     const banned = { ...quarantined('before'), ...quarantined('own'), ...quarantined('old') };
     const entries = { ...cluster, ...updating('back'), ...banned };
     expect(await served(entries)).toEqual(['now', 'long-ago', 'own', 'old', 'next']);
     expect(await served(entries, 'w1', true)).toEqual(['own', 'old', 'next']);
   });
 
-  it('its own, in a cluster that has never been updated', async () => {
+  it('only its own release in a cluster that has never been updated', async () => {
     const { [keys.release]: _, ...founded } = cluster;
     expect(await served(founded)).toEqual(['own']);
   });
 });
 
-it('a voter may fetch whatever there is', async () => {
+it('a voter may fetch any release', async () => {
   expect(await served(cluster, 'n1', true)).toEqual(all);
 });
 
-it('an update whose record this build cannot read is no answer', async () => {
+it('the fetch permission check fails if the record of the update is unreadable', async () => {
   await expect(served({ ...cluster, [keys.update]: '{"v":99}' })).rejects.toMatchObject({ code: 'operator-needed' });
 });

@@ -1,9 +1,10 @@
 /**
- * Which releases a worker may fetch from other nodes (P9): those that the cluster runs or ran, what an update brings it to or back
- * to, and what it runs itself. A build that waits for its update is none of its business, nor is one that nobody is to run again.
+ * Decides which releases a worker may fetch from other nodes (P9): current and past releases of the cluster, the source
+ * and target of its update, and its own. It may not fetch a release whose update has not started, or a banned one.
  *
- * Nobody may be left without code for the sake of this. So a worker is believed what it says that it runs: nobody else can say what
- * has to be mended there. And a question that nobody can answer is a yes, for who asks (daemon/fetch-rights.ts).
+ * This rule must never leave a node without a release. So the worker's report of its own release is trusted, because
+ * only the worker knows what needs repair. If the check itself fails, the caller allows the fetch
+ * (daemon/fetch-rights.ts).
  */
 import type { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
@@ -15,14 +16,14 @@ import type { CommittedRelease } from './journal/committed-release.ts';
 import type { Journal } from './journal/journal.ts';
 import type { UpdateRecord } from './update/record.ts';
 
-/** All that the answer depends on; releases are buildHashes. */
+/** The inputs of the decision. Releases are buildHashes. */
 export interface FetchFacts {
-  /** What the worker says that it runs, and ran when it last started. */
+  /** The releases that the worker reports now, and reported at its last start. */
   runs: string[];
-  /** The one that runs now. */
+  /** The running update. */
   update: Pick<UpdateRecord, 'target' | 'tasks'> | null;
   committed: Pick<CommittedRelease, 'buildHash' | 'previous' | 'history'> | null;
-  /** In quarantine, or taken back by who signs releases. */
+  /** The release is quarantined, or its signer revoked it. */
   banned: boolean;
 }
 
@@ -30,7 +31,7 @@ export function workerMayFetch(nodeId: string, release: string, facts: FetchFact
   const { runs, update, committed, banned } = facts;
   if (runs.includes(release) || release === update?.target.buildHash) return true;
   const own = update?.tasks.filter((task) => task.nodeId === nodeId) ?? [];
-  // A way back may lead to what was quarantined since (P3).
+  // The rollback target may have been quarantined in the meantime (P3).
   if (own.some(({ from, to }) => to === release || from?.buildHash === release)) return true;
   if (committed === null || banned) return false;
   return [committed.buildHash, committed.previous, ...committed.history].includes(release);
@@ -41,7 +42,7 @@ export interface MayFetchDeps {
   journal: Pick<Journal, 'current' | 'committedRelease' | 'quarantine'>;
 }
 
-/** Linearizable. A voter may fetch whatever there is. Throws ClusterError when the store, or this build, cannot say. */
+/** Linearizable. A voter may fetch any release. Throws ClusterError if the store or a record cannot be read. */
 export async function mayFetch({ store, journal }: MayFetchDeps, asked: FetchQuestion): Promise<boolean> {
   const { nodeId, release, revoked } = asked;
   const [member, node, update, committed, quarantined] = await Promise.all([

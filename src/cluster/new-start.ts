@@ -1,10 +1,10 @@
-/** A voter that has to start anew outside of an update holds the place of the one that the cluster can spare (P1, ADR 14). */
+/** A voter that must restart outside an update acquires the voter hold first (P1, ADR 14). */
 import { ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Membership } from '../ports/membership.ts';
 import type { Raft, RaftPeer } from '../ports/raft.ts';
 import type { Store } from '../ports/store.ts';
-import { readByHand, releaseByHand, reserveByHand } from './by-hand.ts';
+import { readByHand, releaseByHand, reserveByHand, type VoterRestart } from './by-hand.ts';
 import { describeQuorum, quorumWithout } from './update/quorum.ts';
 
 export interface NewStartDeps {
@@ -15,32 +15,36 @@ export interface NewStartDeps {
 }
 
 /**
- * The node's next process gives it back when it is well (own-upkeep.ts). Returns the peers as they were.
- * @param what a name that `isForNewStart` knows
- * @param acceptGap of one or two voters: nobody can spare them, and an operator has asked for it
- * Throws ClusterError 'quorum-unsafe' or 'unavailable': not now.
+ * Checks the quorum and acquires the hold for a restart. The node's next process releases it once it is healthy
+ * (own-upkeep.ts). Returns the Raft peers as they were before.
+ * @param acceptGap the operator accepts the downtime of a cluster with one or two voters
+ * @throws ClusterError 'quorum-unsafe' or 'unavailable' if the voter may not restart now
  */
 export async function holdForNewStart(
   { store, raft, membership, clock }: NewStartDeps,
   nodeId: string,
-  what: string,
+  kind: VoterRestart,
   { acceptGap = false } = {},
 ): Promise<RaftPeer[]> {
   const [peers, nodes] = await Promise.all([raft.getPeers(), membership.getAllNodes()]);
   const quorum = quorumWithout({ peers, nodes }, nodeId);
   if (!quorum.safe && !(acceptGap && quorum.voters < 3)) {
-    throw new ClusterError('quorum-unsafe', `the others are no quorum while ${nodeId} starts anew`, {
+    throw new ClusterError('quorum-unsafe', `restarting ${nodeId} would leave no quorum`, {
       nodeId,
       seen: describeQuorum(quorum, nodeId),
-      next: 'bring the others back first; of one or two voters none can start anew without a gap: add a third one',
+      next: 'bring the other voters back first; with one or two voters every restart causes downtime, so add a third',
     });
   }
-  await reserveByHand({ store, clock }, nodeId, what);
+  await reserveByHand({ store, clock }, nodeId, kind);
   return peers;
 }
 
-/** It need not start anew after all. An answer that was lost may have left it the place, and no next process gives that back. */
-export async function stayAfterAll(store: Pick<Store, 'get' | 'txn'>, nodeId: string, what: string): Promise<void> {
+/** Cancels a restart. After a lost response the node may have the hold, and no next process would release it. */
+export async function stayAfterAll(
+  store: Pick<Store, 'get' | 'txn'>,
+  nodeId: string,
+  kind: VoterRestart,
+): Promise<void> {
   const held = await readByHand(store);
-  if (held?.nodeId === nodeId && held.updateId === what) await releaseByHand(store, nodeId);
+  if (held?.nodeId === nodeId && held.kind === kind) await releaseByHand(store, nodeId);
 }

@@ -1,4 +1,4 @@
-/** The answers to what a node asks for its own sake (host/own-questions.ts), each from linearizable reads. */
+/** Answers a node's cluster queries (host/own-questions.ts) with linearizable reads. */
 import type { OwnQuestions } from '../host/own-questions.ts';
 import { auditHeads } from '../members/audit-heads.ts';
 import { whoIs } from '../members/who-is.ts';
@@ -8,7 +8,7 @@ import { presentEpoch } from './present-epoch.ts';
 import { type QuorumDeps, quorumCheck } from './quorum-check.ts';
 import { isEnded } from './update/record.ts';
 
-/** @param nodeId who asks */
+/** @param nodeId the node that sends the queries */
 export function ownAnswers(
   deps: QuorumDeps & { journal: Pick<Journal, 'get'> & MayFetchDeps['journal'] },
   nodeId: string,

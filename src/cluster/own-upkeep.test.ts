@@ -12,7 +12,7 @@ import { takeBackByHand } from './by-hand.ts';
 import { giveBack, ownUpkeep, type UpkeepDeps } from './own-upkeep.ts';
 import { memoryStore } from './testing/memory-store.ts';
 
-/** So often the disk does not take the removal of a lock. */
+/** How many times the removal of a lock fails. */
 const disk = vi.hoisted(() => ({ refuses: 0 }));
 vi.mock('../base/lock.ts', async (original) => {
   const lock = await original<typeof import('../base/lock.ts')>();
@@ -55,19 +55,23 @@ function node(held: Record<string, string>, change: Partial<UpkeepDeps> = {}) {
   return { deps, held: memory.held };
 }
 
-describe('the place that a node holds by hand', () => {
-  it('is given back when the node is well and on no trial', async () => {
+describe("a node's voter hold", () => {
+  it('is released when the node is healthy and not on trial', async () => {
     const { deps, held } = node(placeOf('n1'));
     expect(await giveBack(deps)).toBe(false);
     expect(held[keys.byHand]).toBeUndefined();
   });
 
   it.each([
-    ['while its trial goes on', () => writeFileSync(nodePaths(base).trial, '{}'), {}],
+    ['during its trial', () => writeFileSync(nodePaths(base).trial, '{}'), {}],
     ['while its rollback is not finished', () => writeFileSync(nodePaths(base).trialEnding, '{}'), {}],
     ['while it is not healthy', quiet, { healthy: () => false }],
-    ['by a build that is about to make way for the known-good one', quiet, { release: other }],
-    ['while a verb may be taking it', () => void tryLock(nodePaths(base).verbLock, 'activate by-hand-1'), {}],
+    ['by a release that is about to be rolled back', quiet, { release: other }],
+    [
+      'while a node command may be acquiring it',
+      () => void tryLock(nodePaths(base).verbLock, 'activate by-hand-1'),
+      {},
+    ],
   ])('is kept %s', async (_, before, change) => {
     before();
     const { deps, held } = node(placeOf('n1'), change);
@@ -75,7 +79,7 @@ describe('the place that a node holds by hand', () => {
     expect(held[keys.byHand]).toBeDefined();
   });
 
-  it('leaves no lock behind that would keep every verb from this node, however often the disk keeps it (seed 5673)', async () => {
+  it('is released without leaving the command lock behind, even if unlocking fails repeatedly (seed 5673)', async () => {
     disk.refuses = 3;
     const slept: number[] = [];
     const clock = { sleep: async (ms: number) => void slept.push(ms) } as Clock;
@@ -86,17 +90,20 @@ describe('the place that a node holds by hand', () => {
     expect(next.held).toBe(true);
   });
 
-  it("of another node is not this one's to give back", async () => {
+  it('is not released by another node', async () => {
     const { deps, held } = node(placeOf('n2'));
     expect(await giveBack(deps)).toBe(false);
     expect(held[keys.byHand]).toBeDefined();
   });
 
-  it('of a node that is gone for good is taken back at the word of an operator who names it', async () => {
+  it('is released by an operator who names the lost node', async () => {
     const { deps, held } = node(placeOf('n2'));
     await expect(takeBackByHand(deps.store, 'n3')).rejects.toMatchObject({
       code: 'refused',
-      detail: { seen: 'n2 holds it for by-hand-1 since 2026-01-01T00:00:00.000Z', wanted: 'n3 to hold it' },
+      detail: {
+        seen: 'n2 has the voter hold for by-hand-1 since 2026-01-01T00:00:00.000Z',
+        wanted: 'n3 to have the voter hold',
+      },
     });
     expect(await takeBackByHand(deps.store, 'n2')).toBe(true);
     expect(held[keys.byHand]).toBeUndefined();
@@ -104,9 +111,9 @@ describe('the place that a node holds by hand', () => {
   });
 });
 
-describe('the place of a node that is to start anew', () => {
+describe('the voter hold for a restart', () => {
   const renewed = { [keys.byHand]: JSON.stringify({ v: 1, nodeId: 'n1', updateId: 'new-cas', at: 'now' }) };
-  /** Looks, and goes to sleep so many times. */
+  /** Runs the loop until it has slept this many times. */
   async function upkeep(deps: UpkeepDeps, sleeps: number, afterFirst: () => void = quiet): Promise<void> {
     const stop = new AbortController();
     let slept = 0;
@@ -118,21 +125,21 @@ describe('the place of a node that is to start anew', () => {
     await ownUpkeep({ ...deps, clock: { ...deps.clock, sleep } }, stop.signal);
   }
 
-  it('is kept by the process that is to end for it, however well that one is', async () => {
+  it('is kept by the process that is about to stop, even if it is healthy', async () => {
     const { deps, held } = node({ [keys.epoch]: '1' });
     await upkeep(deps, 5, () => void Object.assign(held, renewed));
     expect(held[keys.byHand]).toBeDefined();
   });
 
-  it('is given back by the one after it', async () => {
+  it('is released by the next process', async () => {
     const { deps, held } = node({ [keys.epoch]: '1', ...renewed });
     await upkeep(deps, 1);
     expect(held[keys.byHand]).toBeUndefined();
   });
 });
 
-describe('the upkeep', () => {
-  it('lets go of an epoch that the cluster never got to, and gives the place back, whenever the store answers', async () => {
+describe("a node's self-maintenance", () => {
+  it('resets an epoch that the cluster never reached and releases the voter hold, once the store responds', async () => {
     writeFileSync(join(base, 'data/epoch.json'), `{"epoch":${Number.MAX_SAFE_INTEGER}}`);
     const stop = new AbortController();
     let calls = 0;
@@ -153,7 +160,7 @@ describe('the upkeep', () => {
     expect(slept.slice(0, 3)).toEqual([1_000, 1_000, 1_000]);
   });
 
-  it('asks seldom where there is nothing to do', async () => {
+  it('polls rarely when there is nothing to do', async () => {
     const stop = new AbortController();
     const slept: number[] = [];
     const clock = {

@@ -1,6 +1,6 @@
 /**
- * What a node puts right about itself while it takes part: an epoch on its disk that the cluster never got to (P6), and the
- * place that it held by hand when it is well again and on no trial (P1, ADR 14), whichever way that trial ended.
+ * A running node corrects its own state. It resets a stored epoch that the cluster never reached (P6). It releases its
+ * voter hold once it is healthy and not on trial, however the trial ended (P1, ADR 14).
  */
 import { readTextOrNull } from '../base/files.ts';
 import { letGo, tryLock } from '../base/lock.ts';
@@ -17,7 +17,7 @@ import { presentEpoch } from './present-epoch.ts';
 
 export interface UpkeepDeps {
   base: string;
-  /** Where the daemon keeps its epoch and its verbs their lock. Default: base. */
+  /** The directory with the daemon's epoch and the lock of node commands. Default: base. */
   own?: string;
   nodeId: string;
   /** buildHash of what this process runs. */
@@ -25,17 +25,17 @@ export interface UpkeepDeps {
   store: Store;
   clock: Clock;
   logger: Logger;
-  /** Between two looks while there is something to give back, ms. */
+  /** Interval between polls while a hold waits to be released, ms. */
   heartbeatMs: number;
   healthy(): boolean;
 }
 
 const ownOf = ({ base, own = base }: Pick<UpkeepDeps, 'base' | 'own'>): string => own;
 
-/** Between two looks while there is nothing, ms: the watch tells of a change, and a watch is a hint only. */
+/** Interval between polls without a hold, ms. The watch reports changes sooner, but is only a hint. */
 const idleMs = 60_000;
 
-/** Goes on until `signal` aborts. Never rejects. */
+/** Runs until `signal` aborts. Never rejects. */
 export async function ownUpkeep(deps: UpkeepDeps, signal: AbortSignal): Promise<void> {
   const { store, clock, logger, nodeId } = deps;
   let wake = new AbortController();
@@ -43,7 +43,7 @@ export async function ownUpkeep(deps: UpkeepDeps, signal: AbortSignal): Promise<
   signal.addEventListener('abort', hint, { once: true });
   let mended = false;
   let watched = false;
-  /** When the place was taken that was held already when this process first looked; '': it was free. */
+  /** The time of the hold that existed at this process's first read; '' if there was none. */
   let heldBefore: string | null = null;
   while (!signal.aborted) {
     wake = new AbortController();
@@ -56,48 +56,50 @@ export async function ownUpkeep(deps: UpkeepDeps, signal: AbortSignal): Promise<
       heldBefore ??= (await readByHand(store))?.at ?? '';
       again = await giveBack(deps, signal, heldBefore);
     } catch (thrown) {
-      logger.debug({ nodeId, error: asClusterError(thrown).message }, 'looking after itself: later');
+      logger.debug(
+        { nodeId, error: asClusterError(thrown).message },
+        "cannot check this node's epoch and voter hold, will retry",
+      );
     }
     if (!signal.aborted) await clock.sleep(again ? deps.heartbeatMs : idleMs, wake.signal);
   }
 }
 
 export interface MendDeps extends Pick<UpkeepDeps, 'base' | 'nodeId' | 'logger'> {
-  /** The epoch that the cluster is at, read linearizably. Throws ClusterError 'unavailable'. */
+  /** The cluster's current epoch, read linearizably. Throws ClusterError 'unavailable'. */
   storeEpoch(): Promise<number>;
 }
 
 /** Throws as `mendEpoch`. */
 export async function mendOwnEpoch({ nodeId, base, logger, storeEpoch }: MendDeps): Promise<void> {
   const kept = await mendEpoch({ base, nodeId, storeEpoch });
-  if (kept !== null)
-    logger.warn({ nodeId, epoch: kept }, 'an epoch that the cluster never got to was kept here: let go');
+  if (kept !== null) logger.warn({ nodeId, epoch: kept }, 'discarded a stored epoch that the cluster never reached');
 }
 
 /**
- * One look. True: this node holds the place, and not the time to give it back yet. A place that is held for a new start is not for the
- * process that is to end: for the next one, which has found it taken at `heldBefore`.
+ * Releases this node's voter hold if it is back in service. Returns true if the hold must be checked again soon. Only
+ * the next process releases a hold for a restart; it recognises the hold by `heldBefore`.
  */
 export async function giveBack(deps: UpkeepDeps, signal?: AbortSignal, heldBefore?: string): Promise<boolean> {
   const { store, nodeId, logger, clock } = deps;
   const held = await readByHand(store);
-  // Who changes the voters gives it back, or the leader.
+  // The hold of a voter change is released by the node that makes the change, or by the leader.
   if (held?.nodeId !== nodeId || voterChangeOf(held) !== null) return false;
   if (isForNewStart(held) && held.at !== heldBefore) return false;
   if (!isInService(deps)) return true;
-  // A verb that takes the place does so under this lock, before its trial is on the disk.
-  const lock = tryLock(nodePaths(ownOf(deps)).verbLock, 'giving back the place by hand');
+  // A node command acquires the hold under this lock, before it writes its trial to disk.
+  const lock = tryLock(nodePaths(ownOf(deps)).verbLock, 'releasing the voter hold');
   if (!lock.held) return true;
   try {
     if (!isInService(deps)) return true;
-    if (await releaseByHand(store, nodeId)) logger.info({ ...held }, 'well again: the place by hand is given back');
+    if (await releaseByHand(store, nodeId)) logger.info({ ...held }, 'node is healthy again, voter hold released');
     return false;
   } finally {
     await letGo(lock, clock, signal);
   }
 }
 
-/** Healthy on what `dist` leads to, with no trial and none that is being ended: nothing of ours stops it any more. */
+/** The node is healthy on the installed release, with no trial or rollback in progress, so no restart is pending. */
 function isInService({ base, release, healthy }: UpkeepDeps): boolean {
   const { trial, trialEnding } = nodePaths(base);
   const isThere = (path: string): boolean => readTextOrNull(path) !== null;

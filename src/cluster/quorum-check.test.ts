@@ -7,7 +7,7 @@ import { parseByHand } from './by-hand.ts';
 import { type QuorumQuestion, quorumCheck } from './quorum-check.ts';
 import { memoryStore } from './testing/memory-store.ts';
 
-/** `false`: it answered, and it is not well. */
+/** With `healthy` false, the peer responds but is unhealthy. */
 const peer = (nodeId: string, healthy = true, kind: RaftPeer['kind'] = 'voter'): RaftPeer => ({
   nodeId,
   memberId: nodeId,
@@ -25,8 +25,8 @@ const silent = (nodeId: string): RaftPeer => ({
 });
 
 /**
- * A store and a group; each read of the store takes `readMs` of the clock, each look `lookMs`, and `onRead` and `onLook` may
- * change the world. Null from `onRead`: the store does not answer.
+ * A store and a Raft group. Each store read takes `readMs`, and each poll of the peers `lookMs`. `onRead` and `onLook`
+ * may change the state. If `onRead` returns null, the store does not respond.
  */
 function world(
   peers: RaftPeer[],
@@ -73,12 +73,12 @@ function world(
 
 const three = ['n1', 'n2', 'n3'].map((id) => peer(id));
 
-describe('may a voter stop? (P1)', () => {
-  it('yes, when the others are a quorum of the full membership', async () => {
+describe('the quorum check before a stop (P1)', () => {
+  it('passes if the other voters are a quorum of the full membership', async () => {
     await expect(world(three).ask('n1')).resolves.toBeUndefined();
   });
 
-  it('no, with what was seen and wanted, when one of the others is ill', async () => {
+  it('refuses with details if another voter is unhealthy', async () => {
     const { ask } = world([peer('n1'), peer('n2'), peer('n3', false)]);
     await expect(ask('n1')).rejects.toMatchObject({
       code: 'quorum-unsafe',
@@ -86,7 +86,7 @@ describe('may a voter stop? (P1)', () => {
     });
   });
 
-  it('no, in a group of one or two, unless an operator accepts the downtime: there is no quorum to keep', async () => {
+  it('refuses with one or two voters, unless an operator accepts the downtime', async () => {
     for (const many of [1, 2]) {
       const { ask } = world(three.slice(0, many));
       await expect(ask('n1')).rejects.toMatchObject({ code: 'quorum-unsafe' });
@@ -94,12 +94,12 @@ describe('may a voter stop? (P1)', () => {
     }
   });
 
-  it('no, in a larger group, whatever downtime was accepted: that word is for groups of one or two', async () => {
+  it('ignores accepted downtime with three or more voters', async () => {
     const { ask } = world([peer('n1'), peer('n2'), peer('n3', false)]);
     await expect(ask('n1', { acceptDowntime: true })).rejects.toMatchObject({ code: 'quorum-unsafe' });
   });
 
-  it('a learner does not count, and a worker may always stop', async () => {
+  it('does not count learners, and always lets a worker stop', async () => {
     const learner = world([...three.slice(0, 2), peer('n3', true, 'learner')]);
     await expect(learner.ask('n1')).rejects.toMatchObject({ code: 'quorum-unsafe' });
     const four = world([...three, peer('n4', false)]);
@@ -107,7 +107,7 @@ describe('may a voter stop? (P1)', () => {
     await expect(four.ask('n1')).rejects.toMatchObject({ detail: { wanted: '3' } });
   });
 
-  it('looks again when the store took its time, for the answers are old by then (simulation seed 316299)', async () => {
+  it('polls the peers again after a slow store read (simulation seed 316299)', async () => {
     const peers = [...three];
     const slow = world(peers, { readMs: [2_000], onRead: () => peers.splice(2, 1, peer('n3', false)) });
     await expect(slow.ask('n1')).rejects.toMatchObject({ code: 'quorum-unsafe' });
@@ -116,12 +116,12 @@ describe('may a voter stop? (P1)', () => {
     expect(better.looks()).toBe(2);
   });
 
-  it('does not stop on the word of a store that is always slow', async () => {
+  it('fails if the store is always slow', async () => {
     const slow = world(three, { readMs: Array.from({ length: 90 }, () => 900) });
     await expect(slow.ask('n1')).rejects.toMatchObject({ code: 'unavailable' });
   });
 
-  it('moves the Raft leader away first, for its followers may not reach each other (simulation seed 1116418)', async () => {
+  it('moves the Raft leader away first, because its followers may not reach each other (simulation seed 1116418)', async () => {
     const led = () =>
       three.map((one) => ({ ...one, isRaftLeader: one.nodeId === 'n1', appliedIndex: one.nodeId === 'n3' ? 9 : 8 }));
     const first = world(led());
@@ -133,13 +133,13 @@ describe('may a voter stop? (P1)', () => {
     expect(other.moved).toEqual([]);
   });
 
-  it('a former leader is refused by the epoch in the store (P6)', async () => {
+  it('refuses a former leader by the epoch in the store (P6)', async () => {
     const { ask } = world(three, { held: { [keys.epoch]: '8' } });
     await expect(ask('n1', { epoch: 7 })).rejects.toMatchObject({ code: 'stale-epoch' });
     await expect(ask('n1', { epoch: 8 })).resolves.toBeUndefined();
   });
 
-  it('only the node that the update holds may stop, and none when it has ended (simulation seed 1208)', async () => {
+  it('passes only for the voter that the update reserved, and for none after the update (simulation seed 1208)', async () => {
     const record = (reservation: string | null): string => JSON.stringify(aRecord({}, { id: 'u-1', reservation }));
     const during = (reservation: string | null) => world(three, { held: { [keys.update]: record(reservation) } });
     const asked = { updateId: 'u-1', epoch: 1 };
@@ -150,7 +150,7 @@ describe('may a voter stop? (P1)', () => {
     await expect(over.ask('n1', asked)).rejects.toMatchObject({ detail: { seen: 'the update has ended' } });
   });
 
-  it('a command of another update than the running one is refused on every node (simulation seed 2155804)', async () => {
+  it('refuses on every node a command that does not belong to the running update (simulation seed 2155804)', async () => {
     const running = { [keys.update]: JSON.stringify(aRecord({}, { id: 'u-2', reservation: 'n1' })) };
     const during = world([...three, peer('n4')], { held: running });
     for (const nodeId of ['n1', 'n2', 'w1']) {
@@ -170,8 +170,8 @@ describe('may a voter stop? (P1)', () => {
   });
 });
 
-describe('a question that nobody answers (P1)', () => {
-  it('is asked again, and the node stops when the answer is yes', async () => {
+describe('a quorum check with missing responses (P1)', () => {
+  it('retries, and passes once the voters respond', async () => {
     const peers = [peer('n1'), silent('n2'), silent('n3')];
     const busy = world(peers, {
       lookMs: 1_000,
@@ -183,24 +183,24 @@ describe('a question that nobody answers (P1)', () => {
     expect(busy.looks()).toBe(3);
   });
 
-  it('is no leave to stop: who is silent to the end counts as not healthy, and the answer is not "no" but "ask again"', async () => {
+  it('counts a voter that never responds as unhealthy, and fails with a retryable error', async () => {
     const cut = world([peer('n1'), peer('n2'), silent('n3')], { lookMs: 1_000 });
     await expect(cut.ask('n1')).rejects.toMatchObject({
       code: 'unavailable',
-      message: 'no answer from n3: n1 does not stop without it',
+      message: 'no answer from n3: cannot confirm that n1 is safe to stop',
       detail: { seen: '1 of 2 other voters healthy (n3: no answer within 1000 ms)', wanted: '2' },
     });
     expect(cut.now()).toBeGreaterThanOrEqual(10_000);
     expect(cut.now()).toBeLessThan(13_000);
   });
 
-  it('is answered by a no as soon as somebody says so', async () => {
+  it('refuses immediately if the responses rule out a quorum', async () => {
     const ill = world([peer('n1'), peer('n2', false), silent('n3')], { lookMs: 1_000 });
     await expect(ill.ask('n1')).rejects.toMatchObject({ code: 'quorum-unsafe' });
     expect(ill.looks()).toBe(1);
   });
 
-  it('waits for those only on whom it hangs', async () => {
+  it('waits only for voters that can change the result', async () => {
     const five = ['n1', 'n2', 'n3'].map((id) => peer(id));
     const enough = world([...five, peer('n4'), silent('n5')]);
     await expect(enough.ask('n1')).resolves.toBeUndefined();
@@ -210,7 +210,7 @@ describe('a question that nobody answers (P1)', () => {
     await expect(over.ask('n1')).rejects.toMatchObject({ code: 'quorum-unsafe' });
   });
 
-  it('of the store is asked again, too', async () => {
+  it('also retries reads of the store', async () => {
     let asked = 0;
     const hiccup = world(three, {
       onRead: () => {
@@ -223,19 +223,25 @@ describe('a question that nobody answers (P1)', () => {
   });
 });
 
-describe('out of service by hand (P1, ADR 14)', () => {
+describe('the voter hold for a manual trial (P1, ADR 14)', () => {
   const hand = { updateId: 'by-hand-1', epoch: 1 };
   const holder = (held: Record<string, string>) =>
     held[keys.byHand] === undefined ? null : parseByHand(held[keys.byHand] ?? '');
 
-  it('one voter is, and the next one is refused with who has the place and how it ends', async () => {
+  it('goes to one voter, and the refusal of the next names the holder and the remedy', async () => {
     const { ask, held } = world(three);
     await ask('n1', hand);
-    expect(holder(held)).toEqual({ v: 1, nodeId: 'n1', updateId: 'by-hand-1', at: '2026-01-01T00:00:00.000Z' });
+    expect(holder(held)).toEqual({
+      v: 1,
+      kind: 'trial',
+      nodeId: 'n1',
+      updateId: 'by-hand-1',
+      at: '2026-01-01T00:00:00.000Z',
+    });
     await expect(ask('n2', { updateId: 'by-hand-2' })).rejects.toMatchObject({
       code: 'quorum-unsafe',
       detail: {
-        seen: 'n1 holds it for by-hand-1 since 2026-01-01T00:00:00.000Z',
+        seen: 'n1 has the voter hold for by-hand-1 since 2026-01-01T00:00:00.000Z',
         next: expect.stringContaining('claudecluster node release-hold n1'),
       },
     });
@@ -244,20 +250,20 @@ describe('out of service by hand (P1, ADR 14)', () => {
     expect(holder(held)?.updateId).toBe('by-hand-3');
   });
 
-  it('of two at the same moment one is refused', async () => {
+  it('goes to only one of two concurrent voters', async () => {
     const { ask, held } = world(three);
     const both = await Promise.allSettled([ask('n1', hand), ask('n2', { updateId: 'by-hand-2' })]);
     expect(both.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
     expect(holder(held)?.nodeId).toBe(both[0].status === 'fulfilled' ? 'n1' : 'n2');
   });
 
-  it('a node that may not stop gives the place back at once', async () => {
+  it('is released immediately if the node may not stop', async () => {
     const { ask, held } = world([peer('n1'), peer('n2'), peer('n3', false)]);
     await expect(ask('n1', hand)).rejects.toMatchObject({ code: 'quorum-unsafe' });
     expect(holder(held)).toBeNull();
   });
 
-  it('a worker takes no place, and a command of the running update none either', async () => {
+  it('is not acquired by a worker, or by a command of the running update', async () => {
     const worker = world(three);
     await worker.ask('w1', hand);
     expect(holder(worker.held)).toBeNull();
@@ -267,17 +273,17 @@ describe('out of service by hand (P1, ADR 14)', () => {
     expect(holder(during.held)).toBeNull();
   });
 
-  it('the update of a leader that does not know of it does not stop a second voter', async () => {
+  it('keeps a leader that ignores it from stopping a second voter', async () => {
     const record = JSON.stringify(aRecord({}, { id: 'u-1', reservation: 'n2' }));
     const byHand = JSON.stringify({ v: 1, nodeId: 'n1', updateId: 'by-hand-1', at: 'then' });
     const { ask } = world(three, { held: { [keys.update]: record, [keys.byHand]: byHand } });
     await expect(ask('n2', { updateId: 'u-1', epoch: 1 })).rejects.toMatchObject({
       code: 'quorum-unsafe',
-      message: 'n1 is out of service by hand',
+      message: 'n1 is out of service for maintenance',
     });
   });
 
-  it('a value that nobody understands holds the place', async () => {
+  it('counts as held if its value is unreadable', async () => {
     for (const text of ['', '{}', 'null', '{"nodeId":7}']) {
       const { ask } = world(three, { held: { [keys.byHand]: text } });
       await expect(ask('n1', hand), text).rejects.toMatchObject({ code: 'quorum-unsafe' });

@@ -1,4 +1,4 @@
-/** The node's own last question before it stops: is there room for it to be away? (P1) */
+/** A node's own final check before it stops: the cluster must keep its quorum without it (P1). */
 
 import { keys } from '../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
@@ -10,22 +10,22 @@ import { parseRunningRecord } from './journal/record-schema.ts';
 import { presentEpoch } from './present-epoch.ts';
 import { quorumOf } from './update/quorum.ts';
 
-/** The node may not have heard of the present leader yet; the store has (P6). */
+/** Checks the epoch against the store, because the node may not know the current leader yet (P6). */
 async function refuseFormerLeader(store: Store, nodeId: string, epoch: number): Promise<void> {
   const present = await presentEpoch(store);
   if (present <= epoch) return;
-  throw new ClusterError('stale-epoch', `this command is of epoch ${epoch}, the cluster is at ${present}`, {
+  throw new ClusterError('stale-epoch', `this command has epoch ${epoch}, but the cluster is at ${present}`, {
     nodeId,
     seen: `epoch ${epoch}`,
     wanted: `epoch ${present}`,
-    next: 'stop: another node leads now',
+    next: 'stop: another node is the leader now',
   });
 }
 
 /**
- * A command of an update that has ended, or of another one than runs now, was left behind on its way. For a voter the
- * running one must hold it: the record names the voter that is down, or may be, by our doing, and there is room for one (P1).
- * Who is out of service by hand takes that room as well. True: no update runs, and a voter stops at an operator's word.
+ * Refuses a delayed command of an update that is not running. A voter also needs the reservation of the running update,
+ * which names the only voter that may be out of service (P1), and no other voter may have the voter hold. Returns true
+ * if no update is running and an operator is stopping a voter manually.
  */
 async function refuseWithoutRecord(store: Store, nodeId: string, isVoter: boolean, updateId: string): Promise<boolean> {
   const unsafe = (words: string, detail: { seen: string; wanted: string; next: string }): ClusterError =>
@@ -33,7 +33,7 @@ async function refuseWithoutRecord(store: Store, nodeId: string, isVoter: boolea
   const [kv, held] = await Promise.all([store.get(keys.update), readByHand(store)]);
   const text = kv?.value;
   if (isVoter && held !== null && held.nodeId !== nodeId) throw heldByHand(held, nodeId);
-  const wanted = `no reservation, or that of ${nodeId}`;
+  const wanted = `no reservation, or one for ${nodeId}`;
   if (text === undefined) {
     if (updateId === '') return false;
     if ((await store.get(keys.updateRecord(updateId))) === null) return isVoter;
@@ -44,34 +44,34 @@ async function refuseWithoutRecord(store: Store, nodeId: string, isVoter: boolea
   const next = `wait for it: \`claudecluster updates watch ${id}\``;
   if (updateId !== '' && updateId !== id) {
     const seen = `update ${id} is running`;
-    throw unsafe(`this is no command of update ${id}`, { seen, wanted: `update ${updateId}, or none`, next });
+    throw unsafe(`this command does not belong to update ${id}`, { seen, wanted: `update ${updateId}, or none`, next });
   }
   if (!isVoter || reservation === nodeId) return false;
   if (reservation !== null) {
-    const seen = `the reservation is ${reservation}'s`;
+    const seen = `${reservation} has the reservation`;
     throw unsafe(`update ${id} has taken ${reservation} out of service`, { seen, wanted, next });
   }
   if (updateId !== '')
-    throw unsafe(`update ${id} does not hold ${nodeId}`, { seen: 'nobody is reserved', wanted, next });
+    throw unsafe(`update ${id} has not reserved ${nodeId}`, { seen: 'no voter is reserved', wanted, next });
   return false;
 }
 
-/** A stop relies on reads of the store that took no longer than this together, ms; slower ones are made again. */
+/** The store reads before a stop may take this long in total, ms. Slower reads are repeated. */
 const freshMs = 500;
-/** So often the Raft leader is moved away from this node before it is given up. */
+/** How many times the Raft leader is moved off this node before the check fails. */
 const mostMoves = 2;
-/** How long one question is asked again while nobody answers, ms. Who commanded the stop may then ask anew. */
+/** How long the check retries while responses are missing, ms. The caller may then start it again. */
 const defaultWithinMs = 10_000;
-/** Between two times of asking, ms. */
+/** Pause between attempts, ms. */
 const pauseMs = 200;
 
 export interface QuorumQuestion {
-  /** Who asks: a command of a former leader, or of an update that is over, is refused. Default: nobody's command. */
+  /** The origin of the command. A former leader or a finished update is refused. Default: not checked. */
   updateId?: string;
   epoch?: number;
-  /** Leaves the count out in a group of one or two voters, which has none to keep; never the epoch nor the reservation. */
+  /** Skips counting the quorum with one or two voters. The epoch and the reservation are always checked. */
   acceptDowntime?: boolean;
-  /** Asked again for so long while nobody answers, ms. Default 10,000. */
+  /** How long to retry while responses are missing, ms. Default 10,000. */
   withinMs?: number;
 }
 
@@ -82,64 +82,66 @@ export interface QuorumDeps {
 }
 
 /**
- * May `nodeId` stop? (P1) Asks every member itself, then reads the store linearizably, which takes a working quorum: in
- * this order, for a member without power costs a look its whole time limit, and the reads must be of now.
- * An answer ends it, one way or the other. Silence is no answer, and no leave to stop either: it is asked again, over the
- * same connections, and whoever is silent to the end counts as not healthy. A node that is no voter may always.
- * Where no update runs, a voter's place is held by hand from here on (by-hand.ts).
- * Throws ClusterError 'quorum-unsafe' or 'stale-epoch' (an answer: no), 'unavailable' (nobody answered in time).
+ * Checks that `nodeId` may stop (P1). It polls every etcd member directly, then reads the store linearizably, which
+ * needs a working quorum. The order matters: a powered-off member delays the poll by its full timeout, and the reads
+ * must be fresh.
+ *
+ * A missing response never permits a stop. The check retries over the same connections, and a member that never
+ * responds counts as unhealthy. The quorum is counted only for voters. If no update is running, a voter acquires the
+ * voter hold (by-hand.ts).
+ * @throws ClusterError 'quorum-unsafe' or 'stale-epoch' (refused), or 'unavailable' (no response in time)
  */
 export async function quorumCheck(deps: QuorumDeps, nodeId: string, asked: QuorumQuestion = {}): Promise<void> {
   const { clock } = deps;
   const endsAtMs = clock.nowMs() + (asked.withinMs ?? defaultWithinMs);
-  const hold = { byHand: false };
+  const hold = { requested: false };
   try {
     for (let moves = 0; ; ) {
       const open = await askOnce(deps, nodeId, asked, hold);
       if (open === null) return;
-      if ('heir' in open) {
+      if ('nextLeader' in open) {
         if (moves === mostMoves) throw stillLeads(nodeId);
         moves += 1;
-        await deps.raft.moveRaftLeader(open.heir);
-        continue; // What the members said is of before the move.
+        await deps.raft.moveRaftLeader(open.nextLeader);
+        continue; // The members' responses predate the move.
       }
       if (clock.nowMs() >= endsAtMs) throw open.unanswered;
       await clock.sleep(pauseMs);
     }
   } catch (refused) {
-    // It does not stop, so its place is free again. If that is not heard either, the node itself gives it back later.
-    if (hold.byHand) await releaseByHand(deps.store, nodeId).catch(() => false);
+    // The node does not stop, so release its hold. If this fails too, the node releases it later.
+    if (hold.requested) await releaseByHand(deps.store, nodeId).catch(() => false);
     throw refused;
   }
 }
 
-/** null: it may stop. Otherwise who is to lead the Raft group first, or what was not answered. Throws what is a clear no. */
+/** Returns null if the node may stop; otherwise the next Raft leader, or the missing response. Throws a refusal. */
 async function askOnce(
   { store, raft, clock }: QuorumDeps,
   nodeId: string,
   { updateId = '', epoch = Number.MAX_SAFE_INTEGER, acceptDowntime = false }: QuorumQuestion,
-  hold: { byHand: boolean },
-): Promise<{ heir: string } | { unanswered: ClusterError } | null> {
+  hold: { requested: boolean },
+): Promise<{ nextLeader: string } | { unanswered: ClusterError } | null> {
   try {
     const voters = (await raft.getPeers()).filter((peer) => peer.kind === 'voter');
     const isVoter = voters.some((peer) => peer.nodeId === nodeId);
     const beganMs = clock.nowMs();
-    const [, byHand] = await Promise.all([
+    const [, isManual] = await Promise.all([
       refuseFormerLeader(store, nodeId, epoch),
       refuseWithoutRecord(store, nodeId, isVoter, updateId),
     ]);
-    if (byHand) {
-      hold.byHand = true;
-      await reserveByHand({ store, clock }, nodeId, updateId);
+    if (isManual) {
+      hold.requested = true;
+      await reserveByHand({ store, clock }, nodeId, { trial: updateId });
     }
     const tookMs = clock.nowMs() - beganMs;
-    // In a larger group the planner's gate counts whatever was accepted, and so does the node itself (P1).
+    // With three or more voters, both the planner and the node count the quorum even if downtime was accepted (P1).
     const uncounted = acceptDowntime && voters.length < 3;
     if (isVoter && !uncounted) {
       const silent = refuseWithoutQuorum(voters, nodeId);
       if (silent !== null) return { unanswered: silent };
-      const heir = heirOf(voters, nodeId);
-      if (heir !== null) return { heir };
+      const nextLeader = heirOf(voters, nodeId);
+      if (nextLeader !== null) return { nextLeader };
     }
     return tookMs <= freshMs ? null : { unanswered: tooSlow(nodeId, tookMs) };
   } catch (thrown) {
@@ -150,8 +152,8 @@ async function askOnce(
 }
 
 /**
- * Who is to lead the group before this node stops, where it is this node itself: all that its followers show is that they
- * reach it, and not each other. null: another one leads.
+ * Chooses the next Raft leader; null if this node is not the Raft leader. It must move before the node stops, because
+ * healthy followers prove only that they reach the Raft leader, not each other.
  */
 function heirOf(voters: RaftPeer[], nodeId: string): string | null {
   if (voters.find((peer) => peer.nodeId === nodeId)?.isRaftLeader !== true) return null;
@@ -161,24 +163,26 @@ function heirOf(voters: RaftPeer[], nodeId: string): string | null {
 }
 
 function stillLeads(nodeId: string): ClusterError {
-  return new ClusterError('unavailable', `${nodeId} still leads the Raft group`, {
+  return new ClusterError('unavailable', `${nodeId} is still the Raft leader`, {
     nodeId,
     seen: 'the Raft leader came back each time it was moved',
-    wanted: 'another voter to lead before this one stops',
+    wanted: 'another voter to be the Raft leader before this one stops',
     next: 'see etcd.log on the voters: some may not reach each other',
   });
 }
 
 function tooSlow(nodeId: string, tookMs: number): ClusterError {
-  return new ClusterError('unavailable', 'the store answers too slowly to stop a voter on its word', {
+  return new ClusterError('unavailable', 'the store responds too slowly to stop a voter safely', {
     nodeId,
     seen: `two reads took ${Math.round(tookMs)} ms`,
     wanted: `at most ${freshMs} ms`,
-    next: 'see the load and the disks of the voters',
+    next: 'check the load and the disks of the voters',
   });
 }
 
-/** Throws when the others' answers are a no. Returns what to say when some have not answered; null: they are a quorum. */
+/**
+ * Returns null if the other voters are a quorum, or an error if that depends on missing responses. Otherwise throws.
+ */
 function refuseWithoutQuorum(voters: RaftPeer[], nodeId: string): ClusterError | null {
   const others = voters.filter((peer) => peer.nodeId !== nodeId);
   const healthy = others.filter((peer) => peer.healthy);
@@ -193,14 +197,16 @@ function refuseWithoutQuorum(voters: RaftPeer[], nodeId: string): ClusterError |
   };
   if (healthy.length + silent.length >= wanted) {
     const names = silent.map((peer) => peer.nodeId).join(', ');
-    return new ClusterError('unavailable', `no answer from ${names}: ${nodeId} does not stop without it`, {
+    return new ClusterError('unavailable', `no answer from ${names}: cannot confirm that ${nodeId} is safe to stop`, {
       ...detail,
-      next: 'ask again; see whether these voters run, and how busy their hosts are',
+      next: 'check that these voters are running and their hosts are not overloaded, then try again',
     });
   }
   throw new ClusterError('quorum-unsafe', `stopping ${nodeId} would leave no quorum`, {
     ...detail,
     next:
-      ill.length > 0 ? 'bring these voters back first' : 'add voters; a group of fewer than three has none to spare',
+      ill.length > 0
+        ? 'bring these voters back first'
+        : 'add voters: with fewer than three, stopping one loses the quorum',
   });
 }

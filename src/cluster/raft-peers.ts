@@ -3,7 +3,7 @@ import { asClusterError } from '../errors.ts';
 import type { RaftPeer } from '../ports/raft.ts';
 import type { RaftAdmin, RaftMember, RaftMemberStatus } from '../ports/raft-admin.ts';
 
-/** What a member answered just now. */
+/** A member's response to a status request. */
 export interface Answer {
   member: RaftMember;
   address: string;
@@ -11,7 +11,7 @@ export interface Answer {
   error: string;
 }
 
-/** Asks one member itself, at its own address and nowhere else. Never throws. @param timeoutMs of the question */
+/** Requests the status of one member, only at its own address. Never throws. */
 export async function askMember(
   admin: Pick<RaftAdmin, 'status'>,
   member: RaftMember,

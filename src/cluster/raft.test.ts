@@ -51,7 +51,7 @@ describe('the Raft group as nodes', () => {
     ]);
   });
 
-  it('believes the newest term when members disagree on the leader', async () => {
+  it('trusts the newest term when members disagree on the leader', async () => {
     const newer = { term: 3, leaderMemberId: 'id-n2' };
     const raft = group(three, { n1: status('n1'), n2: status('n2', newer), n3: status('n3', newer) });
     expect(await raft.raftLeader()).toBe('n2');
@@ -63,7 +63,7 @@ describe('the Raft group as nodes', () => {
     expect((await raft.getPeers())[1]).toMatchObject({ nodeId: 'n2', healthy: false });
   });
 
-  it('does not move the Raft leader to a member that is away', async () => {
+  it('does not move the Raft leader to an unreachable member', async () => {
     await expect(group(three, { n1: status('n1') }).moveRaftLeader('n2')).rejects.toMatchObject({
       code: 'unavailable',
     });

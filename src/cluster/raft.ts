@@ -11,7 +11,7 @@ export interface RaftOptions {
   admin: RaftAdmin;
   leadership: Pick<LeadershipHandle, 'isLeader' | 'leadership' | 'handOver'>;
   clock: Clock;
-  /** Deadline of the question to one member, ms. Default 1,000. */
+  /** Timeout of a member's status request, ms. Default 1,000. */
   statusTimeoutMs?: number;
   /** How long a move of the Raft leader may take until the group agrees, ms. Default 5,000. */
   moveTimeoutMs?: number;
@@ -22,7 +22,7 @@ export interface RaftView extends Raft {
   raftLeader(): Promise<string | null>;
 }
 
-/** For one that leads nothing and only looks. */
+/** A view of the Raft group for a process that never holds the leadership. */
 export function createRaftLook(admin: RaftAdmin, clock: Clock): RaftView {
   const nobody = { leader: null, epoch: 0 };
   const leadership = { isLeader: () => false, leadership: async () => nobody, handOver: async () => false };
@@ -49,10 +49,13 @@ export function createRaft(options: RaftOptions): RaftView {
     }
     const leaderId = leaderOf(answers);
     if (leaderId === target.member.memberId) return;
-    // A transfer to a member that is away stops all writes until etcd gives it up.
+    // A transfer to an unreachable member blocks all writes until etcd abandons it.
     if (!target.status || target.status.leaderMemberId === '') {
       const seen = target.error || 'it sees no Raft leader';
-      throw new ClusterError('unavailable', `${toNodeId} cannot take the Raft leader now`, { nodeId: toNodeId, seen });
+      throw new ClusterError('unavailable', `${toNodeId} cannot become the Raft leader now`, {
+        nodeId: toNodeId,
+        seen,
+      });
     }
     const leader = answers.find((answer) => answer.member.memberId === leaderId);
     if (!leader) throw new ClusterError('unavailable', 'the Raft group has no leader now', { next: 'try again' });

@@ -38,14 +38,14 @@ function former(more: Record<string, string> = {}) {
   };
 }
 
-it('a node learns from the store which founding it belongs to, and changes nothing there', async () => {
+it('a node copies the cluster generation from the store without changing the store', async () => {
   const { held, settle } = former();
   const before = { ...held };
   await settle();
   expect([readFounding(data), held]).toEqual(['1', before]);
 });
 
-it('a store that was founded anew keeps its members, and nothing of who led, lived or was let in; its epochs begin far above (P6)', async () => {
+it('a recovered store keeps its members, drops leader, heartbeats and tokens, and starts at a much higher epoch (P6)', async () => {
   noteFounding(data, '2-aaaaaaaa');
   const gone = { [keys.byHand]: '{}', [keys.cas]: '{"step":"done"}', [keys.audit('n1')]: '[]' };
   const { held, settle } = former({ ...gone, [keys.audit('w1')]: '[]' });
@@ -61,7 +61,7 @@ it('a store that was founded anew keeps its members, and nothing of who led, liv
   expect([readFounding(data), held]).toEqual(['2-aaaaaaaa', settled]);
 });
 
-it('an update of the former cluster ends with it: nobody could go on with it, and nobody joins while one runs', async () => {
+it('recovery ends the running update, which could not continue and would block joins', async () => {
   const { held, journal, settle } = former({ [keys.epoch]: '1', [keys.leader]: '{"node":"n1","epoch":1}' });
   const { id } = await journal.create(aRecord({ n2: 'trial' }), 'an update');
   noteFounding(data, '2-aaaaaaaa');

@@ -1,6 +1,6 @@
 /**
- * The store of a cluster that was founded anew (ADR 35): what was true of the former one only goes, before anybody leads. And every
- * voter keeps on its disk which founding it belongs to.
+ * Completes the recovery of a cluster (ADR 35): removes the former cluster's state from the store before a leader is
+ * elected. Every voter also records on disk which generation of the cluster (`founding`) it belongs to.
  */
 import { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
@@ -22,14 +22,14 @@ export interface FoundingDeps {
   logger: Logger;
 }
 
-/** A founding's epochs begin at a million times its number: no former leader ever gets that far (P6). */
+/** A generation's epochs start at a million times its number, which no former leader ever reaches (P6). */
 const epochsEach = 1_000_000;
 
 const clusterSchema = z.looseObject({ clusterId: z.string() });
 
 /**
- * Makes disk and store agree: the disk is ahead only where `claudecluster recover` has made this store of another one's data. Whoever
- * dies in between begins anew with the next start. Throws ClusterError 'unavailable'.
+ * Makes disk and store agree on the generation. The disk is ahead only after `claudecluster recover` created this store
+ * from the former one's data. After a crash, the next start repeats the work. Throws ClusterError 'unavailable'.
  */
 export async function settleFounding(deps: FoundingDeps): Promise<void> {
   const { store, data, nodeId, logger } = deps;
@@ -37,7 +37,7 @@ export async function settleFounding(deps: FoundingDeps): Promise<void> {
     const kv = await store.get(keys.cluster);
     const parsed = kv === null ? null : parseAs(kv.value, clusterSchema);
     if (kv === null || parsed === null || 'problem' in parsed) {
-      throw new ClusterError('unavailable', 'the store does not say which cluster this is');
+      throw new ClusterError('unavailable', 'the store has no valid cluster id');
     }
     const { founding } = parsed.value;
     const theirs = isFounding(founding) ? founding : firstFounding;
@@ -53,7 +53,7 @@ export async function settleFounding(deps: FoundingDeps): Promise<void> {
         { put: keys.epoch, value: String(epoch) },
         { remove: keys.leader },
         { remove: keys.byHand },
-        // This founding has CAs of its own, and a host that was made anew an audit that begins anew.
+        // The recovered cluster has its own CAs, and a rebuilt host starts a new audit log.
         { remove: keys.cas },
         { remove: keys.audit(nodeId) },
         { removeAll: keys.nodes },
@@ -61,21 +61,21 @@ export async function settleFounding(deps: FoundingDeps): Promise<void> {
         { removeAll: keys.endedTokens },
       ],
     );
-    if (done > 0) logger.warn({ founding: own, epoch }, 'this cluster was founded anew');
+    if (done > 0) logger.warn({ founding: own, epoch }, 'cluster recovered');
   }
 }
 
-/** Its other voters are gone: nobody could go on with it, and no host joins while one runs. */
+/** Ends the former cluster's update. It cannot continue without the other voters, and it would block joins. */
 async function endUpdate({ journal, logger }: FoundingDeps): Promise<void> {
   try {
     const running = await journal.current();
     if (running === null) return;
     const must =
-      'the cluster was founded anew meanwhile: see with `claudecluster status` what each node runs, and update again';
+      "the cluster was recovered during this update: check each node's release with `claudecluster status`, then update again";
     await journal.request(running.id, (record) => finish(record, 'failed', must));
   } catch (thrown) {
     const error = asClusterError(thrown);
     if (error.code === 'unavailable') throw error;
-    logger.warn({ err: error.toJSON() }, 'the update of the former cluster cannot be ended');
+    logger.warn({ err: error.toJSON() }, 'cannot end the update that was running before the recovery');
   }
 }

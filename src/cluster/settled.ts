@@ -5,7 +5,10 @@ import type { Clock } from '../ports/clock.ts';
 const withinMs = 15_000;
 const pauseMs = 500;
 
-/** Throws what `change` throws, when it is another refusal, or after 15 s. */
+/**
+ * Retries a member change for up to 15 s, because etcd accepts one only after all members have been connected for five
+ * seconds. etcd has no specific code for this, so its text is matched. Throws any other error of `change` immediately.
+ */
 export async function whenSettled<T>(clock: Pick<Clock, 'nowMs' | 'sleep'>, change: () => Promise<T>): Promise<T> {
   const until = clock.nowMs() + withinMs;
   for (;;) {

@@ -1,6 +1,6 @@
 /**
- * How long the store took no write while an update ran, as probes on voters saw it (daemon/write-probe.ts). Each keeps what it saw under a
- * key of its own, and who asks for an update is told the longest of all.
+ * How long the store accepted no write during an update, as measured by probes on the voters (daemon/write-probe.ts).
+ * Each probe has its own key, and an update is reported with the longest gap of all probes.
  */
 import { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
@@ -9,14 +9,14 @@ import type { Store } from '../ports/store.ts';
 import type { UpdateSummary } from './control/control-api.ts';
 import type { UpdateRecord, WriteGap } from './update/record.ts';
 
-/** Of so many updates a probe remembers what it saw: as many as keep their record, by default. */
+/** A probe keeps the gaps of this many updates: the default number of update records. */
 const updatesKept = 50;
 
 const noteSchema = z.looseObject({ updateId: z.string(), ms: z.number() });
 export type GapNote = z.infer<typeof noteSchema>;
 const notesSchema = z.array(noteSchema);
 
-/** The newest last; none where that one never probed. Throws ClusterError 'unavailable'. */
+/** A node's gaps, newest last; empty if it never probed. Throws ClusterError 'unavailable'. */
 export async function readNotes(store: Pick<Store, 'get'>, nodeId: string): Promise<GapNote[]> {
   const parsed = parseAs((await store.get(keys.writeGap(nodeId)))?.value ?? '[]', notesSchema);
   return 'value' in parsed ? parsed.value : [];
@@ -28,13 +28,13 @@ export const withNote = (notes: readonly GapNote[], note: GapNote): GapNote[] =>
 export const writeNotes = (store: Pick<Store, 'put'>, nodeId: string, notes: readonly GapNote[]): Promise<void> =>
   store.put(keys.writeGap(nodeId), JSON.stringify(notes));
 
-/** The record with what was seen while it ran; as it is where nobody probed. Throws ClusterError 'unavailable'. */
+/** Adds the longest gap to the record, if one was measured. Throws ClusterError 'unavailable'. */
 export async function withGap(store: Pick<Store, 'list'>, record: UpdateRecord): Promise<UpdateRecord> {
   const writeGap = (await longestGaps(store)).get(record.id);
   return writeGap === undefined ? record : { ...record, writeGap };
 }
 
-/** The same for a list. Throws ClusterError 'unavailable'. */
+/** Like `withGap`, for a list of updates. Throws ClusterError 'unavailable'. */
 export async function withGaps(store: Pick<Store, 'list'>, updates: UpdateSummary[]): Promise<UpdateSummary[]> {
   const gaps = await longestGaps(store);
   return updates.map((update) => {

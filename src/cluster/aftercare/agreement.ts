@@ -1,6 +1,6 @@
 /**
- * When no update runs, and every member speaks a newer protocol than the cluster has agreed on, the leader raises it: one
- * recorded step (journal/agreed.ts). Members that are away count; so do those that never told.
+ * The leader raises the cluster's agreed protocol when no update is running and every node speaks a newer one. This is
+ * one recorded step (journal/agreed.ts). Offline nodes count, and so do nodes that never reported a protocol.
  */
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
@@ -20,10 +20,10 @@ export interface AgreementDeps {
   heartbeatMs: number;
 }
 
-/** Between two looks, heartbeats: nothing waits for it. */
+/** Heartbeats between two checks. Nothing waits for the result. */
 const everyBeats = 10;
 
-/** Returns what the leader calls when no update runs. */
+/** Returns the reconciler that the leader calls when no update is running. */
 export function createAgreement(deps: AgreementDeps): { look(): Promise<void> } {
   let lastMs: number | null = null;
   return {
@@ -36,7 +36,7 @@ export function createAgreement(deps: AgreementDeps): { look(): Promise<void> } 
       const { epoch, leader } = await deps.raft.leadership();
       if (leader !== deps.selfNodeId) return; // P6
       if (await deps.journal.agree(protocol, epoch)) {
-        deps.logger.info({ protocol, epoch }, 'every member speaks it: the cluster has agreed on this protocol');
+        deps.logger.info({ protocol, epoch }, 'cluster protocol raised: every node supports it');
       }
     },
   };

@@ -22,7 +22,7 @@ function leader(change: Partial<BackupDeps> = {}) {
   return { store, clock, made, world, backups: createBackups({ ...deps, save, ...change }) };
 }
 
-it('an update begins without its backup where the disk is full, and everybody is told until there is one', async () => {
+it('an update starts without a backup if the disk is full, and a warning stays until a backup succeeds', async () => {
   const { store, world, backups } = leader();
   await backups.beforeUpdate();
   world.full = true;
@@ -37,20 +37,20 @@ it('an update begins without its backup where the disk is full, and everybody is
   expect(await readBackupNews(store)).toMatchObject({ last: { id: 'b2' }, earlier: [{ id: 'b1' }] });
 });
 
-it('where the configuration requires one, the update does not begin', async () => {
+it('an update does not start without a backup if backup.required is set', async () => {
   const { world, backups } = leader({ required: true });
   await backups.beforeUpdate();
   world.full = true;
   await expect(backups.beforeUpdate()).rejects.toMatchObject({ code: 'refused', detail: { seen: '7 bytes free' } });
 });
 
-it('a disk that hangs holds up no update', async () => {
+it('a backup to a hanging disk does not block an update', async () => {
   const { backups } = leader({ save: () => new Promise(() => undefined) });
   await backups.beforeUpdate();
   expect(await backups.warning()).toContain('took too long');
 });
 
-it('the leader makes one a day, one before an update counts, and a node that does not lead makes none', async () => {
+it('only the leader makes daily backups', async () => {
   const { clock, made, backups } = leader();
   const stop = new AbortController();
   const dayMs = 86_400_000;

@@ -1,7 +1,6 @@
 /**
- * Backups that nobody has to think of: one before every update, and one a day, both by the node that leads. What became of the
- * last one stands in the store, so that every voter tells of it. A backup that fails stops nothing, unless the configuration
- * says so.
+ * Automatic backups of the store: the leader makes one before every update and one a day. The result is kept in the
+ * store, so that every voter can report it. A failed backup blocks an update only if `backup.required` is set.
  */
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -9,13 +8,13 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
 
-/** What the cluster knows of its backups. */
+/** The state of the cluster's backups. */
 export interface BackupNews {
-  /** The last one that was made; null: none ever was. */
+  /** The last successful backup; null if there is none. */
   last: { id: string; nodeId: string; at: string; revision: number } | null;
-  /** Why the one after it could not be made. */
+  /** Why the next backup failed. */
   problem: { nodeId: string; at: string; seen: string; next: string } | null;
-  /** Those before the last one, the newest first, whether their files are kept or not. Absent: an older build wrote this. */
+  /** Earlier backups, newest first, even if their files were deleted. Absent if an older release wrote this. */
   earlier?: NonNullable<BackupNews['last']>[];
 }
 
@@ -25,30 +24,30 @@ export interface BackupDeps {
   logger: Logger;
   nodeId: string;
   leads(): boolean;
-  /** Between two backups, ms; 0: only before updates. */
+  /** Interval between backups, ms; 0: only before updates. */
   everyMs: number;
-  /** Does an update need its backup? */
+  /** Whether a failed backup blocks an update. */
   required: boolean;
   /** Throws ClusterError. */
   save(why: string, timeoutMs: number): Promise<NonNullable<BackupNews['last']>>;
 }
 
 export interface Backups {
-  /** For people who are about to update; null: nothing is wrong. Never rejects. */
+  /** A warning for the plan of an update; null unless the last backup failed. Never rejects. */
   warning(): Promise<string | null>;
-  /** @throws ClusterError 'refused' where a backup is required and could not be made; otherwise never */
+  /** @throws ClusterError 'refused', only if a required backup failed */
   beforeUpdate(): Promise<void>;
-  /** Goes on until `signal` aborts. Never rejects. */
+  /** Makes the periodic backups until `signal` aborts. Never rejects. */
   run(signal: AbortSignal): Promise<void>;
 }
 
-/** Who starts an update waits for its backup no longer than this, ms: a disk may hang without an error. */
+/** How long an update waits for its backup, ms. A disk can hang without an error. */
 const beforeUpdateMs = 45_000;
 const dailyTimeoutMs = 600_000;
-/** Between two looks whether one is due, ms; and after one that failed. */
+/** Interval between checks whether a backup is due, ms; the second applies after a failure. */
 const lookEveryMs = 600_000;
 const afterFailureMs = 3_600_000;
-/** Of those before the last one so many are told of. */
+/** How many earlier backups are listed. */
 const earlierMost = 9;
 
 /** Throws ClusterError 'unavailable'. */
@@ -60,7 +59,7 @@ export async function readBackupNews(store: Pick<Store, 'get'>): Promise<BackupN
 const write = (store: Pick<Store, 'put'>, news: BackupNews): Promise<void> =>
   store.put(keys.backup, JSON.stringify(news));
 
-/** Throws ClusterError 'unavailable'. @param last one that was made */
+/** Records a successful backup. Throws ClusterError 'unavailable'. */
 export async function noteBackup(
   store: Pick<Store, 'get' | 'put'>,
   last: NonNullable<BackupNews['last']>,
@@ -73,11 +72,11 @@ export async function noteBackup(
 export function createBackups(deps: BackupDeps): Backups {
   const { store, clock, logger, nodeId } = deps;
 
-  /** null: it was made. */
+  /** Returns null on success. */
   const attempt = async (why: string, timeoutMs: number): Promise<ClusterError | null> => {
     const over = new AbortController();
     const late = clock.sleep(timeoutMs, over.signal).then(() => {
-      throw new ClusterError('unavailable', 'the backup took too long', { seen: `no end after ${timeoutMs} ms` });
+      throw new ClusterError('unavailable', 'the backup took too long', { seen: `not finished after ${timeoutMs} ms` });
     });
     try {
       const { id, at, revision, nodeId: from } = await Promise.race([deps.save(why, timeoutMs), late]);
@@ -85,8 +84,8 @@ export function createBackups(deps: BackupDeps): Backups {
       return null;
     } catch (thrown) {
       const error = asClusterError(thrown);
-      logger.warn({ err: error.toJSON() }, `no backup (${why})`);
-      await tellProblem(error).catch(() => undefined); // The log has it.
+      logger.warn({ err: error.toJSON() }, `backup failed (${why})`);
+      await tellProblem(error).catch(() => undefined); // The error is logged above.
       return error;
     } finally {
       late.catch(() => undefined);
@@ -100,12 +99,14 @@ export function createBackups(deps: BackupDeps): Backups {
       nodeId,
       at: clock.wallIso(),
       seen,
-      next: detail.next ?? '`claudecluster backup save` tries again',
+      next: detail.next ?? 'retry with `claudecluster backup save`',
     };
     await write(store, { ...(await readBackupNews(store)), problem });
   };
 
-  /** By the wall clock, for nothing else outlives a boot: one that is wrong costs a backup too many, or makes the next one late. */
+  /**
+   * Uses the wall clock, because no other clock survives a reboot. A wrong clock causes one extra or one late backup.
+   */
   const isDue = async (): Promise<boolean> => {
     const { last } = await readBackupNews(store);
     return last === null || Math.abs(Date.parse(clock.wallIso()) - Date.parse(last.at)) >= deps.everyMs;
@@ -119,9 +120,9 @@ export function createBackups(deps: BackupDeps): Backups {
     beforeUpdate: async () => {
       const error = await attempt('before an update', beforeUpdateMs);
       if (error === null || !deps.required) return;
-      const { seen = error.message, next = '`claudecluster backup save` tries again' } = error.detail;
+      const { seen = error.message, next = 'retry with `claudecluster backup save`' } = error.detail;
       const wanted = 'a backup before every update (backup.required)';
-      throw new ClusterError('refused', 'no backup could be made', { nodeId, seen, wanted, next }, error);
+      throw new ClusterError('refused', 'the backup failed', { nodeId, seen, wanted, next }, error);
     },
     run: async (signal) => {
       let pauseMs = lookEveryMs;

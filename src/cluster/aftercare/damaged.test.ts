@@ -8,7 +8,7 @@ import { createMender } from './damaged.ts';
 const release = 'a'.repeat(64);
 const silent = { debug() {}, info() {}, warn() {}, error() {}, child: () => silent };
 
-/** Nodes by name: what each says of itself, and what it was asked to do. */
+/** Fake nodes by name, with the health that each reports. Records the commands that they receive. */
 function world(healths: Record<string, Partial<NodeHealth>>, fails: (argv: string[]) => boolean = () => false) {
   const asked: string[] = [];
   const clientPool = {
@@ -34,14 +34,14 @@ function world(healths: Record<string, Partial<NodeHealth>>, fails: (argv: strin
 
 const damage = [{ release, why: 'rot', inUse: true }];
 
-describe('a damaged node', () => {
-  it('gets its release from a node whose copy is whole, and looks at once', async () => {
+describe('a node with a damaged release', () => {
+  it('fetches it from a node with an intact copy, then verifies it', async () => {
     const { asked, clientPool, nodes } = world({ n1: { damage }, n2: { damage }, n3: {} });
     await createMender({ clientPool, logger: silent }).mend(nodes[0] as NodeInfo, nodes);
     expect(asked).toEqual([`n1: stage ${release} --from n3`, 'n1: verify']);
   });
 
-  it('tries the next source when the copy of the first one turns out bad', async () => {
+  it('tries the next source if the first copy is damaged too', async () => {
     const { asked, clientPool, nodes } = world({ n1: { damage }, n2: {}, n3: {} }, (argv) => argv.includes('n2'));
     const mender = createMender({ clientPool, logger: silent });
     await mender.mend(nodes[0] as NodeInfo, nodes);
@@ -49,7 +49,7 @@ describe('a damaged node', () => {
     expect(asked).toEqual([`n1: stage ${release} --from n2`, `n1: stage ${release} --from n3`, 'n1: verify']);
   });
 
-  it('on trial keeps what its trial has damaged: that build has to fail', async () => {
+  it('is not repaired while that release is on trial, so that the trial fails', async () => {
     const trial = { release } as NodeHealth['trial'];
     const { asked, clientPool, nodes } = world({ n1: { damage, trial }, n2: {} });
     await createMender({ clientPool, logger: silent }).mend(nodes[0] as NodeInfo, nodes);
@@ -57,11 +57,11 @@ describe('a damaged node', () => {
   });
 });
 
-describe('before an update', () => {
+describe('verification before an update', () => {
   const observed = (nodeId: string, health: Partial<NodeHealth>): NodeObservation =>
     ({ nodeId, address: nodeId, health: { trial: null, ...health } }) as NodeObservation;
 
-  it('nodes that never looked, or not in the last hour, look; builds that know no look are not asked (P11)', async () => {
+  it('runs on nodes that have not verified in the last hour, except those that do not support it (P11)', async () => {
     const { asked, clientPool } = world({});
     const nodes = [
       observed('new', { lastLookMsAgo: null }),
@@ -74,7 +74,7 @@ describe('before an update', () => {
     expect(asked).toEqual(['new: verify', 'stale: verify']);
   });
 
-  it('a look that says "not whole" is one; none at all has a reason', async () => {
+  it('counts as done if it finds damage, and as failed if the node is unreachable', async () => {
     const damagedOne = world({}, () => true);
     const nodes = [observed('n1', { lastLookMsAgo: null })];
     expect(await freshLooks(nodes, damagedOne.clientPool)).toEqual({ asked: 1, failed: {} });

@@ -1,7 +1,7 @@
 /**
- * A release that rots on a node's disk is staged again from a node whose copy is good, whoever leads then, and whether or
- * not an update runs: staging disturbs nobody, and until it is done that node has no way back that it can rely on (P7).
- * What is on trial is left alone: a build that changes its own files has to fail its trial.
+ * The leader repairs a damaged release by staging it again from a node with an intact copy. It does so even during an
+ * update: staging disturbs nothing, and until then the node has no reliable rollback target (P7). A release on trial is
+ * not repaired, because a release that changes its own files must fail its trial.
  */
 import { asClusterError } from '../../errors.ts';
 import type { ClientPool } from '../../ports/agent.ts';
@@ -17,20 +17,20 @@ export interface DamagedWatchDeps {
   clientPool: ClientPool;
   clock: Clock;
   logger: Logger;
-  /** The cluster's membership heartbeat, ms: a damaged node says so with each. */
+  /** The cluster's membership heartbeat, ms. A node reports damage with every heartbeat. */
   heartbeatMs: number;
 }
 
-/** One look at one node, ms. */
+/** Timeout of one health check, ms. */
 const lookTimeoutMs = 2_000;
-/** A whole release over a slow network, ms, as an update has it. */
+/** Time to fetch a full release over a slow network, ms; the same as in an update. */
 const stageTimeoutMs = 600_000;
-/** The hash of a large release from a slow disk, ms. */
+/** Time to hash a large release on a slow disk, ms. */
 const verifyTimeoutMs = 120_000;
-/** Where no node runs the release, so many others are asked whether they have it. */
+/** If no node runs the release, this many nodes are asked whether they have it. */
 const askedMost = 8;
 
-/** As long as `signal` is not aborted and this node leads, has every damaged node mended, each one on its own. */
+/** Repairs damaged releases while this node is the leader, on each node independently, until `signal` aborts. */
 export async function watchDamaged(deps: DamagedWatchDeps, signal: AbortSignal): Promise<void> {
   const { membership, raft, clock, logger, heartbeatMs } = deps;
   const mender = createMender(deps);
@@ -41,32 +41,32 @@ export async function watchDamaged(deps: DamagedWatchDeps, signal: AbortSignal):
       for (const node of nodes.filter(({ damaged, status }) => damaged === true && status !== 'offline')) {
         if (busy.has(node.nodeId)) continue;
         busy.add(node.nodeId);
-        // Not waited for: a large release on one node must not keep the others waiting.
+        // Not awaited: a large release on one node must not delay the others.
         void mender.mend(node, nodes).finally(() => busy.delete(node.nodeId));
       }
     } catch (thrown) {
-      logger.debug({ error: asClusterError(thrown).message }, 'damaged nodes: not known now');
+      logger.debug({ error: asClusterError(thrown).message }, 'cannot check for damaged releases, will retry');
     }
     await clock.sleep(2 * heartbeatMs, signal);
   }
 }
 
 interface Mender {
-  /** Stages again what is damaged there, and has the node look. Never rejects. */
+  /** Stages the node's damaged releases again, then runs a verification there. Never rejects. */
   mend(node: NodeInfo, nodes: NodeInfo[]): Promise<void>;
-  /** Has a release on that node that is not whole there, marked or not, if it can be had now. Never rejects. */
+  /** Stages one release again if a source is available, even if it is not marked as damaged. Never rejects. */
   bring(node: NodeInfo, nodes: NodeInfo[], release: string): Promise<void>;
 }
 
 export function createMender(deps: Pick<DamagedWatchDeps, 'clientPool' | 'logger'>): Mender {
   const { clientPool, logger } = deps;
-  /** By node and release: a source whose copy is bad itself is not asked again and again. */
+  /** Attempts by node and release. Sources take turns, because a source's copy may be damaged too. */
   const tries = new Map<string, number>();
   let told = '';
 
   const health = (node: NodeInfo) => clientPool.getConnection(node.address, node.nodeId).healthCheck(lookTimeoutMs);
 
-  /** Nodes that should have it, whole: those that run it first. */
+  /** Nodes that report an intact copy. Nodes that run the release are preferred. */
   const sourcesOf = async (release: string, node: NodeInfo, nodes: NodeInfo[]): Promise<NodeInfo[]> => {
     const others = nodes.filter((one) => one.nodeId !== node.nodeId && one.status === 'active');
     const runs = others.filter((one) => one.release?.buildHash === release && one.trial === null);
@@ -83,25 +83,25 @@ export function createMender(deps: Pick<DamagedWatchDeps, 'clientPool' | 'logger
 
   const tell = (node: NodeInfo, release: string, why: string): void => {
     const words = `${node.nodeId} ${release} ${why}`;
-    if (words !== told) logger.warn({ nodeId: node.nodeId, release, why }, 'a damaged release is not mended yet');
+    if (words !== told) logger.warn({ nodeId: node.nodeId, release, why }, 'cannot repair a damaged release yet');
     told = words;
   };
 
-  /** Says so where no other node has it. Throws ClusterError. */
+  /** Logs a warning if no other node has the release. Throws ClusterError. */
   const mendOne = async (node: NodeInfo, nodes: NodeInfo[], release: string): Promise<void> => {
     const sources = await sourcesOf(release, node, nodes);
     const key = `${node.nodeId} ${release}`;
     const tried = tries.get(key) ?? 0;
     const source = sources[tried % Math.max(1, sources.length)];
     if (source === undefined) {
-      tell(node, release, 'no other node has it: `claudecluster update` to another build');
+      tell(node, release, 'no other node has it: run `claudecluster update` with another build');
       return;
     }
     tries.set(key, tried + 1);
     const argv = ['claudecluster', 'node', 'stage', release, '--from', source.address, '--json'];
     await runVerb({ clientPool }, node, argv, stageTimeoutMs);
     tries.delete(key);
-    logger.info({ nodeId: node.nodeId, release, from: source.nodeId }, 'a damaged release is staged again');
+    logger.info({ nodeId: node.nodeId, release, from: source.nodeId }, 'damaged release repaired');
   };
 
   return {

@@ -7,7 +7,7 @@ import type { RaftAdmin, RaftMember, RaftMemberStatus } from '../../ports/raft-a
 import { memoryStore } from '../testing/memory-store.ts';
 import { watchLearners } from './learners.ts';
 
-/** A group of n1 and the learner n2, which is behind by what `behind` says at each look; null: it does not answer. */
+/** A group of n1 and the learner n2. `behind` returns the learner's lag at each poll, or null for no response. */
 async function learn(
   behind: (look: number) => number | null,
   learner = 'n2',
@@ -50,28 +50,28 @@ async function learn(
 }
 
 describe('a learner', () => {
-  it('votes when it is close behind', async () => {
+  it('is promoted when it has nearly caught up', async () => {
     const { done, known } = await learn((look) => Math.max(500, 50_000 - look * 10_000));
     expect({ done, known }).toEqual({ done: ['promoted'], known: true });
   });
 
-  it('that comes closer is waited for, however long it takes', async () => {
+  it('has unlimited time while it keeps catching up', async () => {
     const { done, seconds } = await learn((look) => Math.max(0, 90_000 - look * 100));
     expect(done).toEqual(['promoted']);
     expect(seconds).toBeGreaterThan(600);
   });
 
   it.each([
-    ['stays where it is', () => 50_000],
+    ['makes no progress', () => 50_000],
     ['never answers', () => null],
-  ])('that %s is taken out after five minutes, its name too', async (_, behind) => {
+  ])('that %s is removed after five minutes, with its member record', async (_, behind) => {
     const { done, seconds, known } = await learn(behind);
     expect({ done, known }).toEqual({ done: ['removed'], known: false });
     expect(seconds).toBeGreaterThanOrEqual(300);
     expect(seconds).toBeLessThan(330);
   });
 
-  it('that never started is taken out with the node that its address belongs to', async () => {
+  it('that never started is removed with the node that has its address', async () => {
     const { done, known } = await learn(() => null, '');
     expect({ done, known }).toEqual({ done: ['removed'], known: false });
   });

@@ -1,6 +1,6 @@
 /**
- * A voter begins as a learner. The leader gives it its vote when it is close behind and goes on catching up; one that gets no
- * further for five minutes is taken out again, for the group can have no other one meanwhile.
+ * A new voter starts as a learner. The leader promotes it when it has nearly caught up and its lag is not growing. A
+ * learner that makes no progress for five minutes is removed, because the Raft group allows only one learner at a time.
  */
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
@@ -23,24 +23,26 @@ export interface LearnerWatchDeps {
   logger: Logger;
 }
 
-/** Between two looks, ms. */
+/** Interval between polls of a learner, ms. */
 const lookMs = 5_000;
-/** While nobody learns, ms. That costs the store nothing: a learner's node is one that is not active yet, which is known here. */
+/**
+ * Interval while there is no learner, ms. This reads only the cached membership: a learner's node is not active yet.
+ */
 const idleMs = 1_000;
-/** Entries that it may be behind the leader. */
+/** The largest lag that allows a promotion, in Raft entries. */
 const closeEntries = 1_000;
-/** Without coming closer, ms. */
+/** How long a learner may make no progress, ms. */
 const patienceMs = 300_000;
 
 interface Progress {
   memberId: string;
-  /** Entries behind; infinite: it does not answer yet. */
+  /** Lag in Raft entries; infinite while the learner does not respond. */
   behind: number;
-  /** When it last came closer, ms. */
+  /** When the lag last decreased, ms. */
   atMs: number;
 }
 
-/** As long as `signal` is not aborted and this node leads. Never rejects. */
+/** Promotes or removes learners while this node is the leader, until `signal` aborts. Never rejects. */
 export async function watchLearners(deps: LearnerWatchDeps, signal: AbortSignal): Promise<void> {
   const { clock, logger, raft, membership } = deps;
   let seen: Progress | null = null;
@@ -50,13 +52,13 @@ export async function watchLearners(deps: LearnerWatchDeps, signal: AbortSignal)
       const mayBe = nodes.some(({ role, status }) => role === 'voter' && status !== 'active');
       seen = raft.isLeader() && mayBe ? await lookOnce(deps, seen) : null;
     } catch (thrown) {
-      logger.debug({ error: asClusterError(thrown).message }, 'learners: not known now');
+      logger.debug({ error: asClusterError(thrown).message }, 'cannot check learners, will retry');
     }
     await clock.sleep(seen === null ? idleMs : lookMs, signal);
   }
 }
 
-/** null: nobody learns any more. */
+/** Returns null if no learner is left. */
 async function lookOnce(deps: LearnerWatchDeps, seen: Progress | null): Promise<Progress | null> {
   const { admin, clock, logger } = deps;
   const members = await admin.members();
@@ -68,7 +70,7 @@ async function lookOnce(deps: LearnerWatchDeps, seen: Progress | null): Promise<
     seen?.memberId === memberId ? seen : { memberId, behind: Number.POSITIVE_INFINITY, atMs: clock.nowMs() };
   if (behind <= closeEntries && behind <= before.behind) {
     await changeVoters(deps, learner.name, 'voter-promote', () => admin.promote(memberId));
-    logger.info({ member: learner.name, behind }, 'a learner has caught up: it votes now');
+    logger.info({ member: learner.name, behind }, 'learner caught up and was promoted to voter');
     return null;
   }
   if (behind < before.behind) return { memberId, behind, atMs: clock.nowMs() };
@@ -88,16 +90,16 @@ async function entriesBehind(admin: RaftAdmin, members: RaftMember[], learner: R
   return own == null || newest === 0 ? Number.POSITIVE_INFINITY : Math.max(0, newest - own);
 }
 
-/** Under the lock for changes of the voters, as every other removal. One that belongs to no node is left to voters/finish.ts. */
+/** Removes the learner under the voter hold. voters/finish.ts handles a learner that belongs to no node. */
 async function takeOut(deps: LearnerWatchDeps, { memberId, name, peerUrls }: RaftMember): Promise<void> {
   const { admin, store, logger } = deps;
   const nodeId = name || (await nodeAt(store, peerAddressOf({ peerUrls })));
   if (nodeId === undefined) return;
   await changeVoters(deps, nodeId, 'voter-remove', async () => {
     const now = (await admin.members()).find((one) => one.memberId === memberId);
-    if (now?.kind === 'voter') return; // It got its vote meanwhile.
+    if (now?.kind === 'voter') return; // It was promoted meanwhile.
     await takeOutNode(deps, nodeId);
-    logger.error({ member: nodeId }, 'a learner did not catch up: it was taken out again, and may join anew');
+    logger.error({ member: nodeId }, 'learner did not catch up and was removed; it can join again');
   });
 }
 

@@ -1,6 +1,6 @@
 /**
- * A node that an update drained and could not be told otherwise (it, its disk or its network was away in that moment)
- * would take no task for ever. When no update runs nothing needs it drained: the leader puts it back into service.
+ * Puts nodes back into service that an update left drained. This happens if the node, its disk or its network was
+ * unavailable when the update tried to end the drain. Such a node would otherwise never accept a task again.
  */
 import { asClusterError } from '../../errors.ts';
 import type { ClientPool } from '../../ports/agent.ts';
@@ -22,7 +22,7 @@ export interface LeftDrainedDeps {
   heartbeatMs: number;
 }
 
-/** Returns what the leader calls when no update runs; it looks at most once in two heartbeats. */
+/** Returns the reconciler that the leader calls when no update is running. It runs at most once in two heartbeats. */
 export function createLeftDrainedWatch(deps: LeftDrainedDeps): { look(): Promise<void> } {
   let lastMs: number | null = null;
   return {
@@ -31,14 +31,14 @@ export function createLeftDrainedWatch(deps: LeftDrainedDeps): { look(): Promise
       if (lastMs !== null && nowMs - lastMs < 2 * deps.heartbeatMs) return;
       lastMs = nowMs;
       const drained = (await deps.membership.getAllNodes()).filter((node) => node.status === 'draining');
-      // Read after the members: an update that drained one of them since is seen here.
+      // Read after the nodes, so that an update that has just drained one of them is seen.
       if (drained.length === 0 || (await deps.journal.current()) !== null) return;
       const { epoch, leader } = await deps.raft.leadership();
       if (leader !== deps.selfNodeId) return; // P6
       for (const node of drained) {
         try {
           await deps.clientPool.getConnection(node.address, node.nodeId).drain(false, '', epoch);
-          deps.logger.info({ nodeId: node.nodeId, epoch }, 'no update holds it: back in service');
+          deps.logger.info({ nodeId: node.nodeId, epoch }, 'drained node is back in service: no update is running');
         } catch (thrown) {
           const error = asClusterError(thrown);
           if (error.code === 'stale-epoch') throw error; // P6

@@ -27,7 +27,7 @@ const fall = (change: Partial<RollbackView> = {}): RollbackView => ({
   ...change,
 });
 
-/** A cluster that went to `target`, with nodes left behind; `lastRollback` of each, null: it does not answer. */
+/** A cluster that committed `target`, with the `lastRollback` of each straggler; null: it does not respond. */
 function cluster(stragglers: Record<string, RollbackView | 'none' | null>) {
   const memory = memoryStore();
   const clock = jumpingClock();
@@ -49,6 +49,7 @@ function cluster(stragglers: Record<string, RollbackView | 'none' | null>) {
     heartbeatMs,
     selfNodeId: 'n1',
     stragglers: 'update',
+    releases: { inspect: async (_hash) => ({}) as never },
     membership: { getAllNodes: async () => nodes },
     raft: { leadership: async () => ({ leader: 'n1', epoch: 1 }) },
     clientPool: {
@@ -71,8 +72,8 @@ function cluster(stragglers: Record<string, RollbackView | 'none' | null>) {
   return { memory, journal, look, started, said, stragglers };
 }
 
-describe('a node that fell back on probation', () => {
-  it('has its build quarantined once; a lift stands as long as it remembers that fall, and it is brought up', async () => {
+describe('a probation rollback', () => {
+  it('quarantines the release once; after the quarantine is lifted, the node is updated', async () => {
     const { journal, look, started } = cluster({ n2: fall() });
     await look();
     expect(await journal.quarantine(target)).toMatchObject({ by: 'u-1' });
@@ -83,7 +84,7 @@ describe('a node that fell back on probation', () => {
     expect(started[0]).toMatchObject({ kind: 'straggler', options: { only: ['n2'] } });
   });
 
-  it('has it quarantined again for a new fall, of another update or at another time', async () => {
+  it('of another update or at another time quarantines the release again', async () => {
     const world = cluster({ n2: fall() });
     for (const again of [fall({ at: '2026-01-02T00:00:00.000Z' }), fall({ updateId: 'u-2' })]) {
       await world.look();
@@ -94,7 +95,7 @@ describe('a node that fell back on probation', () => {
     }
   });
 
-  it('does not overwrite what somebody else wrote of the build, and a lift of that stands, too', async () => {
+  it('neither overwrites an existing quarantine nor restores it after it is lifted', async () => {
     const { journal, look } = cluster({ n2: fall() });
     const entry = { buildHash: target, why: 'leaks', at: 'then', by: 'ann', evidence: null };
     await journal.setQuarantine(entry);
@@ -106,7 +107,7 @@ describe('a node that fell back on probation', () => {
     expect(await journal.quarantine(target)).toBeNull();
   });
 
-  it('writes nothing below a prefix that builds before it list and parse', async () => {
+  it('writes nothing below a prefix that older releases list and parse', async () => {
     const { memory, look } = cluster({ n2: fall() });
     const before = new Set(Object.keys(memory.held));
     await look();
@@ -118,7 +119,7 @@ describe('a node that fell back on probation', () => {
     }
   });
 
-  it('notes nothing in the name of a former leader (P6)', async () => {
+  it('is not recorded by a former leader (P6)', async () => {
     const { memory, journal, look } = cluster({ n2: fall() });
     memory.put(keys.epoch, '2');
     await expect(look()).rejects.toMatchObject({ code: 'stale-epoch' });
@@ -126,8 +127,8 @@ describe('a node that fell back on probation', () => {
   });
 });
 
-describe('stragglers', () => {
-  it('one that cannot be looked at keeps none of the others waiting, and is named once', async () => {
+describe('a straggler', () => {
+  it('that does not respond delays no other straggler, and is logged once', async () => {
     const { look, started, said } = cluster({ n2: null, n3: 'none' });
     await look();
     await look();
@@ -135,7 +136,7 @@ describe('stragglers', () => {
     expect(said.filter((nodeId) => nodeId === 'n2')).toHaveLength(1);
   });
 
-  it('one whose disk spoiled what it had committed is brought up again (P7)', async () => {
+  it('that rolled back from a damaged release is updated again (P7)', async () => {
     const { memory, look, started } = cluster({ n2: fall({ cause: 'damaged' }) });
     const ended = { id: 'u-1', state: 'ended', outcome: 'committed', target: { buildHash: target } };
     memory.put(`${keys.updates}u-1`, JSON.stringify(ended));
@@ -143,7 +144,7 @@ describe('stragglers', () => {
     expect(started.map((one) => one.options?.only)).toEqual([['n2']]);
   });
 
-  it('one that failed where its update let workers fail is left to an operator: the build is not to blame', async () => {
+  it('whose failure its update tolerated is left to an operator', async () => {
     const { memory, look, started, said } = cluster({ w1: fall({ cause: 'boots' }), w2: 'none' });
     const ended = { id: 'u-1', state: 'ended', outcome: 'committed', target: { buildHash: target } };
     memory.put(`${keys.updates}u-1`, JSON.stringify(ended));
@@ -153,7 +154,10 @@ describe('stragglers', () => {
   });
 });
 
-it('is brought up although the copy of the leader has rotted: that comes from another node first (seed 7222394)', async () => {
+it.each([
+  ['repairs its own damaged copy first (seed 7222394)', true],
+  ['does not stage its own intact copy again', false],
+])('a leader whose straggler update is refused %s', async (_, isDamaged) => {
   const memory = memoryStore();
   const clock = jumpingClock();
   memory.put(keys.epoch, '1');
@@ -169,6 +173,7 @@ it('is brought up although the copy of the leader has rotted: that comes from an
     heartbeatMs,
     selfNodeId: 'n1',
     stragglers: 'update',
+    releases: { inspect: async (_hash) => (isDamaged ? { invalid: 'wrong hash', next: '' } : ({} as never)) },
     membership: { getAllNodes: async () => [nodeOf('n1', left), nodeOf('n2', target)] },
     raft: { leadership: async () => ({ leader: 'n1', epoch: 1 }) },
     clientPool: {
@@ -184,7 +189,7 @@ it('is brought up although the copy of the leader has rotted: that comes from an
     },
     start: async ({ kind }) => {
       if (done.length === 0) {
-        throw new ClusterError('refused', 'preflight refused', { seen: 'release-invalid: version.json is not it' });
+        throw new ClusterError('refused', 'preflight refused', { nodeId: 'n1' });
       }
       done.push(kind ?? '');
     },
@@ -193,5 +198,5 @@ it('is brought up although the copy of the leader has rotted: that comes from an
     await clock.sleep(2 * heartbeatMs);
     await watch.look();
   }
-  expect(done).toEqual([`n1: stage ${target} --from n2`, 'straggler']);
+  expect(done).toEqual(isDamaged ? [`n1: stage ${target} --from n2`, 'straggler'] : []);
 });

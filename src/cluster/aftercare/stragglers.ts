@@ -1,10 +1,8 @@
-/**
- * A node that was away during an update comes back on a release that the cluster has left. It never updates itself and
- * never pulls others back: the leader brings it up, through the same steps and the same trial, as an update of its own.
- */
+/** Updates stragglers. */
 import { asClusterError, type ClusterError, errorMeanings } from '../../errors.ts';
 import type { ClientPool, RollbackView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { LocalReleases } from '../../ports/local-releases.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';
 import type { Raft } from '../../ports/raft.ts';
@@ -18,6 +16,7 @@ export interface StragglerDeps {
   journal: Journal;
   membership: Membership;
   raft: Pick<Raft, 'leadership'>;
+  releases: LocalReleases;
   selfNodeId: string;
   clock: Clock;
   logger: Logger;
@@ -27,27 +26,27 @@ export interface StragglerDeps {
 }
 
 export interface StragglerWatch {
-  /** Called by the leader when no update runs; looks at most once in two heartbeats. */
+  /** The leader calls this when no update is running. It runs at most once in two heartbeats. */
   look(): Promise<void>;
 }
 
-/** One look at a straggler, ms. */
+/** Timeout of a straggler's health check, ms. */
 const lookTimeoutMs = 2_000;
 
-/** So many ended updates are asked whether this straggler was tried before. */
+/** How many past updates are searched for an earlier attempt on a straggler. */
 const lookBack = 20;
 
 export function createStragglerWatch(deps: StragglerDeps): StragglerWatch {
   let lastMs: number | null = null;
   const told = new Map<string, string>();
 
-  /** Once for each node and reason. */
+  /** Logs once for each node and reason. */
   const tell = (nodeId: string, why: string): void => {
-    if (told.get(nodeId) !== why) deps.logger.warn({ nodeId, why }, 'a straggler is not brought up');
+    if (told.get(nodeId) !== why) deps.logger.warn({ nodeId, why }, 'straggler not updated');
     told.set(nodeId, why);
   };
 
-  /** Those that the cluster has left behind, with what each says of itself; one that says nothing keeps nobody waiting. */
+  /** Returns the stragglers with their last rollbacks. One that does not respond is skipped. */
   const lookAtAll = async (history: string[]): Promise<{ nodeId: string; last: RollbackView | null }[]> => {
     const nodes = await deps.membership.getAllNodes();
     const behind = nodes.filter(
@@ -59,7 +58,7 @@ export function createStragglerWatch(deps: StragglerDeps): StragglerWatch {
           const { lastRollback } = await deps.clientPool.getConnection(address, nodeId).healthCheck(lookTimeoutMs);
           return { nodeId, last: lastRollback };
         } catch (thrown) {
-          tell(nodeId, `it cannot be looked at: ${asClusterError(thrown).message}`);
+          tell(nodeId, `health check failed: ${asClusterError(thrown).message}`);
           return null;
         }
       }),
@@ -90,7 +89,7 @@ export function createStragglerWatch(deps: StragglerDeps): StragglerWatch {
   };
 }
 
-/** Why it is not brought up; '': an update of its own has begun. */
+/** Starts an update of the straggler. Returns '' on success, otherwise the reason. */
 async function bringUp(
   deps: StragglerDeps,
   nodeId: string,
@@ -100,7 +99,7 @@ async function bringUp(
   const entry = await deps.journal.quarantine(target);
   if (entry !== null) return `the cluster's release ${target.slice(0, 12)} is quarantined: ${entry.why}`; // P10
   if (await triedBefore(deps, nodeId, last, target))
-    return `it was tried before: \`claudecluster update --only ${nodeId}\``;
+    return `an earlier attempt failed; retry with \`claudecluster update --only ${nodeId}\``;
   try {
     await deps.start({
       buildHash: target,
@@ -112,8 +111,10 @@ async function bringUp(
   } catch (thrown) {
     const error = asClusterError(thrown);
     if (!['refused', 'update-running', 'quarantined'].includes(error.code)) throw error;
-    // Our own copy has rotted, and nobody looks at what does not run: the others have it still, and the next look begins anew.
-    if (error.detail.seen?.startsWith('release-invalid')) {
+    // The leader's copy may be damaged unnoticed, because unused releases are not verified. Repair it for the next
+    // attempt.
+    const isAboutLeader = error.code === 'refused' && error.detail.nodeId === deps.selfNodeId;
+    if (isAboutLeader && 'invalid' in (await deps.releases.inspect(target))) {
       const nodes = await deps.membership.getAllNodes();
       const self = nodes.find((one) => one.nodeId === deps.selfNodeId);
       if (self !== undefined) await createMender(deps).bring(self, nodes, target);
@@ -122,7 +123,7 @@ async function bringUp(
   }
 }
 
-/** Tried once for this release and not brought up: an operator decides, not a loop. */
+/** Whether an update of this node to this release already failed. An operator then decides about a retry. */
 async function triedBefore(
   { journal }: StragglerDeps,
   nodeId: string,
@@ -131,9 +132,9 @@ async function triedBefore(
 ): Promise<boolean> {
   const before = await journal.list(lookBack);
   for (const one of before) {
-    // The others took it and this one went back: one that `maxFailedWorkers` let fail. Its next failure would speak
-    // against the build that the whole cluster runs. After its commit a node goes back for other reasons: the build has
-    // been judged for them by now, or its tree had rotted there and is whole again.
+    // This node rolled back while the others committed, as `maxFailedWorkers` allows. Another failure would quarantine
+    // the release that the whole cluster runs. Rollbacks after a commit do not count: a probation rollback has been
+    // handled by now, and a damaged release can be repaired.
     if (
       last?.release === target &&
       !['probation', 'damaged'].includes(last.cause) &&
@@ -143,7 +144,8 @@ async function triedBefore(
       return true;
     }
     if (one.kind !== 'straggler' || one.target.buildHash !== target || one.outcome === 'committed') continue;
-    // One that this build cannot read may have been about this node: a try too few is mended by hand, a loop is not.
+    // An unreadable record may concern this node. An operator can make up for a skipped attempt, but not for a retry
+    // loop.
     const record = await journal.get(one.id).catch((thrown) => ifUnreadable(asClusterError(thrown)));
     if (record === 'unreadable' || record?.tasks.some((task) => task.nodeId === nodeId)) return true;
   }

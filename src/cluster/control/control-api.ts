@@ -10,12 +10,12 @@ import type { UpdatePlan } from '../update/update-plan.ts';
 import type { ClusterStatus } from './status.ts';
 
 export interface StartRequest {
-  /** buildHash in the leader's store; undefined: what the leader's own `dist` is. */
+  /** A buildHash among the leader's releases. Default: the release that the leader's `dist` points to. */
   buildHash?: string;
-  /** Go only if the plan still has this hash. */
+  /** Start only if the plan still has this hash. */
   planHash?: string;
   options?: AskedOptions;
-  /** For the record: who asks. */
+  /** The caller, for the record. */
   by: string;
 }
 
@@ -25,7 +25,7 @@ export type ControlAction = 'pause' | 'resume' | 'abort' | 'revert';
 export interface UpdateSummary {
   id: string;
   kind: UpdateRecord['kind'];
-  /** Of an update whose record this build cannot read: as it says, or 'unreadable'. */
+  /** If this release cannot read the record: the state as stored, or 'unreadable'. */
   state: UpdateRecord['state'] | 'unreadable';
   outcome: UpdateRecord['outcome'];
   target: { buildHash: string; version: string; gitCommit: string };
@@ -33,7 +33,7 @@ export interface UpdateSummary {
   endedAt: string;
   startedBy: string;
   nodes: number;
-  /** The longest time without a write to the store, where a node probes it; an older build does not say. */
+  /** The longest time without a write to the store. Absent if no node probes it, and in older releases. */
   writeGapMs?: number;
 }
 
@@ -50,17 +50,17 @@ export interface ReleaseRow {
 }
 
 /**
- * What CLI and MCP can ask of a cluster: implemented by src/cluster/control/control.ts on a node and by
- * src/grpc/control-client.ts on the other end of the wire. All methods throw ClusterError.
+ * The cluster's API for the CLI and MCP. src/cluster/control/control.ts implements it on a node, and
+ * src/grpc/control-client.ts on the client. All methods throw ClusterError.
  */
 export interface Control {
   status(): Promise<ClusterStatus>;
   plan(request: StartRequest): Promise<UpdatePlan>;
-  /** Throws 'refused' with the refusals in the message when preflight says no, 'update-running' when one runs. */
+  /** Throws 'refused' with preflight's refusals in the message, or 'update-running'. */
   start(request: StartRequest): Promise<UpdateRecord>;
   /**
-   * Events of the update ('' = the running or last one) after number `after`, then those that follow; ends after the
-   * event of kind 'ended'. Throws 'unavailable' when the node goes away: ask another one, with the last number seen.
+   * Streams the events after number `after`, up to the event of kind 'ended'. An empty id means the running or last
+   * update. Throws 'unavailable' if the node goes offline: continue on another node with the last number seen.
    */
   watch(updateId: string, after: number, signal: AbortSignal): AsyncIterable<UpdateEvent>;
   listUpdates(limit: number): Promise<UpdateSummary[]>;
@@ -69,14 +69,16 @@ export interface Control {
   listReleases(): Promise<ReleaseRow[]>;
   setQuarantine(buildHash: string, quarantined: boolean, by: string, why: string): Promise<void>;
   approveNode(nodeId: string): Promise<void>;
-  /** `by`: who asks, for the record. */
+  /** `by` is the caller, for the record. */
   changeMembers(request: MemberRequest, by: string): Promise<MemberAnswer>;
-  /** What was worth telling, the newest first. */
+  /** Recent notifications, newest first. */
   listNotices(limit: number): Promise<Notice[]>;
-  /** Who is told of what happens. `by`: who asks, for the record. */
+  /** Lists or changes the receivers of notifications. `by` is the caller, for the record. */
   changeNotices(request: NoticeRequest, by: string): Promise<NoticeAnswer>;
-  /** What a voter's page asks with in the name of `opener`; over the wire his certificate says who that is. */
+  /**
+   * Opens a session in which a voter's page acts for `opener`. Over gRPC the client certificate identifies the opener.
+   */
   openSession(request: SessionRequest, opener: Opener): Promise<SessionAnswer>;
-  /** Would the cluster hear who shows that certificate? Builds up to 0.4.0 do not know the question. */
+  /** Whether the cluster would accept this certificate. Releases up to 0.4.0 do not implement it. */
   checkCertificate(request: CertificateCheck): Promise<CertificateVerdict>;
 }

@@ -13,7 +13,7 @@ import type { UpdateRecord } from '../update/record.ts';
 import type { UpdatePlan } from '../update/update-plan.ts';
 import { type ControlDeps, createControl } from './control.ts';
 
-/** A node that does not lead, and a real server in the leader's place; `open` counts the channels to it. */
+/** A follower, with a real server as its leader. `open` holds the channels to that server. */
 async function follower(fixture: Fixture, plan: () => Promise<UpdatePlan>) {
   const server = await fixture.serve({ rights: { ...leading, olderBuilds: true }, control: { plan } });
   const tls = await tlsFor(fixture.ca, 'node', 'n2');
@@ -38,7 +38,7 @@ async function follower(fixture: Fixture, plan: () => Promise<UpdatePlan>) {
   return { control, open, made: () => made };
 }
 
-/** A journal in memory, and what an operator steers by it. */
+/** An in-memory journal with a Control for it. */
 function operated() {
   const memory = memoryStore({ [keys.epoch]: '1' });
   const nothing = () => undefined;
@@ -55,7 +55,7 @@ async function resumed(phases: Parameters<typeof aRecord>[0], requested: UpdateR
 }
 
 describe('revert', () => {
-  it('of an update that has ended says how its nodes go back to what ran before', async () => {
+  it('of a finished update explains how to return to the previous release', async () => {
     const { journal, control } = operated();
     const { id, tasks } = await journal.create(aRecord({ n2: 'committed', n3: 'committed', n1: 'committed' }), 'one');
     await journal.change(id, 1, (now) => finish(now, 'committed', null));
@@ -65,25 +65,25 @@ describe('revert', () => {
       detail: { seen: 'it has ended: committed', next: expect.stringContaining(`claudecluster update ${before}`) },
     });
     const unknown = control.controlUpdate('u-2', 'revert', 'operator/ann', '');
-    await expect(unknown).rejects.toMatchObject({ code: 'not-found', message: 'update u-2 does not run' });
+    await expect(unknown).rejects.toMatchObject({ code: 'not-found', message: 'update u-2 is not running' });
   });
 });
 
 describe('resume', () => {
-  it('of a canary that was updated lets it pass, also where it was paused there', async () => {
+  it('approves an updated canary, even if the update was paused there', async () => {
     const phases = { n2: 'committed', n3: 'staged', n1: 'staged' } as const;
     expect(await resumed(phases, null)).toMatchObject({ requested: null, canaryPassed: true });
     expect(await resumed(phases, 'pause')).toMatchObject({ requested: null, canaryPassed: true });
   });
 
-  it('of a pause before the canary was updated lets nothing pass: the walk still stops after it', async () => {
+  it('before the canary is updated does not approve the canary', async () => {
     const phases = { n2: 'staged', n3: 'staged', n1: 'staged' } as const;
     expect(await resumed(phases, 'pause')).toMatchObject({ requested: null, canaryPassed: false });
   });
 });
 
-describe('an update of which too much was asked', () => {
-  it('takes no further pause, and can be resumed and ended', async () => {
+describe('an update that has reached the event limit', () => {
+  it('cannot be paused again, but can be resumed and aborted', async () => {
     const { journal, control } = operated();
     const paused = aRecord({ n2: 'staged', n1: 'staged' }, { requested: 'pause', lastEvent: 60_000 });
     await journal.create(paused, 'an update');
@@ -97,14 +97,14 @@ describe('an update of which too much was asked', () => {
   });
 });
 
-describe('what only the leader can do', () => {
+describe('a request that only the leader can serve', () => {
   let fixture: Fixture;
   beforeAll(async () => {
     fixture = await createFixture();
   });
   afterAll(() => fixture.close());
 
-  it('a node on an installed host passes on for nobody: it names the leader', async () => {
+  it('is not forwarded on an installed host: the node names the leader', async () => {
     const control = createControl({
       selfNodeId: 'n2',
       raft: { leadership: async () => ({ leader: 'n1', epoch: 3 }) },
@@ -116,7 +116,7 @@ describe('what only the leader can do', () => {
     await expect(control.start({ by: 'operator/ann' })).rejects.toMatchObject(named);
   });
 
-  it('and is passed on to it leaves no channel open, also when it refuses', async () => {
+  it('leaves no channel open after it is forwarded, even if the leader refuses', async () => {
     const refusal = new ClusterError('update-running', 'another update is under way');
     const { control, open, made } = await follower(fixture, () => Promise.reject(refusal));
     for (let asked = 0; asked < 5; asked++) {

@@ -38,11 +38,11 @@ export interface ControlDeps extends LostQuorumDeps {
   updater: RollingUpdater;
   heartbeatMs: number;
   /**
-   * Control of the leader, closed when the one question that it was made for is answered: for clients of builds up to 0.3.0, which
-   * do not go there by themselves. null: there are none here. Goes with those builds.
+   * Connects to the leader to forward one request; the connection is closed afterwards. Only 0.1.0 clients need this,
+   * because they do not contact the leader themselves. null: requests are not forwarded.
    */
   controlAt: ((leader: { nodeId: string; address: string }) => Control & { close(): void }) | null;
-  /** version.json of a release in this node's own store; null: not here. */
+  /** Reads version.json of a release on this node; null if the node does not have it. */
   describeRelease(buildHash: string): Promise<VersionInfo | null>;
   approveMember(nodeId: string): Promise<void>;
   changeMembers(request: MemberRequest, by: string): Promise<MemberAnswer>;
@@ -103,8 +103,8 @@ export function createControl(deps: ControlDeps): Control {
     listReleases: () => listReleases(deps),
     setQuarantine: async (buildHash, quarantined, by, why) => {
       if (!isBuildHash(buildHash)) {
-        const next = '`claudecluster releases list` has the hashes';
-        throw new ClusterError('usage', 'a build is named by its whole hash', {
+        const next = '`claudecluster releases list` shows the hashes';
+        throw new ClusterError('usage', 'the full hash of the release is required', {
           seen: buildHash,
           wanted: '64 hex digits',
           next,
@@ -123,8 +123,7 @@ export function createControl(deps: ControlDeps): Control {
 }
 
 /**
- * An update that has ended takes no wish any more, and a revert of it is the one that makes sense all the same: how its
- * nodes go back is said instead (P8).
+ * A finished update accepts no requests. For a revert, the error explains how to return to the previous release (P8).
  */
 async function revertedLate(journal: Journal, id: string, error: ClusterError): Promise<ClusterError> {
   const ended = error.code === 'not-found' ? await journal.get(id) : null;
@@ -132,19 +131,19 @@ async function revertedLate(journal: Journal, id: string, error: ClusterError): 
   const updated = ended.tasks.filter((task) => task.direction === 'forward' && task.phase === 'committed');
   const [before, ...others] = new Set(updated.map((task) => task.from?.buildHash));
   const release = before !== undefined && others.length === 0 ? before.slice(0, 12) : 'HASH';
-  return new ClusterError('not-found', `update ${id} has ended: only one that runs is reverted`, {
+  return new ClusterError('not-found', `update ${id} has ended: only a running update can be reverted`, {
     seen: `it has ended: ${ended.outcome}`,
-    wanted: 'an update that runs',
-    next: `update to what ran before: \`claudecluster update ${release}\`; \`claudecluster releases list\` shows what the nodes have`,
+    wanted: 'a running update',
+    next: `update to the previous release: \`claudecluster update ${release}\`; \`claudecluster releases list\` shows what the nodes have`,
   });
 }
 
-/** Who lifts a pause before the first node is updated has seen no canary yet, and has let none pass. */
+/** A resume before the first node is updated does not approve the canary, because the operator has not seen it yet. */
 function liftsEarlyPause({ requested, tasks }: UpdateRecord): boolean {
   return requested === 'pause' && !tasks.some((task) => task.phase === 'committed');
 }
 
-/** Here when we lead. Throws 'no-leader', or 'not-leader' with who does. */
+/** Runs `here` on the leader, or forwards with `there`. Throws 'no-leader', or 'not-leader' naming the leader. */
 async function atLeader<T>(
   deps: ControlDeps,
   here: () => Promise<T>,
@@ -154,8 +153,8 @@ async function atLeader<T>(
   if (leader === deps.selfNodeId) return here();
   const info = (await deps.membership.getAllNodes()).find((node) => node.nodeId === leader);
   if (leader === null || info === undefined || info.status === 'offline') {
-    throw new ClusterError('no-leader', 'the cluster has no leader at this moment', {
-      seen: leader === null ? 'nobody holds the lease' : `${leader} is ${info?.status ?? 'unknown'}`,
+    throw new ClusterError('no-leader', 'the cluster has no leader right now', {
+      seen: leader === null ? 'no node holds the leadership lease' : `${leader} is ${info?.status ?? 'unknown'}`,
       wanted: 'a leader',
       next: 'try again in a few seconds: `claudecluster status`',
     });
@@ -171,7 +170,7 @@ async function atLeader<T>(
 }
 
 function notLeader(nodeId: string, leader: { nodeId: string; address: string }): ClusterError {
-  return new ClusterError('not-leader', `${nodeId} does not lead: ${leader.nodeId} does`, {
+  return new ClusterError('not-leader', `${nodeId} is not the leader; the leader is ${leader.nodeId}`, {
     nodeId,
     seen: nodeId,
     wanted: leader.nodeId,

@@ -2,21 +2,24 @@
 import { ClusterError } from '../../errors.ts';
 import type { UpdateRecord } from '../update/record.ts';
 
-/** Lines. One of 1,300 nodes, the most that an update takes, has some 16,000. */
+/**
+ * Limits the events of an update, so that repeated requests cannot fill the store. An update of 1,300 nodes, the
+ * maximum, has about 16,000.
+ */
 const linesMost = 50_000;
 
 /**
- * Throws ClusterError 'refused' for a wish that such an update can do without: another pause, or what is so already. One that
- * is paused can always be resumed, and each can be ended.
+ * Beyond the event limit, throws ClusterError 'refused' for a pause or a request that changes nothing. An update can
+ * always be resumed or ended.
  */
 export function refuseLongStory(
   { id, lastEvent, requested: before }: UpdateRecord,
   wish: UpdateRecord['requested'],
 ): void {
   if (lastEvent < linesMost || (wish !== 'pause' && wish !== before)) return;
-  throw new ClusterError('refused', `too much has been asked of update ${id}`, {
-    seen: `${lastEvent} lines of its story`,
+  throw new ClusterError('refused', `update ${id} has received too many requests`, {
+    seen: `${lastEvent} events`,
     wanted: `at most ${linesMost}`,
-    next: 'let it go on, or end it: `claudecluster updates abort`',
+    next: 'let it continue, or abort it: `claudecluster updates abort`',
   });
 }

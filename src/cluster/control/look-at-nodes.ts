@@ -3,18 +3,18 @@ import pMap from 'p-map';
 import { asClusterError } from '../../errors.ts';
 import type { ClientPool, NodeHealth } from '../../ports/agent.ts';
 
-/** One look at one node, ms: for people, who wait for it. */
+/** Timeout of one health check, ms. It is short because a user is waiting. */
 const lookTimeoutMs = 1_500;
-/** So many are asked at once. */
+/** How many nodes are checked concurrently. */
 const atOnce = 64;
 
 export interface NodeLook {
   health: NodeHealth | null;
-  /** Why there was no answer. */
+  /** Why the health check failed. */
   error: string;
 }
 
-/** By nodeId. Never throws. */
+/** Checks the health of each node, and returns the results by nodeId. Never throws. */
 export async function lookAtNodes(
   clientPool: ClientPool,
   nodes: { nodeId: string; address: string }[],

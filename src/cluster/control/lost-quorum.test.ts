@@ -7,7 +7,7 @@ const asked = new ClusterError('unavailable', 'the store does not answer', {
   seen: '4 DEADLINE_EXCEEDED: Deadline exceeded after 0.005s, Waiting for LB pick',
 });
 
-/** n1, whose store does not answer, among voters that answer so. */
+/** The error of n1, whose store does not respond, given these responses of the other voters. */
 function explained(answers: Record<string, ClusterError | string>): Promise<ClusterError> {
   const clientPool = {
     getConnection: (_: string, nodeId: string) => ({
@@ -34,7 +34,7 @@ it('a voter without a quorum names the voters that do not respond, and says how 
   });
 });
 
-it('voters that respond are no lost quorum, and say themselves what is wrong', async () => {
+it('no lost quorum is reported while enough voters respond, and their own reasons are shown', async () => {
   const { message, detail } = await explained({ n2: refusing, n3: 'etcd does not run: exit code 1' });
   expect([message, detail.silentVoters]).toEqual(['the store does not answer', undefined]);
   expect(detail.seen).toBe('n2: refuses connections\nn3: etcd does not run: exit code 1');

@@ -1,8 +1,10 @@
-/** Why a voter's store does not answer: is the quorum lost, and which voters do not respond? Found out without the store. */
+/**
+ * Explains why a voter's store does not respond: whether the quorum is lost, and which voters are down. Needs no store.
+ */
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { ClientPool } from '../../ports/agent.ts';
 
-/** Whoever asked has waited for the store already, ms. */
+/** Timeout of a health check, ms. It is short because the caller has already waited for the store. */
 const answerMs = 1_000;
 
 interface Voter {
@@ -13,13 +15,13 @@ interface Voter {
 export interface LostQuorumDeps {
   selfNodeId: string;
   clientPool: ClientPool;
-  /** The other voters, as this one saw them last. null: they run no etcd, and their number says nothing about its quorum. */
+  /** The last known other voters. null with external etcd, whose quorum does not depend on the voters. */
   otherVoters: (() => readonly Voter[]) | null;
 }
 
 /**
- * What to report in the place of `error`, with which a read that needs the quorum failed: the voters that do not respond, if the
- * others are too few. Never throws.
+ * Returns the error to report for a read that failed with `error`. If too few voters respond for a quorum, it names the
+ * missing ones. Never throws.
  */
 export async function explainSilence(deps: LostQuorumDeps, error: ClusterError): Promise<ClusterError> {
   const { selfNodeId: nodeId, clientPool, otherVoters } = deps;
@@ -30,7 +32,7 @@ export async function explainSilence(deps: LostQuorumDeps, error: ClusterError):
       return { nodeId: one.nodeId, isSilent: false, seen: healthy ? 'healthy' : reasons.join(', ') };
     } catch (thrown) {
       const { code, message } = asClusterError(thrown);
-      // A refusal is an answer.
+      // A voter that refuses the request is running.
       return { nodeId: one.nodeId, isSilent: code === 'unavailable', seen: message };
     }
   };
@@ -41,7 +43,7 @@ export async function explainSilence(deps: LostQuorumDeps, error: ClusterError):
   const responding = voters - silent.length;
   if (responding >= quorum) {
     const seen = others.map((one) => `${one.nodeId}: ${one.seen}`).join('\n') || error.detail.seen;
-    const next = `try again in a few seconds; if it does not answer then either, log/etcd.log of ${nodeId} says why`;
+    const next = `try again in a few seconds; if it still fails, see log/etcd.log of ${nodeId}`;
     return new ClusterError(error.code, error.message, { ...error.detail, nodeId, ...(seen && { seen }), next }, error);
   }
   const names = silent.map((one) => one.nodeId);
@@ -51,7 +53,7 @@ export async function explainSilence(deps: LostQuorumDeps, error: ClusterError):
     wanted: `${quorum} of ${voters} voters`,
     next: [
       `start claudecluster on ${quorum - responding} of ${names.join(', ')}: the cluster then continues automatically`,
-      `if they are lost for good, as root on ${nodeId}: claudecluster recover --from-survivor`,
+      `if they are permanently lost, run as root on ${nodeId}: claudecluster recover --from-survivor`,
     ].join('\n'),
     silentVoters: names,
   };

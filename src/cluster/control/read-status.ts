@@ -31,9 +31,9 @@ interface StatusDeps {
 export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
   const infosAndLooks = async () => {
     const infos = await deps.membership.getAllNodes();
-    return { infos, looks: await lookAtNodes(deps.clientPool, infos.filter(needsAsking)) };
+    return { infos, checks: await lookAtNodes(deps.clientPool, infos.filter(needsAsking)) };
   };
-  const [{ infos, looks }, peers, term, leadership, update, release, byHand, backup, cas] = await Promise.all([
+  const [{ infos, checks }, peers, term, leadership, update, release, byHand, backup, cas] = await Promise.all([
     infosAndLooks(),
     deps.raft.getPeers(),
     deps.raft.term(),
@@ -49,7 +49,7 @@ export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
   ]);
   const nowMs = Date.parse(deps.clock.wallIso());
   const nodes = infos.map((info): NodeStatusView => {
-    const look = looks.get(info.nodeId);
+    const look = checks.get(info.nodeId);
     const lag = lagOf(info.nodeId, peers);
     const warnings = etcdWarnings(info.nodeId, look?.health?.nextEtcd, peers);
     const known = {
@@ -85,7 +85,7 @@ export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
     nodes,
     ...(update instanceof ClusterError
       ? { update: null, updateProblem: update.toJSON() }
-      : { update: withLiveWait(update, looks.get(leadership.leader ?? '')?.health?.waitsFor) }),
+      : { update: withLiveWait(update, checks.get(leadership.leader ?? '')?.health?.waitsFor) }),
     ...(byHand === null ? {} : { byHand: { nodeId: byHand.nodeId, updateId: byHand.updateId, at: byHand.at } }),
     ...(cas === null ? {} : { cas }),
     ...(backup.last === null && backup.problem === null ? {} : { backup }),
@@ -93,12 +93,12 @@ export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
   };
 }
 
-/** A worker whose own record says that all is well need not be asked: there may be 1,000, and somebody looks every second (P12). */
+/** Skips workers whose record shows them healthy: there may be 1,000, and clients poll every second (P12). */
 function needsAsking({ role, status, healthy, trial }: NodeInfo): boolean {
   return role !== 'worker' || status !== 'active' || healthy !== true || trial !== null;
 }
 
-/** As far as its record tells. */
+/** The status of a node according to its record. */
 function viewOf(info: NodeInfo, nowMs: number): NodeStatusView {
   const { nodeId, role, status, address, release, incarnation, lastSeenMsAgo, via, host, clockAheadMs } = info;
   const known = { nodeId, role, status, address, release, incarnation, lastSeenMsAgo };
@@ -111,7 +111,7 @@ function viewOf(info: NodeInfo, nowMs: number): NodeStatusView {
   return { ...known, ...more, trial: null, healthy: info.healthy === true, reasons: [] };
 }
 
-/** In tenths of a day. */
+/** The expiry of the certificate, rounded down to a tenth of a day. */
 function endOf({ certificate }: NodeInfo, nowMs: number): Pick<NodeStatusView, 'certificate'> {
   if (certificate === undefined) return {};
   const { until, cas } = certificate;
@@ -119,14 +119,14 @@ function endOf({ certificate }: NodeInfo, nowMs: number): Pick<NodeStatusView, '
   return { certificate: { ...word, until, daysLeft: Math.floor((Date.parse(until) - nowMs) / 8_640_000) / 10 } };
 }
 
-/** The numbers of now, which the leader tells: the record has those of a few seconds ago. */
+/** Uses the wait that the leader reports now. The one in the record is a few seconds old. */
 function withLiveWait(update: UpdateRecord | null, wait: LiveWait | undefined): UpdateRecord | null {
   if (update === null || wait?.updateId !== update.id) return update;
   const { updateId: _, ...waiting } = wait;
   return { ...update, waiting };
 }
 
-/** A record that cannot be read hides nothing else: it is shown, with what to do. */
+/** An unreadable update record is shown as a problem, and does not hide the rest of the status. */
 function problemOf(thrown: unknown): ClusterError {
   const error = asClusterError(thrown);
   if (error.code !== 'operator-needed') throw error;

@@ -10,7 +10,7 @@ interface ReleaseRowsDeps {
   journal: Journal;
   membership: Membership;
   clientPool: ClientPool;
-  /** version.json of a release in this node's own store; null: not here. */
+  /** Reads version.json of a release on this node; null if the node does not have it. */
   describeRelease(buildHash: string): Promise<VersionInfo | null>;
 }
 

@@ -1,4 +1,4 @@
-/** `status --json`: one document for CLI, MCP and wire. */
+/** The document of `status --json`, shared by the CLI, MCP and gRPC. Older releases may omit any optional field. */
 import type { ErrorDetail } from '../../errors.ts';
 import type { CaProgress } from '../../members/ca-steps.ts';
 import type { TrialView } from '../../ports/agent.ts';
@@ -16,19 +16,19 @@ export interface NodeStatusView {
   trial: TrialView | null;
   incarnation: string;
   lastSeenMsAgo: number | null;
-  /** nodeId of the voter that hears this worker. Absent: offline, it writes its heartbeats itself, or an older build answers. */
+  /** The voter that relays this worker's heartbeats. Absent if the node is offline or writes them itself. */
   via?: string;
-  /** Versions of its host's package. Absent: offline, no installed host, or an older build answers. */
+  /** Versions of the host's package. Absent if the node is offline or not on an installed host. */
   host?: HostPackage;
-  /** When its certificate ends. Absent: offline, or an older build answers. */
+  /** When its certificate expires. Absent if the node is offline. */
   certificate?: { until: string; daysLeft: number; cas?: string };
-  /** By how much its clock is ahead of the other nodes', ms; negative: behind. Absent: about a minute at most, or an older build. */
+  /** How far its clock is ahead of the other nodes', ms; negative if behind. Absent within about a minute. */
   clockAheadMs?: number;
-  /** Raft entries that the voter is behind the Raft leader. Absent: a worker, offline, or an older build answers. */
+  /** How many entries the voter is behind the Raft leader. Absent for workers and offline nodes. */
   lag?: number;
   healthy: boolean;
   reasons: string[];
-  /** What to mend on its host, although it is healthy. Absent: nothing, or an older build answers. */
+  /** Problems on its host that do not make the node unhealthy. */
   warnings?: string[];
 }
 
@@ -43,19 +43,19 @@ export interface ClusterStatus {
     voters: number;
     healthyVoters: number;
     quorum: number;
-    /** The largest store of a voter, and what it may have at most. Absent: no voter told, or an older build answers. */
+    /** The size of the largest store among the voters, and the quota. Absent if no voter reported a size. */
     store?: { bytes: number; quotaBytes: number };
   };
   nodes: NodeStatusView[];
   /** The running update; null: none. */
   update: UpdateRecord | null;
-  /** The voter that is out of service by hand, under which name and since when. Absent: none, or an older build answers. */
+  /** The voter hold, if any: the voter, the trial or purpose, and when it was acquired. */
   byHand?: { nodeId: string; updateId: string; at: string };
-  /** New CAs that are on their way: `claudecluster ca status`. Absent: none, or an older build answers. */
+  /** The CA rotation in progress, if any: `claudecluster ca status`. */
   cas?: CaProgress;
-  /** What became of the last backup. Absent: there was none yet, or an older build answers. */
+  /** The result of the last backup, if any. */
   backup?: BackupNews;
-  /** An update runs, and the build that answers cannot read its record: why, and what to do. Absent otherwise. */
+  /** Set if the responding node cannot read the record of the running update: the reason, and what to do. */
   updateProblem?: { message: string } & ErrorDetail;
   /** buildHash of the release that the cluster has committed; null before the first update. */
   release: string | null;

@@ -1,9 +1,9 @@
-/** Edge of the wire: the options of an update as somebody sent them. */
+/** Validates the update options that a client sent. */
 import { z } from 'zod';
 import { ClusterError } from '../../errors.ts';
 import { type AskedOptions, isShare } from '../update/options.ts';
 
-/** Known names, numbers that can be meant. */
+/** Accepts only known names and plausible values. */
 const schema = z
   .strictObject({
     healthTimeoutMs: z.int().positive(),
@@ -34,7 +34,7 @@ const schema = z
   .partial();
 
 /**
- * Those that were given; whoever leads has the defaults of the others.
+ * Returns only the given options. The leader fills in the defaults.
  * @throws ClusterError 'usage' that names the option
  */
 export function parseUpdateOptions(given: unknown): AskedOptions {
@@ -42,7 +42,7 @@ export function parseUpdateOptions(given: unknown): AskedOptions {
   if (!result.success) {
     const issue = result.error.issues[0];
     const seen = `${issue?.path.join('.') || 'options'}: ${issue?.message ?? ''}`;
-    throw new ClusterError('usage', 'the options of the update are not usable', {
+    throw new ClusterError('usage', 'invalid update options', {
       seen,
       wanted: Object.keys(schema.shape).join(', '),
       next: 'see `claudecluster update --help`',
@@ -51,6 +51,6 @@ export function parseUpdateOptions(given: unknown): AskedOptions {
   const options: AskedOptions = Object.fromEntries(
     Object.entries(result.data).filter(([, value]) => value !== undefined),
   );
-  // A time for the canary without a canary would update all nodes at once.
+  // Without `canary`, `canaryMs` would be ignored and all nodes would be updated.
   return (options.canaryMs ?? 0) > 0 ? { ...options, canary: true } : options;
 }

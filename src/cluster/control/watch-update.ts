@@ -7,7 +7,7 @@ import type { Journal } from '../journal/journal.ts';
 import type { UpdateEvent } from '../update/event.ts';
 import { isEnded, type UpdateRecord } from '../update/record.ts';
 
-/** A watch reads again after this long even without a hint, ms. */
+/** A watch polls at this interval even if the store reports no change, ms. */
 const rereadMs = 1_000;
 
 export interface WatchDeps {
@@ -21,7 +21,7 @@ export async function resolveId(journal: Journal, updateId: string): Promise<str
   if (updateId !== '') return updateId;
   const id = (await journal.current())?.id ?? (await journal.list(1))[0]?.id;
   if (id === undefined)
-    throw new ClusterError('not-found', 'there was no update yet', { next: '`claudecluster update`' });
+    throw new ClusterError('not-found', 'no update has run yet', { next: '`claudecluster update`' });
   return id;
 }
 
@@ -49,13 +49,13 @@ export async function* watchUpdate(
     let last = after;
     while (!signal.aborted) {
       hint = new AbortController();
-      // Watches are hints: what was written is read again.
+      // A watch is only a hint, so the events are read from the store.
       for (const event of await journal.events(id, last)) {
         yield event;
         last = event.number;
         if (event.kind === 'ended') return;
       }
-      // Events may have been pruned, or the last one seen before: the record says whether more will come.
+      // The final event may have been pruned or seen earlier. The record shows whether more will come.
       const record = await journal.get(id);
       if (record === null || (isEnded(record) && last >= record.lastEvent)) return;
       await clock.sleep(rereadMs, hint.signal);

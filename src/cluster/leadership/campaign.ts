@@ -10,15 +10,15 @@ export interface CampaignOptions {
   nodeId: string;
   /** The node's one lease (heartbeat.lease). */
   lease(): Lease | null;
-  /** May this node lead now? Healthy, not draining, not on its way out. Default: yes. */
+  /** Whether this node may become the leader now: it is healthy, not draining and not shutting down. Default: true. */
   mayCampaign?(): boolean | Promise<boolean>;
-  /** nodeId of the Raft leader, null for unknown: another node lets that one campaign first. Default: unknown. */
+  /** nodeId of the Raft leader, which campaigns first; null if unknown. Default: unknown. */
   raftLeader?(): Promise<string | null>;
-  /** How long it lets it, ms. Default 500. */
+  /** The head start of the Raft leader's node, ms. Default 500. */
   yieldMs?: number;
 }
 
-/** Is there a leadership to take? A key that an earlier run of this very node left is ours to replace. */
+/** Whether the leadership is vacant. A node may replace a key that its own previous process left. */
 export function isFree(seen: Seen, { nodeId, lease }: Pick<CampaignOptions, 'nodeId' | 'lease'>): boolean {
   return (
     seen.leaderKv === null ||
@@ -29,38 +29,34 @@ export function isFree(seen: Seen, { nodeId, lease }: Pick<CampaignOptions, 'nod
 
 export async function campaign(
   options: CampaignOptions,
-  standing: Standing,
+  state: Standing,
   first: Seen,
   stopping: AbortSignal,
 ): Promise<void> {
   const { store, clock, nodeId, yieldMs = 500 } = options;
-  if (standing.resigned() || !options.lease() || !((await options.mayCampaign?.()) ?? true)) return;
+  if (state.resigned() || !options.lease() || !((await options.mayCampaign?.()) ?? true)) return;
   const raftLeader = (await options.raftLeader?.().catch(() => null)) ?? null;
   let seen = first;
   if (raftLeader !== null && raftLeader !== nodeId) {
     await clock.sleep(yieldMs, stopping);
     seen = await readLeader(store);
-    if (!isFree(seen, options)) return standing.note(seen);
+    if (!isFree(seen, options)) return state.note(seen);
   }
   if (stopping.aborted) return;
-  await takeOver(options, standing, seen);
+  await takeOver(options, state, seen);
 }
 
-/** False: nothing changed, or this node may not lead now. */
-export async function takeFrom(options: CampaignOptions, standing: Standing, leader: string): Promise<boolean> {
+/** Takes the leadership from `leader`. Returns false if nothing changed, or this node may not lead now. */
+export async function takeFrom(options: CampaignOptions, state: Standing, leader: string): Promise<boolean> {
   const seen = await readLeader(options.store);
   if (seen.leader?.node !== leader || !((await options.mayCampaign?.()) ?? true)) return false;
-  return takeOver(options, standing, seen);
+  return takeOver(options, state, seen);
 }
 
-async function takeOver(
-  { store, nodeId, ...options }: CampaignOptions,
-  standing: Standing,
-  seen: Seen,
-): Promise<boolean> {
+async function takeOver({ store, nodeId, ...options }: CampaignOptions, state: Standing, seen: Seen): Promise<boolean> {
   const lease = options.lease();
-  if (!lease || standing.resigned()) return false;
+  if (!lease || state.resigned()) return false;
   const done = await store.txn(change(seen), take(nodeId, seen.epoch + 1, lease.id));
-  standing.note(await readLeader(store));
+  state.note(await readLeader(store));
   return done > 0;
 }

@@ -12,48 +12,53 @@ export interface HandOverDeps {
   store: Store;
   logger: Logger;
   nodeId: string;
-  standing: Standing;
-  /** Who leads is read again now. */
+  state: Standing;
+  /** Triggers an immediate read of the leader key. */
   readAgain(): void;
 }
 
-/** False: nothing changed. */
+/** Passes the leadership to another node and raises the epoch, in one transaction. Returns false if nothing changed. */
 export async function handOver(deps: HandOverDeps, toNodeId: string): Promise<boolean> {
-  const { store, logger, nodeId, standing } = deps;
-  const held = standing.term();
-  if (!held || !standing.isLeader() || toNodeId === nodeId) return false;
+  const { store, logger, nodeId, state } = deps;
+  const held = state.term();
+  if (!held || !state.isLeader() || toNodeId === nodeId) return false;
   const target = await store.get(keys.node(toNodeId));
   const record = target && parseAs(target.value, nodeRecordSchema);
   if (!record || 'problem' in record || record.value.status !== 'active') return false;
-  // The record is on the target's lease; what it says of the lease must be what the store says.
+  // The record must name the lease that it is stored on.
   if (record.value.leaseId !== target.leaseId) return false;
   const seen = await readLeader(store);
   if (seen.leaderKv?.modRevision !== held.modRevision) {
-    standing.note(seen);
+    state.note(seen);
     return false;
   }
-  // From here on we no longer act: an answer that is lost must not leave two who think that they lead (P6).
-  standing.drop();
+  // Stop acting as the leader first: a lost response must not leave two nodes that act as leaders (P6).
+  state.drop();
   const epoch = held.epoch + 1;
   try {
     const done = await store.txn(change(seen), take(toNodeId, epoch, record.value.leaseId));
-    standing.note(await readLeader(store));
+    state.note(await readLeader(store));
     return done > 0;
   } catch (thrown) {
     const error = asClusterError(thrown);
-    logger.warn({ nodeId, toNodeId, error: error.message, ...error.detail }, 'handover not answered');
+    logger.warn(
+      { nodeId, toNodeId, error: error.message, ...error.detail },
+      'no response to the leadership handover, checking its result',
+    );
     return settle(deps, held, toNodeId, epoch);
   }
 }
 
-/** A transaction without an answer may still come: ours is put again, which makes it fail for good, or shows that it came. */
+/**
+ * An unanswered transaction may still be applied. Rewriting our key either prevents that, or shows that it was applied.
+ */
 async function settle(deps: HandOverDeps, held: Term, toNodeId: string, epoch: number): Promise<boolean> {
-  const { store, nodeId, standing } = deps;
+  const { store, nodeId, state } = deps;
   const mine: Op[] = [{ put: keys.leader, value: leaderValue(nodeId, held.epoch), leaseId: held.lease.id }];
   await store.txn([{ key: keys.leader, modRevision: held.modRevision }], mine).catch(() => undefined);
   try {
     const seen = await readLeader(store);
-    standing.note(seen);
+    state.note(seen);
     return seen.leader?.node === toNodeId && seen.leader.epoch === epoch;
   } catch {
     deps.readAgain(); // As soon as it can be read.

@@ -1,4 +1,4 @@
-/** Keeps the Raft leader on the node that leads the cluster, while no update has a say in where it is. */
+/** Keeps the Raft leader on the leader's node, except while an update decides where it runs. */
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
@@ -9,13 +9,13 @@ export interface RaftLeaderKeeperOptions {
   clock: Clock;
   logger: Logger;
   nodeId: string;
-  /** False while an update decides itself where the Raft leader is to be, or this node runs no healthy voter. */
+  /** False while an update controls the Raft leader, or while this node is not a healthy voter. */
   mayMoveRaftLeader(): boolean | Promise<boolean>;
   /** At most one move in this time, ms. Default 10,000. */
   everyMs?: number;
 }
 
-/** Keeps the Raft leader on the node that leads: its writes then take one hop less. Returns what stops it. */
+/** Keeps the Raft leader on the leader's node, which saves each write one hop. Returns a function that stops it. */
 export function keepRaftLeaderHere(options: RaftLeaderKeeperOptions): () => Promise<void> {
   const { raft, clock, logger, nodeId, everyMs = 10_000 } = options;
   const stopping = new AbortController();
@@ -27,7 +27,7 @@ export function keepRaftLeaderHere(options: RaftLeaderKeeperOptions): () => Prom
       try {
         const leader = await raft.raftLeader();
         if (leader === null || leader === nodeId || !(await options.mayMoveRaftLeader())) continue;
-        logger.info({ nodeId, from: leader }, 'taking the Raft leader to the node that leads');
+        logger.info({ nodeId, from: leader }, "moving the Raft leader to the leader's node");
         await raft.moveRaftLeader(nodeId);
       } catch (thrown) {
         logger.debug({ nodeId, error: asClusterError(thrown).message }, 'Raft leader not moved');

@@ -22,7 +22,9 @@ export async function readLeader(store: Store): Promise<Seen> {
   return { leader, leaderKv, epoch, epochRevision: epochKv?.modRevision ?? 0 };
 }
 
-/** The same by one read, as long as that leadership lasts: both keys change in one transaction. Throws ClusterError 'unavailable'. */
+/**
+ * Needs only one read while the leader is unchanged, as both keys change together. Throws ClusterError 'unavailable'.
+ */
 export async function readLeaderAgain(store: Store, before: Seen | null): Promise<Seen> {
   const last = before?.leaderKv?.modRevision;
   if (before === null || last === undefined) return readLeader(store);
@@ -42,7 +44,7 @@ export function parseEpoch(kv: KeyValue | null): number {
 export const leaderValue = (node: string, epoch: number): string =>
   JSON.stringify({ node, epoch } satisfies LeaderRecord);
 
-/** Nothing about the leadership changed since it was read. */
+/** Comparisons that hold if neither key has changed since it was read. */
 export function change(seen: Seen): Compare[] {
   return [
     { key: keys.leader, modRevision: seen.leaderKv?.modRevision ?? 0 },
@@ -50,7 +52,7 @@ export function change(seen: Seen): Compare[] {
   ];
 }
 
-/** `node` leads from now on, under `epoch`, for as long as that lease lives. */
+/** Operations that make `node` the leader with `epoch`, for the lifetime of the lease. */
 export function take(node: string, epoch: number, leaseId: string): Op[] {
   return [
     { put: keys.leader, value: leaderValue(node, epoch), leaseId },

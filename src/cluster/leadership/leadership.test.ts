@@ -8,7 +8,7 @@ import { createLeadership, type LeadershipHandle } from './leadership.ts';
 
 const logger = { debug: () => undefined, info: () => undefined, warn: () => undefined } as unknown as Logger;
 
-/** A store in memory; `answer` decides what becomes of a transaction. */
+/** An in-memory store. `answer` decides what happens to the next transaction. */
 function memoryStore() {
   const held = new Map<string, KeyValue>();
   let revision = 0;
@@ -73,7 +73,7 @@ describe('leadership', () => {
     return { ...memory, state, leadership };
   }
 
-  it('ends at the very moment when the lease cannot be relied on, without any event (P6)', async () => {
+  it('ends as soon as the lease may have expired, without waiting for an event (P6)', async () => {
     const { leadership, state } = await lead();
     expect(leadership.epoch()).toBe(1);
     state.alive = false; // A process that was frozen wakes up: no timer has fired yet.
@@ -91,7 +91,7 @@ describe('leadership', () => {
     expect(held.has(keys.leader)).toBe(false);
   });
 
-  it('knows that a handover came when its answer was lost', async () => {
+  it('detects a successful handover whose response was lost', async () => {
     const { leadership, fault } = await lead();
     fault.answer = 'lost';
     expect(await leadership.handOver('n2')).toBe(true);
@@ -99,7 +99,7 @@ describe('leadership', () => {
     expect(await leadership.leadership()).toEqual({ leader: 'n2', epoch: 2 });
   });
 
-  it('goes on leading when a handover did not come, and makes sure that it cannot come later', async () => {
+  it('continues after a failed handover, and prevents it from being applied later', async () => {
     const { leadership, fault, held } = await lead();
     const before = held.get(keys.leader)?.modRevision;
     fault.answer = 'never sent';
@@ -109,7 +109,7 @@ describe('leadership', () => {
     expect(held.get(keys.leader)?.modRevision).not.toBe(before);
   });
 
-  it('that was stepped down from is not taken up again by reading the key that is still there, which is given back later', async () => {
+  it('is not regained from a leftover key after stepping down, and the key is removed later', async () => {
     const may = { campaign: true };
     const { leadership, fault, held } = await lead(() => may.campaign);
     may.campaign = false;
@@ -124,7 +124,7 @@ describe('leadership', () => {
     expect(leadership.epoch()).toBe(2);
   });
 
-  it('never takes an epoch that was there before, also when the epoch key is behind', async () => {
+  it('never reuses an epoch, even if the epoch key is behind', async () => {
     const { leadership, put, held } = await lead(() => true);
     put(keys.leader, JSON.stringify({ node: 'n3', epoch: 41 }), 'c3');
     await expect.poll(() => leadership.view().leader).toBe('n3');

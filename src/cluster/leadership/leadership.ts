@@ -17,10 +17,10 @@ import { parseEpoch, parseLeader, readLeaderAgain, type Seen } from './leader-ke
 import { createStanding, type LeadershipView } from './standing.ts';
 
 export interface LeadershipOptions extends CampaignOptions {
-  /** Own member first, the others behind it. */
+  /** Uses the node's own etcd member first, then the others. */
   store: Store;
   logger: Logger;
-  /** News of the lease. */
+  /** Subscribes to changes of the lease. */
   onLease(listener: () => void): () => void;
   /** The leader key is read again at least this often, ms; a watch makes it sooner. Default 2,000. */
   pollMs?: number;
@@ -28,49 +28,49 @@ export interface LeadershipOptions extends CampaignOptions {
 
 export interface LeadershipHandle {
   start(): void;
-  /** False from the moment when the lease cannot be relied on any more, asked of the clock at this very call. */
+  /** False as soon as the lease may have expired. Checks the clock on every call. */
   isLeader(): boolean;
-  /** Epoch under which this node leads; 0: it does not. */
+  /** The epoch of this node's leadership; 0 if it is not the leader. */
   epoch(): number;
-  /** What a write needs to hold only while this very leadership lasts; null: we do not lead. */
+  /** A comparison that lets a write succeed only during this leadership; null if this node is not the leader. */
   fence(): Compare | null;
-  /** What was last seen, without asking. */
+  /** The last known state, without reading the store. */
   view(): LeadershipView;
   onChange(listener: (view: LeadershipView) => void): () => void;
   /** Linearizable. Throws ClusterError 'unavailable'. */
   leadership(): Promise<Leadership>;
-  /** One transaction; its epoch is ours plus one. False: nothing changed. */
+  /** Passes the leadership on and raises the epoch by one, in one transaction. Returns false if nothing changed. */
   handOver(toNodeId: string): Promise<boolean>;
-  /** Takes the leadership from that node, which has it and should not. False: nothing changed. */
+  /** Takes the leadership from a leader that should not have it. Returns false if nothing changed. */
   takeFrom(leader: string): Promise<boolean>;
-  /** Gives the leadership up, if it is ours; the next candidate need not wait for the lease. */
+  /** Gives up the leadership permanently, so that the next candidate need not wait for the lease to expire. */
   resign(): Promise<void>;
-  /** The same, and not for good: it campaigns again once `mayCampaign` lets it. */
+  /** Gives up the leadership, and campaigns again once `mayCampaign` allows it. */
   stepDown(): Promise<void>;
   stop(): Promise<void>;
 }
 
 export function createLeadership(options: LeadershipOptions): LeadershipHandle {
   const { store, clock, logger, nodeId, pollMs = 2_000 } = options;
-  const standing = createStanding(options);
+  const state = createStanding(options);
   const stopping = new AbortController();
   let wake = new AbortController();
   let running: Promise<void> = Promise.resolve();
   let unsubscribe = (): void => undefined;
-  const handOverDeps = { store, logger, nodeId, standing, readAgain: () => wake.abort() };
+  const handOverDeps = { store, logger, nodeId, state, readAgain: () => wake.abort() };
 
   const giveBack = async (modRevision: number): Promise<void> => {
     await store.txn([{ key: keys.leader, modRevision }], [{ remove: keys.leader }]);
   };
 
-  /** The leadership as it was read last; null: to be read whole. */
+  /** The keys as last read; null if both must be read again. */
   let last: Seen | null = null;
   const step = async (): Promise<void> => {
     const seen = await readLeaderAgain(store, last);
     last = isFree(seen, options) ? null : seen;
-    standing.note(seen);
-    if (standing.givenUp(seen)) return giveBack(seen.leaderKv?.modRevision ?? 0);
-    if (last === null) await campaign(options, standing, seen, stopping.signal);
+    state.note(seen);
+    if (state.givenUp(seen)) return giveBack(seen.leaderKv?.modRevision ?? 0);
+    if (last === null) await campaign(options, state, seen, stopping.signal);
   };
 
   const run = async (): Promise<void> => {
@@ -81,40 +81,40 @@ export function createLeadership(options: LeadershipOptions): LeadershipHandle {
         watch ??= await store.watch(keys.leader, () => wake.abort());
         await step();
       } catch (thrown) {
-        // The term is not dropped: the lease tells how long we may rely on it without the store.
-        logger.debug({ nodeId, error: asClusterError(thrown).message }, 'leadership not read');
+        // Keep the term: the lease determines how long it stays valid without the store.
+        logger.debug({ nodeId, error: asClusterError(thrown).message }, 'cannot read the leader key, will retry');
       }
-      standing.tell();
+      state.notifyListeners();
       await withSignals([wake.signal, stopping.signal], (signal) => clock.sleep(pollMs, signal));
     }
     await watch?.close();
   };
 
   const stepDown = async (): Promise<void> => {
-    const held = standing.giveUp();
-    standing.tell();
-    // What cannot be given back now is given back at the next look at the key, or ends with the lease.
+    const held = state.giveUp();
+    state.notifyListeners();
+    // If the key cannot be removed now, the next poll removes it, or it expires with the lease.
     if (held) await giveBack(held.modRevision).catch(() => undefined);
   };
 
   return {
     start() {
       unsubscribe = options.onLease(() => {
-        standing.tell();
+        state.notifyListeners();
         wake.abort();
       });
       running = run();
     },
-    isLeader: standing.isLeader,
-    epoch: standing.epoch,
-    fence: standing.fence,
-    view: standing.view,
-    onChange: standing.onChange,
+    isLeader: state.isLeader,
+    epoch: state.epoch,
+    fence: state.fence,
+    view: state.view,
+    onChange: state.onChange,
     leadership: () => readLeadership(store),
     handOver: (toNodeId) => handOver(handOverDeps, toNodeId),
-    takeFrom: (leader) => takeFrom(options, standing, leader),
+    takeFrom: (leader) => takeFrom(options, state, leader),
     async resign() {
-      standing.resign();
+      state.resign();
       await stepDown();
     },
     stepDown,
@@ -126,7 +126,7 @@ export function createLeadership(options: LeadershipOptions): LeadershipHandle {
   };
 }
 
-/** One read where somebody leads: the record has the epoch in it, for both are written in one transaction. */
+/** Needs only one read if there is a leader, because its record includes the epoch. */
 async function readLeadership(store: Store): Promise<Leadership> {
   const leader = parseLeader(await store.get(keys.leader));
   if (leader !== null) return { leader: leader.node, epoch: leader.epoch };

@@ -9,7 +9,7 @@ import type { Compare, Lease } from '../../ports/store.ts';
 import type { Seen } from './leader-keys.ts';
 
 export interface LeadershipView extends Leadership {
-  /** This node leads, as far as it knows. */
+  /** This node is the leader, as far as it knows. */
   isLeader: boolean;
 }
 
@@ -21,27 +21,27 @@ export interface Term {
 }
 
 export interface Standing {
-  /** False from the moment when the lease cannot be relied on any more, asked of the clock at this very call. */
+  /** False as soon as the lease may have expired. Checks the clock on every call. */
   isLeader(): boolean;
-  /** Epoch under which this node leads; 0: it does not. */
+  /** The epoch of this node's leadership; 0 if it is not the leader. */
   epoch(): number;
   fence(): Compare | null;
   view(): LeadershipView;
-  /** What was held when the store was last read: whether it still counts, `isLeader` says. */
+  /** The term held at the last read of the store. `isLeader` shows whether it is still valid. */
   term(): Term | null;
-  /** From here on this node does not act as the leader any more. Returns what it held. */
+  /** Stops acting as the leader, and returns the term that was held. */
   drop(): Term | null;
-  /** The same, and reading that key again gives it no term again: another one has to be won. */
+  /** Like `drop`, but reading the same key again does not restore the term. */
   giveUp(): Term | null;
-  /** Is it the key that was given up, and is still there? */
+  /** Whether the store still has the key that was given up. */
   givenUp(seen: Seen): boolean;
-  /** The same for good: what is read later gives it no term. */
+  /** Gives up the leadership permanently: no later read grants a term. */
   resign(): void;
   resigned(): boolean;
-  /** Takes what was read as the present state of things. */
+  /** Updates the state from the keys that were read. */
   note(seen: Seen): void;
-  /** To whoever listens, if the view has changed. */
-  tell(): void;
+  /** Notifies the listeners if the view has changed. */
+  notifyListeners(): void;
   onChange(listener: (view: LeadershipView) => void): () => void;
 }
 
@@ -64,16 +64,16 @@ export function createStanding({ nodeId, logger, lease: ownLease }: StandingOpti
   const isLeader = (): boolean => term?.lease.alive() ?? false;
   const view = (): LeadershipView => {
     const leads = isLeader();
-    // Our own leadership that we lost is nobody's until somebody is seen to lead.
+    // After this node loses the leadership, it reports no leader until it sees a new one.
     const leader = lastSeen.leader === nodeId && !leads ? null : lastSeen.leader;
     return { leader, epoch: lastSeen.epoch, isLeader: leads };
   };
-  const tell = (): void => {
+  const notifyListeners = (): void => {
     const now = view();
     const words = JSON.stringify(now);
     if (words === told) return;
     told = words;
-    logger.info({ nodeId, ...now }, now.isLeader ? 'this node leads' : `leader: ${now.leader ?? 'none'}`);
+    logger.info({ nodeId, ...now }, now.isLeader ? 'this node is the leader' : `leader: ${now.leader ?? 'none'}`);
     for (const listener of listeners) listener(now);
   };
 
@@ -108,9 +108,9 @@ export function createStanding({ nodeId, logger, lease: ownLease }: StandingOpti
         ours && !resigned && !givenUp(seen)
           ? { epoch: seen.epoch, modRevision: seen.leaderKv?.modRevision ?? 0, lease }
           : null;
-      tell();
+      notifyListeners();
     },
-    tell,
+    notifyListeners,
     onChange(listener) {
       listeners.add(listener);
       return () => listeners.delete(listener);

@@ -21,7 +21,7 @@ const record = (max: number): string =>
 
 const agreed = { [keys.protocol]: JSON.stringify({ protocol: 2 }) };
 
-/** What n2, which speaks 2, does about the leader n1, whose record is another one at each look; null: there is none. */
+/** Counts the takeovers by n2, which speaks protocol 2. `records` has the leader's record at each poll; null: none. */
 async function lookAt(records: (string | null)[], start = agreed): Promise<number> {
   const stop = new AbortController();
   const { store, held } = memoryStore(start);
@@ -47,16 +47,16 @@ async function lookAt(records: (string | null)[], start = agreed): Promise<numbe
   return taken;
 }
 
-it('a leader of an older build is taken over from, also when its record came late', async () => {
+it('a leader that lacks the agreed protocol is replaced, even if its record appears late', async () => {
   expect(await lookAt([record(1)])).toBe(1);
   expect(await lookAt([null, null, record(1)])).toBe(1);
 });
 
-it('nor can it lead an update that began in a form which it does not know', async () => {
+it('a leader that lacks the protocol of the running update is replaced', async () => {
   expect(await lookAt([record(1)], { [keys.update]: JSON.stringify({ v: 2, protocol: 2 }) })).toBe(1);
   expect(await lookAt([record(1)], { [keys.update]: JSON.stringify({ v: 1 }) })).toBe(0);
 });
 
-it('one that speaks what was agreed on leads on, and is looked at once', async () => {
+it('a leader that speaks the agreed protocol stays, and is checked only once', async () => {
   expect(await lookAt([record(2), record(1)])).toBe(0);
 });

@@ -1,7 +1,7 @@
 /**
- * A leader whose build does not speak the protocol that the cluster has agreed on, or that the running update is in, reads some of what the others write as
- * nonsense, and would stand before an update that it cannot lead. A voter that does speak it takes the leadership over (P11).
- * A build of before comes back that way: from a power cut on probation, or a backup.
+ * Replaces a leader whose release lacks the agreed protocol, or the protocol of the running update (P11). Such a leader
+ * would misread records and could not continue the update, so a voter that speaks the protocol takes over. An older
+ * release can return after a power failure during probation, or from a backup.
  */
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
@@ -22,14 +22,14 @@ export interface SupersedeDeps {
   nodeId: string;
   /** The highest protocol that this build speaks. */
   protocol: number;
-  /** Between two looks, ms: the cluster's membership heartbeat. */
+  /** The cluster's membership heartbeat, ms. The leader is checked every two heartbeats. */
   heartbeatMs: number;
 }
 
-/** Looks until `signal` aborts. Never rejects. */
+/** Checks each new leader until `signal` aborts. Never rejects. */
 export async function supersedeOlderLeader(deps: SupersedeDeps, signal: AbortSignal): Promise<void> {
   const { clock, heartbeatMs, logger, nodeId, leadership } = deps;
-  /** A leadership that needs no further look: another build of it would be another leadership. */
+  /** The leader and epoch that passed the check. A leader cannot change its release within one epoch. */
   let settled = '';
   while (!signal.aborted) {
     await clock.sleep(2 * heartbeatMs, signal);
@@ -39,17 +39,20 @@ export async function supersedeOlderLeader(deps: SupersedeDeps, signal: AbortSig
       const build = await buildOf(deps, leads);
       if (build === 'fits') settled = `${leads} ${epoch}`;
       if (build === 'older' && (await leadership.takeFrom(leads))) {
-        logger.warn({ nodeId, from: leads }, 'the leader runs an older build than the cluster needs: taken over');
+        logger.warn(
+          { nodeId, from: leads },
+          'took over the leadership: the previous leader runs a release that is too old for this cluster',
+        );
       }
     } catch (thrown) {
-      logger.debug({ nodeId, error: asClusterError(thrown).message }, 'the build of the leader: not known now');
+      logger.debug({ nodeId, error: asClusterError(thrown).message }, "cannot check the leader's release, will retry");
     }
   }
 }
 
 /**
- * Does that leader speak what was agreed on? Asked of its own record in the store: what is known here of the members may still be
- * of the process before, and of the build that this one ran.
+ * Checks whether the leader speaks the required protocol. It reads the leader's record from the store, because the
+ * cached membership may still describe the previous process and its release.
  */
 async function buildOf(
   { store, nodeId, protocol }: SupersedeDeps,
@@ -65,7 +68,7 @@ async function buildOf(
   return speaks < needed && needed <= protocol ? 'older' : 'fits';
 }
 
-/** An update may begin in a new form before the cluster has agreed on it for everything else. 0: none runs, or it says nothing. */
+/** An update can use a protocol before the cluster has agreed on it. Returns 0 if no running update names one. */
 async function protocolOfUpdate(store: SupersedeDeps['store']): Promise<number> {
   const kv = await store.get(keys.update);
   const parsed = kv === null ? null : parseAs(kv.value, z.looseObject({ protocol: z.int() }));

@@ -1,15 +1,15 @@
-/** A store in memory for unit tests: compare-and-swap as etcd has it, and a hook before every read. */
+/** An in-memory store for unit tests, with etcd's compare-and-swap and a hook before every read. */
 import type { Compare, KeyValue, Op, Store } from '../../ports/store.ts';
 
 export interface MemoryStore {
   store: Store;
-  /** What it holds now, by key. */
+  /** The current values, by key. */
   held: Record<string, string>;
-  /** At once, as somebody else would. */
+  /** Writes synchronously, to simulate another node. */
   put(key: string, value: string): void;
 }
 
-/** `before` is called with each read, and each transaction (its first key), before it is done; what it throws is the answer. */
+/** `before` runs before each read and each transaction (with its first key). If it throws, the call fails. */
 export function memoryStore(
   start: Record<string, string> = {},
   before: (call: 'get' | 'list' | 'txn', key: string) => void = () => undefined,

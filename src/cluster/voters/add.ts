@@ -16,9 +16,9 @@ export interface AdditionDeps {
 }
 
 /**
- * Into the group and among the members' names, or neither: the leader sees to what is left in the middle (finish.ts). Returns the
- * members that were there before. Throws ClusterError 'refused', 'update-running', 'quorum-unsafe', 'unavailable', and what
- * `register` throws.
+ * Adds the node to the Raft group and registers it, or does neither. The leader cleans up after an interruption
+ * (finish.ts). Returns the previous members.
+ * @throws ClusterError 'refused', 'update-running', 'quorum-unsafe', 'unavailable', and what `register` throws
  */
 export async function joinAsLearner(
   deps: AdditionDeps & { store: Store },
@@ -30,7 +30,7 @@ export async function joinAsLearner(
     try {
       await register();
     } catch (thrown) {
-      // A token that has ended meanwhile. Whoever cannot be reached leaves it to the leader, as the place stays held then.
+      // For example, the token has expired. If the store is unavailable, the hold stays and the leader cleans up.
       if (asClusterError(thrown).code !== 'unavailable') await takeBack(deps, peer);
       throw thrown;
     }
@@ -44,22 +44,22 @@ async function takeBack({ admin, clock }: AdditionDeps, peer: string): Promise<v
 }
 
 /**
- * Returns the members that were there before.
- * @param peer HOST:PORT where the others reach its member
- * Throws ClusterError 'refused' or 'unavailable'; then the same again ends it.
+ * Returns the previous members.
+ * @param peer HOST:PORT at which the other members reach the new one
+ * @throws ClusterError 'refused' or 'unavailable'; the call is safe to repeat
  */
 async function addLearner({ admin, clock }: AdditionDeps, nodeId: string, peer: string): Promise<RaftMember[]> {
   const members = await admin.members();
-  // Its own, of a try whose answer it never heard, is in nobody's way.
+  // The node's own learner, left by an attempt whose response was lost, does not block the join.
   const left = members.find((one) => peerAddressOf(one) === peer);
   const before = members.filter((one) => one !== left);
   await refuseNow(admin, nodeId, before);
   if (left?.kind === 'voter') {
-    throw new ClusterError('refused', `a voter is at ${peer} already`, {
+    throw new ClusterError('refused', `another voter already uses ${peer}`, {
       nodeId,
       seen: left.name || left.memberId,
-      wanted: 'an address of its own',
-      next: `where that one is gone: claudecluster nodes remove ${left.name || left.memberId} --dead`,
+      wanted: 'an unused address',
+      next: `if that voter is permanently lost: claudecluster nodes remove ${left.name || left.memberId} --dead`,
     });
   }
   if (left !== undefined) await whenSettled(clock, () => admin.removeMember(left.memberId));
@@ -67,17 +67,21 @@ async function addLearner({ admin, clock }: AdditionDeps, nodeId: string, peer: 
   return before;
 }
 
-/** One at a time, and none that a dead member would make dangerous. */
+/** Allows one learner at a time, and none while a member is down. */
 async function refuseNow(admin: AdditionDeps['admin'], nodeId: string, members: RaftMember[]): Promise<void> {
   const refuse = (why: string, seen: string, next: string): ClusterError =>
     new ClusterError('refused', `${nodeId} cannot become a voter now: ${why}`, { nodeId, seen, next });
   const learner = members.find((one) => one.kind === 'learner');
   if (learner !== undefined) {
-    const next = 'try again when that is over: the token is good for it still';
-    throw refuse('another one is learning', learner.name || learner.memberId, next);
+    const next = 'try again when it has joined: the token is still valid';
+    throw refuse('another voter is still joining', learner.name || learner.memberId, next);
   }
   if (members.length >= votersMost) {
-    throw refuse(`there are ${votersMost}`, `${members.length} voters`, 'join as a worker: token create --role worker');
+    throw refuse(
+      `the limit is ${votersMost} voters`,
+      `${members.length} voters`,
+      'join as a worker: token create --role worker',
+    );
   }
   for (const member of members) {
     const alive = await admin.status(member.addresses[0] ?? '').catch(() => null);

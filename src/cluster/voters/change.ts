@@ -9,8 +9,9 @@ import type { Store } from '../../ports/store.ts';
 import { releaseByHand, reserveByHand, type VoterChange } from '../by-hand.ts';
 
 /**
- * Throws what `work` throws, 'update-running', or 'quorum-unsafe' with who has the place. Where `work` ends as 'unavailable' the
- * place stays held: whether the change came to be is for the leader to find out.
+ * Runs `work` under the voter hold. If `work` fails with 'unavailable', the hold stays, and the leader finds out
+ * whether the change was applied.
+ * @throws what `work` throws, or ClusterError 'update-running', or 'quorum-unsafe' with the holder
  */
 export async function changeVoters<T>(
   { store, clock }: { store: Store; clock: Pick<Clock, 'wallIso'> },
@@ -20,7 +21,7 @@ export async function changeVoters<T>(
 ): Promise<T> {
   if ((await store.get(keys.update)) !== null) {
     const next = 'wait for it, or abort it: claudecluster updates abort';
-    throw new ClusterError('update-running', 'an update runs: the group stays as it is until it has ended', { next });
+    throw new ClusterError('update-running', 'cannot change the voters while an update is running', { next });
   }
   await reserveByHand({ store, clock }, nodeId, change);
   try {

@@ -21,13 +21,13 @@ describe('a version of etcd', () => {
     ['3.5.16', ['3.4.23', '3.4.23'], null],
     // One voter of the old version keeps the whole cluster at it.
     ['3.4.23', ['3.4.23', '3.5.16'], null],
-    ['3.4.23', ['3.5.16', '3.5.16'], 'etcd 3.5 or newer, as the cluster has'],
+    ['3.4.23', ['3.5.16', '3.5.16'], 'etcd 3.5 or newer, to match the cluster'],
     ['3.6.4', ['3.5.16', '3.5.26'], 'every voter on etcd 3.5.26 or newer before one starts 3.6'],
     ['3.6.0-rc.1', ['3.5.25'], 'every voter on etcd 3.5.26 or newer before one starts 3.6'],
     ['3.6.4', ['3.4.23'], 'every voter on etcd 3.5.26 or newer before one starts 3.6'],
     ['3.6.4', ['3.5.26', '3.5.32'], null],
     ['3.6.4', ['3.6.1'], null],
-    ['3.7.1', ['3.5.32', '3.6.1'], 'one minor version after the other'],
+    ['3.7.1', ['3.5.32', '3.6.1'], 'one minor version at a time'],
     ['3.7.1', ['3.6.1'], null],
     ['3.10.0', ['3.9.11'], null],
     ['of my own', ['3.5.16'], null],
@@ -54,7 +54,7 @@ describe('the next start of a voter', () => {
     expect(refused?.seen).toBe('its etcd could not start again: no etcd in PATH');
   });
 
-  it('is nothing to judge in a worker, or in a node of an older build', () => {
+  it('is not checked for a worker, or for a node on an older release', () => {
     expect(refuseNextStart('w1', undefined, voters('3.5.16'))).toBeNull();
   });
 });

@@ -1,18 +1,18 @@
 /**
- * Which etcd may start where. The rules are those of the etcd project, and docs/troubleshooting.md, "Versions of etcd", has them for people:
- * a member of an older minor version than the cluster's does not start, a minor version may not be skipped, and 3.6 reads the list of
- * members from a place that only 3.5.26 and newer keep complete. Pure.
+ * Decides which etcd version may start on a voter. Pure. The rules come from the etcd project (docs/troubleshooting.md,
+ * "Versions of etcd"): a member with an older minor version than the cluster's does not start, a minor version may not
+ * be skipped, and 3.6 reads the member list from a location that only 3.5.26 and newer keep complete.
  */
 import type { NextEtcd } from '../../ports/agent.ts';
 import type { RaftPeer } from '../../ports/raft.ts';
 
 type Version = readonly [major: number, minor: number, patch: number];
 
-/** A member that ends abruptly can come back with other data than the rest. */
+/** In these versions, a member that crashes can return with data that differs from the others'. */
 const inconsistent = { from: [3, 5, 0], before: [3, 5, 3] } as const;
-/** Reads its members from the new place only. */
+/** Reads the member list only from the new location. */
 const readsNewMembers: Version = [3, 6, 0];
-/** Completes the new place at each of its starts. */
+/** Completes the member list in the new location at every start. */
 const keepsNewMembers: Version = [3, 5, 26];
 
 /** Why an etcd may not start, and what to do. */
@@ -22,7 +22,7 @@ export interface EtcdRefusal {
   next: string;
 }
 
-/** null: it says nothing that can be judged. */
+/** Returns null if the text is not a version. */
 function parse(text: string | null | undefined): Version | null {
   const found = /^v?(\d+)\.(\d+)\.(\d+)/.exec(text ?? '');
   return found === null ? null : [Number(found[1]), Number(found[2]), Number(found[3])];
@@ -42,18 +42,18 @@ export function canLoseData(version: string | null | undefined): boolean {
   return parsed !== null && !isBefore(parsed, inconsistent.from) && isBefore(parsed, inconsistent.before);
 }
 
-/** What people are told of a voter that runs such a version; they see the voter's name beside it. */
+/** The warning for a voter that runs such a version. It is shown beside the voter's name. */
 export const dataLossWarning = (version: string): string =>
   `etcd ${version} can damage its data in a crash: install etcd 3.5.3 or newer there, then restart claudecluster`;
 
 interface StartingEtcd {
   nodeId: string;
   version: string | null;
-  /** Its data was served by 3.6 or newer already. Default: it was not. */
+  /** etcd 3.6 or newer has already run on its data. Default: false. */
   isServed?: boolean;
 }
 
-/** May an etcd start in a group whose members run `running`? null: it may, or too little is known. */
+/** Why an etcd may not start beside the `running` members; null if it may, or if the versions are unknown. */
 export function refuseEtcd(
   { nodeId, version, isServed = false }: StartingEtcd,
   running: readonly RunningEtcd[],
@@ -70,8 +70,8 @@ export function refuseEtcd(
     `run ${versions} on every voter first: docs/troubleshooting.md, "Versions of etcd"`;
   const oldestMinor = minorOf(oldest.parsed);
   if (isBefore(minorOf(own), oldestMinor)) {
-    const wanted = `etcd ${minorText(oldestMinor)} or newer, as the cluster has`;
-    return { seen, wanted, next: `install that on ${nodeId}: docs/troubleshooting.md, "Versions of etcd"` };
+    const wanted = `etcd ${minorText(oldestMinor)} or newer, to match the cluster`;
+    return { seen, wanted, next: `install that version on ${nodeId}: docs/troubleshooting.md, "Versions of etcd"` };
   }
   if (isBefore(own, readsNewMembers) || isServed) return null;
   if (isBefore(oldest.parsed, keepsNewMembers)) {
@@ -80,7 +80,7 @@ export function refuseEtcd(
   }
   const following: Version = [oldest.parsed[0], oldest.parsed[1] + 1, 0];
   if (own[0] !== following[0] || !isBefore(following, minorOf(own))) return null;
-  return { seen, wanted: 'one minor version after the other', next: first(`etcd ${minorText(following)}`) };
+  return { seen, wanted: 'one minor version at a time', next: first(`etcd ${minorText(following)}`) };
 }
 
 export interface RunningEtcd {
@@ -88,7 +88,7 @@ export interface RunningEtcd {
   version?: string | undefined;
 }
 
-/** What `status` says of a voter's etcd: a reboot of its host asks nobody. */
+/** Warnings about a voter's etcd for `status`. They are needed because a reboot of the host bypasses preflight. */
 export function etcdWarnings(
   nodeId: string,
   nextEtcd: NextEtcd | undefined,
@@ -102,7 +102,7 @@ export function etcdWarnings(
   ];
 }
 
-/** What keeps a voter's etcd from starting again, should the voter stop now; null: nothing, as far as is known. */
+/** Why a voter's etcd could not start again if the voter stopped now; null if no reason is known. */
 export function refuseNextStart(
   nodeId: string,
   nextEtcd: NextEtcd | undefined,
@@ -115,7 +115,7 @@ export function refuseNextStart(
   }
   const now = parse(peers.find((peer) => peer.nodeId === nodeId)?.version);
   const isServed = now !== null && !isBefore(now, readsNewMembers);
-  // Of several old ones its own tells most.
+  // If several members are equally old, name the voter itself.
   const ownFirst = [...peers.filter((peer) => peer.nodeId === nodeId), ...peers];
   const refused = refuseEtcd({ nodeId, version: nextEtcd.version, isServed }, ownFirst);
   return refused === null ? null : { ...refused, seen: `its next start would use ${refused.seen}` };

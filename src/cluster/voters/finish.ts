@@ -1,7 +1,7 @@
 /**
- * The leader ends a change of the voters whose maker died in it: it completes a removal, or gives it up where the others would have no
- * quorum, and it removes a learner that belongs to no node. It also removes such learners when no change is under way: while one is in
- * the group, every update and every join is refused.
+ * The leader finishes a voter change that was interrupted by a crash. It completes a removal, or cancels it if the
+ * other voters would have no quorum. It also removes a learner that belongs to no node, even when no change is in
+ * progress, because such a learner blocks every update and every join.
  */
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
@@ -21,13 +21,13 @@ export interface FinishDeps extends RemovalDeps {
   logger: Logger;
 }
 
-/** Between two looks, ms. */
+/** Interval between polls, ms. */
 const lookMs = 5_000;
-/** Whoever makes a change has ended it by then, or never will, ms: etcd may take 15 s to be ready for it (settled.ts). */
+/** A change counts as interrupted after this time, ms. etcd may take 15 s to accept it (`whenSettled`). */
 const patienceMs = 40_000;
-/** Between two looks for learners that belong to no node, ms. */
+/** Interval between checks for learners that belong to no node, ms. */
 const orphanLookMs = 20_000;
-/** So long a learner may belong to no node, ms: a host that joins gets its learner first, and its record after that. */
+/** How long a learner may belong to no node, ms. A joining host gets its learner first, and then its record. */
 const orphanMs = 60_000;
 
 interface Seen {
@@ -42,7 +42,7 @@ interface Orphan {
   sinceMs: number;
 }
 
-/** As long as `signal` is not aborted and this node leads. Never rejects. */
+/** Finishes interrupted changes while this node is the leader, until `signal` aborts. Never rejects. */
 export async function finishVoterChanges(deps: FinishDeps, signal: AbortSignal): Promise<void> {
   const { clock, logger, raft } = deps;
   let seen: Seen | null = null;
@@ -59,28 +59,30 @@ export async function finishVoterChanges(deps: FinishDeps, signal: AbortSignal):
         }
       }
     } catch (thrown) {
-      logger.debug({ error: asClusterError(thrown).message }, 'a change of the voters: not ended now');
+      logger.debug({ error: asClusterError(thrown).message }, 'cannot finish a voter change, will retry');
     }
     await clock.sleep(lookMs, signal);
   }
 }
 
-/** null: nothing is under way. */
+/** Returns null if no change is in progress. */
 async function lookOnce(deps: FinishDeps, seen: Seen | null): Promise<Seen | null> {
   const { store, clock, logger } = deps;
   const held = await readByHand(store);
   if (held === null || voterChangeOf(held) === null) return null;
   const nowMs = clock.nowMs();
-  const isSame = seen?.held.nodeId === held.nodeId && seen.held.updateId === held.updateId && seen.held.at === held.at;
+  const isSame = seen?.held.nodeId === held.nodeId && seen.held.kind === held.kind && seen.held.at === held.at;
   const since = isSame && seen !== null ? seen : { held, sinceMs: nowMs };
   if (nowMs - since.sinceMs < patienceMs) return since;
   const outcome = await end(deps, held);
   await releaseByHand(store, held.nodeId);
-  logger.warn({ ...held, outcome }, 'a change of the voters was left in the middle: ended');
+  logger.warn({ ...held, outcome }, 'cleaned up an interrupted voter change');
   return null;
 }
 
-/** null: every learner belongs to a node. Throws ClusterError 'update-running' or 'quorum-unsafe' while the group must stay as it is. */
+/**
+ * Returns null if no orphan is left. Throws ClusterError 'update-running' or 'quorum-unsafe' while changes are blocked.
+ */
 async function lookForOrphan(deps: FinishDeps, seen: Orphan | null): Promise<Orphan | null> {
   const { clock, logger } = deps;
   const found = await findOrphan(deps);
@@ -88,33 +90,36 @@ async function lookForOrphan(deps: FinishDeps, seen: Orphan | null): Promise<Orp
   const { memberId } = found;
   const since = seen?.memberId === memberId ? seen : { memberId, sinceMs: clock.nowMs() };
   if (clock.nowMs() - since.sinceMs < orphanMs) return since;
-  // A host that joins holds the place until it has its record, so the second look, under the lock, decides.
+  // A joining host has the voter hold until its record exists, so the second check, under the hold, decides.
   const outcome = await changeVoters(deps, memberId, 'voter-remove', () => removeNameless(deps));
-  logger.warn({ memberId, peer: peerAddressOf(found), outcome }, 'a learner that never started belonged to no node');
+  logger.warn(
+    { memberId, peer: peerAddressOf(found), outcome },
+    'found a learner that never started and belongs to no node',
+  );
   return null;
 }
 
-/** Throws ClusterError 'unavailable': then it is tried again. */
-async function end(deps: FinishDeps, { nodeId, updateId }: ByHand): Promise<string> {
-  if (updateId === 'voter-remove') {
+/** Returns the outcome for the log. Throws ClusterError 'unavailable', and the next poll retries. */
+async function end(deps: FinishDeps, { nodeId, kind }: ByHand): Promise<string> {
+  if (kind === 'voter-remove') {
     try {
       await takeOut(deps, nodeId);
       return 'removed';
     } catch (thrown) {
       const error = asClusterError(thrown);
       if (error.code === 'unavailable') throw error;
-      return `given up: ${error.message}`;
+      return `cancelled: ${error.message}`;
     }
   }
-  return updateId === 'voter-join' ? removeNameless(deps) : 'looked at anew';
+  return kind === 'voter-join' ? removeNameless(deps) : 'promotion will be checked again';
 }
 
-/** Its host has heard no answer, and begins anew when it asks again. */
+/** Removes a learner that belongs to no node. Its host got no response, and starts over when it retries. */
 async function removeNameless(deps: FinishDeps): Promise<string> {
   const nameless = await findOrphan(deps);
-  if (nameless === undefined) return 'let in';
+  if (nameless === undefined) return 'admitted';
   await whenSettled(deps.clock, () => deps.admin.removeMember(nameless.memberId));
-  return 'taken back';
+  return 'learner removed';
 }
 
 /** A learner that never started, and that no node's record names. */

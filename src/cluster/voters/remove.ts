@@ -17,12 +17,16 @@ export interface RemovalDeps {
   clock: Clock;
 }
 
-/** Throws ClusterError 'update-running', 'quorum-unsafe' or 'unavailable'; then the leader ends it (finish.ts). */
+/**
+ * Removes a voter or learner permanently: first its etcd member, then its records.
+ * @throws ClusterError 'update-running', 'quorum-unsafe', or 'unavailable', after which the leader finishes it
+ * (finish.ts)
+ */
 export async function removeVoter(deps: RemovalDeps, nodeId: string): Promise<void> {
   await changeVoters(deps, nodeId, 'voter-remove', () => takeOut(deps, nodeId));
 }
 
-/** For who holds the place. Again and again, from whatever somebody left in the middle. Throws as `removeVoter`. */
+/** The caller must have the voter hold. Safe to repeat after an interruption. Throws as `removeVoter`. */
 export async function takeOut(deps: RemovalDeps, nodeId: string): Promise<void> {
   const { store, admin, clock } = deps;
   const member = await memberOf(store, await admin.members(), nodeId);
@@ -33,7 +37,7 @@ export async function takeOut(deps: RemovalDeps, nodeId: string): Promise<void> 
   await forgetNode(store, nodeId);
 }
 
-/** All that the store has of a node that belongs to the cluster no more. Throws ClusterError 'unavailable'. */
+/** Deletes a removed node's keys from the store. Throws ClusterError 'unavailable'. */
 export async function forgetNode(store: Pick<Store, 'txn'>, nodeId: string): Promise<void> {
   const known = [keys.node, keys.member, keys.audit, keys.probe, keys.writeGap];
   await store.txn(
@@ -42,7 +46,7 @@ export async function forgetNode(store: Pick<Store, 'txn'>, nodeId: string): Pro
   );
 }
 
-/** P1 for good: who is left must be a quorum of who is left, now. The Raft leader goes to one of them first. */
+/** The remaining voters must have a healthy quorum among themselves (P1). Moves the Raft leader to one of them. */
 async function refuseWithoutQuorum({ raft }: RemovalDeps, nodeId: string): Promise<void> {
   const voters = (await raft.getPeers()).filter((peer) => peer.kind === 'voter');
   const others = voters.filter((peer) => peer.nodeId !== nodeId);
@@ -50,9 +54,9 @@ async function refuseWithoutQuorum({ raft }: RemovalDeps, nodeId: string): Promi
   if (others.length === 0 || healthy.length < quorumOf(others.length)) {
     throw new ClusterError('quorum-unsafe', `without ${nodeId} the cluster would have no quorum`, {
       nodeId,
-      seen: `${healthy.length} of the ${others.length} others healthy`,
+      seen: `${healthy.length} of the ${others.length} other voters healthy`,
       wanted: `${quorumOf(others.length)}`,
-      next: others.length === 0 ? 'the last voter cannot be taken out' : 'bring the others back first',
+      next: others.length === 0 ? 'the last voter cannot be removed' : 'bring the other voters back first',
     });
   }
   const [heir] = healthy;

@@ -5,7 +5,7 @@ import { ClusterError } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { RaftPeer } from '../../ports/raft.ts';
 import type { RaftMember } from '../../ports/raft-admin.ts';
-import { reserveByHand } from '../by-hand.ts';
+import { type HoldPurpose, reserveByHand } from '../by-hand.ts';
 import { memoryStore } from '../testing/memory-store.ts';
 import { joinAsLearner } from './add.ts';
 import { changeVoters } from './change.ts';
@@ -20,7 +20,7 @@ const member = (name: string, kind: RaftMember['kind'] = 'voter'): RaftMember =>
   peerUrls: [`https://${name}:2`],
 });
 
-/** Three voters, all well but `ill`; `learner`: a fourth one that never started. */
+/** Three voters, healthy unless listed in `ill`. `learner` adds a fourth member that never started. */
 function group({ ill = [] as string[], learner = false } = {}) {
   const members = ['n1', 'n2', 'n3'].map((name) => member(name));
   if (learner) members.push(member('n4', 'learner'));
@@ -54,7 +54,7 @@ function group({ ill = [] as string[], learner = false } = {}) {
       moveRaftLeader: async (to: string) => void done.push(`Raft leader to ${to}`),
     },
   };
-  const hold = (nodeId: string, change: string) => reserveByHand({ store, clock }, nodeId, change);
+  const hold = (nodeId: string, purpose: HoldPurpose) => reserveByHand({ store, clock }, nodeId, purpose);
   const finishFor = async (ms: number): Promise<void> => {
     const stop = new AbortController();
     const until = clock.nowMs() + ms;
@@ -72,15 +72,15 @@ function group({ ill = [] as string[], learner = false } = {}) {
   return { deps, held, done, told, hold, finishFor };
 }
 
-describe('a change of who votes', () => {
-  it('takes a voter out, the Raft leader away from it first, and leaves nothing held', async () => {
+describe('a voter change', () => {
+  it('moves the Raft leader away, removes the voter, and releases the voter hold', async () => {
     const { deps, held, done } = group();
     await removeVoter(deps, 'n3');
     expect(done).toEqual(['Raft leader to n1', 'removed id-n3']);
     expect([held[keys.member('n3')], held[keys.byHand]]).toEqual([undefined, undefined]);
   });
 
-  it('is refused without a quorum, beside an update, and beside a voter that is out by hand', async () => {
+  it('is refused without a quorum, during an update, and while another voter has the hold', async () => {
     const few = group({ ill: ['n1'] });
     await expect(removeVoter(few.deps, 'n3')).rejects.toMatchObject({ code: 'quorum-unsafe' });
     expect([few.done, few.held[keys.byHand]]).toEqual([[], undefined]);
@@ -88,11 +88,13 @@ describe('a change of who votes', () => {
     busy.held[keys.update] = '{}';
     await expect(removeVoter(busy.deps, 'n3')).rejects.toMatchObject({ code: 'update-running' });
     const other = group();
-    await other.hold('n2', 'by-hand-1');
-    await expect(removeVoter(other.deps, 'n3')).rejects.toMatchObject({ message: 'n2 is out of service by hand' });
+    await other.hold('n2', { trial: 'by-hand-1' });
+    await expect(removeVoter(other.deps, 'n3')).rejects.toMatchObject({
+      message: 'n2 is out of service for maintenance',
+    });
   });
 
-  it('takes a learner back whose token ended meanwhile: one without a name would be in the way of all others', async () => {
+  it('removes a learner whose token expired during the join, so that it blocks no other join', async () => {
     const { deps, held, done } = group();
     const admin = {
       ...deps.admin,
@@ -106,7 +108,7 @@ describe('a change of who votes', () => {
     expect([done, held[keys.byHand]]).toEqual([['removed id-n4'], undefined]);
   });
 
-  it('keeps the place where nobody knows whether it came to be', async () => {
+  it('keeps the voter hold if its result is unknown', async () => {
     const { deps, held } = group();
     const fail = (code: 'unavailable' | 'refused') => async (): Promise<never> => {
       throw new ClusterError(code, 'no');
@@ -121,7 +123,7 @@ describe('a change of who votes', () => {
 describe('a voter that never started', () => {
   const record = JSON.stringify({ nodeId: 'n4', peer: 'n4:2' });
 
-  it('is taken out by the address in its record: it has told nobody its name', async () => {
+  it('is removed by the address in its record, because its member has no name', async () => {
     const { deps, held, done } = group({ learner: true });
     held[keys.member('n4')] = record;
     await removeVoter(deps, 'n4');
@@ -143,7 +145,7 @@ describe('a voter that never started', () => {
     expect(done).toEqual([]);
     await finishFor(120_000);
     expect([done, held[keys.byHand]]).toEqual([['removed id-n4'], undefined]);
-    expect(told).toEqual(['taken back']);
+    expect(told).toEqual(['learner removed']);
   });
 
   it('stays while its node is known, while an update runs, and while a change of the voters is under way', async () => {
@@ -154,7 +156,7 @@ describe('a voter that never started', () => {
     busy.held[keys.update] = '{}';
     await busy.finishFor(300_000);
     const other = group({ learner: true });
-    await other.hold('n2', 'by-hand-1');
+    await other.hold('n2', { trial: 'by-hand-1' });
     await other.finishFor(300_000);
     expect([known.done, busy.done, other.done]).toEqual([[], [], []]);
   });
@@ -162,7 +164,7 @@ describe('a voter that never started', () => {
   it('is not removed once its node is known, even when the leader saw it without one before', async () => {
     const { deps, held, done, finishFor } = group({ learner: true });
     const { txn } = deps.store;
-    // The host is registered right before the leader holds the place.
+    // The host is registered right before the leader acquires the voter hold.
     deps.store.txn = async (compares, ops) => {
       held[keys.member('n4')] = record;
       return txn(compares, ops);
@@ -179,8 +181,8 @@ describe('a voter that never started', () => {
   });
 });
 
-describe('a change of the voters that was left in the middle', () => {
-  it('is seen through by the leader, and not before its maker had the time', async () => {
+describe('an interrupted voter change', () => {
+  it('is completed by the leader, but only after the timeout', async () => {
     const { held, done, told, hold, finishFor } = group();
     await hold('n3', 'voter-remove');
     await finishFor(30_000);
@@ -190,25 +192,26 @@ describe('a change of the voters that was left in the middle', () => {
     expect([held[keys.byHand], told]).toEqual([undefined, ['removed']]);
   });
 
-  it('is given up where it would cost the quorum by now', async () => {
+  it('is cancelled if it would now lose the quorum', async () => {
     const { held, done, told, hold, finishFor } = group({ ill: ['n2'] });
     await hold('n3', 'voter-remove');
     await finishFor(60_000);
     expect([done, held[keys.byHand]]).toEqual([[], undefined]);
-    expect(told).toEqual(['given up: without n3 the cluster would have no quorum']);
+    expect(told).toEqual(['cancelled: without n3 the cluster would have no quorum']);
   });
 
-  it('takes back a learner whose host never got a name', async () => {
+  it('has its learner removed if the host was never registered', async () => {
     const { held, done, hold, finishFor } = group({ learner: true });
     await hold('n4', 'voter-join');
     await finishFor(60_000);
     expect([done, held[keys.byHand]]).toEqual([['removed id-n4'], undefined]);
   });
 
-  it('is no business of a voter that is out by hand', async () => {
-    const { held, hold, finishFor } = group();
-    await hold('n2', 'by-hand-1');
+  it.each(['by-hand-1', 'voter-remove'])('is not confused with a manual trial named %s', async (trial) => {
+    const { held, done, hold, finishFor } = group();
+    await hold('n2', { trial });
     await finishFor(120_000);
-    expect(held[keys.byHand]).toContain('by-hand-1');
+    expect(held[keys.byHand]).toContain(trial);
+    expect(done).toEqual([]);
   });
 });
