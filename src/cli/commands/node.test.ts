@@ -36,7 +36,7 @@ describe('node commands', () => {
     writeFileSync(strict, `${readFileSync(config, 'utf8')}diskReserveBytes: ${Number.MAX_SAFE_INTEGER}\n`);
     const argv = ['node', 'stage', newRelease.buildHash, '--from', '127.0.0.1:1', '--config', strict, '--json'];
     const { code, json } = await run(argv, fakeWorld());
-    const wanted = expect.stringContaining(`${Number.MAX_SAFE_INTEGER} bytes that stay free`);
+    const wanted = expect.stringContaining(`${Number.MAX_SAFE_INTEGER} bytes reserved for the store and the daemon`);
     expect([code, json()]).toEqual([4, [{ ok: false, error: expect.objectContaining({ code: 'disk', wanted }) }]]);
   });
 
