@@ -20,12 +20,15 @@ it.each<[url: string, env: NodeJS.ProcessEnv, proxy: string | null]>([
   ['http://[fd00::7]:90/a', { ...both, no_proxy: '[fd00::7]:90' }, null],
   ['http://[fd00::7]/a', { ...both, no_proxy: 'fd00::/8 10.0.0.0/99' }, null],
   ['http://[fd00::7]/a', { ...both, no_proxy: '::/nonsense' }, 'http://plain.example:3128/'],
-])('%s with %o is sent through %s', (url, env, proxy) => {
+])('a webhook to %s with %o uses the proxy %s', (url, env, proxy) => {
   expect(proxyFor(new URL(url), env)?.href ?? null).toBe(proxy);
 });
 
-it.each(['socks5://user:secret@x', 'http://', 'a b:secret'])('%s is refused without being repeated', (http_proxy) => {
-  expect(() => proxyFor(new URL('http://hooks.example'), { http_proxy })).toThrow(
-    /^http_proxy is not the address of an HTTP proxy$/,
-  );
-});
+it.each(['socks5://user:secret@x', 'http://', 'a b:secret'])(
+  'the invalid proxy %s is rejected without appearing in the error',
+  (http_proxy) => {
+    expect(() => proxyFor(new URL('http://hooks.example'), { http_proxy })).toThrow(
+      /^http_proxy is not the address of an HTTP proxy$/,
+    );
+  },
+);

@@ -4,12 +4,14 @@
  */
 import { BlockList, isIP } from 'node:net';
 
-/** Both spellings are usual; as for curl, the one in lower case wins, and an empty one switches the proxy off. */
+/** As in curl, the lower-case variable wins, and an empty one disables the proxy. */
 const read = (env: NodeJS.ProcessEnv, name: string): string => (env[name] ?? env[name.toUpperCase()] ?? '').trim();
 
 const defaultPorts: Record<string, string> = { 'http:': '80', 'https:': '443' };
 
-/** The proxy that `url` is sent through; null: none. A proxy without a scheme is an http:// one. Throws when the variable holds no address. */
+/**
+ * Returns the proxy for `url`, or null. Its scheme defaults to http://. Throws if the variable is not a valid address.
+ */
 export function proxyFor(url: URL, env: NodeJS.ProcessEnv): URL | null {
   const name = url.protocol === 'https:' ? 'https_proxy' : 'http_proxy';
   const proxy = read(env, name);
@@ -21,7 +23,7 @@ export function proxyFor(url: URL, env: NodeJS.ProcessEnv): URL | null {
   return new URL(address);
 }
 
-/** `no_proxy`: names with their subdomains, addresses, networks such as 10.0.0.0/8, each with a port or without; `*` means every address. */
+/** `no_proxy` lists domains, addresses and networks such as 10.0.0.0/8, each with an optional port. `*` matches all. */
 function isExcluded(url: URL, noProxy: string): boolean {
   const host = url.hostname.replace(/^\[|\]$/g, '').toLowerCase();
   const port = url.port || defaultPorts[url.protocol];

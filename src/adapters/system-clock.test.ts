@@ -5,7 +5,7 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-it('a sleep that is longer than a timer of Node can be does not end at once', async () => {
+it('a sleep beyond the timer limit of Node.js does not end immediately', async () => {
   vi.useFakeTimers();
   let over = false;
   const stop = new AbortController();

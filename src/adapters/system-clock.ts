@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import type { Clock } from '../ports/clock.ts';
 
-/** Node's timers know no longer time than this, ms (24 days), and take a longer one for none at all. */
+/** The longest timer of Node.js, in ms (24 days). A longer one fires immediately. */
 const longestMs = 2 ** 31 - 1;
 
 /** The machine's own time and randomness. */

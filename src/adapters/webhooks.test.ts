@@ -1,4 +1,4 @@
-/** Letters to a real receiver on loopback. */
+/** Webhooks to a real receiver on loopback. */
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { Webhook } from 'standardwebhooks';
@@ -38,7 +38,7 @@ async function receiver(answer: Answer): Promise<string> {
 const sent = async (answer: Answer, timeoutMs?: number): Promise<Delivery> =>
   sendLetters(timeoutMs)({ url: await receiver(answer), secrets }, letter);
 
-it('each of the secrets checks the signature, and a changed body fails', async () => {
+it('a webhook signature verifies with each secret, and fails for a changed body', async () => {
   let seen: [IncomingMessage['headers'], string] = [{}, ''];
   const delivery = await sent((request, response, body) => {
     seen = [request.headers, body];
@@ -60,22 +60,22 @@ it.each<[what: string, answer: Answer, expected: object]>([
     { kind: 'failed', seen: 'HTTP 302, to http://127.0.0.1:1/…' },
   ],
   ['a connection that is cut', (request) => void request.socket.destroy(), { kind: 'failed' }],
-])('takes %s for what it is', async (_, answer, expected) => {
+])('webhook delivery reports %s', async (_, answer, expected) => {
   expect(await sent(answer)).toMatchObject(expected);
 });
 
-it('gives up one that never answers, and one that answers without end', async () => {
+it('webhook delivery times out without a response, and does not wait for an endless body', async () => {
   expect(await sent(() => undefined, 50)).toEqual({ kind: 'failed', seen: 'no answer within 0.05 s' });
   const endless: Answer = (_, response) => void response.writeHead(200).write('x');
   expect(await sent(endless, 1_000)).toEqual({ kind: 'delivered' });
 });
 
-it('nobody there is no exception', async () => {
+it('an unreachable webhook receiver is a failed delivery, not an exception', async () => {
   const to = { url: 'http://127.0.0.1:1/', secrets };
   expect(await sendLetters()(to, letter)).toMatchObject({ kind: 'failed', seen: expect.stringMatching(/\S/) });
 });
 
-/** A proxy on loopback that leads every name to `to`. Returns its address, and what it was asked. */
+/** A loopback proxy that routes every name to `to`. Returns its address and the requests that it got. */
 async function proxyTo(to: string): Promise<{ address: string; asked: string[] }> {
   const asked: string[] = [];
   const server = createServer((request, response) => {
@@ -99,14 +99,14 @@ async function proxyTo(to: string): Promise<{ address: string; asked: string[] }
   return { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, asked };
 }
 
-it('a letter goes through the proxy of the environment, unless no_proxy names its receiver', async () => {
+it('a webhook goes through the proxy of the environment, unless no_proxy names its receiver', async () => {
   const here = await receiver((_, response) => void response.writeHead(418).end());
   const { address, asked } = await proxyTo(here);
   const env = { http_proxy: `http://ann:secret@${address}`, HTTPS_PROXY: `http://${address}`, no_proxy: '127.0.0.1' };
   const send = (url: string): Promise<Delivery> => sendLetters(undefined, env)({ url, secrets }, letter);
   expect(await send('http://hooks.invalid/a')).toEqual({ kind: 'delivered' });
   expect(asked).toEqual([`POST http://hooks.invalid/a Basic ${Buffer.from('ann:secret').toString('base64')}`]);
-  // The receiver speaks no TLS: how far it got is what counts.
+  // The receiver has no TLS, so only the tunnel request is checked.
   const secure = await send('https://hooks.invalid/b');
   expect(secure).toMatchObject({ kind: 'failed', seen: expect.stringContaining(`through the proxy ${address}`) });
   expect(asked[1]).toBe('CONNECT hooks.invalid:443');
@@ -114,7 +114,7 @@ it('a letter goes through the proxy of the environment, unless no_proxy names it
   expect(asked).toHaveLength(2);
 });
 
-it('logs in with the name and password of the address, and repeats neither when it fails', async () => {
+it('a webhook authenticates with the credentials in its URL and keeps them out of errors', async () => {
   let seen: string | undefined;
   const url = await receiver((request, response) => {
     seen = request.headers.authorization;

@@ -4,7 +4,7 @@ import { withoutSecrets } from '../base/address.ts';
 import type { Delivery, Letter, SendLetter, Webhook } from '../ports/webhooks.ts';
 import { proxyFor } from './proxy.ts';
 
-/** From the first byte to the end of the answer, ms: a receiver that thinks for longer should answer first. */
+/** Deadline of the whole request, in ms. A receiver that needs longer should respond first. */
 const patienceMs = 15_000;
 const gone = 410;
 
@@ -29,15 +29,15 @@ function withoutLogin(url: string): URL {
   return address;
 }
 
-/** Where an answer leads: whoever sees it may know the host, and no secret of the address. */
+/** Describes the target of a redirect by its host, without any secret in the URL. */
 function redirectOf({ headers }: Response, from: string): string {
   const to = headers.get('location') ?? '';
   return to !== '' && URL.canParse(to, from) ? `, to ${withoutSecrets(new URL(to, from).href)}` : '';
 }
 
 /**
- * `fetch`, through `proxy` where there is one. The library is loaded at the first letter that needs it, and brings a `fetch` of its own:
- * the one of Node.js takes no foreign dispatcher.
+ * `fetch`, through `proxy` if there is one. undici is loaded on first use and brings its own `fetch`, because the one
+ * of Node.js accepts no foreign dispatcher.
  */
 async function fetchThrough(proxy: URL | null, url: URL, init: RequestInit): Promise<Response> {
   if (proxy === null) return fetch(url, init);
@@ -53,7 +53,7 @@ async function fetchThrough(proxy: URL | null, url: URL, init: RequestInit): Pro
 }
 
 /**
- * @param timeoutMs for one try; default 15 s
+ * @param timeoutMs per attempt; default 15 s
  * @param env where `http_proxy`, `https_proxy` and `no_proxy` are
  */
 export const sendLetters =
@@ -69,7 +69,7 @@ export const sendLetters =
         method: 'POST',
         headers: headersOf(to, letter, new Date()),
         body: letter.body,
-        // Whoever was named gets it, and nobody that he names.
+        // Deliver only to the configured receiver, never to an address that it names.
         redirect: 'manual',
         signal: over.signal,
       });

@@ -2,9 +2,9 @@ import { GRPCResourceExhastedError, GRPCUnknownError } from 'etcd3';
 import { describe, expect, it } from 'vitest';
 import { isUnanswered, storeError } from './ask.ts';
 
-describe('what a member of the store says', () => {
+describe('an error from an etcd member', () => {
   it.each(['2 UNKNOWN: context deadline exceeded', '2 UNKNOWN: context canceled'])(
-    'in the words of its own deadline is no answer: %s',
+    "counts as no response if the member's own deadline expired: %s",
     (words) => {
       const error = new GRPCUnknownError(words);
       expect(isUnanswered(error)).toBe(true);
@@ -18,7 +18,7 @@ describe('what a member of the store says', () => {
     expect(storeError(error, [])).toMatchObject({ code: 'internal' });
   });
 
-  it('is that it has no room only where it says so: who asks too often asks again', () => {
+  it('means a full store only if it says so, and a rate limit is retried', () => {
     const said = (words: string): [boolean, string] => {
       const error = new GRPCResourceExhastedError(`8 RESOURCE_EXHAUSTED: ${words}`);
       return [isUnanswered(error), storeError(error, []).code];

@@ -1,4 +1,4 @@
-/** Asks endpoints in order of preference, within one deadline, and says what a failure means. */
+/** Tries etcd endpoints in order of preference within one deadline, and classifies their errors. */
 import {
   EtcdLeaseInvalidError,
   EtcdPermissionDeniedError,
@@ -15,21 +15,21 @@ import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Endpoint } from './connect.ts';
 
-/** How long an endpoint that failed is asked last, ms. */
+/** How long a failed endpoint is tried last, in ms. */
 const suspectMs = 2_000;
 /** Pause between two rounds through all endpoints, ms. */
 const roundPauseMs = 50;
 
 export interface Asker {
   /**
-   * Runs `call` with the first endpoint that answers. A read is repeated elsewhere after any failure to answer; a write
-   * only when it provably never was proposed, for otherwise its compare could fail against its own first effect.
-   * Throws ClusterError: 'unavailable', 'not-found' (the lease is gone), 'disk' (etcd's quota), 'denied', 'internal'.
+   * Runs `call` on the first endpoint that responds. A read is retried elsewhere whenever it gets no response. A write
+   * is retried only if it was provably never proposed; otherwise its compare could fail against its own first attempt.
+   * Throws ClusterError 'unavailable', 'not-found' (the lease is gone), 'disk' (etcd's quota), 'denied' or 'internal'.
    */
   ask<T>(kind: 'read' | 'write', call: (endpoint: Endpoint, timeoutMs: number) => Promise<T>): Promise<T>;
-  /** Endpoints, the one to be preferred first. */
+  /** The endpoints in order of preference. */
   inOrder(): Endpoint[];
-  /** The endpoint did not answer: ask it last for a while. */
+  /** Marks an endpoint as not responding, so that it is tried last for a while. */
   suspect(endpoint: Endpoint): void;
 }
 
@@ -79,7 +79,10 @@ export function createAsker(endpoints: Endpoint[], clock: Clock, requestTimeoutM
 
 const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
 
-/** No answer, or an answer that says nothing of the effect. */
+/**
+ * True if there was no response, or the response leaves the outcome unknown. The gRPC status decides where it can.
+ * Texts are matched only where one status covers several causes, or where etcd sets no specific one.
+ */
 export function isUnanswered(error: unknown): boolean {
   if (
     error instanceof GRPCUnavailableError ||
@@ -88,30 +91,31 @@ export function isUnanswered(error: unknown): boolean {
   ) {
     return true;
   }
-  // Too many requests, or a connection that asked too often: another member, or the same one a moment later, takes it.
+  // This status covers rate limits, a full store and oversized messages. A retry helps only with rate limits.
   if (error instanceof GRPCResourceExhastedError) return !isFull(error) && !/larger than max/.test(messageOf(error));
-  // A member that is killed under a call: no refusal of the store, and no fault of ours.
+  // A member that is killed during a call causes these generic statuses. That is no refusal and no internal error.
   const transport = error instanceof GRPCInternalError || error instanceof GRPCUnknownError;
   if (transport && saysBrokenConnection(messageOf(error))) return true;
-  // A member that waited for its Raft group as long as we let it says so in words, and sometimes before our own deadline.
+  // A member that times out on its Raft group reports it only as text, sometimes before our own deadline.
   if (transport && /context (deadline exceeded|canceled)/.test(messageOf(error))) return true;
+  // etcd has no status for a dropped proposal, and does not map the others to UNAVAILABLE in every call and version.
   return /raft proposal dropped|etcdserver: (request timed out|leader changed|no leader|server stopped|not capable)/.test(
     messageOf(error),
   );
 }
 
-/** The store has no room. etcd can answer so for a write that it has applied: the one that filled it. */
+/** True if the store is full. etcd can report this for a write that it applied: the one that filled it. */
 export const isFull = (error: unknown): boolean =>
   error instanceof GRPCResourceExhastedError && /database space exceeded/.test(messageOf(error));
 
-/** The request did not leave this process, or the member said that it did not propose it. */
+/** True if the request never left this process or was not proposed. No gRPC status makes this distinction. */
 function neverProposed(error: unknown): boolean {
   return /No connection established|Waiting for LB pick|raft proposal dropped|etcdserver: too many requests/.test(
     messageOf(error),
   );
 }
 
-/** The boundary error for anything that a call to etcd throws. */
+/** Converts anything that an etcd call throws into a ClusterError. */
 export function storeError(error: unknown, endpoints: Endpoint[]): ClusterError {
   if (error instanceof ClusterError) return error;
   const seen = messageOf(error ?? 'no endpoint answered in time');
@@ -119,15 +123,15 @@ export function storeError(error: unknown, endpoints: Endpoint[]): ClusterError 
   if (error instanceof EtcdLeaseInvalidError)
     return new ClusterError('not-found', 'the lease is gone', { seen }, error);
   if (isFull(error)) {
-    const next = 'on a voter: claudecluster store compact; the last write may have been applied all the same';
-    return new ClusterError('disk', 'the store is full and takes no more writes', { seen, next }, error);
+    const next = 'run claudecluster store compact on a voter; the last write may have been applied despite this error';
+    return new ClusterError('disk', 'the store is full and rejects writes', { seen, next }, error);
   }
   if (error instanceof EtcdPermissionDeniedError || error instanceof GRPCUnauthenticatedError) {
-    return new ClusterError('denied', 'the store refuses this certificate', { seen }, error);
+    return new ClusterError('denied', 'the store rejected this certificate', { seen }, error);
   }
   if (error === undefined || isUnanswered(error)) {
     const wanted = `an answer from ${where}`;
-    return new ClusterError('unavailable', 'the store does not answer', { seen, wanted }, error);
+    return new ClusterError('unavailable', 'the store is not responding', { seen, wanted }, error);
   }
-  return new ClusterError('internal', `the store refuses the request: ${seen}`, { seen }, error);
+  return new ClusterError('internal', `the store rejected the request: ${seen}`, { seen }, error);
 }

@@ -1,4 +1,4 @@
-/** Connections to a store and past a proxy, both of which are sockets on loopback that answer nothing. */
+/** The store and the proxy in these tests are loopback sockets that never respond. */
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server } from 'node:net';
 import { afterEach, expect, it, vi } from 'vitest';
@@ -11,7 +11,7 @@ afterEach(() => {
   for (const server of servers.splice(0)) server.close();
 });
 
-/** Returns its address, and who connected there first. */
+/** Returns the socket's address, and a promise of `name` that resolves on the first connection. */
 async function waiting(name: string): Promise<{ address: string; visited: Promise<string> }> {
   const server = createServer((socket) => void socket.on('error', () => undefined).destroy());
   servers.push(server.listen(0, '127.0.0.1'));
@@ -20,7 +20,7 @@ async function waiting(name: string): Promise<{ address: string; visited: Promis
   return { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, visited };
 }
 
-it.each(['without TLS', 'with TLS'])('the store is reached past the proxies of the environment, %s', async (how) => {
+it.each(['without TLS', 'with TLS'])('connections to etcd ignore the proxy variables, %s', async (how) => {
   const [store, proxy] = [await waiting('store'), await waiting('proxy')];
   for (const name of ['grpc_proxy', 'https_proxy', 'http_proxy']) vi.stubEnv(name, `http://${proxy.address}`);
   for (const name of ['no_grpc_proxy', 'no_proxy']) vi.stubEnv(name, '');

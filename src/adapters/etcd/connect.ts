@@ -1,7 +1,7 @@
 /**
- * One connection to one etcd endpoint. etcd3's own fault handling is switched off here: its circuit breaker refuses
- * calls for five seconds after three failures, its retry repeats writes that may have been applied, and its host
- * choice is random. Which endpoint to ask, and whether to ask again, is decided in ask.ts where it can be read.
+ * One connection to one etcd endpoint. The fault handling of etcd3 is disabled: its circuit breaker rejects calls for
+ * five seconds after three failures, its retry repeats writes that may have been applied, and it picks hosts at random.
+ * ask.ts chooses endpoints and retries instead.
  */
 import { Channel, type ChannelOptions } from '@grpc/grpc-js';
 import { Etcd3, type IOptions } from 'etcd3';
@@ -25,23 +25,23 @@ const once = {
   onFailure: () => ({ dispose: () => undefined }),
 } as unknown as FaultPolicy;
 
-/** `grpc.*` channel options: dial again quickly, notice a dead peer, take large answers. */
+/** Channel options: reconnect quickly, detect dead peers, accept large responses. */
 const channelOptions = {
   // Without these grpc-js waits a second and more before it dials a restarted member again.
   'grpc.initial_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 1_000,
-  // A name may lead elsewhere by now: by default it is asked for again after 30 s.
+  // A name may resolve to a new address. By default gRPC waits 30 s before it resolves it again.
   'grpc.dns_min_time_between_resolutions_ms': 1_000,
-  // A frozen or cut-off member says nothing: pings end its streams. etcd allows a ping every 5 s.
+  // Pings end the streams of a frozen or partitioned member. etcd allows a ping every 5 s.
   'grpc.keepalive_time_ms': 6_000,
   'grpc.keepalive_timeout_ms': 2_000,
   'grpc.max_receive_message_length': 64 * 1024 * 1024,
   'grpc.max_send_message_length': 16 * 1024 * 1024,
-  // The store belongs to the cluster: no proxy is between, whatever http_proxy says.
+  // Traffic to the store stays inside the cluster and ignores http_proxy.
   'grpc.enable_http_proxy': 0,
 };
 
-/** Makes the client for one endpoint (host:port); nothing is dialled before the first call. */
+/** Creates the client for one endpoint (host:port). It connects on the first call. */
 export function connectEndpoint(address: string, tls: EtcdTls | undefined): Endpoint {
   const client = new Etcd3({
     hosts: tls ? `https://${address}` : address,
@@ -52,7 +52,7 @@ export function connectEndpoint(address: string, tls: EtcdTls | undefined): Endp
   return { address, client };
 }
 
-/** etcd3 keeps the certificate that it was made with; its channels are made by us, and show the one of their day. */
+/** etcd3 keeps its initial certificate. Creating the channels here lets them present the renewed one. */
 function renewable(tls: EtcdTls): ChannelOptions {
   const credentials = liveCredentials(tls);
   return {

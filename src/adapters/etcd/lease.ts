@@ -1,4 +1,7 @@
-/** A lease that knows by the monotonic clock until when it is certainly alive. etcd3's own notices a loss after 2 TTL. */
+/**
+ * A lease that tracks its guaranteed lifetime on the monotonic clock. The one of etcd3 detects a loss only after 2
+ * TTLs.
+ */
 import type { Clock } from '../../ports/clock.ts';
 import type { Lease } from '../../ports/store.ts';
 import type { Asker } from './ask.ts';
@@ -12,8 +15,9 @@ export const leaseToHex = (decimal: string): string => (decimal === '0' ? '' : B
 export const leaseToDecimal = (hex: string): string => (hex === '' ? '0' : BigInt(`0x${hex}`).toString(10));
 
 /**
- * Grants a lease of at least `ttlSeconds`, and keeps it unless it is to end by itself. It counts as lost from a tenth of the TTL before the server can
- * have ended it (P6): the server counts from when it got the last keepalive, we from when we sent it.
+ * Grants a lease of at least `ttlSeconds`, and keeps it alive if `kept` is set. The lease counts as lost a tenth of the
+ * TTL before the server can expire it (P6): the server counts from receiving the last keepalive, the client from
+ * sending it.
  */
 export async function grantLease(asker: Asker, clock: Clock, ttlSeconds: number, kept: boolean): Promise<Lease> {
   let sentMs = clock.nowMs();
@@ -57,7 +61,7 @@ export async function grantLease(asker: Asker, clock: Clock, ttlSeconds: number,
         .ask('write', (endpoint, timeoutMs) =>
           endpoint.client.leaseClient.leaseRevoke({ ID: granted.ID }, callDeadline(Math.min(timeoutMs, 1_000))),
         )
-        .catch(() => undefined); // It ends by itself after its TTL.
+        .catch(() => undefined); // It expires after its TTL.
     },
   };
 }

@@ -1,4 +1,5 @@
-/** What etcd says about its members, one by one, and moving its Raft leader. */
+/** Administers etcd: member status, membership changes, moves of the Raft leader, compaction and alarms. */
+import { GRPCOutOfRangeError } from 'etcd3';
 import type { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { RaftAdmin, RaftMember, RaftMemberStatus, StoreSpace } from '../../ports/raft-admin.ts';
@@ -10,22 +11,22 @@ export interface EtcdMaintenanceOptions {
   endpoints: string[];
   tls: EtcdTls | undefined;
   clock: Clock;
-  /** Deadline of the questions that any member can answer, ms. Default 3,000. */
+  /** Deadline of requests that any member can answer, in ms. Default 3,000. */
   requestTimeoutMs?: number;
 }
 
 const toHex = (decimal: string): string => (decimal === '0' ? '' : BigInt(decimal).toString(16));
 const toDecimal = (hex: string): string => BigInt(`0x${hex}`).toString(10);
 
-/** Two gigabytes on a slow disk, ms. */
+/** Time to rewrite two gigabytes on a slow disk, in ms. */
 const rewriteMs = 600_000;
 
-/** Makes the `RaftAdmin` and `StoreSpace` ports on etcd. Clients of single members are made when first needed and kept. */
+/** Implements the `RaftAdmin` and `StoreSpace` ports. Clients of single members are created on demand and reused. */
 export function createEtcdMaintenance(options: EtcdMaintenanceOptions): RaftAdmin & StoreSpace {
   const { clock, tls, requestTimeoutMs = 3_000 } = options;
   const pinned = new Map<string, Endpoint>();
 
-  /** A status means one member only when the client has no other endpoint to choose. */
+  /** One client per endpoint, so that a status always describes the intended member. */
   const endpointAt = (address: string): Endpoint => {
     const known = pinned.get(address);
     if (known) return known;
@@ -67,7 +68,7 @@ export function createEtcdMaintenance(options: EtcdMaintenanceOptions): RaftAdmi
         version: answer.version,
         term: Number(answer.raftTerm),
         index: Number(answer.raftIndex),
-        // 0 is what a server from before the field existed leaves there.
+        // Servers that predate this field report 0.
         appliedIndex: Number(answer.raftAppliedIndex) || Number(answer.raftIndex),
         leaderMemberId: toHex(answer.leader),
         errors: answer.errors,
@@ -123,8 +124,8 @@ export function createEtcdMaintenance(options: EtcdMaintenanceOptions): RaftAdmi
       await at(endpoint.address, ({ client }) =>
         client.kv.compact({ revision: header.revision, physical: true }, callDeadline(rewriteMs)),
       ).catch((thrown: unknown) => {
-        // By etcd itself, or by a try before this one.
-        if (!/has been compacted/.test(String((thrown as ClusterError).detail.seen))) throw thrown;
+        // The revision was just read, so it is out of range only if etcd or an earlier attempt has compacted it already.
+        if (!((thrown as ClusterError).cause instanceof GRPCOutOfRangeError)) throw thrown;
       });
     },
 

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import { withPrefix } from './prefixed.ts';
 
-it('below its prefix a store is as any other, and touches nothing else', async () => {
+it('a prefixed store works normally and touches no key outside its prefix', async () => {
   const { store: all, held } = memoryStore({ '/k/1': "somebody else's", '/k/2': "somebody else's" });
   const store = withPrefix(all, '/ours');
   await store.put('/k/1', 'a');

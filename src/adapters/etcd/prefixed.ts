@@ -1,7 +1,9 @@
-/** A store below a prefix of its own, in an etcd that others use as well: it sees nothing else there, and needs no right to it. */
+/** Confines a store to a key prefix in a shared etcd. It sees no other keys and needs no permission for them. */
 import type { Changes, KeyValue, Op, Store } from '../../ports/store.ts';
 
-/** @param prefix before every key; '': none */
+/**
+ * Confines `store` to `prefix` ('' for none). In a shared etcd it sees no other keys and needs no permission for them.
+ */
 export function withPrefix(store: Store, prefix: string): Store {
   if (prefix === '') return store;
   const inner = (kv: KeyValue): KeyValue => ({ ...kv, key: kv.key.slice(prefix.length) });

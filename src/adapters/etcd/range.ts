@@ -1,4 +1,4 @@
-/** The first key after every key with the prefix: the prefix with its last byte that can grow grown by one. */
+/** Returns the first key after all keys with `prefix`, by incrementing its last byte below 0xff. */
 export function endOfPrefix(prefix: string): Buffer {
   const bytes = Buffer.from(prefix);
   for (let at = bytes.length - 1; at >= 0; at -= 1) {

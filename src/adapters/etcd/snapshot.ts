@@ -3,14 +3,14 @@ import type { SnapshotSource } from '../../ports/snapshots.ts';
 import { storeError } from './ask.ts';
 import { callDeadline, connectEndpoint, type Endpoint, type EtcdTls } from './connect.ts';
 
-/** For the question that comes before the snapshot, ms. */
+/** Deadline of the status request before the snapshot, in ms. */
 const statusMs = 3_000;
 
 export interface EtcdSnapshots extends SnapshotSource {
   close(): void;
 }
 
-/** @param address host:port of the member that is asked; nothing is dialled before */
+/** @param address host:port of the member; the first `open` connects to it */
 export function createEtcdSnapshots(address: string, tls: EtcdTls | undefined): EtcdSnapshots {
   const endpoint = connectEndpoint(address, tls);
   return {
@@ -31,11 +31,11 @@ export function createEtcdSnapshots(address: string, tls: EtcdTls | undefined): 
   };
 }
 
-/** The call begins with the first chunk that is asked for: an error in between would have no listener. */
+/** The call starts when the first chunk is requested, because an earlier error would have no listener. */
 async function* chunksOf(endpoint: Endpoint, timeoutMs: number): AsyncGenerator<Uint8Array> {
   try {
     const call: unknown = await endpoint.client.maintenance.snapshot(callDeadline(timeoutMs));
-    // etcd3 types less of it than gRPC gives.
+    // The types of etcd3 omit part of the gRPC stream.
     const stream = call as AsyncIterable<{ blob: Buffer }> & { cancel(): void };
     try {
       for await (const message of stream) yield message.blob;

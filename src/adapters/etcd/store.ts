@@ -16,22 +16,22 @@ export interface EtcdStoreOptions {
   /** Undefined: plain text, for an external etcd without TLS only. */
   tls: EtcdTls | undefined;
   clock: Clock;
-  /** Before every key, in an etcd that others use as well. Default: none. */
+  /** Prefix of every key, for a shared etcd. Default: none. */
   prefix?: string;
   /** Deadline of every request in ms, all endpoints together. Default 3,000. */
   requestTimeoutMs?: number;
   /**
-   * A transaction that puts every key it compares is sent to the next endpoint too after this long without an answer,
-   * in ms; it is applied once all the same. Default 250.
+   * A transaction that puts every key it compares is also sent to the next endpoint after this many ms without a
+   * response. It is still applied only once. Default 250.
    */
   hedgeMs?: number;
 }
 
 /**
- * A store on these endpoints; nothing is dialled before the first request.
+ * Creates a store on these endpoints. It connects on the first request.
  *
- * A voter makes two: one with its own member only, for lease and heartbeats (P4: such a heartbeat proves that its own
- * member takes linearizable writes), and one with its own member first and the others behind it, for everything else.
+ * A voter creates two. One uses only its own member, for its lease and heartbeats, which proves that this member
+ * accepts linearizable writes (P4). The other one, for everything else, falls back to the other members.
  */
 export function createEtcdStore(options: EtcdStoreOptions): Store {
   const { clock, requestTimeoutMs = 3_000, hedgeMs = 250 } = options;

@@ -6,7 +6,7 @@ import { createAsker } from './ask.ts';
 import type { Endpoint } from './connect.ts';
 import { runTxn } from './txn.ts';
 
-it('a write that filled the store is done where the store has it, and has failed where it does not', async () => {
+it('a transaction that fills the store succeeds if it was applied and fails otherwise', async () => {
   const full = new GRPCResourceExhastedError('8 RESOURCE_EXHAUSTED: etcdserver: mvcc: database space exceeded');
   const endpoint = { address: 'n1:1', client: { kv: { txn: () => Promise.reject(full) } } } as unknown as Endpoint;
   const clock = steppedClock();

@@ -1,6 +1,6 @@
 /**
- * Transactions whose answer may be lost. While a Raft leader moves, it drops what followers forwarded to it, and the
- * follower says nothing for seven seconds (etcd 3.4; seen in four of six moves under steady writes).
+ * Transactions whose response may be lost. While the Raft leader moves, it drops proposals that followers forwarded,
+ * and the follower does not respond for seven seconds (etcd 3.4; seen in four of six moves under steady writes).
  */
 import type { ICompare, IRequestOp, ITxnRequest } from 'etcd3';
 import type { Clock } from '../../ports/clock.ts';
@@ -16,11 +16,11 @@ export interface TxnOptions {
   requestTimeoutMs: number;
   /** After this long without an answer a copy is sent to the next endpoint, ms. */
   hedgeMs: number;
-  /** The key as it is, linearizable. */
+  /** Reads a key linearizably. */
   read(key: string): Promise<KeyValue | null>;
 }
 
-/** The revision that it was applied at, once. 0: a compare did not hold and nothing was changed. Throws as `Asker.ask` does. */
+/** Applies the transaction at most once. Returns its revision, or 0 if a compare failed. Throws as `Asker.ask` does. */
 export function runTxn(options: TxnOptions, compares: Compare[], then: Op[]): Promise<number> {
   const request = { compare: compares.map(toCompare), success: then.map(toRequest), failure: [] };
   if (guardsItself(compares, then)) return sendCopies(options, request, compares, then);
@@ -37,9 +37,9 @@ async function send(endpoint: Endpoint, request: ITxnRequest, timeoutMs: number)
   return answer.succeeded ? Number(answer.header.revision) : 0;
 }
 
-/** What the copies have brought so far. */
+/** The results of the copies so far. */
 interface Race {
-  /** The revision; 0: none of them was, as far as is known. */
+  /** The revision, or 0 if no copy is known to be applied. */
   applied: number;
   refused: boolean;
   error: unknown;
@@ -67,19 +67,19 @@ async function sendCopies(options: TxnOptions, request: ITxnRequest, compares: C
       .finally(() => news.abort());
     await clock.sleep(Math.min(hedgeMs, leftMs), news.signal);
     if (race.applied > 0) return race.applied;
-    // One copy only: its refusal is the answer. Of several, one may have been refused because another was applied.
+    // The refusal of a single copy is final. With several copies, one may be refused because another was applied.
     if (race.refused) return copies > 1 ? ours(options, compares, then) : 0;
     if (race.error !== undefined && !isUnanswered(race.error)) {
       const revision = isFull(race.error) ? await ours(options, compares, then) : 0;
       if (revision > 0) return revision;
       throw storeError(race.error, order);
     }
-    // A refused connection answers at once: no reason to hurry through the endpoints again and again.
+    // A refused connection fails at once, so pause between rounds.
     if (news.signal.aborted && copies % order.length === 0) await clock.sleep(Math.min(50, hedgeMs));
   }
 }
 
-/** The revision of our own copy that was applied; 0: somebody else's change is there. */
+/** Returns the revision at which one of the copies was applied, or 0 if another writer changed the keys. */
 async function ours(options: TxnOptions, compares: Compare[], then: Op[]): Promise<number> {
   let revision = 0;
   for (const { key } of compares) {
@@ -91,7 +91,7 @@ async function ours(options: TxnOptions, compares: Compare[], then: Op[]): Promi
   return revision;
 }
 
-/** etcd counts a key that does not exist as changed in revision 0, which is what our compare says too. */
+/** etcd gives a missing key the revision 0, as `Compare` does. */
 function toCompare(compare: Compare): ICompare {
   return {
     target: 'Mod',

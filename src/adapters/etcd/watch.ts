@@ -1,4 +1,4 @@
-/** A watch that is made again whenever it ends. etcd3's own can die without a word (issues #31, #72, #110). */
+/** A watch that reconnects whenever it ends. The one of etcd3 can die silently (its issues #31, #72, #110). */
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Watch } from '../../ports/store.ts';
@@ -30,7 +30,7 @@ export async function watchPrefix(
         onCreated: () => {
           backoffMs = backoffFirstMs;
           started.abort();
-          if (gap) onChange(); // What happened in the gap is not known.
+          if (gap) onChange(); // Changes during the gap were missed.
         },
         onEvents: onChange,
       });
@@ -45,7 +45,7 @@ export async function watchPrefix(
   await clock.sleep(startTimeoutMs, started.signal);
   if (!started.signal.aborted) {
     stop.abort();
-    throw new ClusterError('unavailable', `the store took no watch on ${prefix} in ${startTimeoutMs} ms`);
+    throw new ClusterError('unavailable', `the store did not accept a watch on ${prefix} within ${startTimeoutMs} ms`);
   }
   return {
     close: async () => {
@@ -90,6 +90,6 @@ async function oneWatch(endpoint: Endpoint, prefix: string, stop: AbortSignal, e
       });
     });
   } catch {
-    // Not even the stream could be made: the caller tries again.
+    // The stream could not be opened. The caller retries.
   }
 }

@@ -3,8 +3,8 @@ import { copyArgv, parseRshArgv, pullArgv, pushArgv, rshOption, serverArgv } fro
 
 const hash = 'a'.repeat(64);
 
-describe('what rsync is started with', () => {
-  it('pulls one release into a directory, against the releases that are there', () => {
+describe('the rsync command line', () => {
+  it('pulls one release into a directory and reuses local releases', () => {
     const argv = pullArgv({
       rshCommand: ['node', 'x'],
       hash,
@@ -16,14 +16,14 @@ describe('what rsync is started with', () => {
     expect(argv.slice(-2)).toEqual([`release:${hash}/`, '/b c/releases/h.partial/']);
   });
 
-  it('names at most twenty releases to copy from, which is what rsync takes', () => {
+  it('names at most twenty releases to copy from, the limit of rsync', () => {
     const have = Array.from({ length: 30 }, (_, n) => `/r/${n}`);
     const copied = copyArgv({ from: '/from', into: '/into', have }).filter((word) => word.startsWith('--copy-dest='));
     expect(copied).toHaveLength(20);
     expect(copied[0]).toBe('--copy-dest=/r/0');
   });
 
-  it('never has files share an inode, on any of its ways', () => {
+  it('never hard-links files in a pull, copy or push', () => {
     const have = ['/r/1'];
     const all = [
       pullArgv({ rshCommand: ['x'], hash, into: '/i', have }),
@@ -53,7 +53,7 @@ describe('what rsync is started with', () => {
     expect(() => rshOption([])).toThrow(expect.objectContaining({ code: 'usage' }));
   });
 
-  it('serves with arguments of our own; of the client only the capabilities are taken', () => {
+  it('takes only the capabilities from the client when it serves', () => {
     expect(serverArgv({ direction: 'pull', capabilities: 'iLsfxCIvu', have: [] })).toEqual([
       'rsync',
       '--server',
@@ -71,7 +71,7 @@ describe('what rsync is started with', () => {
   });
 });
 
-describe('what rsync tells its remote shell', () => {
+describe('the command that rsync passes to its remote shell', () => {
   const words = (...rest: string[]): string[] => ['release', 'rsync', '--server', ...rest];
 
   it('is read as one release, a direction and the capabilities', () => {
@@ -94,7 +94,7 @@ describe('what rsync tells its remote shell', () => {
     [words('--sender', '-lprc', '.', `${hash}/`)],
     [words('--sender', '-lprce.i;ls', '.', `${hash}/`)],
     [['release', 'sh', '-c', '-lprce.i', '.', `${hash}/`]],
-  ])('and refused when it is anything else: %j', (argv) => {
+  ])('is refused in any other form: %j', (argv) => {
     expect(() => parseRshArgv(argv)).toThrow(expect.objectContaining({ code: 'usage' }));
   });
 });

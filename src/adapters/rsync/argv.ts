@@ -1,41 +1,41 @@
-/** Every argument that rsync is started with, on either end. Values only: nothing is run, nothing is interpolated. */
+/** Builds the arguments of rsync for both ends. Nothing here runs a process or uses a shell. */
 
 import { isBuildHash } from '../../base/build-hash.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Direction } from '../../ports/transfer.ts';
 
-/** rsync takes at most 20 of them. */
+/** rsync accepts at most 20 `--copy-dest` options. */
 const copyDestsAtMost = 20;
 
 /**
- * What a client announces after `-e.`: letters, after a protocol version where it is a pre-release. The only part of a
- * client's argv that reaches the server's.
+ * The capabilities that a client announces after `-e.`: letters, preceded by a protocol version in pre-releases. No
+ * other part of a client's argv reaches the server's.
  */
 const capabilityPattern = /^(\d{1,3}(\.\d{1,3})?)?[A-Za-z]{0,32}$/;
 
 /**
- * Both ends: trees with links and permissions, compared by content; no owner, no times. `--delete` on both, for the two
- * must agree on what they tell each other.
+ * Options of both ends: transfer links and permissions, compare by content, ignore owners and times. Both need
+ * `--delete`, because it changes the protocol between them.
  */
 const common = ['--recursive', '--links', '--perms', '--checksum', '--delete'];
 
 /**
- * `--partial` keeps what arrived of a large file, so that the next attempt goes on from there. Directories stay writable
- * until the release is installed, or an interrupted one could neither be resumed nor removed. `forGroup`: by another user of
- * this group, too, for whom rsync receives; all alike, for the directory that is filled is his, and rsync cannot change its mode.
+ * `--partial` lets the next attempt resume a large file. Directories stay writable until the release is installed, so
+ * that an interrupted transfer can be resumed or removed. With `forGroup` rsync receives for another user of its group.
+ * All directories then get the same mode, because that user owns the target directory and rsync cannot change its mode.
  */
 const receiving = (forGroup = false): string[] => ['--partial', `--chmod=${forGroup ? 'D770' : 'Du+rwx'}`];
 
 /**
- * What these have is copied on this disk and not moved. Not --link-dest: a build that writes into a file of its own would
- * write into every release that shares it (P7).
+ * Files that exist in these directories are copied locally instead of transferred. With --link-dest, a release that
+ * writes to one of its files would damage every release that shares it (P7).
  */
 const copyDests = (dirs: string[]): string[] => dirs.slice(0, copyDestsAtMost).map((dir) => `--copy-dest=${dir}`);
 
-/** With a slash: the content of a directory, not the directory. It is always absolute, so never an option. */
+/** The trailing slash selects the directory's content. The path is absolute, so it is never read as an option. */
 const content = (dir: string): string => (dir.endsWith('/') ? dir : `${dir}/`);
 
-/** The host that rsync believes it talks to; the path is the hash. */
+/** A placeholder host for rsync, with the hash as the path. */
 const remote = (hash: string): string => `release:${hash}/`;
 
 /**
@@ -52,7 +52,7 @@ const client = (rshCommand: string[]): string[] => [
   '--no-inc-recursive',
   '--stats',
   '--no-human-readable',
-  // Otherwise some builds of rsync send the arguments through the pipe, where nobody would read them.
+  // Otherwise some builds of rsync send the arguments through the pipe, where the server does not read them.
   '--no-s',
   rshOption(rshCommand),
 ];
@@ -62,9 +62,9 @@ export interface PullArguments {
   hash: string;
   into: string;
   have: string[];
-  /** Print what was not as the source has it. */
+  /** Print the files that differed from the source. */
   itemize?: boolean;
-  /** What arrives is for another user of this group. */
+  /** Receive the files for another user of this group. */
   forGroup?: boolean;
 }
 
@@ -81,7 +81,7 @@ export function pushArgv(options: { rshCommand: string[]; hash: string; dir: str
   return ['rsync', ...client(options.rshCommand), content(options.dir), remote(options.hash)];
 }
 
-/** From directory to directory on this host. */
+/** Copies a directory on this host. */
 export function copyArgv(options: { from: string; into: string; have: string[] }): string[] {
   const { from, into, have } = options;
   const local = [...common, '--stats', '--no-human-readable'];
@@ -89,31 +89,31 @@ export function copyArgv(options: { from: string; into: string; have: string[] }
 }
 
 /**
- * The serving end. It runs with the one directory as its working directory, and knows it as `.`.
- * Throws ClusterError 'usage' for capabilities that are none.
+ * Arguments of the server, which sees the release only as its working directory `.`. Throws ClusterError 'usage' for
+ * invalid capabilities.
  */
 export function serverArgv(options: {
   direction: Direction;
   capabilities: string;
   have: string[];
-  /** As `PullArguments` has it. */
+  /** See `PullArguments`. */
   forGroup?: boolean;
 }): string[] {
   const { direction, capabilities, have, forGroup } = options;
   if (!capabilityPattern.test(capabilities)) {
-    throw new ClusterError('usage', 'these are no capabilities of rsync', {
+    throw new ClusterError('usage', 'invalid rsync capabilities', {
       seen: JSON.stringify(capabilities.slice(0, 80)),
-      wanted: 'the letters after -e. of its server arguments',
+      wanted: 'the letters after -e. in the rsync server arguments',
     });
   }
-  // The short letters of `common`, in the form in which rsync itself passes them on. Without the `i` of a client there is no
-  // incremental recursion, whatever the client was told: a list that grows while files arrive let a sender write anywhere (CVE-2024-12087).
+  // The short options of `common`, as rsync itself passes them. Dropping the client's `i` disables incremental
+  // recursion: a file list that grows during the transfer let a sender write anywhere (CVE-2024-12087).
   const letters = `-lprce.${capabilities.replace('i', '')}`;
   if (direction === 'pull') return ['rsync', '--server', '--sender', letters, '.', './'];
   return ['rsync', '--server', letters, '--delete', '--stats', ...receiving(forGroup), ...copyDests(have), '.', './'];
 }
 
-/** What our front needs to know of the arguments that rsync gave it. */
+/** What the remote shell needs from the arguments that rsync passes to it. */
 export interface RshRequest {
   direction: Direction;
   hash: string;
@@ -131,7 +131,7 @@ export function parseRshArgv(argv: string[]): RshRequest {
   const capabilities = letters?.slice(letters.indexOf('e.') + 2);
   const fits = words[1] === 'rsync' && words[2] === '--server' && words.at(-2) === '.';
   if (!fits || !isBuildHash(hash) || capabilities === undefined || !capabilityPattern.test(capabilities)) {
-    throw new ClusterError('usage', 'rsh is started by rsync, for one release', {
+    throw new ClusterError('usage', 'rsh must be started by rsync, for one release', {
       seen: JSON.stringify(words).slice(0, 200),
       wanted: 'release rsync --server [--sender] -lprce.LETTERS … . HASH/',
       next: 'use claudecluster update or node stage',

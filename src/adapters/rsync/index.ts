@@ -17,7 +17,7 @@ const defaultTimeoutMs = 600_000;
 
 type Client = (signal: AbortSignal) => Promise<Ended>;
 
-/** Runs a client. Throws what made it fail: the other end, the disk, the time, or who called it off. */
+/** Runs a client. Throws ClusterError with the cause: the other end, the disk, a timeout or a cancellation. */
 async function run(client: Client, options: TransferLimits): Promise<{ moved: Moved; stdout: string }> {
   const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
   const timeUp = AbortSignal.timeout(timeoutMs);
@@ -29,11 +29,11 @@ async function run(client: Client, options: TransferLimits): Promise<{ moved: Mo
   }
   const calledOff = options.signal?.aborted === true;
   if (!calledOff && !timeUp.aborted) throw failureOf(ended);
-  const why = calledOff ? 'it was called off' : `it took more than ${timeoutMs} ms`;
-  throw new ClusterError('transfer-failed', `the transfer of the release was cut off: ${why}`, {
+  const why = calledOff ? 'it was cancelled' : `it took more than ${timeoutMs} ms`;
+  throw new ClusterError('transfer-failed', `the transfer of the release was interrupted: ${why}`, {
     seen: tail(ended.stderr) || why,
-    wanted: 'the whole release',
-    next: 'try again: what arrived is kept and the rest follows',
+    wanted: 'the complete release',
+    next: 'try again: the transfer resumes where it stopped',
   });
 }
 
@@ -42,7 +42,7 @@ const here =
   (signal) =>
     runRsync(argv, cwd, signal);
 
-/** The two pulls, by whatever runs their client. */
+/** Implements both kinds of pull with the given client. */
 const pulls = (clientOf: (request: PullRequest & { itemize?: boolean }) => Client): Pulls => ({
   async pull(request) {
     return (await run(clientOf(request), request)).moved;
@@ -54,7 +54,7 @@ const pulls = (clientOf: (request: PullRequest & { itemize?: boolean }) => Clien
 });
 type Pulls = Pick<Transfer, 'pull' | 'pullItemized'>;
 
-/** rsync and nice of this host, which are looked up in PATH. Holds nothing. */
+/** Uses rsync and nice from PATH. Stateless. */
 export const rsync: Transfer = {
   ...pulls((request) => here(pullArgv(request), request.into)),
   async push(request) {
@@ -69,7 +69,7 @@ export const rsync: Transfer = {
   },
 };
 
-/** The same, with all that reads a peer's bytes run apart. */
+/** Like `rsync`, but pulls and the server, which parse a peer's data, run in a sandbox. */
 export const rsyncApart = (apart: Apart): Transfer => ({
   ...rsync,
   ...pulls((request) => (signal) => pullApart(apart, request, signal)),

@@ -10,8 +10,8 @@ const ended = (exitCode: number | null, stderr = '', signal: string | null = nul
   stderr,
 });
 
-describe('the end of an rsync', () => {
-  it('counts the bytes of both ways, with and without separators', () => {
+describe('the result of rsync', () => {
+  it('counts the bytes in both directions, with and without separators', () => {
     expect(bytesMoved('x\nTotal bytes sent: 1,234\nTotal bytes received: 66\n')).toBe(1300);
     expect(bytesMoved('')).toBe(0);
   });
@@ -44,7 +44,7 @@ describe('the end of an rsync', () => {
     expect(isDiskFailure(ended(code, both))).toBe(true);
   });
 
-  it('is a failed transfer otherwise, with the last words or the signal', () => {
+  it('is a failed transfer otherwise, with the end of stderr or the signal', () => {
     expect(failureOf(ended(12, 'one\ntwo\n'))).toMatchObject({
       code: 'transfer-failed',
       detail: { seen: 'rsync: exit code 12: one\ntwo' },
@@ -55,18 +55,18 @@ describe('the end of an rsync', () => {
     });
   });
 
-  it("is the other end's own error where that gave one", () => {
+  it("is the other end's error if it sent one", () => {
     const theirs = new ClusterError('verify-failed', 'not what its name says', { seen: 'a', wanted: 'b' });
     const stderr = `noise { here\n{"not":"ours"}\n${errorLine(theirs)}rsync error: (code 4) at main.c\n`;
     expect(failureOf(ended(4, stderr))).toMatchObject({ code: 'verify-failed', detail: { seen: 'a', wanted: 'b' } });
     expect(errorIn('{"code":"made-up","message":"x"}\n{"code":"disk"')).toBeNull();
-    // With the words of a build that failed, which are not ours.
+    // The output of a failed release is passed on unchanged.
     const evidence = ['found nothing', 'exit'];
     const line = errorLine(new ClusterError('self-test-failed', 'no', { evidence }));
     expect(errorIn(line)?.detail).toEqual({ evidence });
   });
 
-  it('is a failed transfer when a peer went away, unless rsync itself blames the disk', () => {
+  it('is a failed transfer when a peer disconnected, unless rsync itself blames the disk', () => {
     const gone = errorLine(new ClusterError('unavailable', 'n1 does not answer'));
     expect(failureOf(ended(4, gone))).toMatchObject({
       code: 'transfer-failed',

@@ -1,4 +1,4 @@
-/** What an rsync that ended tells: how much it moved, or why it failed. Pure. */
+/** Interprets the result of rsync: how much it transferred, or why it failed. Pure. */
 import { errorIn } from '../../base/error-line.ts';
 import { ClusterError, type ErrorCode } from '../../errors.ts';
 
@@ -8,16 +8,17 @@ export interface Ended {
   exitCode: number | null;
   signal: string | null;
   stdout: string;
-  /** The last part of it. */
+  /** Only the end of the output. */
   stderr: string;
 }
 
+/** rsync has no exit code for these causes: they also end in 12 or 23. It runs with LC_ALL=C, so the texts are stable. */
 const noSpace = /No space left on device|Read-only file system|Disk quota exceeded|Input\/output error/;
 
-/** rsync marks each line with the end that it comes from. The sender only reads: its errors say nothing about the disk that receives. */
+/** rsync labels each line with its end of the transfer. Errors of the sender say nothing about the receiving disk. */
 const isOfSender = (line: string): boolean => /\[sender(=[^\]]*)?\]/.test(line);
 
-/** Did the receiving disk refuse? 11 is rsync's own "error in file I/O". */
+/** True if the receiving disk failed. Exit code 11 is rsync's "error in file I/O". */
 export function isDiskFailure({ exitCode, stderr }: Ended): boolean {
   if (exitCode === 0) return false;
   const lines = stderr.split('\n');
@@ -25,17 +26,17 @@ export function isDiskFailure({ exitCode, stderr }: Ended): boolean {
   return noSpace.test(ofReceiver.join('\n')) || (exitCode === 11 && !lines.some(isOfSender));
 }
 
-/** The last lines that say something, for people. */
+/** Returns the last lines, for an error message. */
 export function tail(stderr: string, lines = 5): string {
   return stderr.trim().split('\n').slice(-lines).join('\n');
 }
 
-/** That a peer went away says nothing about the release: to the one who wanted it, the transfer failed. */
+/** A lost peer says nothing about the release, so these codes count as a failed transfer. */
 const broken: ErrorCode[] = ['unavailable', 'internal', 'transfer-failed'];
 
 function cutOff(theirs: ClusterError): ClusterError {
   const { seen = theirs.message, ...detail } = theirs.detail;
-  const next = 'try again: what arrived is kept and the rest follows';
+  const next = 'try again: the transfer resumes where it stopped';
   return new ClusterError('transfer-failed', `the transfer of the release failed: ${theirs.message}`, {
     next,
     ...detail,
@@ -43,12 +44,12 @@ function cutOff(theirs: ClusterError): ClusterError {
   });
 }
 
-/** Why an rsync that did not end with 0 failed: the other end's own error where it gave one, else 'disk' or 'transfer-failed'. */
+/** Returns the error of a failed rsync: the other end's error if it sent one, otherwise 'disk' or 'transfer-failed'. */
 export function failureOf(ended: Ended): ClusterError {
   const theirs = errorIn(ended.stderr);
   const disk = isDiskFailure(ended);
   if (theirs !== null && !broken.includes(theirs.code)) return theirs;
-  // The front says that rsync went away also when it was rsync that gave up, and rsync knows why.
+  // The remote shell also reports a disconnect when rsync itself gave up. Then rsync knows the real cause.
   if (theirs !== null && !disk) return cutOff(theirs);
   const how = ended.signal === null ? `exit code ${ended.exitCode}` : ended.signal;
   const code = disk ? 'disk' : 'transfer-failed';
@@ -56,7 +57,7 @@ export function failureOf(ended: Ended): ClusterError {
   const isUnreadable = ended.stderr.split('\n').some((line) => isOfSender(line) && noSpace.test(line));
   return new ClusterError(
     code,
-    code === 'disk' ? 'the disk did not take the release' : 'the transfer of the release failed',
+    code === 'disk' ? 'cannot write the release to disk' : 'the transfer of the release failed',
     {
       seen: words === '' ? `rsync: ${how}` : `rsync: ${how}: ${words}`,
       wanted: 'exit code 0',
@@ -66,10 +67,10 @@ export function failureOf(ended: Ended): ClusterError {
 }
 
 function nextAfter(disk: boolean, isUnreadable: boolean): string {
-  if (disk) return 'make room on the disk, then try again';
+  if (disk) return 'free disk space, then try again';
   if (isUnreadable)
     return 'the sender cannot read its copy of the release: check the disk there, or send it from another node';
-  return 'try again: what arrived is kept and the rest follows';
+  return 'try again: the transfer resumes where it stopped';
 }
 
 function figure(stdout: string, label: string): number {
@@ -77,7 +78,7 @@ function figure(stdout: string, label: string): number {
   return match?.[1] === undefined ? 0 : Number(match[1].replaceAll(',', ''));
 }
 
-/** Bytes over the wire, both ways, out of `--stats`. */
+/** Bytes sent and received, from the output of `--stats`. */
 export function bytesMoved(stdout: string): number {
   return figure(stdout, 'Total bytes sent') + figure(stdout, 'Total bytes received');
 }

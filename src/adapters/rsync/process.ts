@@ -1,26 +1,26 @@
-/** Runs one rsync. Staging must disturb nobody, so it runs with low priority. */
+/** Runs one rsync process, at low priority so that staging does not disturb the host. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createTail } from '../../base/tail.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Ended } from './outcome.ts';
 
-/** Of what rsync says on stderr: the end. */
+/** How much of the end of rsync's output is kept. */
 export const keptBytes = 8 * 1024;
-/** After SIGTERM rsync puts away what it has, for the next attempt; one that does not end gets SIGKILL. */
+/** Time from SIGTERM to SIGKILL, in ms. rsync uses it to save partial files for the next attempt. */
 const graceMs = 2000;
 
-/** rsync takes orders from its environment too (RSYNC_RSH, RSYNC_PARTIAL_DIR, …): ours are in argv alone. */
+/** Removes variables such as RSYNC_RSH and RSYNC_PARTIAL_DIR, so that only argv configures rsync. */
 function cleanEnvironment(): NodeJS.ProcessEnv {
   const kept = Object.entries(process.env).filter(([name]) => !name.startsWith('RSYNC_'));
   return { ...Object.fromEntries(kept), LC_ALL: 'C' };
 }
 
-/** Starts `argv` niced, in `cwd`. The process group is ours: who ends us as a group ends it too. */
+/** Starts `argv` with nice in `cwd`. It shares our process group, so killing the group kills it too. */
 export function startRsync(argv: string[], cwd: string): ChildProcess {
   return spawn('nice', ['-n', '10', ...argv], { cwd, env: cleanEnvironment(), stdio: ['pipe', 'pipe', 'pipe'] });
 }
 
-/** Asks a process to end, and makes it. Returns a function that calls the second part off. */
+/** Sends SIGTERM, then SIGKILL after the grace period. Returns a function that cancels the SIGKILL. */
 export function endProcess(child: ChildProcess): () => void {
   child.kill('SIGTERM');
   const timer = setTimeout(() => child.kill('SIGKILL'), graceMs);
@@ -28,7 +28,7 @@ export function endProcess(child: ChildProcess): () => void {
   return () => clearTimeout(timer);
 }
 
-/** Collects the end of what a stream says. */
+/** Collects the end of a stream's output. */
 export function keepTail(stream: NodeJS.ReadableStream | null): () => string {
   const kept = createTail(keptBytes);
   stream?.on('data', kept.add);
@@ -48,7 +48,9 @@ function notStarted(cause: Error): ClusterError {
   );
 }
 
-/** How the process ended, when its output was read to the end. Throws ClusterError 'transfer-failed' when it never ran. */
+/**
+ * Waits until the process has exited and its output is read. Throws ClusterError 'transfer-failed' if it never started.
+ */
 export function waitForEnd(child: ChildProcess): Promise<Omit<Ended, 'stdout' | 'stderr'>> {
   return new Promise((resolve, reject) => {
     child.once('error', (cause) => reject(notStarted(cause)));
@@ -56,7 +58,7 @@ export function waitForEnd(child: ChildProcess): Promise<Omit<Ended, 'stdout' | 
   });
 }
 
-/** Runs a client to its end. An aborted signal ends it; how it ended then tells that. */
+/** Runs a client until it exits. An aborted signal terminates it, which shows in the result. */
 export async function runRsync(argv: string[], cwd: string, signal?: AbortSignal): Promise<Ended> {
   const child = startRsync(argv, cwd);
   const stdout = keepTail(child.stdout);

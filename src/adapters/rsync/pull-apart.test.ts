@@ -16,7 +16,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
-/** What the way out answers to an rsync that tells it this line: the channel of these tests says what it was started with. */
+/** Returns the relay's response to this line. The fake channel prints its own arguments. */
 async function toldBy(line: string): Promise<string> {
   let heard = '';
   const receive: RunApart = async (argv) => {
@@ -37,7 +37,7 @@ async function toldBy(line: string): Promise<string> {
 
 const words = (...args: string[]): string => JSON.stringify(['release', 'rsync', '--server', ...args]);
 
-it('an rsync that runs apart reaches its peer for the release that was wanted', async () => {
+it('a sandboxed rsync reaches its peer for the requested release', async () => {
   const said = await toldBy(words('--sender', '-lprce.LsfxCIvu', '--evil', '.', `${hash}/`));
   expect(said).toBe(`release rsync --server --sender -lprce.LsfxCIvu . ${hash}/\nbytes|why\n`);
 });
@@ -46,8 +46,8 @@ it.each([
   ['another release', words('--sender', '-lprce.Ls', '.', `${'b'.repeat(64)}/`)],
   ['to send something itself', words('-lprce.Ls', '.', `${hash}/`)],
   ['another program', JSON.stringify(['release', 'sh', '-c', 'id'])],
-  ['nothing that makes sense', 'GET / HTTP/1.1'],
-  ['more than a line may have', 'x'.repeat(10_000)],
-])('one that was taken over and asks for %s reaches nobody', async (_, line) => {
+  ['invalid input', 'GET / HTTP/1.1'],
+  ['an oversized line', 'x'.repeat(10_000)],
+])('a compromised sandboxed rsync that requests %s is disconnected', async (_, line) => {
   expect(await toldBy(line)).toMatch(/^(broken off)?\|$/);
 });

@@ -18,12 +18,12 @@ import { parseRshArgv, pullArgv } from './argv.ts';
 import type { Ended } from './outcome.ts';
 import { endProcess, keepTail, keptBytes, startRsync } from './process.ts';
 
-/** What rsync appends to its `-e` is not longer. */
+/** Limit for the arguments that rsync appends to its `-e` command. */
 const lineBytesMax = 4096;
-/** For the channel to say how the peer ended, ms. */
+/** Time for the channel to report the peer's result, in ms. */
 const lastWordMs = 5_000;
 
-/** The first line of a connection; what came after it is still there to be read. Null: there is none. */
+/** Reads the first line of a connection and leaves the rest unread. Returns null if there is none. */
 async function firstLine(socket: Socket): Promise<string | null> {
   let text = Buffer.alloc(0);
   for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
@@ -37,20 +37,20 @@ async function firstLine(socket: Socket): Promise<string | null> {
   return null;
 }
 
-/** The words of rsync's remote shell for this release and no other, whatever the rsync that asks has become. */
+/** Rebuilds the remote shell's arguments, so that even a compromised rsync can fetch only this release. */
 function wordsFor(hash: string, line: string | null): string[] {
   const asked = parseRshArgv(JSON.parse(line ?? '[]') as string[]);
-  if (asked.direction !== 'pull' || asked.hash !== hash) throw new Error('this is not what was to be fetched');
+  if (asked.direction !== 'pull' || asked.hash !== hash) throw new Error('rsync requested an unexpected transfer');
   return ['release', 'rsync', '--server', '--sender', `-lprce.${asked.capabilities}`, '.', `${hash}/`];
 }
 
 interface Door {
   path: string;
-  /** Closes it, and returns what the channel said on stderr. */
+  /** Closes the listener and returns the channel's stderr. */
   close(): Promise<string>;
 }
 
-/** Lets one connection through to the peer, for one release. */
+/** Relays one connection to the peer, for one release. */
 async function openDoor(dir: string, { rshCommand, hash }: PullRequest): Promise<Door> {
   const path = tmpName(join(dir, 'rsh'));
   let channel: ChildProcess | null = null;
@@ -88,17 +88,20 @@ async function openDoor(dir: string, { rshCommand, hash }: PullRequest): Promise
   };
 }
 
-/** What runs rsync apart: one that reads releases, and one that fills a partial. */
+/** The sandboxes of rsync: one reads releases, the other writes a partial release. */
 export interface Apart {
   send: RunApart;
   receive: RunApart;
-  /** A program, seen from `receive`, that connects its own two pipes with a socket; its path and rsync's words are appended. */
+  /**
+   * A program inside `receive` that connects its stdin and stdout to a socket. The socket's path and rsync's arguments
+   * are appended.
+   */
   front: string[];
 }
 
 /**
- * The tree that is filled is the daemon's, and rsync receives as another user of its group. It stays open to him: what he leaves is
- * tidied up as him (claudecluster-receive@.service).
+ * The daemon owns the target tree, and rsync runs as another user of its group. The tree stays group-writable, because
+ * the cleanup also runs as that user (claudecluster-receive@.service).
  */
 export function intoOpened(receive: RunApart): RunApart {
   return async (argv, into, io) => {
@@ -107,7 +110,7 @@ export function intoOpened(receive: RunApart): RunApart {
   };
 }
 
-/** Runs the client of a pull in the directory that is filled. */
+/** Runs the client of a pull in the target directory. */
 export async function pullApart(
   { receive, front }: Apart,
   request: PullRequest & { itemize?: boolean },

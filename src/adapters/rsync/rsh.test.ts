@@ -9,7 +9,7 @@ afterEach(() => void vi.useRealTimers());
 
 const argv = ['release', 'rsync', '--server', '-lprce.iLsfxCIvu', '--delete', '.', `${'a'.repeat(64)}/`];
 
-/** A front in the middle of a push; `end` is for the test to settle. */
+/** A remote shell in the middle of a push; `end` is for the test to settle. */
 function midway() {
   const streams = { stdin: new PassThrough(), stdout: new PassThrough(), stderr: new PassThrough() };
   const said = text(streams.stderr);
@@ -25,8 +25,8 @@ function midway() {
   return { pipe, done, said, end: (how: { exitCode: number; stderr: string }) => end(how) };
 }
 
-describe('a push that rsync gives up', () => {
-  it('ends with what the serving end says of it, which comes a moment later', async () => {
+describe('a push that rsync aborts', () => {
+  it("ends with the server's error, which arrives a moment later", async () => {
     const { pipe, done, said, end } = midway();
     await vi.waitUntil(() => process.listenerCount('SIGUSR1') > 0);
     process.emit('SIGUSR1', 'SIGUSR1');
@@ -37,12 +37,12 @@ describe('a push that rsync gives up', () => {
     expect(errorIn(await said)).toMatchObject({ code: 'refused' });
   });
 
-  it('ends by itself where the serving end says nothing', async () => {
+  it('times out if the server reports nothing', async () => {
     const { done, said } = midway();
     await vi.waitUntil(() => process.listenerCount('SIGUSR1') > 0);
     process.emit('SIGUSR1', 'SIGUSR1');
     await vi.advanceTimersByTimeAsync(3_000);
     expect(await done).toBe(4);
-    expect(errorIn(await said)).toMatchObject({ code: 'transfer-failed', message: 'rsync went away' });
+    expect(errorIn(await said)).toMatchObject({ code: 'transfer-failed', message: 'rsync disconnected' });
   });
 });

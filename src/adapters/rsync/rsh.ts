@@ -1,4 +1,4 @@
-/** The front that rsync starts as its remote shell: its two pipes on one side, the cluster's channel on the other. */
+/** The remote shell of rsync: connects its stdin and stdout to the cluster's TLS channel. */
 import type { Readable, Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { errorLine } from '../../base/error-line.ts';
@@ -6,20 +6,20 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Direction } from '../../ports/transfer.ts';
 import { parseRshArgv } from './argv.ts';
 
-/** A channel to the serving end. */
+/** A channel to the server. */
 export interface BytePipe {
-  /** To the server. Ending it says that the client has no more to send; destroying it gives the transfer up. */
+  /** To the server. End it when the client has no more to send; destroy it to abort the transfer. */
   input: Writable;
   /** From the server. */
   output: Readable;
-  /** How the serving end ended; rejects when the channel broke. */
+  /** The server's result. Rejects if the channel breaks. */
   end: Promise<{ exitCode: number; stderr: string }>;
 }
 
 export type OpenPipe = (direction: Direction, hash: string, capabilities: string) => Promise<BytePipe> | BytePipe;
 
 export interface RshOptions {
-  /** What rsync appended to our own words in the command line; a `--` before it is skipped. */
+  /** The arguments that rsync appended to our command. A leading `--` is skipped. */
   argv: string[];
   openPipe: OpenPipe;
   /** Default: those of the process. */
@@ -35,17 +35,17 @@ interface Streams {
 }
 
 const failed = 4;
-/** For the serving end to say how it ended, after rsync closed its own, ms: after a push it verifies the whole tree first. */
+/** Time for the server to report its result after rsync has closed, in ms. After a push it verifies the tree first. */
 const graceMs: Record<Direction, number> = { pull: 3_000, push: 60_000 };
 /**
- * rsync that gives up ends its children with SIGUSR1, on which Node would open its debugger if nobody listened. Most often it
- * does because the serving end broke off, which is about to say why: so long it is waited for, ms.
+ * A failing rsync sends SIGUSR1 to its children, on which Node.js opens its debugger unless there is a listener.
+ * Usually the server has aborted and is about to report why, so the remote shell waits `givenUpGraceMs` for that.
  */
 const givenUp = 'SIGUSR1';
 const givenUpGraceMs = 3_000;
 const endings = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
 
-/** Until what the server said has all been handed to rsync: the process must not go before that. */
+/** Waits until rsync has all of the server's output. The process must not exit earlier. */
 async function drained(output: Readable, stdout: Writable): Promise<void> {
   if (!output.readableEnded) await finished(output, { writable: false }).catch(() => {});
   if (stdout.writableLength > 0 && !stdout.destroyed) await new Promise<void>((done) => stdout.write('', () => done()));
@@ -59,10 +59,10 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr }: Streams, endMs:
     giveUp = () => {
       pipe.input.destroy();
       pipe.output.destroy();
-      reject(new ClusterError('transfer-failed', 'rsync went away', { next: 'try again' }));
+      reject(new ClusterError('transfer-failed', 'rsync disconnected', { next: 'try again' }));
     };
   });
-  // rsync closed one of its ends: it is done, or it died. If it is done the serving end is about to say so too.
+  // rsync closed a pipe, so it has finished or died. If it has finished, the server's result follows shortly.
   const closing = (): void => {
     timer ??= setTimeout(giveUp, endMs);
   };
@@ -74,7 +74,7 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr }: Streams, endMs:
     pipe.output.resume();
     closing();
   };
-  // A stream that breaks is told by `pipe.end`; without a listener it would end the process before that.
+  // `pipe.end` reports a broken stream. Without these listeners the error would end the process first.
   pipe.input.on('error', () => {});
   pipe.output.on('error', () => {});
   stdin.on('error', closing).on('end', closing);
@@ -82,7 +82,7 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr }: Streams, endMs:
   process.on(givenUp, whyNot);
   for (const signal of endings) process.on(signal, giveUp);
   stdin.pipe(pipe.input);
-  // Not ended by us: what is left in it is written before the process goes.
+  // stdout stays open; its buffer is flushed before the process exits.
   pipe.output.pipe(stdout, { end: false });
   try {
     const { exitCode, stderr: said } = await Promise.race([pipe.end, gaveUp]);
@@ -100,8 +100,8 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr }: Streams, endMs:
 }
 
 /**
- * Connects rsync with the serving end until either of them ends, and returns the exit code for the process. Never
- * throws: a failure is told on stderr in a form that reaches the one who started rsync.
+ * Connects rsync to the server until either ends, and returns the exit code. Never throws: it prints a failure to
+ * stderr in a form that the caller of rsync can parse.
  */
 export async function runRsh(options: RshOptions): Promise<number> {
   const streams = {

@@ -15,7 +15,7 @@ const writeTo =
       output.write(chunk, (error) => (error ? reject(error) : resolve()));
     });
 
-/** `Transfer.serve`: a pull is served by what `send` runs, a push by `receive`. */
+/** Implements `Transfer.serve`: a pull runs in the `send` sandbox, a push in the `receive` sandbox. */
 export function serveApart({ send, receive }: Pick<Apart, 'send' | 'receive'>): Transfer['serve'] {
   return async ({ direction, directory, capabilities, have, input, output, signal }: ServeRequest) => {
     const argv = serverArgv({ direction, capabilities, have, forGroup: true });

@@ -5,9 +5,9 @@ import type { Ended } from './outcome.ts';
 import { endProcess, keepTail, startRsync, waitForEnd } from './process.ts';
 
 /**
- * Runs `rsync --server` in the directory until it ends; the directory is its working directory, and it knows no other
- * path. `input` is not closed, `output` is ended when rsync has no more to say. The streams hold it back when the other side is slow; a stream
- * that breaks off, or an aborted signal, ends it. Throws ClusterError 'usage' for capabilities that are none.
+ * Runs `rsync --server` in the directory until it exits. Leaves `input` open, and ends `output` when rsync is done. The
+ * streams apply backpressure. A broken stream or an aborted signal terminates rsync.
+ * Throws ClusterError 'usage' for invalid capabilities.
  */
 export async function serve(options: ServeRequest): Promise<Ended> {
   const { direction, directory, capabilities, have, input, output, signal } = options;
@@ -23,7 +23,7 @@ export async function serve(options: ServeRequest): Promise<Ended> {
   const outputClosed = (): void => {
     if (!output.writableFinished) stop();
   };
-  // A pipe that its reader closed is no event of its own: the process that closed it is about to end.
+  // Errors of a closed pipe need no handling: the process that closed it is about to exit.
   child.stdin?.on('error', () => {});
   child.stdout?.on('error', () => {});
   input.on('error', stop).on('close', inputClosed);
