@@ -1,9 +1,9 @@
-/** Which releases a node with this configuration takes. */
+/** Decides which releases a node with this configuration accepts. */
 import { type Admit, createAdmit } from '../release/signed/admit.ts';
 import { isInstalled, type NodeConfig } from './config.ts';
 
 export function admitReleases(config: Pick<NodeConfig, 'base' | 'own' | 'releases'>): Admit {
   const { base, releases } = config;
-  // What root owns only the root helper writes, which asks again.
+  // On an installed host only the root helper writes root's files, and it repeats the check.
   return createAdmit({ base, required: releases.require === 'signed', keeps: !isInstalled(config) });
 }

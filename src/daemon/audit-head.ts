@@ -1,4 +1,6 @@
-/** Tells the cluster of the last line of this node's audit, whenever there is a new one: what is on this host alone can be rewritten. */
+/**
+ * Reports the last line of this node's audit log to the cluster, so that a log rewritten on the host can be detected.
+ */
 import { asClusterError } from '../errors.ts';
 import type { Audit } from '../host/audit/audit.ts';
 import type { OwnQuestions } from '../host/own-questions.ts';
@@ -10,11 +12,11 @@ export interface AuditHeadDeps {
   questions: Pick<OwnQuestions, 'auditHeads'>;
   clock: Clock;
   logger: Pick<Logger, 'debug' | 'warn'>;
-  /** Between two looks, ms. */
+  /** Poll interval, in ms. */
   everyMs: number;
 }
 
-/** Until `signal` aborts. Never rejects. */
+/** Runs until `signal` aborts. Never rejects. */
 export async function keepAuditHead(deps: AuditHeadDeps, signal: AbortSignal): Promise<void> {
   const { audit, questions, clock, logger, everyMs } = deps;
   let told = 0;
@@ -28,12 +30,12 @@ export async function keepAuditHead(deps: AuditHeadDeps, signal: AbortSignal): P
         if (seen !== undefined && (seen.seq > head.seq || (seen.seq === head.seq && seen.hash !== head.hash))) {
           logger.warn(
             { seen, head },
-            "this node's audit is not the one that the cluster has seen: claudecluster audit verify",
+            "this node's audit log differs from what the cluster recorded; run claudecluster audit verify",
           );
         }
       }
     } catch (thrown) {
-      logger.debug({ error: asClusterError(thrown).message }, 'the last line of the audit: told later');
+      logger.debug({ error: asClusterError(thrown).message }, 'cannot report the last line of the audit log, retrying');
     }
     await clock.sleep(everyMs, signal);
   }

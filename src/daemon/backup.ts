@@ -1,4 +1,4 @@
-/** What a backup on this node is made with, by the daemon or by a person's command. */
+/** Builds the dependencies of a backup on this node, for the daemon and the command line. */
 import type { SaveDeps } from '../host/backup/save.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { ReleaseRef } from '../ports/releases.ts';

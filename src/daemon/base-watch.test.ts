@@ -26,7 +26,7 @@ const logger: Logger = {
   child: () => logger,
 };
 
-/** Time passes in `sleep` only; `at` is called before each look but the first. */
+/** Time passes in `sleep` only; `at` is called before each poll but the first. */
 function clockWith(at: (turn: number) => void): Clock {
   let now = 0;
   let turn = 0;
@@ -45,7 +45,7 @@ function clockWith(at: (turn: number) => void): Clock {
 const watch = (at: (turn: number) => void, signal = new AbortController().signal) =>
   watchBase({ base, clock: clockWith(at), logger, lock: join(base, 'run', 'daemon.lock') }, signal);
 
-it('a daemon learns that its base is gone, and is told once while it is not sure yet', async () => {
+it('a daemon warns once about a missing base directory, then reports it as gone', async () => {
   const seen = await watch((turn) => {
     if (turn === 3) rmSync(base, { recursive: true });
   });
@@ -53,7 +53,7 @@ it('a daemon learns that its base is gone, and is told once while it is not sure
   expect(warnings).toEqual([{ seen: `${base}: ENOENT` }]);
 });
 
-it('a base that comes back within ten seconds, as a mount does, ends nothing', async () => {
+it('a base directory that returns within ten seconds, as after a remount, does not stop the daemon', async () => {
   const stop = new AbortController();
   const seen = await watch((turn) => {
     if (turn % 8 === 1) renameSync(base, `${base}.away`);

@@ -8,15 +8,15 @@ export interface BaseWatchDeps {
   base: string;
   clock: Clock;
   logger: Logger;
-  /** Path of the lock that this process holds: in a file system that was mounted anew it tells that it is the same one. */
+  /** Path of this process's lock. It identifies the directory after its file system was remounted. */
   lock: string;
-  /** Between two looks, ms. Default 2,000. */
+  /** Poll interval, in ms. Default 2,000. */
   pollMs?: number;
-  /** Missing for so long, ms, is gone. Default 10,000. */
+  /** The directory counts as gone after it was missing for this many ms. Default 10,000. */
   goneAfterMs?: number;
 }
 
-/** Looks until `signal` aborts (null) or the base is gone for good: what was seen, in words. */
+/** Polls until the base directory is permanently gone, and returns the reason. Returns null if `signal` aborts. */
 export async function watchBase(deps: BaseWatchDeps, signal: AbortSignal): Promise<string | null> {
   const { base, clock, logger, lock, goneAfterMs } = deps;
   const isOurs = (): boolean => lockHolder(lock)?.pid === process.pid;
@@ -26,7 +26,8 @@ export async function watchBase(deps: BaseWatchDeps, signal: AbortSignal): Promi
   while (!signal.aborted) {
     const seen = look.look();
     if (seen === 'gone') return look.why();
-    if (seen !== 'there' && said !== look.why()) logger.warn({ seen: look.why() }, 'the base directory cannot be seen');
+    if (seen !== 'there' && said !== look.why())
+      logger.warn({ seen: look.why() }, 'the base directory is not accessible');
     said = look.why();
     await clock.sleep(deps.pollMs ?? 2_000, signal);
   }

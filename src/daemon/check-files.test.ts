@@ -28,30 +28,30 @@ beforeEach(() => {
 });
 afterAll(() => removeDir(base));
 
-it('a host as it should be has nothing to say', () => {
+it('the permission check accepts a correctly installed host', () => {
   expect(openFiles(config)).toEqual([]);
   expect(refusalOf([])).toBeNull();
 });
 
 it.each([
   ["the node's key", key],
-  ["its Raft member's", peerKey],
-  ['the file with the keys that issue certificates', issuing],
-])('%s that others may read is told with what mends it, and is a reason not to start', (_what, path) => {
+  ['the etcd peer key', peerKey],
+  ['the CA key file', issuing],
+])('%s prevents the start if other users can read it, and the error has the fix', (_what, path) => {
   chmodSync(path, 0o640);
   const found = openFiles(config);
   expect(found).toMatchObject([{ path, seen: 'its mode is 640', next: expect.stringContaining(`chmod 600 ${path}`) }]);
   expect(refusalOf(found)).toMatchObject({ code: 'operator-needed', detail: { seen: 'its mode is 640' } });
 });
 
-it('a directory that others may write to is told, and is none', () => {
+it('a directory that other users can write to is reported but does not prevent the start', () => {
   chmodSync(data, 0o777);
   const found = openFiles(config);
   expect(found).toMatchObject([{ path: data, next: `chmod go-w ${data}` }]);
   expect(refusalOf(found)).toBeNull();
 });
 
-it('a key that is somebody else’s can be read by him', () => {
+it('a key that another user owns is reported as insecure', () => {
   const uid = process.getuid?.() ?? 0;
   if (uid === 0) chownSync(key, 1_234, 1_234);
   const found = openFiles(config, uid === 0 ? 0 : uid + 1);

@@ -1,4 +1,6 @@
-/** Are the node's keys its own, and can nobody else write where it reads? Asked at each start, for a copy or a restore forgets modes. */
+/**
+ * Checks the permissions of the node's keys and directories at each start, because a copy or a restore can lose them.
+ */
 import { statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
@@ -12,14 +14,14 @@ export interface OpenFile {
   path: string;
   /** What is wrong with it. */
   seen: string;
-  /** What mends it. */
+  /** How to fix it. */
   next: string;
   isKey: boolean;
 }
 
 type Places = Pick<NodeConfig, 'base' | 'own' | 'file' | 'tls' | 'etcd'>;
 
-/** Keys that others than their owner may read, and directories that others may write to. @param uid of the daemon */
+/** Returns keys that other users can read and directories that they can write to. @param uid the daemon's user */
 export function openFiles(config: Places, uid = process.getuid?.() ?? 0): OpenFile[] {
   const keys = keyFiles(config);
   const { data, run, log, releases } = nodePaths(config.own);
@@ -38,25 +40,25 @@ function keyFiles({ own, tls, etcd }: Places): string[] {
 
 function look(path: string, uid: number, isKey: boolean): OpenFile[] {
   const stats = statSync(path, { throwIfNoEntry: false });
-  if (stats === undefined) return []; // Whoever needs it says so.
+  if (stats === undefined) return []; // The code that needs the file reports it.
   const found = (seen: string, next: string): OpenFile[] => [{ path, seen, next, isKey }];
-  const again = isKey ? ', and have its certificate issued anew if somebody may have read it' : '';
+  const again = isKey ? ', and reissue its certificate if another user may have read the key' : '';
   if (stats.uid !== uid && stats.uid !== 0) {
     return found(`it belongs to user ${stats.uid}`, `chown ${uid} ${shellWord(path)}${again}`);
   }
   const mode = (stats.mode & 0o7777).toString(8);
   if (isKey)
     return (stats.mode & 0o077) === 0 ? [] : found(`its mode is ${mode}`, `chmod 600 ${shellWord(path)}${again}`);
-  // In a directory like /tmp nobody can take the place of what belongs to another one.
+  // The sticky bit, as on /tmp, keeps users from replacing each other's files.
   const isOpen = (stats.mode & 0o022) !== 0 && (stats.mode & 0o1000) === 0;
   return isOpen ? found(`its mode is ${mode}`, `chmod go-w ${shellWord(path)}`) : [];
 }
 
-/** The reason not to start for: ClusterError 'operator-needed' for the first key that others may read; null: there is none. */
+/** Returns ClusterError 'operator-needed' for the first key that other users can read, or null. */
 export function refusalOf(found: readonly OpenFile[]): ClusterError | null {
   const key = found.find(({ isKey }) => isKey);
   if (key === undefined) return null;
   const { path, seen, next } = key;
-  const wanted = 'a key that nobody but the daemon may read';
-  return new ClusterError('operator-needed', `others on this host can read ${path}`, { seen, wanted, next });
+  const wanted = 'a key that only the daemon can read';
+  return new ClusterError('operator-needed', `other users on this host can read ${path}`, { seen, wanted, next });
 }

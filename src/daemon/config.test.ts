@@ -16,32 +16,32 @@ function load(text: string) {
   return loadNodeConfig(file);
 }
 
-describe("a node's configuration that a newer build may have written (P11)", () => {
-  it('is taken without the keys that this build does not know, and each of them is told with its place', () => {
+describe("a node's configuration that a newer release may have written (P11)", () => {
+  it('loads without unknown keys and warns with the path of each', () => {
     const config = load(`${node}drainOnBattery: true\nhooks: { afterReboot: { argv: [a] } }\n`);
     expect(config).toMatchObject({ nodeId: 'n1', heartbeatMs: 5000, hooks: {} });
     expect(config).not.toHaveProperty('drainOnBattery');
     expect(config.warnings.toSorted()).toEqual([
-      `${file}: drainOnBattery is left out: this build does not know it`,
-      `${file}: hooks.afterReboot is left out: this build does not know it`,
+      `${file}: drainOnBattery is ignored: unknown key`,
+      `${file}: hooks.afterReboot is ignored: unknown key`,
     ]);
   });
 
-  it('wants signatures where it asks for something that this build does not know', () => {
+  it('requires signatures if releases.require has an unknown value', () => {
     expect(load(node).releases).toEqual({ require: 'none' });
     expect(load(`${node}releases: { require: notarised }\n`).releases).toEqual({ require: 'signed' });
   });
 
-  it('may have keys below etcd that are new, whichever of its two forms it is', () => {
+  it('may have unknown keys for a managed or an external etcd', () => {
     const managed = load(node.replace("peer: '127.0.0.1:3'", "peer: '127.0.0.1:3', snapshotCount: 5"));
     expect(managed.etcd).toMatchObject({ client: '127.0.0.1:2', electionMs: 1000 });
-    expect(managed.warnings).toEqual([expect.stringContaining('etcd.snapshotCount is left out')]);
+    expect(managed.warnings).toEqual([expect.stringContaining('etcd.snapshotCount is ignored')]);
     const external = load(node.replace(/etcd: .*/, "etcd: { endpoints: ['127.0.0.1:2'], zone: a }"));
     expect(external.etcd).toEqual({ endpoints: ['127.0.0.1:2'], prefix: '' });
-    expect(external.warnings).toEqual([expect.stringContaining('etcd.zone is left out')]);
+    expect(external.warnings).toEqual([expect.stringContaining('etcd.zone is ignored')]);
   });
 
-  it('names the key that was meant where one is a mistyping of it', () => {
+  it('suggests the intended key for a typo', () => {
     const warningOf = (line: string): string | undefined => load(`${node}${line}\n`).warnings[0];
     expect(warningOf('leaseMS: 9000')).toContain('did you mean leaseMs?');
     expect(warningOf('hook: {}')).toContain('did you mean hooks?');
@@ -49,13 +49,13 @@ describe("a node's configuration that a newer build may have written (P11)", () 
     expect(warningOf('colour: red')).not.toContain('did you mean');
   });
 
-  it('may use a value of a newer build where nothing hangs on it: the careful one stands for it', () => {
+  it('falls back to a safe value for an unknown logLevel or stragglers', () => {
     const config = load(`${node}logLevel: trace\nstragglers: ask\n`);
     expect(config).toMatchObject({ logLevel: 'info', stragglers: 'leave' });
     expect(config.warnings).toHaveLength(2);
   });
 
-  it('is refused where something that is needed is missing or wrong, and what was mistyped is told with it', () => {
+  it('is refused if a required value is missing or invalid, with a hint at a typo', () => {
     expect(() => load(`${node}role: witness\n`)).toThrow(/role/);
     expect(() => load(node.replace('nodeId', 'nodeid'))).toThrow(
       expect.objectContaining({ detail: expect.objectContaining({ seen: expect.stringContaining('mean nodeId?') }) }),
@@ -63,7 +63,7 @@ describe("a node's configuration that a newer build may have written (P11)", () 
     expect(() => load(node.replace("'127.0.0.1:2'", 'nowhere'))).toThrow(/etcd/);
   });
 
-  it('says how a node is to reach its cluster: a voter through etcd, a worker through voters', () => {
+  it('needs etcd on a voter, and voters or etcd on a worker', () => {
     const without = node.replace(/etcd: .*\n/, '');
     const worker = `${without}role: worker\n`;
     expect(load(`${worker}voters: ['n1:1']\n`)).toMatchObject({ voters: ['n1:1'] });
@@ -74,19 +74,19 @@ describe("a node's configuration that a newer build may have written (P11)", () 
     expect(() => load(`${worker}voters: []\n`)).toThrow(/voters/);
   });
 
-  it('has nothing to warn of when it is all known', () => {
+  it('causes no warning if all keys are known', () => {
     expect(load(node).warnings).toEqual([]);
   });
 });
 
-it("a client's configuration is read the same way", () => {
+it("a client's configuration loads without unknown keys and warns about them", () => {
   writeFileSync(file, `addresses: ['127.0.0.1:1']\n${tls}\ntheme: dark\n`);
   const config = loadClientConfig(file);
   expect(config).toMatchObject({ addresses: ['127.0.0.1:1'] });
-  expect(config.warnings).toEqual([`${file}: theme is left out: this build does not know it`]);
+  expect(config.warnings).toEqual([`${file}: theme is ignored: unknown key`]);
 });
 
-it("a node's configuration tells a client who answers at its addresses, as far as it knows", () => {
+it("a node's configuration gives a client the nodeIds to expect at its addresses", () => {
   const who = (text: string) => {
     writeFileSync(file, text);
     return loadClientConfig(file).nodes;
@@ -97,7 +97,7 @@ it("a node's configuration tells a client who answers at its addresses, as far a
   expect(who(`${worker}voterIds: [n2]\n`)).toEqual(['n1', 'n2']);
 });
 
-describe('a configuration as people save it', () => {
+describe('loading a manually edited configuration', () => {
   const refusal = (text: string): string => {
     try {
       load(text);
@@ -107,7 +107,7 @@ describe('a configuration as people save it', () => {
     }
   };
 
-  it('is read as UTF-16, with a warning for builds that cannot', () => {
+  it('accepts UTF-16 and warns that older releases do not', () => {
     writeFileSync(file, `\ufeff${node.replaceAll('\n', '\r\n')}`, 'utf16le');
     const { nodeId, warnings } = loadNodeConfig(file);
     expect([nodeId, warnings]).toEqual(['n1', [expect.stringContaining('save it as UTF-8')]]);
@@ -117,13 +117,13 @@ describe('a configuration as people save it', () => {
 
   it.each([
     ['a non-breaking space after a key', node.replace('listen: ', 'listen:\u00a0'), 'line 2 has a non-breaking'],
-    ['the fence of a Markdown block', `\`\`\`yaml\n${node}\`\`\`\n`, 'line 1 is the fence of a Markdown block'],
+    ['the fence of a Markdown block', `\`\`\`yaml\n${node}\`\`\`\n`, 'line 1 is a Markdown code fence'],
     ['nothing', '', 'the file is empty'],
     ['comments alone', '# nodeId: n1\n', 'comments only'],
     ['a wrong value', node.replace('127.0.0.1:1', 'here'), 'line 2'],
   ])('names the cause and the line of %s', (_, text, wanted) => expect(refusal(text)).toContain(wanted));
 
-  it('warns of a setting that is left out for a character that nobody sees', () => {
+  it('warns about a setting that an invisible character hides', () => {
     expect(load(`${node}releases\u00a0: { require: signed }\n`).warnings).toContainEqual(
       expect.stringContaining('line 5 has a non-breaking'),
     );

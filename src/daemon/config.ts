@@ -25,8 +25,7 @@ const hook = z.strictObject({
 });
 
 /**
- * Settings whose values may grow, and what stands for one that this build does not know: nothing that it does alone
- * depends on them, and a node must not stay down for them.
+ * Settings that may get new values, with the fallback for an unknown one. An unknown value must not prevent a start.
  */
 const growing = {
   logLevel: { known: ['debug', 'info', 'warn', 'error'], instead: 'info' },
@@ -41,40 +40,40 @@ const nodeConfigSchema = z.strictObject({
   /** Relative to the configuration file. Default: its directory. */
   base: z.string().default('.'),
   /**
-   * On an installed host: what the daemon itself writes, its store and keys. `base` is root's there, and what changes in it is
-   * asked of the root helper. Default: base.
+   * On an installed host: the directory that the daemon writes, with its store and keys. There `base` belongs to root,
+   * and only the root helper changes it. Default: base.
    */
   own: z.string().optional(),
   /** gRPC: where to listen, and what the others dial (default: the same). */
   listen: hostPort,
   advertise: hostPort.optional(),
-  /** Where a host with a token may ask to join, while there is a token. Default: nowhere. */
+  /** Address of the join listener, which is open while a token exists. Default: none. */
   join: hostPort.optional(),
-  /** A voter's: does a host with a token wait until an operator approves it? The same on every voter. */
+  /** Whether an operator must approve a host that joins with a token. The same on every voter. */
   approval: z.enum(growing.approval.known).default('none'),
-  /** A voter's; a worker may have it from an older build, and uses it only where no voter hears it. */
+  /** Required on voters. A worker may have it from 0.1.0, and uses it only while no voter accepts its stream. */
   etcd: etcd.optional(),
-  /** gRPC addresses of voters, for a worker to begin with; who else there is they tell it. */
+  /** gRPC addresses of the voters that a worker contacts first. They tell it about the others. */
   voters: z.array(hostPort).min(1).optional(),
-  /** nodeIds of those voters: nobody else may answer there. Default: any node, until a voter has said who the voters are. */
+  /** The nodeIds that may answer at these addresses. Default: any node, until a voter has sent the list of voters. */
   voterIds: z.array(nodeId).min(1).optional(),
   tls,
-  /** A voter's: of those that it issues to nodes. The same on every voter. */
+  /** Settings for the node certificates that a voter issues. The same on every voter. */
   certificates: certificates.prefault({}),
   /** Membership heartbeat, ms. */
   heartbeatMs: ms.default(5000),
   /** Lease of the node's record and of the leadership, ms. etcd counts whole seconds, and at least 2. */
   leaseMs: ms.default(5000),
-  /** `require: signed`: nothing unsigned comes onto this node. The same on every node. */
+  /** With `require: signed` the node accepts only signed releases. The same on every node. */
   releases: releaseRules.default({ require: 'none' }),
   ...releaseBounds,
-  /** Copies of the store, on this node's disk while it leads. The same on every voter. */
+  /** Backups of the store, which the leader writes to its own disk. The same on every voter. */
   backup: backup.prefault({}),
-  /** A committed build that cannot stay up goes back for this long after its update has ended, ms. */
+  /** For this many ms after its update, a committed release that keeps failing still rolls back. */
   probationMs: ms.default(600_000),
-  /** May operators have commands run on this node (`claudecluster exec`)? Default: not on an installed host. */
+  /** Allow `claudecluster exec` on this node. Default: true, except on installed hosts. */
   exec: z.boolean().optional(),
-  /** What is kept of who changed what: so many files, each full at so many bytes. */
+  /** Size and number of the audit log's files. */
   audit: z
     .strictObject({
       fileBytes: z.int().min(65_536).max(100_000_000).default(2_000_000),
@@ -86,19 +85,19 @@ const nodeConfigSchema = z.strictObject({
     .strictObject({
       beforeRestart: hook.optional(),
       afterRestart: hook.optional(),
-      /** Run by who leads for each notice (cluster/notices/), which is on its standard input; the same on every voter. */
+      /** The leader runs it for each notification, which it gets on standard input. The same on every voter. */
       notice: hook.optional(),
     })
     .default({}),
-  /** /metrics for Prometheus: on loopback for whoever is there, elsewhere for certificates of the cluster. Default: nowhere. */
+  /** /metrics for Prometheus. Addresses other than loopback require a cluster certificate. Default: disabled. */
   metrics: z.strictObject({ listen: hostPort }).optional(),
   /** Where a voter serves the page. */
   http: http.optional(),
-  /** A voter's: does it write to the store all the time, to tell how long no write came through? */
+  /** Lets a voter write to the store continuously, to measure gaps in its availability. */
   probe: probe.prefault({}),
-  /** So many updates that have ended keep their record, with their events; a voter's, and the same on every one. */
+  /** Number of finished updates that keep their record and events. The same on every voter. */
   history: z.strictObject({ keep: z.int().min(1).max(1_000).default(50) }).prefault({}),
-  /** A node that comes back on a release that the cluster has left: the leader brings it up, or leaves it. */
+  /** Whether the leader updates a node that returns with an outdated release. */
   stragglers: z.enum(growing.stragglers.known).default('update'),
   logLevel: z.enum(growing.logLevel.known).default('info'),
 });
@@ -106,17 +105,17 @@ export type NodeConfig = Omit<z.infer<typeof nodeConfigSchema>, 'own'> & {
   file: string;
   own: string;
   advertise: string;
-  /** Keys that were left out, in words: to be logged once at the start. */
+  /** Warnings, such as ignored keys, to log once at startup. */
   warnings: string[];
 };
 
-/** Of a node that speaks to the store itself. */
+/** The configuration of a node that connects to the store directly. */
 export type ConfigWithEtcd = NodeConfig & { etcd: EtcdConfig };
 
 const clientConfigSchema = z.strictObject({
   /** gRPC addresses of nodes; any of them will do. */
   addresses: z.array(hostPort).min(1),
-  /** nodeIds of those who may answer there. Default: any node of the cluster. */
+  /** The nodeIds that may answer at these addresses. Default: any node of the cluster. */
   nodes: z.array(nodeId).min(1).optional(),
   tls,
 });
@@ -136,7 +135,7 @@ function readSettings(file: string): Settings {
     throw new ClusterError(
       'config',
       `cannot read ${file}`,
-      { seen: (cause as Error).message, next: 'give --config FILE or set CLAUDECLUSTER_CONFIG' },
+      { seen: (cause as Error).message, next: 'pass --config FILE or set CLAUDECLUSTER_CONFIG' },
       cause,
     );
   }
@@ -144,21 +143,21 @@ function readSettings(file: string): Settings {
   return { value: parseSettings(text, file), text, encoding: encodingOf(bytes) };
 }
 
-/** The value as the schema has it, without the keys that it does not know; each of those is a warning. */
+/** Validates the settings. Unknown keys are dropped, each with a warning. */
 function check<T>(schema: z.ZodType<T>, { value, text }: Settings, file: string): { config: T; warnings: string[] } {
   const { known, warnings } = dropUnknownKeys(schema, value);
   warnings.push(...replaceUnknownValues(known));
   const odd = oddLine(text);
-  // A setting that was pasted may be left out, or say something else, for a character that nobody sees.
+  // An invisible character in pasted text can hide a setting or change its value.
   if (odd !== null && (warnings.length > 0 || JSON.stringify(value).includes('\ufffd'))) warnings.push(odd);
   const parsed = schema.safeParse(known);
   if (parsed.success) return { config: parsed.data, warnings: warnings.map((text) => `${file}: ${text}`) };
   const issue = parsed.error.issues[0];
   const where = issue?.path.join('.') || '(top)';
-  // What is missing may be there under a name that was mistyped.
+  // A missing key may be present under a mistyped name.
   const causes = [...new Set([lineOf(text, issue?.path ?? []), ...warnings, odd ?? ''])].filter(Boolean);
   const seen = causes.length === 0 ? {} : { seen: causes.join('; ') };
-  throw new ClusterError('config', `${file}: ${where}: ${issue?.message ?? 'not as expected'}`, {
+  throw new ClusterError('config', `${file}: ${where}: ${issue?.message ?? 'invalid value'}`, {
     ...seen,
     next: 'see docs/reference.md, "Configuration"',
   });
@@ -171,7 +170,7 @@ function replaceUnknownValues(value: unknown): string[] {
     const given = settings[name];
     if (typeof given !== 'string' || (known as readonly string[]).includes(given)) return [];
     settings[name] = instead;
-    return [`${name}: this build does not know ${JSON.stringify(given)} and takes ${instead} (${known.join(', ')})`];
+    return [`${name}: unknown value ${JSON.stringify(given)}, using ${instead} (known values: ${known.join(', ')})`];
   });
 }
 
@@ -180,7 +179,7 @@ function absoluteTls<T extends { ca: string; cert: string; key: string }>(paths:
   return { ...paths, ca: at(paths.ca), cert: at(paths.cert), key: at(paths.key) };
 }
 
-/** A client's file may hold the certificates themselves: then it is all that its owner has to keep. */
+/** A client's file may contain the certificates inline, so that its owner needs only one file. */
 const absolutePem = (given: string, dir: string): string => (isPem(given) ? given : resolve(dir, given));
 
 /** Reads a node's configuration; all paths in the result are absolute. Throws ClusterError 'config'. */
@@ -190,7 +189,7 @@ export function loadNodeConfig(path: string): NodeConfig {
   const { config, warnings } = check(nodeConfigSchema, settings, file);
   if (settings.encoding !== 'UTF-8') {
     warnings.push(
-      `${file}: it is ${settings.encoding}: save it as UTF-8, for a build up to 0.4.0 cannot start with it`,
+      `${file}: the encoding is ${settings.encoding}; save it as UTF-8, because releases up to 0.4.0 cannot start with it`,
     );
   }
   const dir = dirname(file);
@@ -218,10 +217,10 @@ function withAbsolutePaths(etcd: EtcdConfig, dir: string): EtcdConfig {
 
 function needWayToCluster({ role, etcd, voters, backup }: z.infer<typeof nodeConfigSchema>, file: string): void {
   if (backup.required && etcd !== undefined && 'endpoints' in etcd) {
-    const next = 'take it out, and have backups made where that etcd is run';
+    const next = 'remove backup.required, and back up the external etcd separately';
     throw new ClusterError(
       'config',
-      `${file}: backup.required: the etcd of etcd.endpoints is not this node's to back up`,
+      `${file}: backup.required: this node does not back up an external etcd (etcd.endpoints)`,
       { next },
     );
   }
@@ -230,39 +229,45 @@ function needWayToCluster({ role, etcd, voters, backup }: z.infer<typeof nodeCon
   const next =
     role === 'worker'
       ? 'write `voters: [HOST:PORT]`, with the gRPC address (`listen`) of at least one voter'
-      : 'write `etcd: { client: HOST:PORT, peer: HOST:PORT }` for a member of its own, or `etcd: { endpoints: [HOST:PORT] }`';
+      : 'write `etcd: { client: HOST:PORT, peer: HOST:PORT }` to run an etcd member, or `etcd: { endpoints: [HOST:PORT] }`';
   throw new ClusterError('config', `${file}: ${missing}: a ${role} needs it to reach its cluster`, { next });
 }
 
-/** Throws ClusterError 'config' for a node that has no way into the store. */
+/** Throws ClusterError 'config' if the node has no direct access to the store. */
 export function withEtcd(config: NodeConfig): ConfigWithEtcd {
   const { etcd, nodeId, file } = config;
   if (etcd !== undefined) return { ...config, etcd };
-  throw new ClusterError('config', `${nodeId} has no way into the store: it reaches its cluster through voters`, {
-    nodeId,
-    seen: `${file} has no etcd`,
-    next: 'run this on a voter',
-  });
+  throw new ClusterError(
+    'config',
+    `${nodeId} has no direct access to the store: it reaches its cluster through voters`,
+    {
+      nodeId,
+      seen: `${file} has no etcd section`,
+      next: 'run this on a voter',
+    },
+  );
 }
 
 /** host:port of each member that this voter knows of, its own first. */
 export const storeEndpoints = ({ etcd }: Pick<ConfigWithEtcd, 'etcd'>): string[] =>
   'endpoints' in etcd ? etcd.endpoints : [etcd.client, ...etcd.others];
 
-/** What a connection to the store is made with, beside certificates. */
+/** The key prefix, as an option for a store connection. */
 export const storePrefix = ({ etcd }: Pick<NodeConfig, 'etcd'>): { prefix?: string } =>
   etcd !== undefined && 'endpoints' in etcd ? { prefix: etcd.prefix } : {};
 
-/** Is this a host where root owns the releases? Then the root helper changes them, and no process of the daemon's. */
+/** True on an installed host, where root owns the releases and only the root helper changes them. */
 export function isInstalled({ base, own }: Pick<NodeConfig, 'base' | 'own'>): boolean {
   return own !== base;
 }
 
-/** Of a cluster on one machine nobody renews anything by hand, and no key leaves it: its certificates outlive it. */
+/**
+ * A local cluster gets certificates that outlive it: its keys never leave the machine, and it needs no manual renewal.
+ */
 export const certificateLifeMs = (config: Pick<NodeConfig, 'base' | 'own' | 'certificates'>): number =>
   config.certificates.lifeMs ?? (isInstalled(config) ? 30 : 3_650) * 86_400_000;
 
-/** The certificates that etcd takes from this node. */
+/** The certificates that this node presents to etcd. */
 export function etcdTlsPaths(config: Pick<NodeConfig, 'etcd' | 'tls'>): NodeConfig['tls'] {
   return config.etcd?.tls ?? config.tls;
 }
@@ -274,7 +279,7 @@ export function loadClientConfig(path: string): ClientConfig {
   if ('nodeId' in settings.value) {
     const { nodeId, advertise, voters = [], voterIds, tls, warnings } = loadNodeConfig(file);
     const nodes = voters.length === 0 ? [nodeId] : voterIds && [nodeId, ...voterIds];
-    // A worker's own daemon only says who the voters are, and it may be down.
+    // A worker's daemon only redirects to the voters, and it may be down.
     return { file, addresses: [advertise, ...voters], ...(nodes && { nodes }), tls, warnings };
   }
   const { config, warnings } = check(clientConfigSchema, settings, file);

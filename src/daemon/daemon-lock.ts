@@ -9,8 +9,8 @@ import { ClusterError } from '../errors.ts';
 export const daemonLock = (base: string): string => join(nodePaths(base).run, 'daemon.lock');
 
 /**
- * Holds the base for this process; returns what lets go of it. A daemon that was killed holds nothing.
- * Throws ClusterError 'refused' naming the daemon that runs. A disk that cannot be written is no reason to stay down.
+ * Locks the base directory and returns a function that releases it. A killed daemon holds no lock, and an unwritable
+ * disk does not prevent the start. Throws ClusterError 'refused' with the pid of a running daemon.
  */
 export function holdDaemon(base: string, what: string): () => void {
   const { run } = nodePaths(base);
@@ -27,7 +27,7 @@ export function holdDaemon(base: string, what: string): () => void {
   return release;
 }
 
-/** Whom the supervisor noted as the daemon of this base, if it lives. */
+/** Returns the daemon that the supervisor recorded for this base directory, if it is alive. */
 function runningDaemon(file: string): ProcessIdentity | null {
   try {
     const identity = asIdentity(JSON.parse(readTextOrNull(file) ?? 'null'));
@@ -38,9 +38,9 @@ function runningDaemon(file: string): ProcessIdentity | null {
 }
 
 function taken(base: string, pid: number): ClusterError {
-  return new ClusterError('refused', 'a daemon of this base runs already', {
+  return new ClusterError('refused', 'a daemon is already running in this base directory', {
     seen: `process ${pid} runs ${base}`,
-    wanted: 'one daemon per base',
-    next: `if that is not the one you want, stop it first: kill ${pid}; under a supervisor, stop that`,
+    wanted: 'one daemon per base directory',
+    next: `to replace it, stop it first: kill ${pid}; if it has a supervisor, stop the supervisor`,
   });
 }

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { endedHere } from './ended-here.ts';
 
-it('counts an update once, on the node that led it at its end, and nothing that ended before', async () => {
+it('metrics count an update once, on its last leader, and skip updates from before the start', async () => {
   const records: UpdateRecord[] = [];
   const end = (id: string, leader: string, endedAt: string): void =>
     void records.unshift({ id, leader, endedAt } as UpdateRecord);

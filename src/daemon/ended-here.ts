@@ -3,7 +3,7 @@ import type { Journal } from '../cluster/journal/journal.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { Clock } from '../ports/clock.ts';
 
-/** Of the last updates so many are looked at: more do not end between two questions. */
+/** Number of recent updates to read. No more than these end between two scrapes. */
 const lookBack = 5;
 
 export interface EndedDeps {
@@ -12,7 +12,10 @@ export interface EndedDeps {
   clock: Pick<Clock, 'wallIso'>;
 }
 
-/** Those since the last call, and at the first one since now. Throws ClusterError 'unavailable'. */
+/**
+ * The returned function lists the updates that ended under this leader since its last call or its creation, so that
+ * exactly one node counts each update. It throws ClusterError 'unavailable'.
+ */
 export function endedHere({ journal, nodeId, clock }: EndedDeps): () => Promise<UpdateRecord[]> {
   const begun = clock.wallIso();
   let known = new Set<string>();

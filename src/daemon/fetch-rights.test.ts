@@ -18,13 +18,13 @@ afterAll(() => removeDir(base));
 const rights = (mayFetch: () => Promise<boolean>, clock = steppedClock()) =>
   createFetchRights({ base, questions: { mayFetch }, clock });
 
-it('a release that the cluster says no to is refused, with what to do', async () => {
+it('fetching a release that the cluster denies is refused with instructions', async () => {
   const refusal = { code: 'denied', detail: { next: `update to it: claudecluster update ${hash} --only w1` } };
   await expect(rights(async () => false)('w1', hash)).rejects.toMatchObject(refusal);
   await expect(rights(async () => true)('w1', hash)).resolves.toBeUndefined();
 });
 
-it('nobody is left without code because nobody can say', async () => {
+it('fetching a release is allowed if the cluster does not answer', async () => {
   const nobody = () => Promise.reject(new ClusterError('unavailable', 'no voter answers'));
   await expect(rights(nobody)('w1', hash)).resolves.toBeUndefined();
   const clock = steppedClock();
@@ -33,7 +33,7 @@ it('nobody is left without code because nobody can say', async () => {
   await expect(waiting).resolves.toBeUndefined();
 });
 
-it('the Node that a release runs on, and what is not there, is no question for the cluster', async () => {
+it('fetching a Node.js runtime or a missing release needs no permission', async () => {
   const runtime = 'b'.repeat(64);
   mkdirSync(join(base, 'runtimes', runtime), { recursive: true });
   for (const other of [runtime, 'c'.repeat(64)]) {

@@ -1,4 +1,4 @@
-/** Whether another node may have a release from this one (P9): the cluster says so (cluster/may-fetch.ts), and silence is a yes. */
+/** Asks the cluster whether a node may fetch a release (P9, cluster/may-fetch.ts). Without an answer, it may. */
 import { ClusterError } from '../errors.ts';
 import type { OwnQuestions } from '../host/own-questions.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -11,24 +11,24 @@ export interface FetchRightsDeps {
   clock: Clock;
 }
 
-/** A node that needs code waits no longer than this for the cluster's answer, ms. */
+/** How long a fetch waits for the cluster's answer, in ms. */
 const answerMs = 5_000;
 
-/** What it returns throws ClusterError 'denied'. */
+/** The returned function throws ClusterError 'denied'. */
 export function createFetchRights({ base, questions, clock }: FetchRightsDeps) {
   return async (nodeId: string, hash: string): Promise<void> => {
-    // What is not there the transfer says; and the Node that a release runs on is no secret of anybody's.
+    // The transfer reports a missing release, and a Node.js runtime is not secret.
     if (!(await isDirectory(releasePath(base, hash)))) return;
     const over = new AbortController();
     const asked = questions.mayFetch({ nodeId, release: hash, revoked: isRevoked(base, hash) });
     const late = clock.sleep(answerMs, over.signal).then(() => true);
-    // Without a quorum, or among older voters, nobody knows: a node without code is worse than one that got too much.
+    // There is no answer without a quorum or from older voters. Leaving a node without code is the greater risk.
     const may = await Promise.race([asked.catch(() => true), late]).finally(() => over.abort());
     if (may) return;
     throw new ClusterError('denied', `${nodeId} is a worker, and may not fetch release ${hash.slice(0, 12)}`, {
       nodeId,
-      seen: 'neither the cluster nor this worker runs it, and no update brings it there',
-      wanted: 'a release that the cluster has taken',
+      seen: 'neither the cluster nor this worker runs it, and no update installs it there',
+      wanted: 'a release that the cluster has accepted',
       next: `update to it: claudecluster update ${hash} --only ${nodeId}`,
     });
   };

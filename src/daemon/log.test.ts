@@ -2,7 +2,7 @@ import { closeSync, fstatSync, openSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { createLog, isJournal, withPriorities } from './log.ts';
 
-it('names its node once in each line, and another one as whom it is about', () => {
+it('each log line has one nodeId, and names another node in the field about', () => {
   const lines: string[] = [];
   const log = createLog({ nodeId: 'n1', logLevel: 'info' }, { write: (line) => void lines.push(line) });
   log.info({ nodeId: 'n1', epoch: 3 }, 'own');
@@ -16,7 +16,7 @@ it('names its node once in each line, and another one as whom it is about', () =
   ]);
 });
 
-it('in the journal a warning has the priority of warnings, and an error that of errors', () => {
+it('log levels map to syslog priorities in the systemd journal', () => {
   const lines: string[] = [];
   const log = createLog(
     { nodeId: 'n1', logLevel: 'debug' },
@@ -26,7 +26,7 @@ it('in the journal a warning has the priority of warnings, and an error that of 
   expect(lines.map((line) => line.slice(0, 4))).toEqual(['<2>{', '<3>{', '<4>{', '<6>{', '<7>{']);
 });
 
-it('only the stream that systemd names is the journal: a file takes no priorities', () => {
+it('only the stream in JOURNAL_STREAM counts as the systemd journal', () => {
   const fd = openSync('/dev/null', 'w');
   const { dev, ino } = fstatSync(fd);
   expect(isJournal(fd, { JOURNAL_STREAM: `${dev}:${ino}` })).toBe(true);

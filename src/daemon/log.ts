@@ -1,11 +1,11 @@
-/** A node's log: lines of JSON on standard error, each with the node's own name. */
+/** A node's log: JSON lines on standard error, each with the nodeId. */
 import { fstatSync } from 'node:fs';
 import { type DestinationStream, type Logger, pino } from 'pino';
 import type { NodeConfig } from './config.ts';
 
 /**
- * What a line says of another node it says as `about`: a name stands twice in no line, for who reads JSON sees the last one only.
- * @param to where it goes
+ * Creates the logger. Another node's id is logged as `about`, because JSON parsers keep only the last of duplicate
+ * keys.
  */
 export function createLog(
   { nodeId, logLevel }: Pick<NodeConfig, 'nodeId' | 'logLevel'>,
@@ -18,7 +18,7 @@ export function createLog(
   return pino({ level: logLevel, base: { nodeId }, formatters: { log } }, to);
 }
 
-/** Of syslog, by pino's level: what `journalctl --priority` asks for. */
+/** The syslog priority of each pino level, for `journalctl --priority`. */
 const priorities = [
   { from: 60, priority: 2 },
   { from: 50, priority: 3 },
@@ -27,8 +27,8 @@ const priorities = [
 ];
 
 /**
- * Begins each line with its priority, which systemd takes off (sd-daemon(3)).
- * @param to of a process whose output goes to the journal
+ * Prefixes each line with its priority, which systemd strips (sd-daemon(3)).
+ * @param to a stream that goes to the systemd journal
  */
 export function withPriorities(to: DestinationStream): DestinationStream {
   return {
@@ -39,7 +39,7 @@ export function withPriorities(to: DestinationStream): DestinationStream {
   };
 }
 
-/** Is that output of this process the journal's own stream (JOURNAL_STREAM of systemd.exec(5))? */
+/** True if `fd` is connected to the systemd journal (JOURNAL_STREAM in systemd.exec(5)). */
 export function isJournal(fd: number, { JOURNAL_STREAM: stream }: NodeJS.ProcessEnv): boolean {
   if (!stream) return false;
   const { dev, ino } = fstatSync(fd);

@@ -1,7 +1,7 @@
 /**
- * The node's own look at its known-good release: soon after the start, after that once in an hour, never two nodes in step.
- * A node whose code is not whole is unhealthy and leads nothing (P7); the leader stages that release again
- * (cluster/aftercare/damaged.ts), and has the node look at once.
+ * Verifies the node's known-good release soon after the start and then hourly, with jitter. A node with a damaged
+ * release is unhealthy and does not lead (P7). The leader stages the release again (cluster/aftercare/damaged.ts) and
+ * requests a verification at once.
  */
 import { damageOf, type Unwritten, whyDamaged } from '../host/damage-view.ts';
 import { knownGoodOf, readLastLook } from '../host/look.ts';
@@ -10,13 +10,13 @@ import type { DamageView } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 
-/** A look that is older is none for preflight (cluster/looks.ts), so the next one is taken before, ms. */
+/** Interval between verifications, in ms. It is below the age that preflight accepts (cluster/looks.ts). */
 const againMs = 50 * 60_000;
 const againJitterMs = 8 * 60_000;
-/** From the start, or from a commit, to the first look, ms. */
+/** Delay from a start or a commit to the first verification, in ms. */
 const firstMs = 5_000;
 const firstJitterMs = 10_000;
-/** How often it is asked whether a look is due, and whether a damaged node leads, ms. */
+/** How often to check whether a verification is due or a damaged node is the leader, in ms. */
 const pollMs = 1_000;
 
 export interface LookWatchDeps {
@@ -25,20 +25,20 @@ export interface LookWatchDeps {
   running: string;
   clock: Clock;
   logger: Logger;
-  /** What the guard found of it before it started us, which may not be on the disk; null: nothing. */
+  /** Damage that the guard found before this start and may not have recorded on disk, or null. */
   told: string | null;
-  /** In a process of its own, at idle priority; null: no answer. */
+  /** Verifies in a separate process at idle priority. Returns null if that gives no result. */
   look(signal: AbortSignal): Promise<LookAnswer | null>;
-  /** The same by this process, whose code is in memory and whole: for code on the disk that cannot even look. */
+  /** Verifies in this process, whose code is intact in memory, if the code on disk is too damaged to run. */
   lookHere(): Promise<LookAnswer>;
 }
 
 export interface LookWatch {
-  /** Why this node is not healthy for the sake of its own code; '' for nothing. */
+  /** Describes the damage that makes this node unhealthy, or returns ''. */
   damaged(): string;
   /** For the health report. */
   looked(): { damage: DamageView[]; lastLookMsAgo: number | null };
-  /** Until `signal` aborts. `stepDown` gives the leadership up if this node has it; it may take it again when it is well. */
+  /** Runs until `signal` aborts. `stepDown` gives up the leadership; the node may lead again once it is healthy. */
   run(signal: AbortSignal, stepDown: () => Promise<void>): Promise<void>;
 }
 
@@ -50,7 +50,7 @@ export function createLookWatch(deps: LookWatchDeps): LookWatch {
       : { damaged: [{ release: running, why: deps.told, at: clock.wallIso() }], atMs: clock.nowMs() };
   const damaged = (): string => whyDamaged(base, running, unwritten);
 
-  /** 0 to `mostMs`, another one on every node. */
+  /** A random time from 0 to `mostMs`. */
   const jitter = (mostMs: number): number => (Number.parseInt(clock.randomId(4), 16) / 2 ** 32) * mostMs;
 
   const look = async (signal: AbortSignal): Promise<void> => {
@@ -60,16 +60,16 @@ export function createLookWatch(deps: LookWatchDeps): LookWatch {
     unwritten = answer;
     const now = damaged();
     if (now !== '' && now !== before)
-      logger.error({ damaged: answer.damaged }, 'this node is damaged: it leads nothing');
-    if (now === '' && before !== '') logger.info({}, 'the known-good release is whole again');
+      logger.error({ damaged: answer.damaged }, 'this node is damaged and cannot be the leader');
+    if (now === '' && before !== '') logger.info({}, 'the known-good release is intact again');
   };
 
   let due = { release: '', atMs: 0 };
-  /** When the known-good release is to be looked at. */
+  /** When the next verification is due. */
   const dueAtMs = (): number => {
     const last = readLastLook(base);
     if (last !== null) return last.atMs + againMs + jitter(againJitterMs);
-    // Just started, or another release is known to be good: nobody has looked at it since it ran.
+    // After a start or a change of the known-good release there has been no verification yet.
     return clock.nowMs() + firstMs + jitter(firstJitterMs);
   };
 
@@ -95,8 +95,8 @@ export function createLookWatch(deps: LookWatchDeps): LookWatch {
           await turn(signal);
           if (damaged() !== '') await stepDown();
         } catch (thrown) {
-          // A disk that cannot be read now: looked at again with the next turn.
-          logger.warn({ error: String(thrown) }, 'cannot look at the known-good release');
+          // The disk is unreadable. The next poll retries.
+          logger.warn({ error: String(thrown) }, 'cannot verify the known-good release');
         }
         await clock.sleep(pollMs, signal);
       }

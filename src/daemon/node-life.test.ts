@@ -28,7 +28,7 @@ afterEach(async () => {
   ending = null;
 });
 
-/** Rejects as often as `failures` says, then does what it does. */
+/** Rejects `failures.left` times, then runs `work`. */
 function failing<T>(failures: { left: number; error?: ClusterError }, work: () => T): () => Promise<T> {
   return async () => {
     if (failures.left <= 0) return work();
@@ -37,12 +37,12 @@ function failing<T>(failures: { left: number; error?: ClusterError }, work: () =
   };
 }
 
-/** A voter, with a member of its own where there is `member`, whose surroundings are scripted; `told` is what it did to them, in order. */
+/** A voter with fake parts, and with an etcd member if `member` is given. `told` lists its calls in order. */
 function setup(
   change: {
     member?: Partial<EtcdMember>;
     etcd?: { left: number; error: ClusterError };
-    /** The cluster was founded anew without this node. */
+    /** The cluster was recovered without this node. */
     later?: boolean;
   } = {},
 ) {
@@ -128,9 +128,9 @@ function setup(
       stop: tell('leadership stopped'),
       stepDown: async () => undefined,
     },
-    look: { run: async () => undefined, damaged: () => '' },
+    verifier: { run: async () => undefined, damaged: () => '' },
     certificates: { run: async () => undefined },
-    mend: async () => undefined,
+    repairReleases: async () => undefined,
     admission: async () => undefined,
     notifier: { ready: () => undefined, status: () => undefined },
     raft: { isLeader: () => false, getPeers: tell('Raft leader looked for', []) },
@@ -162,9 +162,9 @@ function setup(
     isHealthy: () => unhealthyReasons(facts()).length === 0,
     etcdUsable: failing(change.etcd ?? { left: 0 }, () => undefined),
     ownMemberId: async () => null,
-    mayGoOn: async () => change.later !== true,
+    mayParticipate: async () => change.later !== true,
     listen: async () => ({ setServing: (on: boolean) => told.push(`serving: ${on}`), stop: tell('server stopped') }),
-    notices: async () => undefined,
+    notifications: async () => undefined,
     upkeep: async () => undefined,
     backups: { run: async () => undefined },
     supersede: async () => undefined,
@@ -173,7 +173,7 @@ function setup(
   return { parts, state, watch, told };
 }
 
-/** Runs it; it is asked to stop when the test ends, if not before. */
+/** Runs the node, and stops it at the end of the test at the latest. */
 function run(life: NodeLife): { stop: () => Promise<void> } {
   const asked = new AbortController();
   const running = life.run(asked.signal);
@@ -187,13 +187,13 @@ function run(life: NodeLife): { stop: () => Promise<void> } {
   return { stop };
 }
 
-describe('the releases of a node', () => {
+describe('the cleanup of releases', () => {
   const [target, other] = ['a', 'b'].map((letter) => letter.repeat(64)) as [string, string];
   const at = (parts: NodeParts, name: string): string => join(parts.config.base, 'releases', name);
   const make = (parts: NodeParts, ...names: string[]): void => {
     for (const name of names) mkdirSync(join(at(parts, name), 'sub'), { recursive: true });
   };
-  /** What the journal says, and the hint that it changed. */
+  /** Controls the journal's record and the hint that it changed. */
   function following(record: UpdateRecord | null) {
     const made = setup();
     const { parts, watch } = made;
@@ -213,7 +213,7 @@ describe('the releases of a node', () => {
   const running = aRecord({}, { id: 'u-1' });
   running.target = { ...running.target, buildHash: target };
 
-  it('are freed of what was left half done when the node starts and no update runs, however young that is', async () => {
+  it('removes even recent partial releases at startup if no update is running', async () => {
     const { parts } = following(null);
     make(parts, `${target}.partial`, `${other}.gone`);
     run(createNodeLife(parts));
@@ -222,7 +222,7 @@ describe('the releases of a node', () => {
       .toEqual([false, false]);
   });
 
-  it('keep the half of a running update, and lose it as soon as that has ended, wherever it ended', async () => {
+  it('keeps the partial release of a running update until that update ends', async () => {
     const { parts, says, change } = following(running);
     make(parts, `${target}.partial`, `${other}.gone`);
     run(createNodeLife(parts));
@@ -233,7 +233,7 @@ describe('the releases of a node', () => {
     await expect.poll(() => existsSync(at(parts, `${target}.partial`))).toBe(false);
   });
 
-  it('keep what the next update fills already, and everything while nobody can say whether one runs', async () => {
+  it('keeps the partial release of the next update, and everything while the store is unavailable', async () => {
     const { parts, says, change } = following(running);
     make(parts, `${target}.partial`, `${other}.partial`);
     run(createNodeLife(parts));
@@ -249,7 +249,7 @@ describe('the releases of a node', () => {
     expect(existsSync(at(parts, `${other}.partial`))).toBe(true);
   });
 
-  it('that an older build linked get files of their own', async () => {
+  it('separates files that an older version hard-linked', async () => {
     const { parts } = following(null);
     const { base } = parts.config;
     const hashes = [];
@@ -266,7 +266,7 @@ describe('the releases of a node', () => {
   });
 });
 
-/** Short sleeps are over at once, long ones when somebody wakes them; the clock of the files is not ours to move, so this one stands still. */
+/** Short sleeps return at once, long ones on abort. Time stands still, because the test cannot advance file times. */
 function stillClock(): Clock {
   const jumps = jumpingClock();
   const sleep: Clock['sleep'] = (ms, signal) =>
@@ -279,8 +279,8 @@ function stillClock(): Clock {
   return { ...jumps, nowMs: () => 1_000, sleep };
 }
 
-describe('who ran what', () => {
-  it('is kept on the disk for the guard: a few of each release, no trial, nobody who is away, not the node itself', async () => {
+describe('the list of release holders', () => {
+  it('is saved for the guard with a few nodes per release, except nodes on trial, offline nodes and this node', async () => {
     const { parts, watch } = setup();
     run(createNodeLife(parts));
     await expect.poll(() => watch.seen.length).toBe(1);
@@ -311,18 +311,18 @@ describe('who ran what', () => {
   });
 });
 
-describe('the life of a node', () => {
-  it('goes on when the store takes no watch just after the join, and has it later', async () => {
+describe('the lifecycle of a voter', () => {
+  it('continues if a watch fails after the join, and opens it later', async () => {
     const { parts, state, watch } = setup();
     watch.failures.left = 3;
     run(createNodeLife(parts));
     await expect.poll(() => state.notReady).toBe('');
     await expect.poll(() => [...watch.open].sort(), { timeout: 10_000 }).toEqual([keys.nodes, keys.update].sort());
-    // What happened while there was no watch is not known: the updater looks.
+    // Changes before the watch opened were missed, so the updater is woken.
     expect(watch.woken).toBe(2);
   });
 
-  it('takes no part when its cluster was founded anew without it, though its own group serves', async () => {
+  it('does not join if the cluster was recovered without it, even if its own Raft group serves', async () => {
     const { parts, state, watch } = setup({ later: true });
     const { get } = parts.store;
     const read: string[] = [];
@@ -331,10 +331,10 @@ describe('the life of a node', () => {
       return get(key);
     };
     let asked = false;
-    const { mayGoOn } = parts;
-    parts.mayGoOn = (signal) => {
+    const { mayParticipate } = parts;
+    parts.mayParticipate = (signal) => {
       asked = true;
-      return mayGoOn(signal);
+      return mayParticipate(signal);
     };
     run(createNodeLife(parts));
     await expect.poll(() => asked).toBe(true);
@@ -342,7 +342,7 @@ describe('the life of a node', () => {
     expect([read, watch.open, state.notReady]).toEqual([[], [], 'not yet']);
   });
 
-  it('ends a watch that it gets only after it was asked to stop', async () => {
+  it('closes a watch that opens only after the shutdown began', async () => {
     const { parts, state, told } = setup();
     let grant = (_: Watch): void => undefined;
     const granted = new Promise<Watch>((done) => {
@@ -356,7 +356,7 @@ describe('the life of a node', () => {
     await expect.poll(() => told).toContain('late watch closed');
   });
 
-  it('tries again when its Raft member cannot be started, and says why it is not healthy', async () => {
+  it('retries the start of its etcd member and reports why it is unhealthy', async () => {
     const failures = {
       left: 1,
       error: new ClusterError('operator-needed', 'an etcd is left over', { next: 'end it' }),
@@ -370,7 +370,7 @@ describe('the life of a node', () => {
     expect(reasons).toEqual(['an etcd is left over; end it']);
   });
 
-  it('waits for an etcd that the host lacks: its health says how to install it, and no start of a trial is used up', async () => {
+  it('waits for a missing etcd binary and reports how to install it, without using up a start of a trial', async () => {
     const error = new ClusterError('operator-needed', 'etcd is not installed on this host', { next: 'install it: …' });
     const etcd = { left: Number.POSITIVE_INFINITY, error };
     const started: true[] = [];
@@ -384,7 +384,7 @@ describe('the life of a node', () => {
     expect(started).toHaveLength(1);
   });
 
-  it('ends in the order that costs the others least', async () => {
+  it('shuts down in the least disruptive order', async () => {
     const { parts, state, watch, told } = setup({ member: { start: async () => undefined } });
     bootstrapped(parts);
     const { stop } = run(createNodeLife(parts));
@@ -416,7 +416,7 @@ describe('the life of a node', () => {
   });
 });
 
-/** As a node whose member has served before. */
+/** Sets the node up as if its etcd member had served before. */
 function bootstrapped(parts: NodeParts): void {
   const etcd = { client: 'n1:2', peer: 'n1:3', others: [] };
   Object.assign(parts.config, { etcd });

@@ -26,7 +26,7 @@ function live(parts: LifeParts, place: Place): NodeLife {
   let server: GrpcServer | null = null;
   return {
     run: async (signal) => {
-      // The server first: a node that cannot reach its cluster can still be asked how it is.
+      // Start the server first, so that a node that cannot reach its cluster still answers health checks.
       server = await parts.listen();
       parts.notifier.ready();
       void parts.certificates.run(signal);
@@ -36,7 +36,7 @@ function live(parts: LifeParts, place: Place): NodeLife {
       void watchProbation({ base, clock, logger, probationMs, updateEnded, healthy, ...end }, signal);
       await tidy.purge();
       void tidy.run(signal);
-      void parts.look.run(signal, place.stepDown);
+      void parts.verifier.run(signal, place.stepDown);
       const taken = place.take(signal, tidy.hint);
       await aborted(signal);
       await within(clock, farewellMs, Promise.all([self, taken]));

@@ -5,7 +5,7 @@ import { tempDir } from '../../test/support/temp.ts';
 import { waitFor } from '../../test/support/wait.ts';
 import { createNotifier } from './notify.ts';
 
-it('says to systemd what it has to know, in order, a state once, and nothing without a socket', async () => {
+it('systemd gets notifications in order, each status once, and none without NOTIFY_SOCKET', async () => {
   const dir = tempDir('notify');
   const program = join(dir, 'systemd-notify');
   const log = join(dir, 'log');

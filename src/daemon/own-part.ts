@@ -1,6 +1,6 @@
 /**
- * What the daemon does for the moment when its own node is taken out of service: it judges the epoch of a drain, keeps what it
- * will ask warm while it drains, answers its verbs, and looks after itself afterwards.
+ * The daemon's part in taking its own node out of service: it checks the epoch of a drain, keeps connections open for
+ * the final quorum check, and answers node commands on the node socket.
  */
 import { asClusterError } from '../errors.ts';
 import { admitEpoch } from '../host/epoch.ts';
@@ -13,26 +13,26 @@ export interface OwnPartDeps {
   nodeId: string;
   clock: Clock;
   logger: Logger;
-  /** How this node has its own questions answered. */
+  /** Answers this node's cluster queries. */
   questions: OwnQuestions;
-  /** Has its own certificates renewed now. */
+  /** Renews the node's certificates now. */
   renew: Renew;
-  /** Uses every connection that its last question will take. */
+  /** Uses every connection that the final quorum check needs. */
   warm(): Promise<unknown>;
   draining(): boolean;
 }
 
 export interface OwnPart {
-  /** Takes the epoch of a drain, or throws as admitEpoch does (P6). */
+  /** Accepts the epoch of a drain, or throws as admitEpoch does (P6). */
   admit(epoch: number): Promise<void>;
-  /** The node drains: its last question is due soon, and must not wait for a connection to be made. */
+  /** Keeps connections open during a drain, so that the final quorum check need not wait for them. */
   keepWarm(): void;
-  /** Answers the node's own verbs. What it cannot listen on costs them a connection of their own, and nothing else. */
+  /** Listens for node commands. If that fails, they open their own connections to the cluster. */
   listen(): Promise<void>;
   close(): Promise<void>;
 }
 
-/** Between two looks at the other voters while the node drains, ms. */
+/** Interval between requests to the other voters during a drain, in ms. */
 const warmMs = 500;
 
 export function createOwnPart(deps: OwnPartDeps): OwnPart {
@@ -42,7 +42,7 @@ export function createOwnPart(deps: OwnPartDeps): OwnPart {
   let closed = false;
   const warm = async (): Promise<void> => {
     while (deps.draining() && !closed) {
-      await deps.warm().catch(() => undefined); // Its last question finds out.
+      await deps.warm().catch(() => undefined); // The final quorum check reports a failure.
       await clock.sleep(warmMs);
     }
     warming = false;
@@ -57,7 +57,10 @@ export function createOwnPart(deps: OwnPartDeps): OwnPart {
       try {
         server = await serveOwnQuestions(base, questions, renew);
       } catch (thrown) {
-        logger.warn({ nodeId, err: asClusterError(thrown, 'disk').toJSON() }, 'verbs of this node ask by themselves');
+        logger.warn(
+          { nodeId, err: asClusterError(thrown, 'disk').toJSON() },
+          'cannot listen on the node socket; node commands will query the cluster directly',
+        );
       }
     },
     close: async () => {

@@ -1,4 +1,4 @@
-/** What a node thinks of itself: the reasons why it is not healthy, and the whole answer to a health check. */
+/** Computes a node's own health and its response to a health check. */
 import type { LiveWait, NodeHealth } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { ReleaseRef } from '../ports/releases.ts';
@@ -8,18 +8,18 @@ import { readLastRollback, readTrialView } from '../trial/trial-view.ts';
 import type { EtcdMemberState } from './etcd/member.ts';
 
 export interface SelfFacts {
-  /** Why the node does not take part yet, or any more; '' when it does. */
+  /** Why the node is not ready, or '' if it is. */
   notReady: string;
-  /** null: this node runs no member. */
+  /** Null if this node runs no etcd member. */
   member: EtcdMemberState | null;
-  /** ms since its last written heartbeat; null: none yet. */
+  /** Time since the last written heartbeat, or null before the first. */
   heartbeatMsAgo: number | null;
   heartbeatMs: number;
-  /** Its own code is not whole: why; '' when it is, as far as that is known (P7). */
+  /** Known damage to the node's release, or '' (P7). */
   damaged: string;
 }
 
-/** Each in words that an operator understands; none: healthy. */
+/** Returns the reasons as text for operators. An empty list means healthy. */
 export function unhealthyReasons(facts: SelfFacts): string[] {
   const reasons: string[] = [];
   if (facts.notReady !== '') reasons.push(facts.notReady);
@@ -31,7 +31,7 @@ export function unhealthyReasons(facts: SelfFacts): string[] {
   if (facts.heartbeatMsAgo === null) {
     if (facts.notReady === '') reasons.push('no heartbeat written yet');
   } else if (facts.heartbeatMsAgo > limitMs) {
-    reasons.push(`last heartbeat written ${Math.round(facts.heartbeatMsAgo)} ms ago, at most ${limitMs} wanted`);
+    reasons.push(`last heartbeat written ${Math.round(facts.heartbeatMsAgo)} ms ago (limit: ${limitMs} ms)`);
   }
   return reasons;
 }
@@ -45,7 +45,7 @@ export interface HealthReportDeps {
   heartbeatMs: number;
   clock: Clock;
   facts(): SelfFacts;
-  /** Own member's applied index; null: no member, or no answer. */
+  /** The applied index of its etcd member, or null if it has none or gets no response. */
   appliedIndex(): Promise<number | null>;
   staged(): Promise<string[]>;
   installed(): string | null;
@@ -54,21 +54,21 @@ export interface HealthReportDeps {
   runningTasks(): number;
   /** Throws ClusterError 'disk'. */
   diskRoom(): Promise<Room>;
-  /** Why a failed trial could not end by itself; '' when it could. Never rejects. */
+  /** Why a failed trial could not roll back automatically, or '' if it could. Never rejects. */
   wayBack(): Promise<string>;
-  /** As the leader of an update; null: it waits for nothing, or does not lead. */
+  /** What the update waits for, or null if it does not wait or this node is not the leader. */
   waitsFor(): LiveWait | null;
-  /** Releases that are not whole, and when it last looked. Never throws. */
+  /** The damaged releases and the age of the last verification. Never throws. */
   looked(): Pick<NodeHealth, 'damage' | 'lastLookMsAgo'>;
-  /** Its configuration has no way into the store. */
+  /** True if the node has no direct access to the store. */
   needsVoter: boolean;
-  /** Of its cluster; undefined: it has nothing to say of it. */
+  /** Identifies the last recovery of its cluster; undefined if there is none to report. */
   founding?: (() => string | undefined) | undefined;
-  /** The etcd that its next start would use; undefined: not known now. Never rejects. Default: it runs none. */
+  /** The etcd that its next start would use, or undefined if unknown. Never rejects. Absent if it runs none. */
   nextEtcd?: (() => Promise<NodeHealth['nextEtcd']>) | undefined;
 }
 
-/** The answer to HealthCheck. Nothing that is wrong on the disk keeps a node from answering. */
+/** Builds the response to HealthCheck. Disk errors become reasons and never prevent the response. */
 export async function healthReport(deps: HealthReportDeps): Promise<NodeHealth> {
   const reasons = unhealthyReasons(deps.facts());
   const problem = (what: string) => (thrown: unknown) => {

@@ -1,13 +1,13 @@
 /**
- * Keys of a configuration that a schema does not know: left out and told, with the known key that each may be a mistyping
- * of. By the schema's own words, so that no list of keys is kept twice.
+ * Drops unknown configuration keys with a warning that suggests the closest known key. The keys come from the schema
+ * itself, so there is no second list to maintain.
  */
 import type { z } from 'zod';
 
-/** More rounds than a configuration has levels: each round finds the keys of one more. */
+/** Each round handles one more level of nesting. No configuration is this deep. */
 const mostRounds = 10;
 
-/** Never throws. `known` is what is left of `value`; what else may be wrong with it is not looked at here. */
+/** Returns `value` without its unknown keys, and validates nothing else. Never throws. */
 export function dropUnknownKeys(schema: z.ZodType, value: unknown): { known: unknown; warnings: string[] } {
   const known: unknown = structuredClone(value);
   const warnings: string[] = [];
@@ -30,7 +30,7 @@ interface Unknown {
   key: string;
 }
 
-/** Of a union the branch that had the least to say against the value is the one that was meant. */
+/** In a union, the branch with the fewest errors counts as the intended one. */
 function unrecognised(issue: z.core.$ZodIssue, value: unknown): Unknown[] {
   if (issue.code === 'unrecognized_keys') return issue.keys.map((key) => ({ path: issue.path, key }));
   if (issue.code !== 'invalid_union') return [];
@@ -51,7 +51,7 @@ function at(value: unknown, path: PropertyKey[]): Plain | null {
 const isPlain = (value: unknown): value is Plain =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
-/** The names that the schema knows at a path: through what wraps it, and of every branch of a union. */
+/** Returns the keys that the schema knows at `path`, through wrappers and all branches of unions. */
 function keysAt(schema: unknown, path: PropertyKey[]): string[] {
   const { def } = schema as { def?: { type: string; innerType?: unknown; options?: unknown[]; shape?: Plain } };
   if (def === undefined) return [];
@@ -63,11 +63,11 @@ function keysAt(schema: unknown, path: PropertyKey[]): string[] {
 }
 
 function inWords(name: string, meant: string | null): string {
-  const perhaps = meant === null ? 'this build does not know it' : `did you mean ${meant}?`;
-  return `${name} is left out: ${perhaps}`;
+  const perhaps = meant === null ? 'unknown key' : `did you mean ${meant}?`;
+  return `${name} is ignored: ${perhaps}`;
 }
 
-/** The known key that is at most two letters away; null: none is. */
+/** Returns the closest known key within two edits, or null. */
 function nearest(key: string, known: string[]): string | null {
   const plain = (text: string): string => text.toLowerCase().replaceAll(/[-_]/g, '');
   const [best] = known
@@ -77,7 +77,7 @@ function nearest(key: string, known: string[]): string | null {
   return best?.name ?? null;
 }
 
-/** Levenshtein's: letters to put in, take out or change. */
+/** The Levenshtein distance. */
 function distance(one: string, other: string): number {
   let row = Array.from({ length: other.length + 1 }, (_, index) => index);
   for (let i = 1; i <= one.length; i += 1) {

@@ -1,4 +1,4 @@
-/** Follows keys of the store by looking again: a watch is a hint, and may miss a change. */
+/** Follows keys of the store by polling. A watch only triggers an early poll, because it may miss a change. */
 import type { Clock } from '../ports/clock.ts';
 import type { Store } from '../ports/store.ts';
 
@@ -6,14 +6,14 @@ export interface Following {
   store: Pick<Store, 'watch'>;
   clock: Pick<Clock, 'sleep'>;
   prefix: string;
-  /** Between two looks that no change asks for, ms. */
+  /** Poll interval without changes, in ms. */
   everyMs: number;
   look(): Promise<void>;
-  /** The store does not answer, or the look has failed: it is done again. */
+  /** Called when the watch or the poll fails. Both are retried. */
   onFailure(thrown: unknown): void;
 }
 
-/** Looks now, and whenever something below the prefix has changed, until `signal` aborts. Never rejects. */
+/** Polls now and after every change below the prefix, until `signal` aborts. Never rejects. */
 export async function whenChanged(following: Following, signal: AbortSignal): Promise<void> {
   const { store, clock, prefix, everyMs, look, onFailure } = following;
   let wake = new AbortController();

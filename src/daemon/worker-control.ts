@@ -1,16 +1,16 @@
-/** What a node that does not answer for its cluster says to who asks: whom to ask. Clients go there by themselves (grpc/turn.ts). */
+/** The Control API of workers and excluded voters: every call redirects the client to a voter (grpc/turn.ts). */
 import type { Control } from '../cluster/control/control-api.ts';
 import { ClusterError } from '../errors.ts';
 import { goesOnElsewhere } from '../members/etcd-start.ts';
 import type { StoodDown } from '../members/founding.ts';
 import type { VoterBook } from '../members/voter-book.ts';
 
-/** @param book who the voters are, as this worker knows it now */
+/** @param book the voters that this worker currently knows */
 export function workerControl(nodeId: string, book: Pick<VoterBook, 'turn' | 'voterIds'>): Control {
   const elsewhere = (): ClusterError => {
     const [known, voterIds] = [book.turn(), book.voterIds()];
-    const list = known.length === 0 ? 'none is known to it yet' : known.join(', ');
-    // `unavailable`: clients of builds that do not know `voters` ask the next address that they have (P11).
+    const list = known.length === 0 ? 'none known yet' : known.join(', ');
+    // With `unavailable`, older clients that do not know `voters` try their next address (P11).
     return new ClusterError(
       'unavailable',
       `${nodeId} is a worker and does not answer for the cluster; voters: ${list}`,
@@ -27,17 +27,17 @@ export function workerControl(nodeId: string, book: Pick<VoterBook, 'turn' | 'vo
   return controlElsewhere(elsewhere);
 }
 
-/** Of a voter whose cluster was founded anew without it: clients go on where that is (ADR 35). */
+/** Redirects clients from an excluded voter to the recovered cluster (ADR 35). */
 export function stoodDownControl(nodeId: string, where: StoodDown): Control {
   const detail = {
     nodeId,
     seen: goesOnElsewhere(where),
-    wanted: 'a voter of the cluster that goes on',
+    wanted: 'a voter of the recovered cluster',
     next: `ask ${where.address}`,
     voters: [where.address],
     voterIds: [where.nodeId],
   };
-  return controlElsewhere(() => new ClusterError('unavailable', `${nodeId} has stood down`, detail));
+  return controlElsewhere(() => new ClusterError('unavailable', `${nodeId} was excluded by a recovery`, detail));
 }
 
 function controlElsewhere(elsewhere: () => ClusterError): Control {
@@ -48,7 +48,7 @@ function controlElsewhere(elsewhere: () => ClusterError): Control {
     status: refuse,
     plan: refuse,
     start: refuse,
-    // biome-ignore lint/correctness/useYield: it refuses before there is anything to tell
+    // biome-ignore lint/correctness/useYield: it throws before the first event
     watch: async function* () {
       throw elsewhere();
     },

@@ -48,7 +48,7 @@ const node = (nodeId: string, change: object = {}) =>
     ...change,
   }) as NodeInfo;
 
-it('tells where the voters are, those first that are there, and is the same value while nothing changed', () => {
+it('workers get the voter addresses, online voters first, as the same object until they change', () => {
   const { news, see } = setup();
   const nodes = [node('n1', { status: 'offline' }), node('n2'), node('n3', { status: 'pending_approval' })];
   see([...nodes, node('w1', { role: 'worker' })]);
@@ -58,7 +58,7 @@ it('tells where the voters are, those first that are there, and is the same valu
   expect(news()).toBe(before);
 });
 
-it('tells of the running update when it changed, and of none while that cannot be known', async () => {
+it('workers get the running update when it changes, and undefined while it is unknown', async () => {
   const { news, hint, run, memory, clock, state } = setup();
   state.silent = true;
   void run(over.signal);
@@ -81,7 +81,7 @@ it('tells of the running update when it changed, and of none while that cannot b
   expect(news().update).toBeUndefined();
 });
 
-it('takes protocol 1 for agreed until the cluster says more', async () => {
+it('a voter assumes protocol 1 for its workers until the cluster agrees on a higher one', async () => {
   const { protocol, run, memory, clock } = setup();
   void run(over.signal);
   await clock.pass(1_000);

@@ -1,4 +1,4 @@
-/** What a voter has to tell its workers, kept up by what it follows anyway: who is there, which update runs, which protocol holds. */
+/** Maintains the cluster state that a voter sends its workers: nodes, running update, revocations and CA rotation. */
 import { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
@@ -19,21 +19,21 @@ export interface WorkerNewsDeps {
 }
 
 export interface WorkerNews {
-  /** The same value as long as nothing in it changed. */
+  /** Returns the same object until its content changes. */
   news(): News;
-  /** What all members speak, as the cluster has agreed on it; 1 until then. */
+  /** The protocol that the cluster has agreed on, or 1 before an agreement. */
   protocol(): number;
-  /** What is revoked now. */
+  /** Sets the current revocations. */
   revoked(list: NonNullable<News['revoked']>): void;
-  /** New CAs. */
+  /** Sets the current step of a CA rotation. */
   cas(cas: NonNullable<News['cas']>): void;
   /** The running update may have changed. */
   hint(): void;
-  /** Until `signal` aborts. Never rejects. */
+  /** Runs until `signal` aborts. Never rejects. */
   run(signal: AbortSignal): Promise<void>;
 }
 
-/** Of the record no more than its head: what it costs does not grow with the cluster (P12). */
+/** Only the head of the record is parsed, so the cost does not grow with the cluster (P12). */
 const headSchema = z.looseObject({ id: z.string(), target: z.looseObject({ buildHash: z.string() }) });
 
 export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
@@ -61,7 +61,7 @@ export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
     });
     if (kv === null) return become({ update: null });
     const head = parseAs(kv.value, headSchema);
-    // One that this build cannot read is an update all the same, and nobody can say which: nothing is tidied away.
+    // An unreadable record counts as an unknown update, so that workers clean nothing up.
     become({ update: 'value' in head ? { id: head.value.id, target: head.value.target.buildHash } : undefined });
   };
 
@@ -76,7 +76,10 @@ export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
     run: async (signal) => {
       while (!signal.aborted) {
         await look().catch((thrown: unknown) => {
-          logger.debug({ error: asClusterError(thrown).message }, 'news for workers: later');
+          logger.debug(
+            { error: asClusterError(thrown).message },
+            'cannot read the cluster state for workers, retrying',
+          );
         });
         await clock.sleep(heartbeatMs, signal);
       }

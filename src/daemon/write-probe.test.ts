@@ -10,7 +10,7 @@ import { createWriteProbe } from './write-probe.ts';
 
 const everyMs = 200;
 
-/** A store that takes no write while `away`, and says so after a while. */
+/** A store whose writes fail after a delay while `away` is set. */
 function watched() {
   const { store, put } = memoryStore();
   const clock = steppedClock();
@@ -33,7 +33,7 @@ function watched() {
   return { store, clock, state, probe, ending, run: probe.run(ending.signal) };
 }
 
-it('tells the longest time without a write while an update ran, and keeps it for later', async () => {
+it('the write probe records the longest gap during an update', async () => {
   const { store, clock, state, probe, ending, run } = watched();
   await clock.pass(2_000);
   expect(Math.max(...probe.gaps())).toBe(everyMs);
@@ -52,10 +52,10 @@ it('tells the longest time without a write while an update ran, and keeps it for
   expect(writeGap).toMatchObject({ nodeId: 'n1', probes: 1 });
   expect(writeGap?.ms).toBeGreaterThanOrEqual(5_000);
   expect(writeGap?.ms).toBeLessThanOrEqual(5_000 + 2 * everyMs);
-  expect(await withGap(store, fakeRecord({ id: 'u-2' })), 'nobody probed then').not.toHaveProperty('writeGap');
+  expect(await withGap(store, fakeRecord({ id: 'u-2' })), 'no probe ran then').not.toHaveProperty('writeGap');
 });
 
-it('knows the longest time of the last five minutes, however long it was, and while it goes on', async () => {
+it('the write probe reports the longest gap of the last five minutes, including an ongoing one', async () => {
   const { clock, state, probe, ending, run } = watched();
   expect(probe.longestMs()).toBeNull();
   await clock.pass(2_000);
@@ -72,7 +72,7 @@ it('knows the longest time of the last five minutes, however long it was, and wh
   await run;
 });
 
-it('of several probes the longest counts, and what cannot be read counts as none', async () => {
+it('an update shows the longest gap of all write probes and ignores unreadable records', async () => {
   const { store, put } = memoryStore();
   put(keys.writeGap('n1'), '[{"updateId":"u-1","ms":300}]');
   put(keys.writeGap('n2'), '[{"updateId":"u-1","ms":900},{"updateId":"u-2","ms":1}]');

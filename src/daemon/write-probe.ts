@@ -1,29 +1,32 @@
-/** Writes to the store all the time, where the configuration wants it, and notes how long no write came through: what users of the cluster notice. */
+/**
+ * An optional probe that writes to the store continuously and measures the gaps between writes, as users would see
+ * them.
+ */
 
 import { keys } from '../base/store-keys.ts';
 import { type GapNote, readNotes, withNote, writeNotes } from '../cluster/write-gaps.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Store } from '../ports/store.ts';
 
-/** Writes that nobody has answered yet, at most: one that got lost on the way must not hold the next one up. */
+/** Limit of pending writes. They overlap, so that a lost write does not delay the next. */
 const openMost = 20;
-/** Between two looks whether an update runs, ms; what was seen is written then. */
+/** Interval for recording the longest gap of a running update, in ms. */
 const lookMs = 1_000;
-/** Came a write later than that after the one before, this process did not run: no gap of the store's, ms. */
+/** If a write starts this many ms late, the process was paused, and the gap does not count against the store. */
 const lateMs = 500;
-/** Gaps that nobody has asked for yet, at most. */
+/** Limit of gaps that are buffered between two scrapes. */
 const gapsMost = 10_000;
-/** The longest gap is told for so long, ms: whoever asks every five minutes hears of each. */
+/** The longest gap is reported for this many ms, so that a scrape every five minutes misses none. */
 const longestForMs = 300_000;
 
 export interface WriteProbe {
-  /** Until `signal` aborts. Never rejects. */
+  /** Runs until `signal` aborts. Never rejects. */
   run(signal: AbortSignal): Promise<void>;
-  /** Times between two writes that came through, ms, since the last call. */
+  /** The gaps between successful writes since the last call, in ms. */
   gaps(): number[];
-  /** The longest time without a write in the last five minutes, ms; one that goes on counts as long as it is. null: none came through yet. */
+  /** The longest gap of the last five minutes, including an ongoing one, in ms. Null before the first write. */
   longestMs(): number | null;
-  /** Since the last write that came through, ms; null: none did yet. */
+  /** Time since the last successful write, or null before the first. */
   lastMsAgo(): number | null;
 }
 
@@ -32,7 +35,7 @@ export interface WriteProbeDeps {
   clock: Clock;
   nodeId: string;
   everyMs: number;
-  /** Id of the update that runs; null: none. */
+  /** Returns the id of the running update, or null. */
   running(): Promise<string | null>;
 }
 
@@ -40,9 +43,9 @@ export function createWriteProbe({ store, clock, nodeId, everyMs, running }: Wri
   let gaps: number[] = [];
   let lastMs: number | null = null;
   let open = 0;
-  /** The longest since the last look. */
+  /** The longest gap since the last poll. */
   let longest = 0;
-  /** Of the last five minutes, the longest first, each later than the one before. */
+  /** Gaps of the last five minutes, each shorter and more recent than the one before. */
   let peaks: { ms: number; endedMs: number }[] = [];
 
   const write = async (): Promise<void> => {
@@ -63,7 +66,7 @@ export function createWriteProbe({ store, clock, nodeId, everyMs, running }: Wri
       }
       lastMs = now;
     } catch {
-      // That none comes through is what the next one tells.
+      // The next successful write measures the gap.
     } finally {
       open -= 1;
     }
@@ -93,7 +96,7 @@ export function createWriteProbe({ store, clock, nodeId, everyMs, running }: Wri
           notes = more;
         }
       } catch {
-        // The store takes nothing now: what was seen is noted when it does.
+        // The store is unavailable. The gap is recorded when it returns.
         longest = Math.max(longest, seen);
       }
       await clock.sleep(lookMs, signal);

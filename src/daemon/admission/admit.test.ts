@@ -25,7 +25,7 @@ afterAll(() => removeDir(data));
 const node = (nodeId: string, role: NodeRole, status: NodeStatus) =>
   ({ nodeId, role, status, address: `${nodeId}:7420` }) as NodeInfo;
 
-/** n1 and n2 vote, and n2 is away; so is the worker w1; n3 is in the Raft group and, for whatever reason, not on the list. */
+/** n1 and n2 are voters. n2 and the worker w1 are offline. n3 is in the Raft group but has no record. */
 function cluster() {
   const { store, held } = memoryStore({ [keys.member('n2')]: '{"nodeId":"n2","role":"voter"}' });
   const clock = steppedClock();
@@ -49,7 +49,7 @@ function cluster() {
     const protocol = { min: 1, max: 2 };
     return admit(deps, { ...token, nodeId, address: `${nodeId}:7420`, protocol, requests, etcd }, '10.0.0.9');
   };
-  /** By a voter whose clock is so much ahead. */
+  /** Revokes on a voter whose clock is `aheadMs` ahead. */
   const revoked = (who: string, aheadMs: number) => {
     const ahead = { ...clock, wallIso: () => new Date(Date.parse(clock.wallIso()) + aheadMs).toISOString() };
     return revoke({ store, clock: ahead }, { who, why: '', by: 'ann', nodeLifeMs: 86_400_000 });
@@ -58,20 +58,20 @@ function cluster() {
 }
 
 describe('a token for workers', () => {
-  it.each(['w1', 'w2'])('lets %s in, with nothing that opens etcd', async (nodeId) => {
+  it.each(['w1', 'w2'])('admits %s without certificates for etcd', async (nodeId) => {
     const { join, held } = cluster();
     const answer = await join(nodeId);
     if ('pending' in answer) expect.unreachable();
     else {
       expect(Object.keys(answer.certificates).sort()).toEqual(['node', 'operator']);
       expect(new X509Certificate(answer.certificates.node).subjectAltName).toContain(`/node/${nodeId}`);
-      // Who finds such a token becomes nobody's operator.
+      // A leaked worker token does not grant the operator role.
       expect(new X509Certificate(answer.certificates.operator).subjectAltName).toContain(`/viewer/root@${nodeId}`);
     }
     expect(JSON.parse(held[keys.member(nodeId)] ?? '')).toMatchObject({ role: 'worker', approved: true });
   });
 
-  it.each(['n2', 'n3'])('gives nobody the name of the voter %s, away or not (P9)', async (nodeId) => {
+  it.each(['n2', 'n3'])('cannot claim the name of the voter %s, even if it is offline (P9)', async (nodeId) => {
     const { join, held } = cluster();
     const before = held[keys.member(nodeId)];
     await expect(join(nodeId)).rejects.toMatchObject({
@@ -81,14 +81,14 @@ describe('a token for workers', () => {
     expect(held[keys.member(nodeId)]).toBe(before);
   });
 
-  it('brings the keys along that releases have to be signed with here', async () => {
+  it('gives the host the trusted release signing keys', async () => {
     const { join, deps } = cluster();
     expect(await join('w1')).not.toHaveProperty('trustedKeys');
     deps.trustedKeys = () => ({ text: 'keys' });
     expect(await join('w2')).toMatchObject({ trustedKeys: { text: 'keys' } });
   });
 
-  it('lets one in under a name that was taken back, with certificates that are good from then on', async () => {
+  it('admits a host under a revoked name, with certificates issued after the revocation', async () => {
     const { join, revoked } = cluster();
     const { revocation } = await revoked('w1', 90_000);
     const answer = await join('w1');
@@ -96,13 +96,13 @@ describe('a token for workers', () => {
     else expect(lifeOf(answer.certificates.node).issuedMs).toBeGreaterThan(Date.parse(revocation.at));
   });
 
-  it('gives nobody the name of a node that is there', async () => {
-    await expect(cluster().join('n1')).rejects.toThrow('there is a node n1 already');
+  it('cannot claim the name of an online node', async () => {
+    await expect(cluster().join('n1')).rejects.toThrow('node n1 already exists');
   });
 });
 
-describe('a host that is to vote', () => {
-  /** Voters that run etcd 3.5.16. Whoever gets as far as becoming a learner is told so. */
+describe('a host that joins as a voter', () => {
+  /** Voters that run etcd 3.5.16. Adding a learner throws 'far enough'. */
   function voters() {
     const one = cluster();
     const added: string[] = [];
@@ -129,8 +129,8 @@ describe('a host that is to vote', () => {
       message: 'n9 cannot become a voter with its etcd',
       detail: {
         seen: 'n9 has etcd 3.4.23, and n1 runs 3.5.16',
-        wanted: 'etcd 3.5 or newer, as the cluster has',
-        next: expect.stringMatching(/install that on n9.*join as a worker/),
+        wanted: 'etcd 3.5 or newer, to match the cluster',
+        next: expect.stringMatching(/install that version on n9.*join as a worker/),
       },
     });
     expect([added, held[keys.member('n9')], held[keys.byHand]]).toEqual([[], undefined, undefined]);
@@ -138,7 +138,7 @@ describe('a host that is to vote', () => {
 
   it.each([
     ['has the same etcd', '3.5.16'],
-    ['does not tell its version, as hosts up to 0.4.0', undefined],
+    ['does not report its version, like hosts up to 0.4.0', undefined],
   ])('and %s becomes a learner', async (_, version) => {
     const { join, added, etcd } = voters();
     await expect(join('n9', etcd(version))).rejects.toThrow('far enough');

@@ -1,6 +1,7 @@
 /**
- * A voter lets a host in: its token says as what, its requests are certified, the cluster knows its name. One that is to vote
- * begins as a learner, and the leader gives it its vote when it has caught up (cluster/aftercare/learners.ts).
+ * Admits a host to the cluster. The token determines its role; the voter issues its certificates and registers its
+ * name. A new voter starts as a learner, and the leader promotes it when it has caught up
+ * (cluster/aftercare/learners.ts).
  */
 import { seal } from '../../base/sealed.ts';
 import { keys } from '../../base/store-keys.ts';
@@ -31,9 +32,9 @@ export interface AdmitDeps {
   membership: Pick<Membership, 'getAllNodes'>;
   /** data/ of this voter. */
   data: string;
-  /** How long certificates of nodes are good. */
+  /** Lifetime of node certificates. */
   certificateLifeMs: number;
-  /** Whose signatures releases need here; null: none is asked for. */
+  /** The keys that releases must be signed with, or null if no signature is required. */
   trustedKeys(): object | null;
   /** A token is not enough: an operator has to approve the host as well. */
   needsApproval: boolean;
@@ -42,12 +43,14 @@ export interface AdmitDeps {
   logger: Logger;
 }
 
-/** root's own file on the host, which nothing renews: it ends when the host is taken out of the cluster. */
+/**
+ * Lifetime of root's certificate on the host. It is not renewed automatically, and is revoked when the node is removed.
+ */
 const rootDays = 3_650;
 
 /**
- * @param peer who asks, for the audit
- * Throws ClusterError 'denied' (the token), 'refused' (not now, or not so), 'unavailable'; then the token is as good as before.
+ * Throws ClusterError 'denied' (invalid token), 'refused' or 'unavailable'. A failed attempt does not use the token up.
+ * @param peer the caller's address, for the audit log
  */
 export async function admit(deps: AdmitDeps, request: JoinRequest, peer: string): Promise<JoinAnswer | JoinPending> {
   const { store, membership, audit, logger } = deps;
@@ -68,9 +71,9 @@ export async function admit(deps: AdmitDeps, request: JoinRequest, peer: string)
   const voters = { voters: there.map((one) => one.address), voterIds: there.map((one) => one.nodeId) };
   const register = async (): Promise<void> => {
     await redeemToken(deps, request, nodeId);
-    // Its members' address tells the leader whose a learner is that never started.
+    // The peer address tells the leader which node a learner belongs to if it never starts.
     const more = etcd === null ? { needsVoter: true } : { peer: etcd.peer };
-    // The disk may be another one, and its audit begin anew.
+    // The host may have a new disk, on which its audit log starts again.
     await store.txn([], [{ remove: keys.audit(nodeId) }]);
     await registerMember(store, { nodeId, address, role, approved: true, protocol, release: null, ...more });
   };
@@ -79,29 +82,29 @@ export async function admit(deps: AdmitDeps, request: JoinRequest, peer: string)
   if (etcd === null) await register();
   else Object.assign(answer, { group: await letVoterIn(deps, { nodeId, peer: etcd.peer }, register) });
   audit.note({ ...joins, outcome: 'done' });
-  logger.info({ joins: nodeId, role, address }, 'a node was let in');
+  logger.info({ joins: nodeId, role, address }, 'node admitted');
   return answer;
 }
 
 /** A host that joins has no certificate yet. */
 export const joining = (peer: string) => ({ who: '', fingerprint: '', peer, method: 'join' });
 
-/** By that name a worker's certificate would open what is a voter's, and its record would stand in the place of that voter's (P9). */
+/** With a voter's name, a worker would get that voter's rights and replace its record (P9). */
 async function refuseVotersName({ admin }: AdmitDeps, nodeId: string, known?: NodeRole): Promise<void> {
   if (known !== 'voter' && !(await admin.members()).some(({ name }) => name === nodeId)) return;
   throw new ClusterError('refused', `${nodeId} is a voter of this cluster`, {
     nodeId,
     seen: 'a token for workers',
-    wanted: 'a name of its own: join with --node NAME',
-    next: `where that voter is gone for good: claudecluster nodes remove ${nodeId} --dead, then join again`,
+    wanted: 'an unused name: join with --node NAME',
+    next: `if that voter is permanently gone, run claudecluster nodes remove ${nodeId} --dead, then join again`,
   });
 }
 
 const nameTaken = (nodeId: string, address: string): ClusterError =>
-  new ClusterError('refused', `there is a node ${nodeId} already`, {
+  new ClusterError('refused', `node ${nodeId} already exists`, {
     nodeId,
-    seen: `it answers at ${address}`,
-    wanted: 'a name of its own',
+    seen: `it is running at ${address}`,
+    wanted: 'an unused name',
     next: 'join under another name: --node NAME',
   });
 
@@ -118,14 +121,14 @@ async function certify(
   const operator = await issueCert(cas.nodes, {
     name: rootAt(nodeId),
     days: rootDays,
-    // A token for workers must not make an operator of who finds it (P9).
+    // A leaked worker token must not grant the operator role (P9).
     role: role === 'worker' ? 'viewer' : 'operator',
     csr: requests.operator,
     now,
   });
   const certificates = { ...certified, operator: operator.certPem };
   if (role === 'worker') {
-    // By this note it can be renewed (certificates/renew-person.ts).
+    // This record allows its renewal (certificates/renew-person.ts).
     await noteIssued(store, clock, rootAt(nodeId), operator.certPem);
     return { role, certificates };
   }
@@ -134,13 +137,13 @@ async function certify(
 }
 
 /**
- * Of a host that is to vote. One that could not start in this group is refused here: its learner would wait for it in vain, and no
- * update could begin meanwhile.
+ * Checks the etcd of a new voter, and refuses one that could not start in this Raft group. Its learner would never
+ * catch up, and would block updates meanwhile.
  */
 async function etcdOf({ admin }: AdmitDeps, { nodeId, etcd }: JoinRequest): Promise<NonNullable<JoinRequest['etcd']>> {
   if (etcd === undefined) {
-    throw new ClusterError('usage', 'a voter must say where its etcd is', {
-      next: 'join with the package of this cluster; a host that is a worker needs a token for workers',
+    throw new ClusterError('usage', 'a voter must provide its etcd addresses', {
+      next: 'join with the same package as this cluster; a worker needs a token for workers',
     });
   }
   const { version } = etcd;

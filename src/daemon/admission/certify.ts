@@ -1,4 +1,4 @@
-/** Certificates for a node at its addresses: what a host gets that joins, and one that has moved. */
+/** Issues the certificates of a node for its addresses, when it joins, moves or renews them. */
 import { isIP } from 'node:net';
 import { hostAndPort } from '../../base/address.ts';
 import { issueCert } from '../../grpc/ca.ts';
@@ -10,9 +10,9 @@ export interface NodeToCertify {
   nodeId: string;
   /** host:port each. */
   addresses: string[];
-  /** PEM. Those for etcd only of a node that is to vote. */
+  /** Certificate requests in PEM. Only voters have those for etcd. */
   requests: { node: string; etcd?: string | undefined; peer?: string | undefined };
-  /** How long they are good. */
+  /** Lifetime of the certificates. */
   lifeMs: number;
   /** Default: the machine's time. */
   now?: Date | undefined;
@@ -20,7 +20,10 @@ export interface NodeToCertify {
 
 export type NodeCertificates = { node: string; etcd?: string; peer?: string };
 
-/** `data`: of this voter. PEM texts. Throws ClusterError 'usage' for a request that is none, 'config' where this node issues nothing. */
+/**
+ * Returns PEM certificates, issued with the CAs in this voter's `data` directory.
+ * Throws ClusterError 'usage' for an invalid request, 'config' if this node cannot issue certificates.
+ */
 export async function certifyNode(
   data: string,
   { nodeId, addresses, requests, lifeMs, now }: NodeToCertify,

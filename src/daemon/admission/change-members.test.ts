@@ -4,7 +4,7 @@ import { keys } from '../../base/store-keys.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import { type ChangeMembersDeps, changeMembers } from './change-members.ts';
 
-/** w1 works, and w9 was taken out a while ago. @param people who have a certificate that is noted */
+/** w1 is a worker, and w9 was removed earlier. @param people users with a recorded certificate */
 async function withPeople(...people: string[]) {
   const world = cluster();
   for (const [at, name] of people.entries()) {
@@ -34,7 +34,7 @@ function cluster() {
   return { revoke, held, deps };
 }
 
-it('a node whose etcd member never started is taken out with that member, which has no name', async () => {
+it('removing a node also removes its unnamed etcd member that never started', async () => {
   const { held, deps } = cluster();
   held[keys.member('n4')] = '{"nodeId":"n4","role":"voter","peer":"10.0.0.4:2380"}';
   const members = [{ memberId: 'ab12', name: '', kind: 'learner', addresses: [], peerUrls: ['https://10.0.0.4:2380'] }];
@@ -46,28 +46,28 @@ it('a node whose etcd member never started is taken out with that member, which 
   expect([removed, held[keys.member('n4')]]).toEqual([['ab12'], undefined]);
 });
 
-describe('certificates are taken back', () => {
-  it("of a node that was taken out before: its own, a person's of that name, and root's file of its host", async () => {
+describe('certificate revocation', () => {
+  it('of a removed node covers the node, a user of that name, and root on its host', async () => {
     expect(await cluster().revoke('w9')).toEqual(['node-w9', 'person-root@w9', 'person-w9']);
   });
 
-  it('of one that voted with the numbers that it showed at etcd', async () => {
+  it('of a former voter includes its etcd serial numbers', async () => {
     const { revoke, held } = cluster();
     held[keys.etcdCertificates('w9')] = JSON.stringify({ serials: [{ serial: 'AB12', until: '2099-01-01' }] });
     await revoke('w9');
     expect(JSON.parse(held[keys.revocation('node-w9')] ?? '')).toMatchObject({ etcd: ['AB12'] });
   });
 
-  it('also of one that is only taken out: nothing that its host has is good any more', async () => {
+  it('follows the removal of a node and covers all certificates of its host', async () => {
     const { held, deps } = cluster();
     const gone = { ...deps, membership: { getAllNodes: async () => [{ nodeId: 'w1', status: 'offline' }] } };
     await changeMembers(gone as unknown as ChangeMembersDeps, { do: 'remove', node: 'w1', dead: false }, 'ann');
     expect(held[keys.member('w1')]).toBeUndefined();
-    expect(held[keys.revocation('node-w1')]).toContain('taken out of the cluster');
+    expect(held[keys.revocation('node-w1')]).toContain('removed from the cluster');
     expect(held[keys.revocation('person-root@w1')]).toBeDefined();
   });
 
-  it('of one that leaves by itself, but for the file that is removed with it, and of which no note stays', async () => {
+  it("of a leaving worker skips root's certificate and deletes its record", async () => {
     const { held, deps } = cluster();
     const note = keys.certificate('ab'.repeat(32));
     held[note] = '{"name":"root@w1","until":"2099-01-01T00:00:00Z"}';
@@ -81,7 +81,7 @@ describe('certificates are taken back', () => {
     expect(held[note]).toBeUndefined();
   });
 
-  it('of none that leaves while an update runs, which may be about it', async () => {
+  it('is refused for a worker that leaves during an update', async () => {
     const { held, deps } = cluster();
     held[keys.update] = '{}';
     const there = { ...deps, membership: { getAllNodes: async () => [{ nodeId: 'w1' }] } };
@@ -91,16 +91,16 @@ describe('certificates are taken back', () => {
     expect(held[keys.member('w1')]).toBeDefined();
   });
 
-  it('of one person only, where the name can be no host', async () => {
+  it('covers only the user if the name cannot be a nodeId', async () => {
     expect(await cluster().revoke('ann@home')).toEqual(['person-ann@home']);
   });
 
-  it('of one certificate by its fingerprint, and nothing else', async () => {
+  it('by fingerprint covers only that certificate', async () => {
     const print = 'ab'.repeat(32);
     expect(await cluster().revoke(print)).toEqual([print]);
   });
 
-  it('of neither where a node and a person share the name, until it is said whose', async () => {
+  it('of a name that a node and a user share needs a prefix', async () => {
     const { revoke, held } = await withPeople('w1', 'ann');
     await expect(revoke('w1')).rejects.toMatchObject({
       code: 'usage',
@@ -109,24 +109,24 @@ describe('certificates are taken back', () => {
     expect(held[keys.member('w1')]).toBeDefined();
     expect(await revoke('person/w1')).toEqual(['person-w1']);
     expect(held[keys.member('w1')]).toBeDefined();
-    // That person has none any more: the name means the node.
+    // The user has no valid certificate left, so the name means the node.
     expect(await revoke('w1')).toEqual(['node-w1', 'person-root@w1', 'person-w1']);
   });
 
-  it('of a node alone', async () => {
+  it('with the node/ prefix leaves a user of that name alone', async () => {
     const { revoke, held } = await withPeople('w1');
     expect(await revoke('node/w1')).toEqual(['node-w1', 'person-root@w1']);
     expect(held[keys.member('w1')]).toBeUndefined();
   });
 
-  it('of a person whose name looks like a fingerprint', async () => {
+  it('with the person/ prefix accepts a name that looks like a fingerprint', async () => {
     const { revoke } = await withPeople('x', 'y');
     expect(await revoke('person/11111111')).toEqual(['person-11111111']);
   });
 });
 
-describe('a node is taken out', () => {
-  it('as what its record says where the group has no member of it, as after a recovery', async () => {
+describe('removing a node', () => {
+  it('reports its recorded role if it has no etcd member, as after a recovery', async () => {
     const { deps } = cluster();
     const nodes = [
       { nodeId: 'w1', role: 'worker', status: 'offline' },

@@ -1,4 +1,4 @@
-/** What an operator asks about who belongs to the cluster: a token for a new node, and the end of one that belongs to it. */
+/** Handles an operator's membership requests: join tokens, certificates, CA rotation and the removal of nodes. */
 import { keys } from '../../base/store-keys.ts';
 import { forgetNode, removeVoter } from '../../cluster/voters/remove.ts';
 import { ClusterError } from '../../errors.ts';
@@ -29,9 +29,9 @@ export interface ChangeMembersDeps {
   logger: Logger;
   /** data/ of this voter. */
   data: string;
-  /** How long certificates of nodes are good. */
+  /** Lifetime of node certificates. */
   certificateLifeMs: number;
-  /** Where hosts may ask to join. Default: nowhere. */
+  /** Address of the join listener. Default: none. */
   join?: string | undefined;
 }
 
@@ -44,7 +44,7 @@ export async function changeMembers(
   if (request.do === 'remove') {
     const { node } = request;
     const removed = await removeNode(deps, request, by);
-    await revokeNode(deps, { who: node, why: 'taken out of the cluster', leaves: leavesItself(node, by) }, by);
+    await revokeNode(deps, { who: node, why: 'removed from the cluster', leaves: leavesItself(node, by) }, by);
     return { removed };
   }
   if (request.do === 'revoke') return revokeFor(deps, request, by);
@@ -67,18 +67,18 @@ export async function changeMembers(
     return {};
   }
   if (deps.join === undefined) {
-    const next = 'write `join: HOST:PORT` into the configuration of the voters, and start them anew';
-    throw new ClusterError('refused', 'no voter lets hosts in: a token would be of no use', { next });
+    const next = 'add `join: HOST:PORT` to the configuration of the voters and restart them';
+    throw new ClusterError('refused', 'cannot create a token: no voter accepts join requests', { next });
   }
   await refuseAmidNewCas(deps.store);
   const { role, node, uses, ttlMs } = request;
   const root = fingerprint(readTrust(deps.data).root);
   const made = await createToken(deps, { role, node, uses, ttlMs, by });
-  deps.logger.info({ token: made.id, role, node, by }, 'a token was made');
+  deps.logger.info({ token: made.id, role, node, by }, 'a token was created');
   return { token: tokenText(root, made) };
 }
 
-/** A node is taken out first: a voter whose certificate is good for nothing must not count. */
+/** Removes a node before revoking it, because a voter with a revoked certificate must not count towards the quorum. */
 async function revokeFor(
   deps: ChangeMembersDeps,
   { who: asked, why }: { who: string; why: string },
@@ -94,7 +94,7 @@ async function revokeFor(
   }
   const { revocation, noted } = await revoke(deps, { who, isName: kind === 'person', why, by });
   logger.warn({ revocation, by }, 'certificates were revoked');
-  // It may be the name of a node that was taken out before.
+  // The name may belong to a node that was removed earlier.
   if (kind === '' && revocation.name === who && !who.includes('@')) await revokeNode(deps, { who, why }, by);
   return { revoked: revocation, noted, unambiguous: true };
 }
@@ -103,13 +103,16 @@ const ambiguous = (name: string): ClusterError =>
   new ClusterError('usage', `a node and a person are both called ${name}; nothing was revoked`, {
     seen: `node/${name} and person/${name}`,
     wanted: 'one of them',
-    next: `claudecluster certs revoke person/${name}; node/${name} takes the node out of the cluster`,
+    next: `run claudecluster certs revoke person/${name}, or use node/${name} to remove the node from the cluster`,
   });
 
-/** By its own certificate, as `claudecluster leave` on a worker. A voter's root does it, whose file is an operator's. */
+/**
+ * True if the node asks with its own certificate, as in `claudecluster leave` on a worker. On a voter, root asks as an
+ * operator.
+ */
 const leavesItself = (node: string, by: string): boolean => by === `node/${node}`;
 
-/** All that the host has: its node's, what that showed at etcd, and root's own file. */
+/** Revokes all certificates of the host: the node's, those for etcd, and root's. */
 async function revokeNode(
   deps: ChangeMembersDeps,
   { who, why, leaves = false }: { who: string; why: string; leaves?: boolean },
@@ -117,14 +120,15 @@ async function revokeNode(
 ): Promise<Revocation> {
   const { store, certificateLifeMs: nodeLifeMs, logger } = deps;
   const { revocation } = await revoke(deps, { who, why, by, nodeLifeMs, etcd: await etcdSerialsOf(store, who) });
-  // A worker that leaves removes that file, which could only look. The entry would stand for ten years, and workers may come and go by the day.
+  // A leaving worker deletes root's certificate, which is read-only. A revocation would stay for ten years, and workers
+  // may come and go daily.
   if (!leaves) await revoke(deps, { who: rootAt(who), why, by });
   await forgetIssued(store, rootAt(who));
   logger.warn({ revocation, by }, 'the certificates of a node were revoked');
   return revocation;
 }
 
-/** Takes a node out for good (cluster/voters/remove.ts). Whoever dies in between leaves what the leader ends, or the same call. */
+/** Removes a node permanently (cluster/voters/remove.ts). After a crash, the leader or a repeated call completes it. */
 async function removeNode(
   deps: ChangeMembersDeps,
   { node: nodeId, dead }: { node: string; dead: boolean },
@@ -135,7 +139,7 @@ async function removeNode(
   const known = (await membership.getAllNodes()).find((one) => one.nodeId === nodeId);
   if (member === undefined && known === undefined) {
     throw new ClusterError('not-found', `there is no node ${nodeId}`, {
-      next: '`claudecluster status` has their names',
+      next: 'run `claudecluster status` to list the nodes',
     });
   }
   const isThere = known !== undefined && known.status !== 'offline' && known.status !== 'pending_approval';
@@ -143,18 +147,18 @@ async function removeNode(
     throw new ClusterError('refused', `${nodeId} is alive`, {
       nodeId,
       seen: known.status,
-      wanted: 'a node that leaves by itself, or that is gone',
-      next: `on its host: claudecluster leave; to take it out all the same: claudecluster nodes remove ${nodeId} --dead`,
+      wanted: 'an offline node',
+      next: `run claudecluster leave on its host, or force the removal: claudecluster nodes remove ${nodeId} --dead`,
     });
   }
-  // The leader may have begun to bring it up since it asked. (A voter's removal looks for itself: cluster/voters/change.ts.)
+  // The leader may have started to update it meanwhile. For voters, cluster/voters/change.ts checks this.
   if (member === undefined && leavesItself(nodeId, by) && (await store.get(keys.update)) !== null) {
     const next = 'wait for it (claudecluster updates watch), or: claudecluster updates abort';
-    throw new ClusterError('update-running', `an update runs, and ${nodeId} may be part of it`, { nodeId, next });
+    throw new ClusterError('update-running', `an update is running, and ${nodeId} may be part of it`, { nodeId, next });
   }
   if (member === undefined) await forgetNode(store, nodeId);
   else await removeVoter(deps, nodeId);
-  logger.warn({ removed: nodeId, by }, 'a node was taken out of the cluster');
-  // After a recovery the group has no member of a former voter, and its successor is to vote all the same.
+  logger.warn({ removed: nodeId, by }, 'node removed from the cluster');
+  // After a recovery a former voter has no etcd member, but its replacement must still become a voter.
   return member === undefined ? (known?.role ?? 'worker') : 'voter';
 }

@@ -1,4 +1,4 @@
-/** Where hosts without a certificate knock, with a real listener: who only takes up room keeps nobody out. */
+/** Tests the limits of a real join listener on loopback. */
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
@@ -45,7 +45,7 @@ afterAll(() => {
   removeDir(data);
 });
 
-/** What came back to one request. */
+/** Returns the response to one request. */
 function ask(first: string, body = ''): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connectTls({ host: '127.0.0.1', port, rejectUnauthorized: false });
@@ -64,7 +64,7 @@ const request = JSON.stringify({
   requests: { node: 'x', operator: 'x', etcd: 'x', peer: 'x' },
 });
 
-it('a thousand connections that ask for nothing keep no host from asking', async () => {
+it('a thousand idle connections do not block a join request', async () => {
   const open: Socket[] = [];
   for (let number = 0; number < 1_000; number += 1) {
     const socket = connect(port, '127.0.0.1');
@@ -78,14 +78,14 @@ it('a thousand connections that ask for nothing keep no host from asking', async
   for (const socket of open) socket.destroy();
 });
 
-it('who tries one token after the other is told to wait, and the store is asked no more', async () => {
+it('repeated join attempts are rate-limited before they reach the store', async () => {
   let last = '';
   for (let time = 0; time < 40; time += 1) last = await ask('POST /v1/join', request);
   expect(last).toMatch(/^HTTP\/1.1 503.*has tried to join too often.*try again in a minute/s);
   expect(admitted).toBeLessThan(31);
 });
 
-it('a request that is too large is none', async () => {
+it('an oversized join request is rejected', async () => {
   await expect(ask('POST /v1/join', 'x'.repeat(70_000))).resolves.toContain('the request is too large');
   expect(admitted).toBe(0);
 });

@@ -42,18 +42,18 @@ export interface ListenerDeps {
 }
 
 const bodyBytesMax = 64 * 1024;
-/** Connections that have not brought a whole request yet: who only holds them open keeps no host from joining. */
+/** Limits connections without a complete request, so that idle ones cannot keep a host from joining. */
 const newcomersMost = { all: 64, each: 16 };
-/** A minute, of one address. */
+/** Join attempts per minute and address. */
 const triesMost = 30;
-/** For the handshake, and for a request to come in whole, ms. */
+/** Deadline for the handshake and for receiving a request, in ms. */
 const requestMs = 10_000;
-/** For an answer that is being made, ms. */
+/** Time for pending responses when the listener closes, in ms. */
 const answerMs = 30_000;
-/** Between two looks at the tokens, ms: the watch tells of most changes. */
+/** Poll interval for tokens, in ms. The watch reports most changes sooner. */
 const lookMs = 10_000;
 
-/** Until `signal` aborts. Never rejects. */
+/** Keeps the listener open while a valid token exists, until `signal` aborts. Never rejects. */
 export async function keepAdmission(deps: ListenerDeps, signal: AbortSignal): Promise<void> {
   const { store, clock, logger } = deps;
   let server: Server | null = null;
@@ -61,19 +61,19 @@ export async function keepAdmission(deps: ListenerDeps, signal: AbortSignal): Pr
     const wanted = (await listTokens({ store, clock })).some(({ ended }) => ended === undefined);
     if (wanted && server === null) {
       server = await open(deps);
-      logger.info({ listen: deps.listen }, 'nodes with a token may join');
+      logger.info({ listen: deps.listen }, 'accepting join requests');
     } else if (!wanted && server !== null) {
       server = close(server);
-      logger.info({}, 'no token is left: nobody may join');
+      logger.info({}, 'no valid token left; no longer accepting join requests');
     }
   };
   const onFailure = (thrown: unknown): void =>
-    logger.warn({ err: asClusterError(thrown).toJSON() }, 'whether nodes may join: asked again');
+    logger.warn({ err: asClusterError(thrown).toJSON() }, 'cannot open or close the join listener, retrying');
   await whenChanged({ store, clock, prefix: keys.tokens, everyMs: lookMs, look, onFailure }, signal);
   if (server !== null) close(server);
 }
 
-/** Takes nobody in any more; whoever used the last token up is still waiting for the answer. */
+/** Stops accepting connections. The host that used the last token still gets its response. */
 function close(server: Server): null {
   server.close();
   setTimeout(() => server.closeAllConnections(), answerMs).unref();
@@ -110,7 +110,7 @@ type AnswerDeps = Pick<ListenerDeps, 'data' | 'audit'> & {
 };
 
 async function answer(deps: AnswerDeps, request: IncomingMessage, response: ServerResponse): Promise<void> {
-  const peer = request.socket.remoteAddress; // A request that was given up has no socket any more.
+  const peer = request.socket.remoteAddress; // An aborted request loses its socket.
   const caller = joining(peerOf(request.socket));
   let named = '';
   const say = (status: number, value: unknown): void => {
@@ -120,14 +120,14 @@ async function answer(deps: AnswerDeps, request: IncomingMessage, response: Serv
   try {
     const asked = `${request.method} ${request.url}`;
     if (asked === 'GET /v1/trust') return say(200, readTrust(deps.data));
-    if (asked !== 'POST /v1/join') return say(404, { error: new ClusterError('usage', 'there is no such thing here') });
+    if (asked !== 'POST /v1/join') return say(404, { error: new ClusterError('usage', 'unknown endpoint') });
     const parsed = parseAs(await bodyOf(request), joinRequestSchema);
-    if ('problem' in parsed) throw new ClusterError('usage', 'not a request to join', { seen: parsed.problem });
+    if ('problem' in parsed) throw new ClusterError('usage', 'invalid join request', { seen: parsed.problem });
     named = `${parsed.value.nodeId} at ${parsed.value.address}`;
     say(200, await deps.admit(parsed.value));
   } catch (thrown) {
     const error = asClusterError(thrown);
-    deps.warn({ peer, error: error.message }, 'a node was not let in');
+    deps.warn({ peer, error: error.message }, 'join request refused');
     deps.audit.refusal({ ...caller, what: named, outcome: error.code, why: error.message });
     say(error.code === 'unavailable' ? 503 : 403, { error });
   }

@@ -16,14 +16,16 @@ let csr = '';
 beforeAll(async () => {
   await letIssue(data);
   const fresh = await createRequest();
-  // A host that has moved asks for the key that it has.
+  // A host that changes its address keeps its key.
   csr = (await createRequest(fresh.keyPem)).csr;
-}, 60_000); // The X.509 library is loaded, which a busy machine takes long over.
+}, 60_000); // Loading the X.509 library is slow on a busy machine.
 afterAll(() => removeDir(data));
 
 const node = (nodeId: string, role: NodeRole) => ({ nodeId, role, address: `${nodeId}:7420` }) as NodeInfo;
 
-/** n1 to n3 vote, w1 does not; `ill` do not answer. What the group was told is in `done`. */
+/**
+ * n1 to n3 are voters, and w1 is a worker. Nodes in `ill` do not respond. `done` lists the changes to the Raft group.
+ */
 function cluster({ ill = [] as string[], learner = '', update = false, worker = 'w1' } = {}) {
   const members = ['n1', 'n2', 'n3'].map(
     (name): RaftMember => ({
@@ -70,8 +72,8 @@ function cluster({ ill = [] as string[], learner = '', update = false, worker = 
   return { move, done, held };
 }
 
-describe('a node at another address', () => {
-  it('is certified there, a voter for etcd too; the Raft leader moves first, and the place of one that is down is held', async () => {
+describe('a node that changes its address', () => {
+  it('as a voter takes the voter hold, moves the Raft leader away, and gets new node and etcd certificates', async () => {
     const { move, done, held } = cluster();
     const { certificates } = await move('n2');
     for (const pem of [certificates.node, certificates.etcd, certificates.peer]) {
@@ -83,14 +85,14 @@ describe('a node at another address', () => {
     expect(done).toEqual(['leader to n1', 'id-n2 at https://10.0.0.9:2380']);
     expect(JSON.parse(held[keys.byHand] ?? '')).toMatchObject({ nodeId: 'n2', updateId: 'readvertise' });
     expect(JSON.parse(held[keys.member('n2')] ?? '')).toMatchObject({ address: 'new.example:7420', approved: true });
-    // It died before it had the answer: once more.
+    // The request can be repeated if the node died before the response.
     await move('n2');
   });
 
-  it('that is a worker gets nothing that opens etcd, whatever it asks for (P9)', async () => {
+  it('as a worker gets no certificate for etcd, even on request (P9)', async () => {
     const { move, done, held } = cluster();
     expect(Object.keys((await move('w1')).certificates)).toEqual(['node']);
-    // One that has got a voter's name somehow is still a worker.
+    // A worker with a voter's name is still a worker.
     const named = cluster({ worker: 'n2' });
     expect(Object.keys((await named.move('n2')).certificates)).toEqual(['node']);
     expect([done, held[keys.byHand], named.done]).toEqual([[], undefined, []]);
@@ -98,8 +100,8 @@ describe('a node at another address', () => {
 
   it.each([
     ['while an update runs', { update: true }, 'update-running'],
-    ['while it learns', { learner: 'n2' }, 'refused'],
-    ['when the others are no quorum (P1)', { ill: ['n3'] }, 'quorum-unsafe'],
+    ['while it is a learner', { learner: 'n2' }, 'refused'],
+    ['when the others have no quorum (P1)', { ill: ['n3'] }, 'quorum-unsafe'],
   ])('is refused %s, and nothing has changed', async (_, how, code) => {
     const { move, done, held } = cluster(how);
     const before = { ...held };

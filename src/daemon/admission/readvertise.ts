@@ -1,7 +1,7 @@
 /**
- * A node is at another address from now on: a voter certifies it there, and tells the Raft group and the members' list. Whatever
- * dies in between, the same question again ends it. The node starts anew with what it got, so a voter holds the place of the one
- * that the cluster can spare (P1), and gives it back itself when it is well again (cluster/own-upkeep.ts).
+ * Changes the address of a node: a voter issues new certificates and updates the Raft group and the member record.
+ * Repeating the request completes an interrupted change. The node restarts afterwards, so a voter takes the voter hold
+ * (P1) and releases it when it is healthy again (cluster/own-upkeep.ts).
  */
 import { keys } from '../../base/store-keys.ts';
 import { readvertised } from '../../cluster/by-hand.ts';
@@ -15,7 +15,7 @@ import { certifyNode } from './certify.ts';
 import type { ChangeMembersDeps } from './change-members.ts';
 
 /**
- * @param nodeId who asks, by its certificate
+ * @param nodeId the caller, as its certificate names it
  * Throws ClusterError 'update-running', 'refused', 'quorum-unsafe', 'not-found', 'unavailable'.
  */
 export async function readvertise(
@@ -26,19 +26,21 @@ export async function readvertise(
   const { store, admin, membership, logger, data, certificateLifeMs: lifeMs } = deps;
   if ((await store.get(keys.update)) !== null) throw updateRuns(nodeId);
   const [members, nodes] = await Promise.all([admin.members(), membership.getAllNodes()]);
-  // As both say: a name alone opens nothing.
+  // The record and the Raft group must agree: a name alone grants nothing.
   const votes = nodes.some((one) => one.nodeId === nodeId && one.role === 'voter');
   const member = votes ? members.find((one) => one.name === nodeId) : undefined;
   if (member !== undefined) await moveRaftMember(deps, nodeId, member, etcd?.peer);
-  // A worker gets no certificate that opens etcd, whatever it asks for (P9).
+  // A worker never gets a certificate for etcd, even if it requests one (P9).
   const { node, ...forEtcd } = requests;
   const addresses = [address, ...(etcd === undefined ? [] : [etcd.client, etcd.peer])];
   const own = member === undefined ? { node } : { node, ...forEtcd };
   const certificates = await certifyNode(data, { nodeId, addresses, requests: own, lifeMs });
   if (!(await moveMember(store, nodeId, { address, ...(member === undefined ? {} : { peer: etcd?.peer }) }))) {
-    throw new ClusterError('not-found', `the cluster knows no ${nodeId}`, { next: 'join anew: claudecluster join' });
+    throw new ClusterError('not-found', `${nodeId} is not a node of this cluster`, {
+      next: 'join again: claudecluster join',
+    });
   }
-  logger.info({ moved: nodeId, address }, 'a node is at another address');
+  logger.info({ moved: nodeId, address }, 'node address changed');
   const others = nodes.filter((one) => one.role === 'voter' && one.nodeId !== nodeId);
   return {
     certificates,
@@ -49,7 +51,7 @@ export async function readvertise(
 }
 
 const updateRuns = (nodeId: string): ClusterError =>
-  new ClusterError('update-running', 'an update runs: nodes stay where they are until it has ended', {
+  new ClusterError('update-running', 'cannot change the address of a node while an update is running', {
     nodeId,
     next: 'wait for it, or abort it: claudecluster updates abort',
   });
@@ -61,11 +63,16 @@ async function moveRaftMember(
   peer: string | undefined,
 ): Promise<void> {
   const { store, admin, raft, membership, clock } = deps;
-  if (peer === undefined) throw new ClusterError('usage', 'a voter must say where its etcd is', { nodeId });
+  if (peer === undefined) throw new ClusterError('usage', 'a voter must provide its etcd addresses', { nodeId });
   if (member.kind === 'learner') {
-    // One that was given another address while it learned can never be promoted (etcd#21694).
-    const next = 'wait until it votes; or on its host: claudecluster leave, and join anew';
-    throw new ClusterError('refused', `${nodeId} learns still`, { nodeId, seen: 'a learner', wanted: 'a voter', next });
+    // A learner whose address was changed can never be promoted (etcd#21694).
+    const next = 'wait until it is promoted, or run claudecluster leave on its host and join again';
+    throw new ClusterError('refused', `${nodeId} is still a learner`, {
+      nodeId,
+      seen: 'a learner',
+      wanted: 'a voter',
+      next,
+    });
   }
   const peers = await holdForNewStart({ store, raft, membership, clock }, nodeId, readvertised);
   if (peerAddressOf(member) === peer) return;

@@ -4,9 +4,10 @@ import { ClusterError } from '../../errors.ts';
 const minuteMs = 60_000;
 
 /**
- * Returns what counts a try; it throws ClusterError 'unavailable' where there were too many within the minute.
- * @param most a minute, of one address
- * @param nowMs monotonic
+ * Limits join attempts: each one costs a store request and allows a guess at a token's secret. The returned function
+ * counts an attempt, and throws ClusterError 'unavailable' above the limit.
+ * @param most attempts per minute and address
+ * @param nowMs a monotonic clock
  */
 export function createTries(most: number, nowMs: () => number): (host: string) => void {
   const counts = new Map<string, number>();
@@ -20,7 +21,7 @@ export function createTries(most: number, nowMs: () => number): (host: string) =
     counts.set(host, count);
     if (count <= most) return;
     throw new ClusterError('unavailable', `${host} has tried to join too often`, {
-      wanted: `at most ${most} tries a minute`,
+      wanted: `at most ${most} attempts per minute`,
       next: 'try again in a minute',
     });
   };

@@ -86,16 +86,19 @@ async function node(nodeId: string, role: 'voter' | 'worker') {
 }
 type Node = Awaited<ReturnType<typeof node>>;
 
-/** Its daemon, which begins anew whenever it asks for that, and the cluster can spare it. */
+/** Simulates the voter's daemon, which restarts on request if the cluster can spare it. */
 async function runVoter(
   one: Node,
   signal: AbortSignal,
   {
     store,
-    pass,
-    stay = async () => undefined,
+    forwardToWorkers,
+    cancelRestart = async () => undefined,
     maySpare = () => true,
-  }: Pick<VoterAuthoritiesDeps, 'store' | 'pass'> & { stay?: () => Promise<void>; maySpare?: () => boolean },
+  }: Pick<VoterAuthoritiesDeps, 'store' | 'forwardToWorkers'> & {
+    cancelRestart?: () => Promise<void>;
+    maySpare?: () => boolean;
+  },
 ): Promise<void> {
   while (!signal.aborted) {
     one.starts += 1;
@@ -104,23 +107,36 @@ async function runVoter(
     const renewal = createRenewal({ config, tls, issue: issueOwn(config, data), clock, logger });
     const ending = new AbortController();
     signal.addEventListener('abort', () => ending.abort());
-    const startAnew = async (): Promise<void> => {
+    const restart = async (): Promise<void> => {
       if (!maySpare()) throw new ClusterError('quorum-unsafe', 'not now');
       ending.abort();
     };
-    const tell = (word: string): void => void Object.assign(one, { word });
+    const reportProgress = (word: string): void => void Object.assign(one, { word });
     await followAuthorities(
-      { config, tls, data, store, clock, logger, hasMember: true, renew: renewal.renew, tell, startAnew, stay, pass },
+      {
+        config,
+        tls,
+        data,
+        store,
+        clock,
+        logger,
+        hasMember: true,
+        renew: renewal.renew,
+        reportProgress,
+        restart,
+        cancelRestart,
+        forwardToWorkers,
+      },
       ending.signal,
     );
   }
 }
 
-describe('new CAs', () => {
-  it('come to every node step by step, and nobody who is there is left behind', async () => {
+describe('a CA rotation', () => {
+  it('reaches every online node step by step', async () => {
     const voters = [await node('n1', 'voter'), await node('n2', 'voter')];
     const worker = await node('w1', 'worker');
-    // Taken out, and running still: it has the old keys, for which the new ones are sealed.
+    // A removed voter that still runs. Its old keys could decrypt the new ones.
     const out = await node('n9', 'voter');
     const all = [...voters, worker];
     const infos = (): NodeInfo[] =>
@@ -149,10 +165,12 @@ describe('new CAs', () => {
       clock,
       logger,
       renew: renewed.renew,
-      tell: (word) => void Object.assign(worker, { word }),
+      reportProgress: (word) => void Object.assign(worker, { word }),
     });
     const running = [
-      ...[...voters, out].map((one) => runVoter(one, stop.signal, { store, pass: (cas) => own.hear({ cas } as News) })),
+      ...[...voters, out].map((one) =>
+        runVoter(one, stop.signal, { store, forwardToWorkers: (cas) => own.hear({ cas } as News) }),
+      ),
       own.run(stop.signal),
     ];
     const ask = (step: CaStep, more: object = {}) => changeCas(deps, { do: 'change-cas', step, ...more }, 'ann');
@@ -168,7 +186,7 @@ describe('new CAs', () => {
       detail: { seen: expect.stringContaining('n1') },
     });
     await expect.poll(() => all.map(({ word }) => word), { timeout: 20_000 }).toEqual(all.map(() => `${id} trust`));
-    // Its etcd reads whom it trusts when it starts.
+    // etcd reads its trusted CAs only at startup.
     expect(voters.map(({ starts }) => starts)).toEqual([2, 2]);
     await step('people');
     expect(readIssuingCas(first.data).nodes.keyPem).toBe(cas.nodes.keyPem);
@@ -193,7 +211,7 @@ describe('new CAs', () => {
     await Promise.all(running);
   }, 120_000);
 
-  it('are called off half-way, and everybody has the old ones again, also a voter that was away', async () => {
+  it('that is cancelled restores the old CAs on all voters, including an offline one', async () => {
     const voters = [await node('m1', 'voter'), await node('m2', 'voter')];
     const [first, second] = voters as [Node, Node];
     const mine = memoryStore({ [keys.member('m1')]: '{}', [keys.member('m2')]: '{}' }).store;
@@ -212,14 +230,19 @@ describe('new CAs', () => {
     const stop = new AbortController();
     const stayed: string[] = [];
     const running = voters.map((one) => {
-      const stay = async (): Promise<void> => void stayed.push(one.nodeId);
-      return runVoter(one, stop.signal, { store: mine, pass: quiet, stay, maySpare: () => one === first });
+      const cancelRestart = async (): Promise<void> => void stayed.push(one.nodeId);
+      return runVoter(one, stop.signal, {
+        store: mine,
+        forwardToWorkers: quiet,
+        cancelRestart,
+        maySpare: () => one === first,
+      });
     });
     const { id } = await begin();
     await expect.poll(() => [first.word, first.starts], { timeout: 20_000 }).toEqual([`${id} trust`, 2]);
     await expect(ask(first, 'people')).rejects.toMatchObject({ code: 'refused' });
     isAway = true;
-    // Who leads dies before its answer is out; the next one is asked again.
+    // The leader dies before it responds, and the request is repeated on the next one.
     const dying: Store = {
       ...mine,
       txn: async (...words) => {
@@ -232,7 +255,7 @@ describe('new CAs', () => {
     await expect
       .poll(() => voters.map(({ word }) => word), { timeout: 20_000 })
       .toEqual(voters.map(() => `${id} done`));
-    // The second one's etcd never heard of the new ones.
+    // The second voter's etcd never loaded the new CAs.
     expect([first.starts, second.starts, stayed]).toEqual([3, 1, ['m2']]);
     for (const { config, data } of voters) {
       expect(readAuthorities(config)).toEqual((old as Made).trust.authorities);

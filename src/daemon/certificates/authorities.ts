@@ -1,6 +1,6 @@
 /**
- * New CAs for a cluster that runs, as one record of the store which every node follows (follow-authorities.ts). Nobody is left
- * behind: the next step is taken when every node that is there has done all of the one before (ADR 38).
+ * CA rotation in a running cluster. One record in the store holds the current step, and every node follows it
+ * (follow-authorities.ts). The next step begins only when every online node has completed the previous one (ADR 38).
  */
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
@@ -22,16 +22,19 @@ export const caChangeSchema = z.looseObject({
   step: z.enum(caSteps),
   at: z.string(),
   by: z.string(),
-  /** The new CAs; the old ones when the change was called off. */
+  /** The new CAs, or the old ones if the rotation was cancelled. */
   trust: trustSchema,
-  /** What is trusted in this step, PEM texts one behind the other. */
+  /** The CAs that are trusted in this step, as concatenated PEM. */
   trusted: z.strictObject({ nodes: pems, etcd: pems, peers: pems }),
-  /** The new CAs' keys, sealed for who holds that of the old CA for nodes: the voters. '' when all of them have it. */
+  /** The new CA keys, encrypted for the old node CA, whose key the voters hold. Empty once all voters have them. */
   issuing: z.string(),
 });
 export type CaChange = z.infer<typeof caChangeSchema>;
 
-/** null: none since the founding. Throws ClusterError 'unavailable', 'operator-needed' for a record that makes no sense. */
+/**
+ * Returns null if there has been no rotation. Throws ClusterError 'unavailable', or 'operator-needed' for an invalid
+ * record.
+ */
 export async function readCaChange(
   store: Pick<Store, 'get'>,
 ): Promise<{ change: CaChange; modRevision: number } | null> {
@@ -39,14 +42,14 @@ export async function readCaChange(
   if (kv === null) return null;
   const parsed = parseAs(kv.value, caChangeSchema);
   if ('value' in parsed) return { change: parsed.value, modRevision: kv.modRevision };
-  const next = 'a newer build may have written it: go on with that one';
-  throw new ClusterError('operator-needed', 'what the store says of new CAs makes no sense', {
+  const next = 'a newer release may have written it: continue with that release';
+  throw new ClusterError('operator-needed', 'the CA rotation record in the store is invalid', {
     seen: parsed.problem,
     next,
   });
 }
 
-/** PEM: whom the bearer of a certificate of this CA is to trust. In the middle of new CAs that is both. Throws as `readCaChange`. */
+/** Returns the CAs that clients must trust, in PEM: old and new during a rotation. Throws as `readCaChange` does. */
 export async function trustedByPeople(store: Pick<Store, 'get'>, nodes: { certPem: string }): Promise<string> {
   return (await readCaChange(store))?.change.trusted.nodes ?? nodes.certPem;
 }
@@ -61,8 +64,9 @@ export interface ChangeCasDeps {
 }
 
 /**
- * Takes the step that is asked for; asked again, it is taken already.
- * Throws ClusterError 'refused' with who is not ready, 'update-running', 'usage', 'config' for a cluster whose one CA is from before.
+ * Takes the requested step. Repeating it changes nothing.
+ * Throws ClusterError 'refused' with the nodes that are not ready, 'update-running', 'usage', or 'config' for an older
+ * cluster with a single CA.
  */
 export async function changeCas(
   deps: ChangeCasDeps,
@@ -86,31 +90,31 @@ export async function changeCas(
   ];
   if ((await store.txn(compares, [{ put: keys.cas, value: JSON.stringify(change) }])) === 0) {
     const runs = (await store.get(keys.update)) !== null;
-    const seen = runs ? 'an update runs' : 'somebody else was faster';
-    throw new ClusterError(runs ? 'update-running' : 'conflict', `the CAs stay as they are now: ${seen}`, {
-      next: 'try again when that is over',
+    const seen = runs ? 'an update is running' : 'another request changed the rotation first';
+    throw new ClusterError(runs ? 'update-running' : 'conflict', `the CAs were not changed: ${seen}`, {
+      next: 'try again when it has finished',
     });
   }
-  logger.warn({ id: change.id, step: change.step, by }, 'the CAs of the cluster change');
+  logger.warn({ id: change.id, step: change.step, by }, 'CA rotation advanced');
   return change;
 }
 
-/** All voters must be there: one that is not could never speak to the others again. */
+/** All voters must be online, because one that misses the rotation could never connect to the others again. */
 async function begin(
   { data, membership, clock }: ChangeCasDeps,
   { trust, issuing }: Extract<MemberRequest, { do: 'change-cas' }>,
   now: CaChange | undefined,
 ): Promise<CaChange> {
   if (now !== undefined && now.step !== 'done') {
-    throw new ClusterError('refused', 'the CAs are being changed already', {
-      seen: `${now.by} began it; it is at "${now.step}"`,
-      next: `go on with it: ${goesOnWith(now.step)}`,
+    throw new ClusterError('refused', 'a CA rotation is already in progress', {
+      seen: `${now.by} started it; it is at step "${now.step}"`,
+      next: `continue it: ${goesOnWith(now.step)}`,
     });
   }
   const old = readTrust(data);
   const parsed = trustSchema.safeParse(trust);
   if (!parsed.success || !issuing || parsed.data.clusterId !== old.clusterId) {
-    throw new ClusterError('usage', 'these are no CAs for this cluster', { wanted: `CAs for ${old.clusterId}` });
+    throw new ClusterError('usage', 'these CAs are not valid for this cluster', { wanted: `CAs for ${old.clusterId}` });
   }
   checkTrust(parsed.data, fingerprint(parsed.data.root));
   refuseWithout(
@@ -121,8 +125,8 @@ async function begin(
 }
 
 /**
- * Everybody shows a certificate of the old CAs still: who trusts the new ones beside them lets go of those in his own time, and nobody
- * is waited for. So it needs no voter that is away.
+ * Cancels the rotation. All nodes still present certificates of the old CAs, so each can drop the new CAs at any time.
+ * This also works while a voter is offline.
  */
 function callOff(now: CaChange, data: string): CaChange {
   const old = readTrust(data);
@@ -132,10 +136,10 @@ function callOff(now: CaChange, data: string): CaChange {
 function refuseWithout(away: readonly NodeInfo[]): void {
   if (away.length === 0) return;
   const names = away.map(({ nodeId }) => nodeId).join(', ');
-  throw new ClusterError('refused', `${names} would be left behind`, {
+  throw new ClusterError('refused', `${names} would miss the CA rotation`, {
     seen: `offline: ${names}`,
-    wanted: 'every voter there',
-    next: 'bring it back, or take it out: claudecluster nodes remove NODE --dead',
+    wanted: 'all voters online',
+    next: 'bring it back online, or remove it: claudecluster nodes remove NODE --dead',
   });
 }
 
@@ -144,11 +148,11 @@ function both(old: Trust, fresh: Trust): CaChange['trusted'] {
   return Object.fromEntries(issuers.map(pair)) as CaChange['trusted'];
 }
 
-/** Throws ClusterError 'refused' where a node that is there has not done all of the step before. */
+/** Throws ClusterError 'refused' if an online node has not completed the previous step. */
 function follow(now: CaChange | undefined, step: CaStep, nodes: readonly NodeInfo[]): CaChange {
   if (now === undefined || caSteps.indexOf(step) !== caSteps.indexOf(now.step) + 1) {
     throw new ClusterError('refused', `"${step}" is not the next step`, {
-      seen: now === undefined ? 'no change of the CAs' : `it is at "${now.step}"`,
+      seen: now === undefined ? 'no CA rotation in progress' : `the rotation is at step "${now.step}"`,
       next: 'claudecluster ca status',
     });
   }
@@ -157,7 +161,7 @@ function follow(now: CaChange | undefined, step: CaStep, nodes: readonly NodeInf
   if (late.length > 0) {
     throw new ClusterError('refused', `not every node is at "${now.step}" yet`, {
       seen: late.join(', '),
-      next: 'wait for them, or see their logs; one that is of no use any more: claudecluster nodes remove NODE --dead',
+      next: 'wait for them or check their logs; to remove a failed node: claudecluster nodes remove NODE --dead',
     });
   }
   const rest = step === 'drop' || step === 'done' ? { trusted: now.trust.authorities, issuing: '' } : {};

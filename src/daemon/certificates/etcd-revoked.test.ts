@@ -19,7 +19,7 @@ const warnings: unknown[] = [];
 const logger = { warn: (...said: unknown[]) => void warnings.push(said), debug: () => undefined };
 const file = etcdRevokedFile(data);
 
-it('the list is there before anybody is revoked, has each number once, and is written only when one is missing', async () => {
+it("etcd's revocation list exists from the start and is rewritten only when a serial number is missing", async () => {
   await writeEtcdRevoked(data, [], logger);
   expect(readFileSync(file).length).toBeGreaterThan(100);
   const [one, other] = ['CB1C5027C977A8790532CBAD8CB9003A', '277678D52E303720667ED4BE08F76FAA'];
@@ -34,7 +34,7 @@ it('the list is there before anybody is revoked, has each number once, and is wr
   expect(warnings).toEqual([]);
 });
 
-it.each([0, 40])('a list of which %i bytes are left is written anew: etcd would let nobody in', async (left) => {
+it.each([0, 40])("etcd's revocation list is rewritten if it was truncated to %i bytes", async (left) => {
   await writeEtcdRevoked(data, [], logger);
   const whole = readFileSync(file);
   writeFileSync(file, whole.subarray(0, left));
@@ -42,7 +42,7 @@ it.each([0, 40])('a list of which %i bytes are left is written anew: etcd would 
   expect(readFileSync(file).length).toBeGreaterThan(100);
 });
 
-it('a voter notes what it shows, the renewed one too, and forgets what has ended', async () => {
+it('a voter records the serial numbers of its etcd certificates and drops expired ones', async () => {
   const { store } = memoryStore();
   const clock = steppedClock();
   const ca = await createCa('c');

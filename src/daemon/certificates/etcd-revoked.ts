@@ -1,6 +1,6 @@
 /**
- * etcd knows no node by its name: at each handshake it reads a list of serial numbers that are good for nothing any more. So every
- * voter notes in the store which ones its own certificates have, and writes the list for its own etcd.
+ * The revocation list for etcd. etcd knows no node names; it reads a list of revoked serial numbers at each handshake.
+ * Every voter therefore records its own serial numbers in the store, and writes the list for its own etcd.
  */
 import { X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
@@ -20,17 +20,20 @@ import type { NodeConfig } from '../config.ts';
 import { shownAtEtcd } from './own-files.ts';
 import { putUntil } from './revoke.ts';
 
-/** Between two looks at the own files, ms. */
+/** Poll interval for this node's certificate files, in ms. */
 const lookMs = 10_000;
 
 const notedSchema = z.looseObject({
   serials: z.array(z.looseObject({ serial: z.string().regex(/^[0-9A-F]+$/), until: z.string() })),
 });
 
-/** In data/ of a voter; where there is none, its etcd asks for none. */
+/** The list in a voter's data/. If it is missing, etcd starts without one. */
 export const etcdRevokedFile = (data: string): string => join(data, 'etcd-revoked.crl');
 
-/** What that node has shown at etcd, and could still show. Throws ClusterError 'unavailable'. */
+/**
+ * Returns the serial numbers of that node's etcd certificates that may still be valid. Throws ClusterError
+ * 'unavailable'.
+ */
 export async function etcdSerialsOf(store: Pick<Store, 'get'>, nodeId: string): Promise<string[]> {
   return (await readNoted(store, nodeId)).map(({ serial }) => serial);
 }
@@ -40,7 +43,10 @@ async function readNoted(store: Pick<Store, 'get'>, nodeId: string): Promise<{ s
   return 'value' in parsed ? parsed.value.serials : [];
 }
 
-/** Before this voter's etcd starts, and whenever there are others: the file has all of them. Never rejects. */
+/**
+ * Ensures that the list has all revoked serial numbers. Call it before etcd starts and after each change. Never
+ * rejects.
+ */
 export async function writeEtcdRevoked(
   data: string,
   revoked: readonly Revocation[],
@@ -49,19 +55,22 @@ export async function writeEtcdRevoked(
   const file = etcdRevokedFile(data);
   const serials = [...new Set(revoked.flatMap(({ etcd = [] }) => etcd))];
   try {
-    // A cluster of before has nobody who could sign it.
+    // A cluster created by 0.1.0 has no key on its voters to sign the list with.
     if (!canIssue(data) || (existsSync(file) && hasAll(readFileSync(file), serials))) return;
     writeTextAtomic(file, serials.length === 0 ? emptyCrl : await createCrl(readIssuingCas(data).etcd, serials));
   } catch (thrown) {
-    logger.warn({ error: asClusterError(thrown, 'disk').message }, 'etcd does not hear which certificates are revoked');
+    logger.warn(
+      { error: asClusterError(thrown, 'disk').message },
+      'cannot write the certificate revocation list for etcd',
+    );
   }
 }
 
-/** Numbers of 16 random bytes: where they stand in it, they are in the list. One that has ended since may stay. */
+/** Serial numbers are 16 random bytes, so a byte search is enough. Expired entries may stay in the list. */
 const hasAll = (list: Buffer, serials: readonly string[]): boolean =>
   isWhole(list) && serials.every((serial) => list.includes(Buffer.from(serial, 'hex')));
 
-/** Is it as long as its own head says (DER)? Of a list that was cut etcd reads nothing, and lets nobody in. */
+/** Checks the length against the DER header. With a truncated list etcd rejects every connection. */
 function isWhole(list: Buffer): boolean {
   const [tag, length = 0] = list;
   if (tag !== 0x30) return false;
@@ -75,11 +84,11 @@ export interface OwnSerials {
   store: Pick<Store, 'get' | 'put' | 'grantLease'>;
   clock: Clock;
   logger: Pick<Logger, 'debug'>;
-  /** Is the list still there? Without it etcd lets nobody in. */
+  /** Restores the list if it is missing. Without it etcd rejects every connection. */
   keepList(): Promise<void>;
 }
 
-/** Notes them whenever they are others, until `signal` aborts. Never rejects. */
+/** Records this voter's serial numbers whenever they change, until `signal` aborts. Never rejects. */
 export async function noteOwnSerials(own: OwnSerials, signal: AbortSignal): Promise<void> {
   let noted = '';
   while (!signal.aborted) {
@@ -89,7 +98,10 @@ export async function noteOwnSerials(own: OwnSerials, signal: AbortSignal): Prom
       if (pems.join('') !== noted) await note(own, pems);
       noted = pems.join('');
     } catch (thrown) {
-      own.logger.debug({ error: asClusterError(thrown).message }, 'what this node shows at etcd is not noted yet');
+      own.logger.debug(
+        { error: asClusterError(thrown).message },
+        "cannot record this node's etcd certificates, retrying",
+      );
     }
     await own.clock.sleep(lookMs, signal);
   }
@@ -99,7 +111,7 @@ async function note({ config, store, clock }: OwnSerials, pems: readonly string[
   const { nodeId } = config;
   const now = clock.wallIso();
   const known = (await readNoted(store, nodeId)).filter(({ until }) => Date.parse(until) > Date.parse(now));
-  // Some have one for both.
+  // Some voters use the same certificate as client and as peer.
   const mine = [...new Set(pems)].map((pem) => {
     const { serialNumber: serial, validTo } = new X509Certificate(pem);
     return { serial, until: new Date(validTo).toISOString() };

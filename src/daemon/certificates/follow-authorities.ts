@@ -1,6 +1,6 @@
 /**
- * A node does what the present step of new CAs asks of it, and says so with its heartbeat. Whatever dies in between, the next look
- * does it again: each file is replaced whole, and what is there already is left.
+ * Applies the current step of a CA rotation on this node, and reports the progress in its heartbeat. The next poll
+ * repeats an interrupted step: files are replaced atomically, and only if they differ.
  */
 import { createPublicKey, X509Certificate } from 'node:crypto';
 import type { LivePem } from '../../base/live-tls.ts';
@@ -21,33 +21,33 @@ import { readAuthorities, writeAuthorities } from './own-files.ts';
 
 export interface AuthoritiesDeps {
   config: NodeConfig;
-  /** What the connections of this process read: of the node, and a voter's to etcd. */
+  /** The live credentials of this process: the node's, and on a voter those for etcd. */
   tls: Tls;
   etcdTls?: LivePem;
   clock: Clock;
   logger: Logger;
   renew(): Promise<string>;
-  /** For the heartbeat: how far this node is. */
-  tell(word: string): void;
+  /** Reports this node's progress in its heartbeat. */
+  reportProgress(word: string): void;
 }
 
 export interface VoterAuthoritiesDeps extends AuthoritiesDeps {
   store: Store;
   data: string;
-  /** Its own etcd reads whom it trusts when it starts, and only then. */
+  /** True if the voter runs an etcd member, which reads its trusted CAs only at startup. */
   hasMember: boolean;
-  /** Takes the place of the one voter that the cluster can spare, and has the daemon start anew. Throws ClusterError: not now. */
-  startAnew(): Promise<void>;
-  /** It need not, after all: the change was called off before its turn came. */
-  stay(): Promise<void>;
-  /** For the workers. */
-  pass(news: NonNullable<News['cas']>): void;
+  /** Takes the voter hold and restarts the daemon. Throws ClusterError if that is not possible now. */
+  restart(): Promise<void>;
+  /** Cancels a pending restart: the rotation was cancelled before this voter's turn. */
+  cancelRestart(): Promise<void>;
+  /** Forwards the step to the workers. */
+  forwardToWorkers(news: NonNullable<News['cas']>): void;
 }
 
-/** Between two looks, ms: the watch tells of most changes. */
+/** Poll interval, in ms. The watch reports most changes sooner. */
 const lookMs = 5_000;
 
-/** Are nodes certified by the new CAs in this step? */
+/** True if node certificates come from the new CAs in this step. */
 const reissues = (step: CaChange['step']): boolean => caSteps.indexOf(step) >= caSteps.indexOf('reissue');
 
 function isIssuedBy(cert: Buffer, authority: string): boolean {
@@ -59,51 +59,51 @@ function reload({ config, tls, etcdTls }: AuthoritiesDeps): void {
   if (etcdTls !== undefined) Object.assign(etcdTls, loadPems(etcdTlsPaths(config)));
 }
 
-/** Until `signal` aborts. Never rejects. */
+/** Follows rotations on a voter until `signal` aborts. Never rejects. */
 export function followAuthorities(deps: VoterAuthoritiesDeps, signal: AbortSignal): Promise<void> {
   const { store, clock, logger, config, tls, data, hasMember } = deps;
-  // As this process, and with it its etcd, found them.
+  // The CAs that this process and its etcd loaded at startup.
   const atStart = readAuthorities(config);
   let waitsForTurn = false;
   const look = async (): Promise<void> => {
     const found = await readCaChange(store);
-    // One that was taken out must not get the new keys with the old ones.
+    // A removed voter must not decrypt the new keys with its old ones.
     if (found === null || (await store.get(keys.member(config.nodeId))) === null) return;
     const { change } = found;
     const { id, step, trust, trusted } = change;
     if (writeAuthorities(config, trusted)) reload(deps);
     if (step !== 'trust') takeIssuing(data, change);
     if (reissues(step) && !isIssuedBy(tls.cert, trust.authorities.nodes)) await deps.renew();
-    deps.pass({ id, step, trusted: trusted.nodes, issuer: trust.authorities.nodes });
+    deps.forwardToWorkers({ id, step, trusted: trusted.nodes, issuer: trust.authorities.nodes });
     const now = readAuthorities(config);
     if (hasMember && (now.etcd !== atStart.etcd || now.peers !== atStart.peers)) {
       waitsForTurn = true;
-      await deps.startAnew();
+      await deps.restart();
       waitsForTurn = false;
       return;
     }
-    if (waitsForTurn) await deps.stay();
+    if (waitsForTurn) await deps.cancelRestart();
     waitsForTurn = false;
-    deps.tell(caWord(change));
+    deps.reportProgress(caWord(change));
   };
   const onFailure = (thrown: unknown): void => {
     const { message, detail } = asClusterError(thrown);
-    logger.info({ error: message, seen: detail.seen }, 'new CAs: tried again');
+    logger.info({ error: message, seen: detail.seen }, 'CA rotation step not completed, retrying');
   };
   return whenChanged({ store, clock, prefix: keys.cas, everyMs: lookMs, look, onFailure }, signal);
 }
 
-/** From now on this voter certifies with the new CAs. */
+/** Makes this voter issue certificates with the new CAs. */
 function takeIssuing(data: string, { trust, issuing }: CaChange): void {
   if (readTrust(data).root === trust.root) return;
   const { nodes } = readIssuingCas(data);
-  // Who died between the two files has the new keys already.
+  // After a crash between the two writes, the new keys are already there.
   const isTaken = createPublicKey(nodes.keyPem).equals(new X509Certificate(trust.authorities.nodes).publicKey);
   if (!isTaken) writeIssuingKeys(data, JSON.parse(unseal(issuing, nodes.keyPem)) as IssuingKeys);
   writeTrust(data, trust);
 }
 
-/** A worker's part: a voter tells it what to trust, and certifies it anew. */
+/** Follows rotations on a worker. Its voter sends the CAs to trust and issues its new certificate. */
 export function workerAuthorities(deps: AuthoritiesDeps) {
   const { config, tls, clock, logger } = deps;
   let wanted: News['cas'];
@@ -118,7 +118,7 @@ export function workerAuthorities(deps: AuthoritiesDeps) {
       wanted = cas;
       wake.abort();
     },
-    /** Until `signal` aborts. Never rejects. */
+    /** Runs until `signal` aborts. Never rejects. */
     async run(signal: AbortSignal): Promise<void> {
       let told = '';
       signal.addEventListener('abort', () => wake.abort(), { once: true });
@@ -126,9 +126,9 @@ export function workerAuthorities(deps: AuthoritiesDeps) {
         wake = new AbortController();
         try {
           if (wanted !== undefined && told !== caWord(wanted)) told = await follow(wanted);
-          if (told !== '') deps.tell(told);
+          if (told !== '') deps.reportProgress(told);
         } catch (thrown) {
-          logger.info({ error: asClusterError(thrown).message }, 'new CAs: tried again');
+          logger.info({ error: asClusterError(thrown).message }, 'CA rotation step not completed, retrying');
         }
         if (!signal.aborted) await clock.sleep(lookMs, wake.signal);
       }

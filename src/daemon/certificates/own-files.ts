@@ -1,11 +1,11 @@
-/** A node's certificates on its disk: that of the node, and a voter's for etcd. The keys stay when they are certified anew. */
+/** Reads and writes a node's certificate files, including a voter's for etcd. Renewal keeps the keys. */
 import { writeTextAtomic } from '../../base/files.ts';
 import { readPemText } from '../../base/written-text.ts';
 import { createRequest } from '../../grpc/ca.ts';
 import { isPem, type TlsPaths } from '../../grpc/pem-files.ts';
 import type { NodeConfig } from '../config.ts';
 
-/** One text for each of them: a path, a key or a request. */
+/** One value per certificate: a path, a key or a request. */
 export type OfEach<T> = { node: T; etcd?: T; peer?: T };
 
 type Places = Pick<NodeConfig, 'tls' | 'etcd'>;
@@ -27,26 +27,26 @@ function mapEach<T, U>({ node, etcd, peer }: OfEach<T>, change: (one: T) => U): 
   };
 }
 
-/** Their keys, PEM. Throws errno errors. */
+/** Returns the private keys in PEM. Throws errno errors. */
 export const readKeys = (config: Places): OfEach<string> =>
   mapEach(filesOf(config), ({ key }) => (isPem(key) ? key : readPemText(key)));
 
-/** What is to be certified. Throws ClusterError 'config' for a key that cannot be used. */
+/** Creates a certificate request per key. Throws ClusterError 'config' for an unusable key. */
 export async function requestsFor(keys: OfEach<string>): Promise<OfEach<string>> {
   const asked = mapEach(keys, async (key) => (await createRequest(key)).csr);
   const [node, etcd, peer] = await Promise.all([asked.node, asked.etcd, asked.peer]);
   return { node, ...(etcd === undefined ? {} : { etcd }), ...(peer === undefined ? {} : { peer }) };
 }
 
-/** The certificates that a voter shows at etcd, as client and as member, PEM. Throws errno errors. */
+/** Returns a voter's etcd client and peer certificates in PEM. Throws errno errors. */
 export function shownAtEtcd(config: Places): string[] {
   const { node, etcd = node, peer = etcd } = filesOf(config);
   return [etcd, peer].map(({ cert }) => (isPem(cert) ? cert : readPemText(cert)));
 }
 
 /**
- * Replaces those that there are, each file whole. The node's own comes last: its life speaks for all of them, so whatever dies in
- * between, the next look does it again.
+ * Replaces each configured certificate atomically. The node's certificate comes last: its expiry triggers the renewal
+ * of all, so an interrupted renewal is repeated.
  */
 export function writeCertificates(
   config: Places,
@@ -63,16 +63,16 @@ export function writeCertificates(
   }
 }
 
-/** Whom this node trusts, PEM texts: for nodes and people, and a voter's for etcd's clients and members. */
+/** The trusted CAs in PEM: for nodes and users, and on a voter for etcd's clients and peers. */
 export type Authorities = { nodes: string; etcd?: string | undefined; peers?: string | undefined };
 
-/** As its files have them. Throws errno errors. */
+/** Reads the trusted CAs from disk. Throws errno errors. */
 export function readAuthorities(config: Places): Authorities {
   const { node, etcd, peer } = mapEach(filesOf(config), ({ ca }) => (isPem(ca) ? ca : readPemText(ca)));
   return { nodes: node, ...(etcd === undefined ? {} : { etcd }), ...(peer === undefined ? {} : { peers: peer }) };
 }
 
-/** Replaces those that there are and that say something else, each file whole. False: all of them said so already. */
+/** Atomically replaces each configured CA file that differs. Returns false if none did. */
 export function writeAuthorities(config: Places, { nodes, etcd, peers }: Authorities): boolean {
   const files = filesOf(config);
   const now = readAuthorities(config);

@@ -31,7 +31,7 @@ async function world() {
   return { store, held, open };
 }
 
-it('is of the same person for eight hours, and may steer updates at most', async () => {
+it("a page session has the user's name, lasts eight hours, and has at most the deployer role", async () => {
   const { open } = await world();
   for (const [role, least] of [
     ['operator', 'deployer'],
@@ -44,13 +44,13 @@ it('is of the same person for eight hours, and may steer updates at most', async
   }
 });
 
-it('opens no other, so that it ends', async () => {
+it('a page session cannot open another session', async () => {
   const { open } = await world();
   const certificate = await open('operator');
   await expect(open('deployer', fingerprint(certificate))).rejects.toMatchObject({ code: 'denied' });
 });
 
-it('a certificate is renewed for whom it is of, and for no longer than it was good; a session is not', async () => {
+it('a renewed client certificate keeps its identity and expiry, and a page session cannot be renewed', async () => {
   const { store, open } = await world();
   const print = 'c'.repeat(64);
   const renew = async (fingerprint: string) => {
@@ -67,7 +67,7 @@ it('a certificate is renewed for whom it is of, and for no longer than it was go
   await expect(renew(fingerprint(await open('viewer')))).rejects.toMatchObject({ code: 'denied' });
 });
 
-it('ends with the certificate that it was opened with', async () => {
+it('a page session is revoked with the certificate that opened it', async () => {
   const { store, held, open } = await world();
   const print = 'b'.repeat(64);
   const [mine, other] = [await open('operator', print), await open('operator')];
@@ -76,7 +76,7 @@ it('ends with the certificate that it was opened with', async () => {
   expect(held[keys.revocation(fingerprint(other))]).toBeUndefined();
 });
 
-it('a certificate is revoked with all that it was renewed to, and their sessions', async () => {
+it('revoking a certificate also revokes its renewals and their page sessions', async () => {
   const { store, held, open } = await world();
   const renew = async (pem: string) => {
     const opener = { role: 'viewer', name: 'ann', fingerprint: fingerprint(pem) };
@@ -92,7 +92,7 @@ it('a certificate is revoked with all that it was renewed to, and their sessions
   await revoke({ store, clock }, { who: fingerprint(second), why: 'lost', by: 'bob' });
   const isRevoked = (pem: string): boolean => held[keys.revocation(fingerprint(pem))] !== undefined;
   expect([first, second, third, session, other].map(isRevoked)).toEqual([false, true, true, true, false]);
-  // No node has heard of it yet that would refuse the call.
+  // No node has learned of the revocation yet, so only the store can refuse the call.
   await expect(renew(third)).rejects.toMatchObject({ code: 'denied' });
   await expect(open('viewer', fingerprint(third))).rejects.toMatchObject({ code: 'denied' });
   expect(fingerprint(await renew(first))).toMatch(/^[0-9a-f]{64}$/);

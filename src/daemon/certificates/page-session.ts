@@ -8,7 +8,7 @@ import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
 import { isSession, noteIssued } from './revoke.ts';
 
-/** How long it lasts, of a day. */
+/** Lifetime of a page session. */
 const days = 8 / 24;
 
 export interface PageSessionDeps {
@@ -19,20 +19,23 @@ export interface PageSessionDeps {
   data: string;
 }
 
-/** Throws ClusterError 'denied', 'usage', 'unavailable'. */
+/**
+ * Issues a certificate in the user's name that allows only what the page does. Throws ClusterError 'denied', 'usage',
+ * 'unavailable'.
+ */
 export async function openPageSession(
   { store, clock, logger, data }: PageSessionDeps,
   { csr }: SessionRequest,
   { role, name, fingerprint }: Opener,
 ): Promise<SessionAnswer> {
   if (await isSession(store, fingerprint)) {
-    const next = 'use the certificate that this one was opened with';
-    throw new ClusterError('denied', 'a session opens no other session', { next });
+    const next = 'use the certificate that opened this session';
+    throw new ClusterError('denied', 'a session cannot open another session', { next });
   }
-  // Updates are all that the page steers: a cookie that is stolen commands no host, brings no release in and begins no update.
+  // The page only controls running updates: a stolen cookie cannot run commands, upload a release or start an update.
   const least = role === 'viewer' ? 'viewer' : 'deployer';
   const { certPem } = await issueCert(readIssuingCas(data).nodes, { role: least, name, days, csr, forPage: true });
   await noteIssued(store, clock, name, certPem, { of: fingerprint });
-  logger.info({ name, role: least }, 'a session with the page was opened');
+  logger.info({ name, role: least }, 'page session opened');
   return { certificate: certPem };
 }

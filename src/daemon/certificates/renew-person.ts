@@ -10,7 +10,10 @@ import { endOfIssued, noteIssued } from './revoke.ts';
 
 const dayMs = 86_400_000;
 
-/** Throws ClusterError 'denied', 'usage', 'unavailable'. */
+/**
+ * Reissues a client certificate with the current CA and the same name, role and expiry. Throws ClusterError 'denied',
+ * 'usage', 'unavailable'.
+ */
 export async function renewPerson(
   { store, clock, logger, data }: PageSessionDeps,
   { csr }: SessionRequest,
@@ -19,7 +22,9 @@ export async function renewPerson(
   const endsMs = await endOfIssued(store, fingerprint);
   if (endsMs === null) {
     const next = `ask an operator for another one: claudecluster operator create ${name} --role ${role}`;
-    throw new ClusterError('denied', 'nobody knows how long this certificate was meant to be good', { next });
+    throw new ClusterError('denied', 'cannot renew this certificate: the cluster has no record of its expiry', {
+      next,
+    });
   }
   const { nodes } = readIssuingCas(data);
   const days = (endsMs - Date.parse(clock.wallIso())) / dayMs;

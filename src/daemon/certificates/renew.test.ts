@@ -86,13 +86,13 @@ async function letIssue(data: string): Promise<void> {
   writeIssuingKeys(data, pems(nodes?.keyPem ?? '', etcd?.keyPem ?? ''));
 }
 
-/** The wall clock of a machine that is so many days on; certificates are issued by the real one. */
+/** A wall clock that is `days` ahead. Certificates are issued with the real one. */
 const later = (days: number): Pick<Clock, 'wallIso'> => ({
   wallIso: () => new Date(Date.now() + days * dayMs).toISOString(),
 });
 const endOf = (pem: string | Buffer): number => lifeOf(pem).endsMs;
 
-it('a voter that was off for two months certifies itself before it serves, for etcd too, and its keys stay', async () => {
+it('a voter that was off for two months renews its node and etcd certificates at startup and keeps its keys', async () => {
   const { data, config } = await node('voter', new Date(Date.now() - 60 * dayMs));
   await letIssue(data);
   const key = readFileSync(config.tls.key);
@@ -109,7 +109,7 @@ it('a voter that was off for two months certifies itself before it serves, for e
 const join2 = ({ etcd: own }: Awaited<ReturnType<typeof node>>['config']) =>
   own?.tls as { ca: string; cert: string; key: string };
 
-it('a running node renews after half of its life and before two thirds, and its connections have the new one', async () => {
+it('a running node renews its certificates between half and two thirds of their lifetime and uses them at once', async () => {
   const { data, config } = await node('voter', new Date());
   await letIssue(data);
   const tls = loadTls(config.tls);
@@ -131,7 +131,7 @@ it('a running node renews after half of its life and before two thirds, and its 
   await running;
 });
 
-it('a certificate of a clock that was ahead is replaced, but not while our own may be behind', async () => {
+it('a certificate that is not yet valid is replaced after the local clock had time to synchronise', async () => {
   const { data, config } = await node('voter', new Date(Date.now() + 400 * dayMs));
   await letIssue(data);
   const tls = loadTls(config.tls);
@@ -147,7 +147,7 @@ it('a certificate of a clock that was ahead is replaced, but not while our own m
   await running;
 });
 
-it('a worker tries again until a voter knows how, and gets no certificate for etcd', async () => {
+it('a worker retries its renewal until a voter supports it, and gets no certificate for etcd', async () => {
   const { data } = await node('voter', new Date());
   await letIssue(data);
   const { config } = await node('worker', new Date());
@@ -177,7 +177,7 @@ it('a worker tries again until a voter knows how, and gets no certificate for et
   const renewal = createRenewal({ config, tls, issue, clock: { ...steppedClock(), ...later(0) }, logger });
   await expect(renewal.renew()).rejects.toMatchObject({
     code: 'unavailable',
-    detail: { seen: expect.stringContaining('does not know how') },
+    detail: { seen: expect.stringContaining('does not support this request') },
   });
   isNew = true;
   await renewal.renew();
@@ -188,7 +188,7 @@ it('a worker tries again until a voter knows how, and gets no certificate for et
   ).rejects.toMatchObject({ code: 'not-found' });
 });
 
-it('what fails is said once, and aloud when a quarter of the life is left', async () => {
+it('a failed renewal is logged once, and as a warning in the last quarter of the lifetime', async () => {
   const { config } = await node('worker', new Date());
   const tls = loadTls(config.tls);
   let days = 20;
@@ -218,10 +218,10 @@ async function settledUntil(done: () => boolean): Promise<void> {
   await expect.poll(() => settled().then(done)).toBe(true);
 }
 
-it('a voter that was taken out does not let itself in again; one that hears nobody does', async () => {
+it('a removed voter does not renew its certificates, but a voter without a quorum does', async () => {
   const issue = async () => ({ node: 'pem' });
   const as = (get: () => Promise<KeyValue | null>) => issueAsMember({ get }, 'n1', issue)({ node: 'csr' });
-  await expect(as(async () => null)).rejects.toThrow('the cluster has taken n1 out');
+  await expect(as(async () => null)).rejects.toThrow('n1 was removed from the cluster');
   await expect(as(async () => ({}) as KeyValue)).resolves.toEqual({ node: 'pem' });
   await expect(as(() => Promise.reject(new Error('no quorum')))).resolves.toEqual({ node: 'pem' });
 });

@@ -1,6 +1,6 @@
 /**
- * A node's certificates are renewed long before they end, while it runs: etcd reads the files at each handshake, and both ends of
- * our own connections what `tls` has then. A voter issues them itself, a worker asks a voter (ADR 34).
+ * Renews a node's certificates long before they expire, without a restart: at each handshake etcd reads the files, and
+ * our own connections read `tls`. A voter issues its own certificates; a worker asks a voter (ADR 34).
  */
 import { readFileSync } from 'node:fs';
 import type { LivePem } from '../../base/live-tls.ts';
@@ -20,35 +20,35 @@ import { certifyNode, type NodeCertificates, type NodeToCertify } from '../admis
 import { certificateLifeMs, etcdTlsPaths, type NodeConfig } from '../config.ts';
 import { readKeys, requestsFor, writeCertificates } from './own-files.ts';
 
-/** Between two looks, ms; in a life that is short, as a test has it, a hundredth of it. */
+/** Bounds of the poll interval, in ms. Within them it is a hundredth of the lifetime, which is short in tests. */
 const lookMs = { least: 200, most: 60_000 };
 
 export interface RenewalDeps {
   config: NodeConfig;
-  /** What the connections of this process read: of the node, and a voter's to etcd. */
+  /** The live credentials of this process: the node's, and on a voter those for etcd. */
   tls: Tls;
   etcdTls?: LivePem;
-  /** Throws ClusterError: it is tried again later. */
+  /** Throws ClusterError; the renewal is then retried later. */
   issue(requests: NodeToCertify['requests']): Promise<NodeCertificates>;
   clock: Clock;
   logger: Logger;
 }
 
 export interface Renewal {
-  /** Now, whatever is left. Returns when the new ones end, ISO 8601. Throws ClusterError. */
+  /** Renews immediately. Returns the new expiry in ISO 8601. Throws ClusterError. */
   renew(): Promise<string>;
-  /** In time, until `signal` aborts. Never rejects. */
+  /** Renews on schedule until `signal` aborts. Never rejects. */
   run(signal: AbortSignal): Promise<void>;
 }
 
 /**
- * So many looks in a row at a certificate that is not valid yet: it was issued when a clock was ahead. Just after a boot it may be our
- * own that is behind, and is put right by then.
+ * A certificate that is not yet valid in this many consecutive polls was issued by a clock that was ahead. The wait
+ * lets the local clock synchronise if it is behind after a boot.
  */
 const tooEarlyLooks = 10;
 
 const wallMs = (clock: Pick<Clock, 'wallIso'>): number => Date.parse(clock.wallIso());
-/** 0 to 1. */
+/** A random number from 0 to 1. */
 const draw = (clock: Pick<Clock, 'randomId'>): number => Number.parseInt(clock.randomId(4), 16) / 2 ** 32;
 
 export function createRenewal(deps: RenewalDeps): Renewal {
@@ -67,7 +67,8 @@ export function createRenewal(deps: RenewalDeps): Renewal {
   const tryIt = (life: Life): Promise<unknown> =>
     renew().catch((thrown: unknown) => {
       const { message, detail } = asClusterError(thrown);
-      // Voters of a build before this one do not know the question, and every node has half of its life left for it.
+      // An early failure is no cause for a warning: older voters do not know the request, and half the lifetime
+      // remains.
       const isLate = life.endsMs - wallMs(clock) < (life.endsMs - life.issuedMs) / 4;
       if (message !== told || isLate) {
         const said = { error: message, seen: detail.seen, until: new Date(life.endsMs).toISOString() };
@@ -92,7 +93,7 @@ export function createRenewal(deps: RenewalDeps): Renewal {
   };
 }
 
-/** A voter's own hand: it holds the keys of the CAs that issue. Throws ClusterError 'config' where it does not. */
+/** Issues a voter's certificates with its own CA keys. Throws ClusterError 'config' if it has none. */
 export function issueOwn(config: NodeConfig, data: string): RenewalDeps['issue'] {
   const { nodeId, advertise, etcd } = config;
   const forEtcd = etcd === undefined || 'endpoints' in etcd ? [] : [etcd.client, etcd.peer];
@@ -101,8 +102,9 @@ export function issueOwn(config: NodeConfig, data: string): RenewalDeps['issue']
 }
 
 /**
- * The cluster's word first: one that was taken out would let itself in again. Who hears nothing goes on by himself, for the others may
- * be away for longer than certificates last. Throws ClusterError 'refused', and as `issue`.
+ * Checks the membership first, so that a removed voter does not readmit itself. If the store does not respond, the
+ * voter renews anyway, because the others may be offline for longer than certificates last.
+ * Throws ClusterError 'refused', and what `issue` throws.
  */
 export function issueAsMember(
   store: Pick<Store, 'get'>,
@@ -112,14 +114,14 @@ export function issueAsMember(
   return async (requests) => {
     const isOut = (await store.get(keys.member(nodeId)).catch(() => undefined)) === null;
     if (!isOut) return issue(requests);
-    const next = 'on this host: claudecluster leave, and join anew';
-    throw new ClusterError('refused', `the cluster has taken ${nodeId} out`, { nodeId, next });
+    const next = 'run claudecluster leave on this host, then join again';
+    throw new ClusterError('refused', `${nodeId} was removed from the cluster`, { nodeId, next });
   };
 }
 
 /**
- * Before anything of a voter connects or serves: a cluster that was off for longer than its certificates last comes back by itself.
- * Never rejects: whoever needs what is missing says so.
+ * Renews a voter's certificates before it connects or serves, so that a cluster starts even after they have expired.
+ * Never rejects: the parts that need the certificates report their own errors.
  */
 export async function renewAtStart({
   config,
@@ -131,23 +133,23 @@ export async function renewAtStart({
   try {
     if (wallMs(clock) < renewalMs(lifeOf(readFileSync(config.tls.cert)), 1)) return;
     writeCertificates(config, await issueOwn(config, data)(await requestsFor(readKeys(config))));
-    logger.info({}, 'the certificates of this node were old, and are renewed');
+    logger.info({}, "renewed this node's old certificates at startup");
   } catch (thrown) {
     const error = asClusterError(thrown, 'config');
-    logger.warn({ error: error.message, seen: error.detail.seen }, 'the certificates of this node are not renewed');
+    logger.warn({ error: error.message, seen: error.detail.seen }, "cannot renew this node's certificates at startup");
   }
 }
 
-/** A worker's way: whichever voter knows how. Throws ClusterError 'unavailable': none does now. */
+/** Gets a worker's certificate from any voter that can issue it. Throws ClusterError 'unavailable' if none can. */
 export function issueByVoter(nodeId: string, voters: Exchange): RenewalDeps['issue'] {
   return async ({ node: request }) => {
     const asked = JSON.stringify({ ask: 'certify', request } satisfies RenewRequest);
     const said = parseAs((await voters.ask(asked, isAnswer)) ?? '', renewAnswerSchema);
     if ('value' in said) return { node: said.value.certificate };
-    throw new ClusterError('unavailable', `no voter certifies ${nodeId} anew now`, {
+    throw new ClusterError('unavailable', `no voter can renew the certificate of ${nodeId} now`, {
       nodeId,
       seen: voters.silent() || 'no voter is known',
-      next: 'it tries again by itself, as long as its certificate is good',
+      next: 'the node retries automatically while its certificate is valid',
     });
   };
 }
@@ -155,7 +157,8 @@ export function issueByVoter(nodeId: string, voters: Exchange): RenewalDeps['iss
 const isAnswer = (text: string): boolean => 'value' in parseAs(text, renewAnswerSchema);
 
 /**
- * The voter's end: the same name and the address that the cluster knows, for the key of the request. Never one for etcd (P9).
+ * Handles a worker's renewal on a voter, with the registered name and address. Never issues a certificate for etcd
+ * (P9).
  * Throws ClusterError 'not-found', 'usage', 'config'.
  */
 export async function certifyAgain(
@@ -165,7 +168,7 @@ export async function certifyAgain(
 ): Promise<RenewAnswer> {
   const kv = await store.get(keys.member(nodeId));
   const member = parseAs(kv?.value ?? '', memberRecordSchema);
-  if ('problem' in member) throw new ClusterError('not-found', `the cluster knows no ${nodeId}`, { nodeId });
+  if ('problem' in member) throw new ClusterError('not-found', `${nodeId} is not a node of this cluster`, { nodeId });
   const asked = { nodeId, addresses: [member.value.address], requests: { node: request }, lifeMs };
   return { certificate: (await certifyNode(data, asked)).node };
 }

@@ -11,7 +11,7 @@ const logger = { debug: () => undefined } as unknown as Logger;
 const dayMs = 86_400_000;
 const wish = { why: '', by: 'bob' };
 
-it('is kept as long as the certificate would have lasted, named by its owner or by the beginning of its fingerprint', async () => {
+it('a revocation by name or fingerprint prefix lasts until the certificate expires', async () => {
   const { store } = memoryStore();
   const clock = steppedClock();
   const now = new Date(clock.wallIso());
@@ -26,21 +26,21 @@ it('is kept as long as the certificate would have lasted, named by its owner or 
   expect(await said('ann')).toEqual(['', 'ann', 7, 1]);
   expect(await said(print.slice(0, 8))).toEqual([print, '', 7, 1]);
   expect(await said((print.toUpperCase().match(/../g) ?? []).join(':'))).toEqual([print, '', 7, 1]);
-  // Issued before anybody took notes.
+  // Issued before the cluster recorded certificates.
   expect(await said('old')).toEqual(['', 'old', 3_650, 0]);
-  // Nor of root's files, whatever was noted under their name since: a session with the page, or a renewal.
+  // root's certificates are not recorded either, even if a page session or a renewal under that name is.
   const session = await issueCert(await createCa('c'), { role: 'deployer', name: 'root@n2', days: 1, now });
   await noteIssued(store, clock, 'root@n2', session.certPem, { of: 'ab'.repeat(32) });
   await noteIssued(store, clock, 'old', session.certPem, { of: 'ab'.repeat(32) });
   expect((await said('root@n2'))[2]).toBe(3_650);
   await noteIssued(store, clock, 'root@n2', session.certPem);
-  expect((await said('root@n2'))[2], 'a renewal is one file more, and ends no other').toBe(3_650);
+  expect((await said('root@n2'))[2], 'a renewal does not invalidate the earlier certificate').toBe(3_650);
   expect((await said('old'))[2]).toBe(3_650);
   const { revocation } = await revoke({ store, clock }, { ...wish, who: 'n2', nodeLifeMs: 30 * dayMs });
   expect([revocation.ofNode, daysOf(revocation)]).toEqual([true, 30]);
 });
 
-it('every voter hears of it, and of none that has ended', async () => {
+it('a voter learns of a revocation and drops it when it expires', async () => {
   const { store } = memoryStore();
   const clock = steppedClock();
   const heard: string[][] = [];

@@ -1,4 +1,6 @@
-/** Certificates are taken back: an entry in the store that lasts as long as they would, which every voter follows. */
+/**
+ * Certificate revocation: an entry in the store that lasts until the certificate expires, and that every voter follows.
+ */
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
@@ -12,27 +14,27 @@ import type { Store } from '../../ports/store.ts';
 import { whenChanged } from '../when-changed.ts';
 
 const dayMs = 86_400_000;
-/** No certificate of a person lasts longer (members/member-request.ts). */
+/** The longest lifetime of a user's certificate (members/member-request.ts). */
 const longestMs = 3_650 * dayMs;
-/** Between two looks, ms: the watch tells of most changes, and this of the others in time. */
+/** Poll interval, in ms. It catches changes that the watch misses. */
 const lookMs = 4_000;
 
-/** Changes in one transaction of the store; what is left goes with its lease. */
+/** Limit of deletions in one transaction. Remaining records expire with their leases. */
 const removedMost = 100;
 
-/** Of another voter's clock. Certificates begin an hour before they are issued. */
+/** How far another voter's clock may be ahead. Certificates are valid from an hour before they are issued. */
 const aheadMostMs = 50 * 60_000;
 
 const issuedSchema = z.looseObject({
   name: z.string(),
   until: z.string(),
-  /** Of a page session: the certificate that it was opened with. */
+  /** For a page session: the certificate that opened it. */
   of: z.string().default(''),
-  /** Of a renewed certificate: the one that it took the place of. */
+  /** For a renewed certificate: the one that it replaced. */
   renews: z.string().default(''),
 });
 
-/** Puts the text there until that moment. Throws ClusterError 'unavailable'. */
+/** Stores `value` on a lease that expires at `value.until`. Throws ClusterError 'unavailable'. */
 export async function putUntil(
   store: Pick<Store, 'grantLease' | 'put'>,
   clock: Pick<Clock, 'wallIso'>,
@@ -45,10 +47,11 @@ export async function putUntil(
 }
 
 /**
- * Notes what a person got, so that it can be named when it is to be taken back.
- * @param from fingerprint of the certificate that it was got with, and is revoked with: `of` for a page session, `renews` for a renewal.
- * Default: it stands for itself
- * Throws ClusterError 'unavailable'; 'denied' when that other certificate was revoked meanwhile: this one must not be handed out.
+ * Records a user's certificate, so that it can be revoked later.
+ * Throws ClusterError 'unavailable', or 'denied' if the parent was revoked meanwhile; do not hand the certificate out
+ * then.
+ * @param from fingerprint of the parent certificate, whose revocation includes this one: `of` for a page session,
+ * `renews` for a renewal. Default: no parent
  */
 export async function noteIssued(
   store: Pick<Store, 'get' | 'grantLease' | 'put'>,
@@ -59,45 +62,48 @@ export async function noteIssued(
 ): Promise<void> {
   const until = new Date(lifeOf(pem).endsMs).toISOString();
   await putUntil(store, clock, keys.certificate(fingerprint(pem)), { name, until, of: '', ...from });
-  // Now that it stands there, whoever revokes the other one finds it; and who did so before is found here.
+  // A later revocation of the parent finds this record, and this check finds an earlier one.
   const other = from.of ?? from.renews ?? '';
   if (other === '' || !(await isRevoked(store, name, other))) return;
   const next = `ask for another one: claudecluster operator create ${name}`;
-  throw new ClusterError('denied', `the certificate of ${name} that asks for this was revoked`, { next });
+  throw new ClusterError('denied', `the certificate of ${name} used for this request was revoked`, { next });
 }
 
-/** By what stands in the store at this moment: nodes hear of it a little later. */
+/** Reads the store directly, because nodes learn of a revocation slightly later. */
 async function isRevoked(store: Pick<Store, 'get'>, name: string, print: string): Promise<boolean> {
   const asked = [keys.revocation(print), keyOfPerson(name), keys.certificate(print)].map((key) => store.get(key));
   const [one, all, noted] = await Promise.all(asked);
-  // A name stands for what was issued before it was revoked, and not for a file that its owner got since.
+  // Revoking a name affects only certificates that were issued before.
   return Boolean(one) || (Boolean(all && noted) && (all?.modRevision ?? 0) > (noted?.modRevision ?? 0));
 }
 
-/** Has a person or program of that name a certificate that is noted, and good? Throws ClusterError 'unavailable'. */
+/** True if a user or program of that name has a recorded, valid certificate. Throws ClusterError 'unavailable'. */
 export async function hasPerson(store: Pick<Store, 'get' | 'list'>, name: string): Promise<boolean> {
   const own = (await readIssued(store)).filter((one) => one.name === name && one.of === '');
   const revoked = await Promise.all(own.map(({ fingerprint: print }) => isRevoked(store, name, print)));
   return revoked.includes(false);
 }
 
-/** What was noted of that one; null: nothing. Throws ClusterError 'unavailable'. */
+/** Returns the record of that certificate, or null. Throws ClusterError 'unavailable'. */
 async function notedOf(store: Pick<Store, 'get'>, print: string): Promise<z.infer<typeof issuedSchema> | null> {
   const noted = parseAs((await store.get(keys.certificate(print)))?.value ?? '', issuedSchema);
   return 'value' in noted ? noted.value : null;
 }
 
-/** Was it got with another one? Throws ClusterError 'unavailable'. */
+/** True if the certificate belongs to a page session. Throws ClusterError 'unavailable'. */
 export const isSession = async (store: Pick<Store, 'get'>, print: string): Promise<boolean> =>
   ((await notedOf(store, print))?.of ?? '') !== '';
 
-/** Wall-clock ms; null: nobody noted it, or it is a session. Throws ClusterError 'unavailable'. */
+/**
+ * Returns the expiry in wall-clock ms, or null for a session or an unrecorded certificate. Throws ClusterError
+ * 'unavailable'.
+ */
 export async function endOfIssued(store: Pick<Store, 'get'>, print: string): Promise<number | null> {
   const noted = await notedOf(store, print);
   return noted === null || noted.of !== '' ? null : Date.parse(noted.until);
 }
 
-/** What was noted of somebody whose certificates are all good for nothing. Throws ClusterError 'unavailable'. */
+/** Deletes the records of a name whose certificates are all out of use. Throws ClusterError 'unavailable'. */
 export async function forgetIssued(store: Pick<Store, 'list' | 'txn'>, name: string): Promise<void> {
   const notes = (await readIssued(store)).filter((one) => one.name === name);
   const gone = notes.slice(0, removedMost).map((one) => ({ remove: keys.certificate(one.fingerprint) }));
@@ -105,8 +111,8 @@ export async function forgetIssued(store: Pick<Store, 'list' | 'txn'>, name: str
 }
 
 /**
- * For a host that joins under a name which was taken back: its certificates begin after that, whatever the clock of the voter said
- * that took it back. Throws ClusterError 'unavailable'.
+ * Returns the issue time for a joining host. It lies after any revocation of that name, even if the clock of the
+ * revoking voter was ahead. Throws ClusterError 'unavailable'.
  */
 export async function issuedAfter(store: Pick<Store, 'get'>, clock: Clock, nodeId: string): Promise<Date> {
   const taken = [keyOfNode(nodeId), keyOfPerson(rootAt(nodeId))].map(async (key) => {
@@ -114,7 +120,7 @@ export async function issuedAfter(store: Pick<Store, 'get'>, clock: Clock, nodeI
     return 'value' in parsed ? Date.parse(parsed.value.at) : 0;
   });
   const nowMs = Date.parse(clock.wallIso());
-  // A certificate knows whole seconds only; and one that began later would not be good yet.
+  // Certificates count whole seconds. The upper bound ensures that the certificate is already valid.
   const afterMs = Math.min(Math.max(...(await Promise.all(taken))) + 1_000, nowMs + aheadMostMs);
   return new Date(Math.max(nowMs, afterMs));
 }
@@ -123,19 +129,19 @@ const keyOfNode = (nodeId: string): string => keys.revocation(`node-${nodeId}`);
 const keyOfPerson = (name: string): string => keys.revocation(`person-${name}`);
 
 export interface RevokeWish {
-  /** A name; or a fingerprint, all of it or 8 digits and more of one that the cluster has noted. */
+  /** A name, a full fingerprint, or at least the first 8 digits of a recorded fingerprint. */
   who: string;
-  /** It is a name, whatever it looks like. */
+  /** Treat `who` as a name even if it looks like a fingerprint. */
   isName?: boolean;
   why: string;
   by: string;
-  /** That name is a node's: how long its certificates last, ms. */
+  /** Set if `who` is a node: the lifetime of its certificates, in ms. */
   nodeLifeMs?: number;
-  /** What that node has shown at etcd. */
+  /** Serial numbers of that node's etcd certificates. */
   etcd?: string[];
 }
 
-/** Returns what it means, and how many certificates are noted that it ends. Throws ClusterError 'unavailable'. */
+/** Returns the revocation and the number of recorded certificates that it covers. Throws ClusterError 'unavailable'. */
 export async function revoke(
   { store, clock }: { store: Store; clock: Clock },
   { who, isName = false, why, by, nodeLifeMs, etcd = [] }: RevokeWish,
@@ -145,7 +151,7 @@ export async function revoke(
   const issued = ofNode ? [] : await readIssued(store);
   const { fingerprint: print, noted } = meant(issued, who, isName || ofNode);
   const lifeMs = nodeLifeMs ?? longestMs;
-  // A session ends long before what it was got with.
+  // A session expires long before its parent certificate.
   const lasting = who.startsWith(rootAt('')) && print === '' ? [] : noted.filter(({ of }) => of === '' || print !== '');
   const endsMs =
     lasting.length === 0 ? Date.parse(at) + lifeMs : Math.max(...lasting.map((one) => Date.parse(one.until)));
@@ -158,17 +164,17 @@ export async function revoke(
     print === '' ? (ofNode ? keyOfNode : keyOfPerson)(who) : keys.revocation(print),
     revocation,
   );
-  // Read anew: what was got with it until its revocation stood there.
+  // Read again, to include certificates that were derived from it just before the revocation was stored.
   for (const { fingerprint: other, until } of print === '' ? [] : gotWith(await readIssued(store), print)) {
     await putUntil(store, clock, keys.revocation(other), { ...revocation, fingerprint: other, until });
   }
   return { revocation, noted: noted.length };
 }
 
-/** Page sessions that were opened with that certificate, what it was renewed to, and what was got with those. */
+/** Returns all page sessions and renewals that derive from that certificate, directly or indirectly. */
 function gotWith(issued: readonly Issued[], print: string): Issued[] {
   const found = new Set([print]);
-  // A set is walked with what is added to it meanwhile.
+  // Iterating a set also visits the entries that are added meanwhile.
   for (const one of found) {
     for (const { fingerprint: other, of, renews } of issued) if (of === one || renews === one) found.add(other);
   }
@@ -190,7 +196,7 @@ async function readIssued(store: Pick<Store, 'list'>): Promise<Issued[]> {
   });
 }
 
-/** '' as the fingerprint: all of that name. */
+/** Resolves `who`. An empty fingerprint means all certificates of that name. */
 function meant(issued: readonly Issued[], who: string, isName: boolean): { fingerprint: string; noted: Issued[] } {
   const named = issued.filter(({ name }) => name === who);
   const digits = who.replaceAll(':', '').toLowerCase();
@@ -210,7 +216,7 @@ export interface FollowDeps {
   learn(list: Revocation[]): void;
 }
 
-/** Tells what is revoked, whenever it has changed, until `signal` aborts. Never rejects. */
+/** Passes the current revocations to `learn` after every change, until `signal` aborts. Never rejects. */
 export function followRevoked({ store, clock, logger, learn }: FollowDeps, signal: AbortSignal): Promise<void> {
   const look = async (): Promise<void> => {
     const nowMs = Date.parse(clock.wallIso());
@@ -221,6 +227,6 @@ export function followRevoked({ store, clock, logger, learn }: FollowDeps, signa
     learn(all.filter(({ until }) => Date.parse(until) > nowMs));
   };
   const onFailure = (thrown: unknown): void =>
-    logger.debug({ error: asClusterError(thrown).message }, 'which certificates are revoked: asked again');
+    logger.debug({ error: asClusterError(thrown).message }, 'cannot read the revoked certificates, retrying');
   return whenChanged({ store, clock, prefix: keys.revocations, everyMs: lookMs, look, onFailure }, signal);
 }

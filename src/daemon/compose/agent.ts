@@ -23,17 +23,17 @@ import type { Self } from './self.ts';
 
 export interface AgentParts {
   self: Self;
-  /** Tells the others what changed. */
+  /** Sends a heartbeat now, to report a change. */
   touch(): Promise<void>;
-  /** Of its own Raft member; null: it runs none, or has no answer. */
+  /** The applied index of its etcd member, or null if it has none or gets no response. */
   appliedIndex(): Promise<number | null>;
-  look: LookWatch;
+  verifier: LookWatch;
   tasks: TaskRegistry;
-  ownPart: OwnPart;
+  nodeSocket: OwnPart;
   questions: OwnQuestions;
-  /** What its update waits for, if it leads one. */
+  /** What the update waits for, if this node is the leader. */
   waitsFor(): LiveWait | null;
-  /** The etcd that its next start would use. Absent: it runs none. */
+  /** The etcd that its next start would use. Absent if it runs none. */
   nextEtcd?: () => Promise<NextEtcd | undefined>;
 }
 
@@ -41,7 +41,7 @@ type AgentService = ReturnType<typeof createAgentService>;
 
 export function composeAgent(
   context: NodeContext,
-  { self, touch, appliedIndex, look, tasks, ownPart, questions, waitsFor, nextEtcd }: AgentParts,
+  { self, touch, appliedIndex, verifier, tasks, nodeSocket, questions, waitsFor, nextEtcd }: AgentParts,
 ): AgentService {
   const { config, clock, logger, incarnation, release } = context;
   const { nodeId, base, own, service, heartbeatMs } = config;
@@ -75,16 +75,16 @@ export function composeAgent(
         runningTasks: () => tasks.running(),
         diskRoom: releases.room,
         wayBack,
-        looked: look.looked,
+        looked: verifier.looked,
         waitsFor,
         needsVoter: config.etcd === undefined,
         founding: () => laterFounding(context.boot.data),
         nextEtcd,
       }),
     drain: async ({ draining, epoch }) => {
-      await ownPart.admit(Number(epoch)); // P6
+      await nodeSocket.admit(Number(epoch)); // P6
       const runningTasks = tasks.drain(draining);
-      if (draining) ownPart.keepWarm();
+      if (draining) nodeSocket.keepWarm();
       await Promise.race([touch(), clock.sleep(1_000)]);
       return { runningTasks };
     },

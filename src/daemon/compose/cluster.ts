@@ -1,4 +1,4 @@
-/** The node's part in leading the cluster: leadership, Raft, journal, updater; and what the faces ask of any node. */
+/** Assembles a voter's part in leading the cluster: leadership, Raft, journal, updater and the Control API. */
 
 import { type Backups, createBackups } from '../../cluster/aftercare/backups.ts';
 import { createControl } from '../../cluster/control/control.ts';
@@ -46,7 +46,10 @@ export interface ClusterDeps {
   clientPool: GrpcClientPool;
 }
 
-/** Its etcd runs already, and no voter has a member of its own. */
+/** The parts of a voter that its services and background jobs share. */
+export type VoterCore = ClusterDeps & ClusterParts;
+
+/** True if the cluster uses an external etcd, so that no voter runs a member. */
 const isApart = ({ etcd }: Pick<NodeConfig, 'etcd'>): boolean => etcd !== undefined && 'endpoints' in etcd;
 
 export function composeCluster(context: NodeContext, deps: ClusterDeps): ClusterParts {
@@ -63,7 +66,7 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
     lease: presence.heartbeat.lease,
     onLease: presence.heartbeat.onLease,
     mayCampaign: () => !presence.isDraining() && presence.isHealthy(),
-    // The member that leads an etcd apart is nobody's.
+    // The Raft leader of an external etcd belongs to no node.
     raftLeader: async () => (isApart(config) ? null : raft.raftLeader()),
   });
   const raft = createRaft({ admin: stores.admin, leadership, clock });
@@ -102,7 +105,7 @@ function composeControl(
   parts: Pick<ClusterParts, 'raft' | 'journal' | 'updater'>,
 ): Control {
   const { store } = stores;
-  /** After a start without a quorum there is no view: then as the last run saw them. */
+  /** A start without a quorum has no membership view, so it uses the voters that the previous run saw. */
   const otherVoters = (seen: readonly NodeInfo[]): readonly Fellow[] =>
     seen.length === 0
       ? readFellows(boot.data)

@@ -1,4 +1,4 @@
-/** What every part of a node is made with: its configuration, release, certificates and clock, and where it is in its life. */
+/** The context that all parts of a node share: configuration, release, certificates, clock and lifecycle state. */
 import { setMaxListeners } from 'node:events';
 import { realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -21,19 +21,19 @@ export interface NodeContext {
   config: NodeConfig;
   clock: Clock;
   logger: Logger;
-  /** Of what the daemon itself writes; `config.base` has releases and trial. */
+  /** Paths that the daemon writes. Releases and the trial are in `config.base`. */
   paths: NodePaths;
   boot: BootstrapPaths;
-  /** Of the node, to its peers. */
+  /** The node's credentials for other nodes. */
   tls: Tls;
-  /** The bundle that runs, its directory's links resolved: what the node's own verbs run. */
+  /** The running bundle, with symlinks resolved. Node commands run it too. */
   bundle: string;
   version: VersionInfo;
   release: ReleaseRef;
   notifier: Notifier;
-  /** Who changed what here, and who was refused. */
+  /** The log of changes and refusals on this node. */
   audit: Audit;
-  /** Certificates that were taken back. */
+  /** Revoked certificates. */
   revoked: Revoked;
   /** Random id of this start. */
   incarnation: string;
@@ -42,18 +42,18 @@ export interface NodeContext {
   ending: AbortController;
 }
 
-/** Of a node that speaks to the store itself. */
+/** The context of a node that connects to the store directly. */
 export interface StoreContext extends NodeContext {
   config: ConfigWithEtcd;
-  /** At etcd, from a CA of its own (P9). */
+  /** Credentials for etcd, from a separate CA (P9). */
   etcdTls: Omit<Tls, 'identity'>;
-  /** How the node's own etcd is run; null: it runs none, and uses the endpoints that it is given. */
+  /** Settings of the node's own etcd, or null if it only uses the configured endpoints. */
   managed: ManagedEtcd | null;
 }
 
 export type ManagedEtcd = Exclude<EtcdConfig, { endpoints: string[] }>;
 
-/** Throws ClusterError 'config' for a node without a way into the store, or for certificates that cannot be used. */
+/** Throws ClusterError 'config' if the node has no etcd settings or its certificates are unusable. */
 export function storeContext(context: NodeContext): StoreContext {
   const config = withEtcd(context.config);
   const managed = config.role === 'worker' || 'endpoints' in config.etcd ? null : config.etcd;
@@ -84,7 +84,7 @@ export async function nodeContext(config: NodeConfig, bundle: string, logger: Lo
   };
 }
 
-/** Everything that a node keeps up waits for its end; Node takes more than ten for a leak. */
+/** Every background job listens for the shutdown, and Node.js warns of a leak above ten listeners. */
 function manyWait(ending: AbortController): AbortController {
   setMaxListeners(0, ending.signal);
   return ending;

@@ -1,4 +1,4 @@
-/** A node's process: what it holds, what its signals mean, and its end. The node itself is put together in node.ts. */
+/** The daemon process: its lock, signals and exit. node.ts assembles the node itself. */
 import type { Logger as Pino } from 'pino';
 import { systemClock } from '../../adapters/system-clock.ts';
 import { makeDir } from '../../base/files.ts';
@@ -14,7 +14,7 @@ import { createLog, isJournal, withPriorities } from '../log.ts';
 import { endsWithoutEtcd, etcdOfHost, startsCount } from './host.ts';
 import { composeNode } from './node.ts';
 
-/** Whatever is not done by then when asked to stop is left, ms: systemd and people expect an end within 10 s. */
+/** Deadline of the shutdown, in ms. systemd and operators expect an exit within 10 s. */
 const shutdownMs = 9_000;
 
 export interface DaemonRequest {
@@ -23,7 +23,7 @@ export interface DaemonRequest {
   bundle: string;
 }
 
-/** Runs the node until SIGTERM or SIGINT. Returns the exit code. Throws ClusterError: what keeps it from being started. */
+/** Runs the node until SIGTERM or SIGINT and returns the exit code. Throws ClusterError if it cannot start. */
 export async function runDaemon({ config, bundle }: DaemonRequest): Promise<number> {
   const paths = nodePaths(config.own);
   for (const dir of [paths.data, paths.run, paths.log, paths.releases]) makeDir(dir, 0o777);
@@ -43,18 +43,18 @@ export async function runDaemon({ config, bundle }: DaemonRequest): Promise<numb
   }
   const etcdUsable = etcdOfHost(config);
   if (endsWithoutEtcd(config.base)) await etcdUsable();
-  const node = await composeNode({ config, bundle, logger, etcdUsable, startAnew: () => stop.abort() });
+  const node = await composeNode({ config, bundle, logger, etcdUsable, restart: () => stop.abort() });
   logger.info({ incarnation: node.incarnation, release: node.release }, 'started');
   let gone: string | null = null;
   const base = config.own;
   void watchBase({ base, clock: systemClock, logger, lock: daemonLock(base) }, stop.signal).then((seen) => {
     gone = seen;
-    if (seen !== null) logger.fatal({ seen }, 'the base directory is gone: the daemon ends');
+    if (seen !== null) logger.fatal({ seen }, 'the base directory is gone: shutting down');
     stop.abort();
   });
   await node.life.run(stop.signal);
   const timer = setTimeout(() => {
-    logger.error({}, `not stopped after ${shutdownMs} ms: leaving the rest`);
+    logger.error({}, `shutdown did not finish within ${shutdownMs} ms, exiting anyway`);
     process.exit(gone === null ? 0 : 5);
   }, shutdownMs);
   await node.life.shutDown();
@@ -62,7 +62,7 @@ export async function runDaemon({ config, bundle }: DaemonRequest): Promise<numb
   letGo();
   logger.info({}, 'stopped');
   if (gone === null) return 0;
-  const next = 'start the node again where its directory is now';
+  const next = 'restart the node from the new location of its directory';
   throw new ClusterError('operator-needed', 'the base directory of this node is gone', {
     seen: gone,
     wanted: base,
@@ -70,15 +70,16 @@ export async function runDaemon({ config, bundle }: DaemonRequest): Promise<numb
   });
 }
 
-/** Only an installed host keeps its daemon down for it: clusters of before, and what is on trial, go on with a warning. */
+/** Only an installed host refuses to start. Other hosts, and releases on trial or probation, log a warning. */
 function refuseOpenKeys(config: NodeConfig, logger: Pino): void {
   const found = openFiles(config);
-  for (const { path, seen, next } of found) logger.warn({ path, seen, next }, 'others on this host can get at this');
+  for (const { path, seen, next } of found)
+    logger.warn({ path, seen, next }, 'insecure permissions: other users on this host can access this path');
   const refusal = isInstalled(config) && !startsCount(config.base) ? refusalOf(found) : null;
   if (refusal !== null) throw refusal;
 }
 
-/** A half-dead daemon helps nobody: whatever was not caught ends the process, and the service manager starts a new one. */
+/** Exits on any uncaught error, so that the service manager replaces a half-working daemon. */
 function dieLoudly(logger: Pino): void {
   const die = (what: string) => (thrown: unknown) => {
     const error = asClusterError(thrown);

@@ -18,7 +18,11 @@ import { createWorkerNews } from '../worker-news.ts';
 import { type NodeContext, storeContext } from './context.ts';
 import { composeStores } from './stores.ts';
 
-/** Nothing is dialled before the first report. Throws ClusterError 'config' for certificates that cannot be used. */
+/**
+ * Gives a worker direct access to the store, as in 0.1.0. It is used only while no voter accepts the worker's stream,
+ * such as in an update from 0.1.0 that reaches the workers first. It connects on the first report.
+ * Throws ClusterError 'config' for unusable certificates.
+ */
 export function openDirectWay(context: NodeContext): DirectWay {
   const { config, boot, clock, logger } = context;
   const { nodeId, heartbeatMs } = config;

@@ -7,7 +7,7 @@ import { noteFounding } from '../../members/founding.ts';
 import type { NodeContext } from './context.ts';
 import { composeFellows, type FellowsDeps } from './fellows.ts';
 
-it('a voter whose cluster was founded anew ends in order, also where its disk takes no note of it', async () => {
+it('a voter that a recovery excluded shuts down cleanly even if it cannot record the exclusion', async () => {
   const data = tempDir('fellows');
   noteFounding(data, '1');
   writeFileSync(join(data, 'fellows.json'), JSON.stringify({ voters: [{ nodeId: 'n2', address: '10.0.0.2:1' }] }));
@@ -19,12 +19,12 @@ it('a voter whose cluster was founded anew ends in order, also where its disk ta
   const deps = {
     presence: { membership: { lastView: () => ({ nodes: [] }) } },
     clientPool: { getConnection: () => ({ healthCheck: async () => ({ founding: '2-aaaaaaaa' }) }) },
-    startAnew: () => {
+    restart: () => {
       ended += 1;
     },
   };
-  const mayGoOn = composeFellows(context as unknown as NodeContext, deps as unknown as FellowsDeps);
-  expect(await mayGoOn(new AbortController().signal)).toBe(false);
+  const mayParticipate = composeFellows(context as unknown as NodeContext, deps as unknown as FellowsDeps);
+  expect(await mayParticipate(new AbortController().signal)).toBe(false);
   await expect.poll(() => ended).toBe(1);
-  expect(said).toContain('that this node stands down is not kept');
+  expect(said).toContain('cannot record that this voter is excluded');
 });

@@ -1,4 +1,6 @@
-/** A voter asks the others whether the cluster was founded anew without it, and stands down when it was (ADR 35). */
+/**
+ * Asks the other voters whether the cluster was recovered without this one, and takes it out of service if so (ADR 35).
+ */
 import { asClusterError } from '../../errors.ts';
 import type { GrpcClientPool } from '../../grpc/client-pool.ts';
 import { readFellows, watchFellows } from '../../members/fellows.ts';
@@ -6,20 +8,23 @@ import { noteStoodDown, readFounding } from '../../members/founding.ts';
 import type { NodeContext } from './context.ts';
 import type { Presence } from './presence.ts';
 
-/** Whoever does not answer by then is away, ms: a start waits for it. */
+/** A voter that does not respond within this many ms counts as offline. Startup waits for it. */
 const answerMs = 1_000;
 
 export interface FellowsDeps {
   presence: Pick<Presence, 'membership'>;
   clientPool: Pick<GrpcClientPool, 'getConnection'>;
-  /** The daemon ends in order and is started anew: then it serves nobody. */
-  startAnew(): void;
+  /** Restarts the daemon cleanly. It then no longer serves the cluster. */
+  restart(): void;
 }
 
-/** Begins to ask, until `signal` aborts. Resolves after the first round: may this node go on? Never rejects. */
+/**
+ * The returned function polls until `signal` aborts. It resolves after the first round, with false if this voter is
+ * excluded, and never rejects.
+ */
 export function composeFellows(
   { config, boot, clock, logger }: NodeContext,
-  { presence, clientPool, startAnew }: FellowsDeps,
+  { presence, clientPool, restart }: FellowsDeps,
 ): (signal: AbortSignal) => Promise<boolean> {
   const { data } = boot;
   const watch = watchFellows({
@@ -41,10 +46,10 @@ export function composeFellows(
       try {
         noteStoodDown(data, later);
       } catch (thrown) {
-        // The next start hears it again, and does not go on either.
-        logger.error({ error: asClusterError(thrown, 'disk').message }, 'that this node stands down is not kept');
+        // The next start detects the exclusion again.
+        logger.error({ error: asClusterError(thrown, 'disk').message }, 'cannot record that this voter is excluded');
       }
-      startAnew();
+      restart();
     });
     return watch.first;
   };

@@ -9,7 +9,7 @@ import { askEtcdFirst, endsWithoutEtcd, etcdOfHost, watchNextEtcd } from './host
 
 const root = tempDir('host');
 
-describe('an etcd that the host lacks', () => {
+describe('a missing etcd binary', () => {
   beforeEach(() => void vi.stubEnv('CLAUDECLUSTER_SUPERVISOR_PID', undefined));
   afterEach(() => void vi.unstubAllEnvs());
 
@@ -23,21 +23,21 @@ describe('an etcd that the host lacks', () => {
     return base;
   }
 
-  it('ends a daemon that somebody started by hand', () => {
+  it('stops a daemon that was started manually', () => {
     expect(endsWithoutEtcd(baseWith('by-hand'))).toBe(true);
   });
 
-  it('does not end one that a supervisor would only start again', () => {
+  it('does not stop a supervised daemon', () => {
     vi.stubEnv('CLAUDECLUSTER_SUPERVISOR_PID', '7');
     expect(endsWithoutEtcd(baseWith('supervised'))).toBe(false);
   });
 
-  it('costs a build on trial none of its starts, whether the trial can be read or not', () => {
+  it('costs a release on trial none of its starts, whether the trial can be read or not', () => {
     expect(endsWithoutEtcd(baseWith('trial', (base) => nodePaths(base).trial, 'not JSON'))).toBe(false);
     expect(endsWithoutEtcd(baseWith('probation', (base) => nodePaths(base).probation, 'not JSON'))).toBe(false);
   });
 
-  it('is looked for until it is there, and then no more', async () => {
+  it('is searched for until it is found', async () => {
     const binary = join(root, 'etcd');
     const usable = etcdOfHost({
       etcd: { client: 'a:1', peer: 'a:2', others: [], heartbeatMs: 1, electionMs: 1, binary },
@@ -49,18 +49,18 @@ describe('an etcd that the host lacks', () => {
     expect(readFileSync(`${binary}.asked`, 'utf8')).toBe('x\n');
   });
 
-  it('is not asked for where the store is a cluster that runs already', async () => {
+  it('does not matter with an external etcd', async () => {
     await etcdOfHost({ etcd: { endpoints: ['nowhere:1'], prefix: '' } })();
   });
 });
 
-describe('a voter that is to stop', () => {
+describe('a voter that is about to stop', () => {
   const asked = { updateId: 'u-1', acceptDowntime: false, epoch: 1 };
   const binary = join(root, 'next-etcd');
   const install = (version: string): void =>
     writeFileSync(binary, `#!/bin/sh\necho etcd Version: ${version}\n`, { mode: 0o755 });
 
-  it('asks whether the others can spare it, and before that, which etcd its host would start', async () => {
+  it("checks the host's etcd version before the quorum", async () => {
     const log: string[] = [];
     const questions = { quorumCheck: async () => void log.push('quorum') } as unknown as OwnQuestions;
     const raft = { getPeers: async () => [{ nodeId: 'n1', version: '3.5.16' }] as never };

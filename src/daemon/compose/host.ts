@@ -1,4 +1,4 @@
-/** What the host has to bring, for no release does: a voter's etcd. */
+/** Checks a voter's etcd binary, which comes with the host and not with a release. */
 import { existsSync } from 'node:fs';
 import { nodePaths } from '../../base/paths.ts';
 import { refuseNextStart } from '../../cluster/voters/etcd-versions.ts';
@@ -11,8 +11,8 @@ import type { NodeConfig } from '../config.ts';
 import { findPrograms, watchProgram } from '../etcd/find.ts';
 
 /**
- * Asks whether this node's etcd can be used; once it can, that is remembered. It throws ClusterError 'operator-needed':
- * what is missing and how to install it.
+ * Returns a check that this node's etcd is usable; a success is cached. The check throws ClusterError 'operator-needed'
+ * with what is missing and how to install it.
  */
 export function etcdOfHost({ etcd, role }: Partial<Pick<NodeConfig, 'etcd' | 'role'>>): () => Promise<void> {
   if (etcd === undefined || 'endpoints' in etcd || role === 'worker') return async () => undefined;
@@ -31,10 +31,10 @@ export function etcdOfHost({ etcd, role }: Partial<Pick<NodeConfig, 'etcd' | 'ro
   };
 }
 
-/** A health check does not wait longer for etcd to tell its version, ms. */
+/** How long a health check waits for etcd's version, in ms. */
 const versionMs = 1_000;
 
-/** The etcd that this voter's next start would use: its host may get another one at any time. undefined: it did not say in time. */
+/** Reports the etcd that the next start would use, since the host can be upgraded at any time. Undefined on timeout. */
 export function watchNextEtcd(binary: string, clock: Pick<Clock, 'sleep'>): () => Promise<NextEtcd | undefined> {
   const look = watchProgram({ name: 'etcd', binary }, { path: process.env.PATH, cwd: process.cwd() });
   return async () => {
@@ -48,8 +48,8 @@ export function watchNextEtcd(binary: string, clock: Pick<Clock, 'sleep'>): () =
 }
 
 /**
- * A voter's last question before it stops, with its host's etcd in it: preflight asked the same, and the host may have been upgraded
- * since. A voter that does not come back costs the cluster its quorum (P1), and the release on trial is not to blame.
+ * Adds the host's etcd to a voter's last check before it stops, because the host may have been upgraded since
+ * preflight. A voter that cannot restart endangers the quorum (P1), through no fault of the release on trial.
  */
 export function askEtcdFirst(
   questions: OwnQuestions,
@@ -62,11 +62,11 @@ export function askEtcdFirst(
   return {
     ...questions,
     quorumCheck: async (asked) => {
-      // Where nobody answers, the question after this one is asked until somebody does.
+      // If no member responds, the quorum check below retries until one does.
       const peers = await raft.getPeers().catch(() => []);
       const refused = refuseNextStart(nodeId, await nextEtcd(), peers);
       if (refused !== null) {
-        throw new ClusterError('quorum-unsafe', `${nodeId} would not come back: ${refused.seen}`, {
+        throw new ClusterError('quorum-unsafe', `${nodeId} would fail to restart: ${refused.seen}`, {
           nodeId,
           ...refused,
         });
@@ -77,17 +77,16 @@ export function askEtcdFirst(
 }
 
 /**
- * May a start end because of what the host lacks? Not under a supervisor: it would only start the daemon again, and one
- * that stays says in the cluster's status what is missing. And not while a trial or a probation counts starts: the host's
- * fault is not the build's, and etcd may be back in a moment (its package is being upgraded). The trial's own deadlines
- * stay as they are (P3).
+ * True if the daemon should exit when etcd is missing. Under a supervisor it stays up and reports the problem in the
+ * cluster's status, since it would only be restarted. It also stays up during a trial or probation: the release is not
+ * at fault, and etcd may return after a package upgrade. The trial's deadlines still apply (P3).
  */
 export function endsWithoutEtcd(base: string): boolean {
   return process.env.CLAUDECLUSTER_SUPERVISOR_PID === undefined && !startsCount(base);
 }
 
-/** Is there a trial or a probation, which a start that fails would count against? */
+/** True if a failed start would count against a trial or a probation. */
 export function startsCount(base: string): boolean {
   const { trial, probation } = nodePaths(base);
-  return existsSync(trial) || existsSync(probation); // One that makes no sense may be one all the same.
+  return existsSync(trial) || existsSync(probation); // An unreadable file counts too.
 }

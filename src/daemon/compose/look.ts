@@ -5,7 +5,7 @@ import { verifyRelease } from '../../release/store.ts';
 import { createLookWatch, type LookWatch } from '../look-watch.ts';
 import type { NodeContext } from './context.ts';
 
-/** At idle priority a large release may take its time, ms. */
+/** Deadline of a verification, in ms. A large release takes long at idle priority. */
 const lookTimeoutMs = 600_000;
 
 export function composeLook({ config, bundle, clock, logger, release }: NodeContext): LookWatch {

@@ -10,7 +10,7 @@ import { etcdArgv } from '../etcd/argv.ts';
 import { createEtcdMember, type EtcdMember } from '../etcd/member.ts';
 import type { StoreContext } from './context.ts';
 
-/** null: the node runs none. */
+/** Returns the node's etcd member, or null if it runs none. */
 export function composeMember(context: StoreContext): EtcdMember | null {
   const { config, managed, boot, paths, clock, logger } = context;
   if (managed === null) return null;

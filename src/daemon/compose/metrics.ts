@@ -16,11 +16,11 @@ export interface ClusterFacts {
   control: Control;
   journal: Pick<Journal, 'list' | 'get'>;
   store: Pick<Store, 'list'>;
-  /** null: none runs. */
+  /** Null if the write probe is disabled. */
   probe: Pick<WriteProbe, 'gaps' | 'lastMsAgo' | 'longestMs'> | null;
 }
 
-/** Until `signal` aborts. Never rejects: a node without metrics is a node. @param facts null: of a worker */
+/** Serves until `signal` aborts. Never rejects, because a node works without metrics. @param facts null on a worker */
 export async function keepMetrics(
   context: NodeContext,
   self: Self,
@@ -35,7 +35,7 @@ export async function keepMetrics(
       import('../../http/listener.ts'),
     ]);
     const nobody = async (): Promise<never> => {
-      throw new Error('a worker does not speak for the cluster');
+      throw new Error('a worker has no cluster metrics');
     };
     const metrics = createMetrics({
       version: release,
@@ -65,10 +65,10 @@ export async function keepMetrics(
         },
       },
     });
-    logger.info({ address: listener.address }, 'metrics are served');
+    logger.info({ address: listener.address }, 'serving metrics');
     signal.addEventListener('abort', listener.close, { once: true });
     if (signal.aborted) listener.close();
   } catch (thrown) {
-    logger.error({ err: asClusterError(thrown).toJSON() }, 'metrics are not served');
+    logger.error({ err: asClusterError(thrown).toJSON() }, 'cannot serve metrics');
   }
 }

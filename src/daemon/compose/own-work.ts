@@ -12,7 +12,7 @@ import { composeLook } from './look.ts';
 export interface OwnWork {
   tasks: TaskRegistry;
   hooks: Hooks;
-  look: LookWatch;
+  verifier: LookWatch;
 }
 
 export function composeOwnWork(context: NodeContext): OwnWork {
@@ -30,6 +30,6 @@ export function composeOwnWork(context: NodeContext): OwnWork {
         : {}),
     }),
     hooks: createHooks({ base, nodeId, config: hooks, clock, logger, signal: () => ending.signal }),
-    look: composeLook(context),
+    verifier: composeLook(context),
   };
 }

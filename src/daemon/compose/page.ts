@@ -1,4 +1,4 @@
-/** The page that a voter serves: to who has logged in with his certificate, and, where the configuration says so, to whoever comes by. */
+/** Serves a voter's page to users who log in with a certificate, and to anonymous viewers if configured. */
 import type { Control } from '../../cluster/control/control-api.ts';
 import { asClusterError } from '../../errors.ts';
 import { GrpcClientPool } from '../../grpc/client-pool.ts';
@@ -8,9 +8,9 @@ import type { VoterPage } from '../../http/ui/voter-page.ts';
 import { isInstalled, type NodeConfig } from '../config.ts';
 import type { NodeContext } from './context.ts';
 
-/** Most of them are tabs that somebody left open. */
+/** Most connections are browser tabs that were left open. */
 const connectionsMost = 256;
-/** Of hosts that have the package: one daemon has it to itself there. */
+/** The default on installed hosts, where only one daemon runs. */
 const usualListen = '127.0.0.1:7425';
 
 function placeOf(config: NodeConfig): string | null {
@@ -18,14 +18,14 @@ function placeOf(config: NodeConfig): string | null {
   return listen === 'none' ? null : listen;
 }
 
-/** Until `signal` aborts. Never rejects: a node without a page is a node. */
+/** Serves until `signal` aborts. Never rejects, because a node works without the page. */
 export async function keepPage(context: NodeContext, control: Control, signal: AbortSignal): Promise<void> {
   const { config, logger, tls, revoked } = context;
   const listen = placeOf(config);
   if (listen === null || signal.aborted) return;
   try {
     const { listenHttp } = await import('../../http/listener.ts');
-    /** Made for the first visitor: most voters never have one. */
+    /** Created for the first visitor, since most voters never have one. */
     let page: Promise<VoterPage> | null = null;
     const listener = await listenHttp({
       listen,
@@ -38,7 +38,7 @@ export async function keepPage(context: NodeContext, control: Control, signal: A
         await (await page).answer(request, response);
       },
     });
-    logger.info({ address: listener.address }, 'the page is served');
+    logger.info({ address: listener.address }, 'serving the page');
     const close = (): void => {
       listener.close();
       void page?.then((one) => one.close());
@@ -46,7 +46,7 @@ export async function keepPage(context: NodeContext, control: Control, signal: A
     signal.addEventListener('abort', close, { once: true });
     if (signal.aborted) close();
   } catch (thrown) {
-    logger.error({ err: asClusterError(thrown).toJSON() }, 'the page is not served');
+    logger.error({ err: asClusterError(thrown).toJSON() }, 'cannot serve the page');
   }
 }
 
@@ -76,12 +76,12 @@ async function openPage(
     refused: (peer, why) =>
       audit.refusal({ who: '', fingerprint: '', peer, method: 'log in', what: 'the page', outcome: 'denied', why }),
     anybody: isOpen
-      ? { asks: { control: forViewers(control), lastChanges: async () => [] }, who: `whoever looks at ${nodeId}` }
+      ? { asks: { control: forViewers(control), lastChanges: async () => [] }, who: `anonymous viewer on ${nodeId}` }
       : null,
   });
 }
 
-/** The same documents as a viewer's certificate gets: without the last words of bad builds. */
+/** Returns the documents that the viewer role gets, without the log output of failed releases. */
 function forViewers(control: Control): Control {
   const seen = async <T>(answer: Promise<T>): Promise<T> =>
     JSON.parse(documentFor({ role: 'viewer' }, await answer)) as T;

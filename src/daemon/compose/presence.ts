@@ -26,7 +26,7 @@ export function composePresence(context: StoreContext, { stores, ...own }: Prese
     incarnation,
     heartbeatMs,
     leaseMs,
-    // A new Raft leader gives every lease an election's time more, which must not make a dead node last longer.
+    // A new Raft leader extends every lease by the election timeout. That must not delay the detection of a dead node.
     leaseTtlMs: Math.max(leaseMs - (managed?.electionMs ?? 1_000), leaseMs / 2),
     describe: self.describe,
   });

@@ -28,7 +28,7 @@ const bounds = (change: { diskReserveBytes?: number; pushBytesMax?: number; rele
   releases: { require: 'none' } as const,
   ...change,
 });
-/** A sender that says nothing more after it was let in. */
+/** A sender that sends nothing after it is accepted. */
 const push = (change: Parameters<typeof bounds>[0]) =>
   composeReleases(bounds(change)).serve({
     base,
@@ -44,15 +44,15 @@ function arrived(bytes: number): void {
   writeFileSync(join(partialPath(base, hash), 'large'), Buffer.alloc(bytes));
 }
 
-describe("what a push may do to the node's disk", () => {
-  it('ends where the reserve of its configuration begins: nothing is taken in', async () => {
+describe('a push of a release', () => {
+  it('is refused if it would use the disk reserve', async () => {
     const { exitCode, stderr } = await push({ diskReserveBytes: Number.MAX_SAFE_INTEGER });
     expect(exitCode).not.toBe(0);
     expect(stderr).toContain('"code":"disk"');
     expect(existsSync(partialPath(base, hash))).toBe(false);
   });
 
-  it('is bounded by its configuration while it comes, and what has come is removed', async () => {
+  it('is aborted and removed when it exceeds pushBytesMax', async () => {
     arrived(20_000);
     const { exitCode, stderr } = await push({ pushBytesMax: 10_000 });
     expect(exitCode).not.toBe(0);
@@ -60,7 +60,7 @@ describe("what a push may do to the node's disk", () => {
     expect(existsSync(partialPath(base, hash))).toBe(false);
   });
 
-  it('is bounded by it when all of it has come', async () => {
+  it('is checked against pushBytesMax again when it is complete', async () => {
     arrived(20_000);
     await expect(composeReleases(bounds({ pushBytesMax: 10_000 })).finishPush(hash)).rejects.toMatchObject({
       code: 'refused',
@@ -69,7 +69,7 @@ describe("what a push may do to the node's disk", () => {
     expect(existsSync(partialPath(base, hash))).toBe(false);
   });
 
-  it('brings nothing unsigned to a node that wants signatures, and the words say what to do', async () => {
+  it('is refused with instructions if it lacks a required signature', async () => {
     const dir = join(base, 'build');
     const unsigned = await makeRelease(dir);
     cpSync(dir, partialPath(base, unsigned), { recursive: true });
@@ -78,14 +78,14 @@ describe("what a push may do to the node's disk", () => {
     await expect(finishPush(unsigned)).rejects.toMatchObject({
       code: 'refused',
       message: expect.stringContaining('is not signed'),
-      detail: { next: expect.stringContaining('claudecluster release sign') },
+      detail: { next: expect.stringContaining('claudecluster releases sign') },
     });
     expect(readdirSync(join(base, 'releases'))).toEqual([]);
     cpSync(dir, partialPath(base, unsigned), { recursive: true });
     await composeReleases(bounds({})).finishPush(unsigned);
   });
 
-  it('shows in what the node tells preflight of its room', async () => {
+  it('is limited by a disk reserve that the node reports to preflight', async () => {
     expect((await composeReleases(bounds({ diskReserveBytes: 7 })).room()).reserveBytes).toBe(7);
   });
 });

@@ -1,4 +1,4 @@
-/** What others may do with this node's releases, within the bounds of its configuration: the room of its disk, the size of a push. */
+/** Serves transfers of this node's releases, within the configured disk reserve and push size. */
 import { rsync, rsyncApart } from '../../adapters/rsync/index.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
 import { askRoot } from '../../host/managers/systemd/ask-root.ts';

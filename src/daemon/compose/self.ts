@@ -1,4 +1,4 @@
-/** What a node knows of itself, and says of it with every heartbeat. */
+/** Assembles a node's own status, which it reports with every heartbeat. */
 import type { Tls } from '../../grpc/tls.ts';
 import { lifeOf } from '../../grpc/validity.ts';
 import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
@@ -13,7 +13,7 @@ import type { LookWatch } from '../look-watch.ts';
 import { type SelfFacts, unhealthyReasons } from '../self-health.ts';
 import type { NodeContext } from './context.ts';
 
-/** Asked four times a second, and read only when it is another one. */
+/** The status is read four times a second, so the certificate is parsed only when it changes. */
 function certificateOf(tls: Tls): () => CertificateLife {
   let read: Buffer | null = null;
   let known = { until: '', lifeMs: 0 };
@@ -34,15 +34,15 @@ export interface Self {
 }
 
 export interface SelfDeps {
-  /** null: the node runs none. */
+  /** Null if the node runs no etcd member. */
   member: EtcdMember | null;
-  look: LookWatch;
-  /** An operator's or an update's drain; stopping drains as well. */
+  verifier: LookWatch;
+  /** True while an operator or an update drains the node. A shutdown also drains it. */
   draining(): boolean;
   written: Beats['written'];
 }
 
-export function composeSelf(context: NodeContext, { member, look, draining, written }: SelfDeps): Self {
+export function composeSelf(context: NodeContext, { member, verifier, draining, written }: SelfDeps): Self {
   const { config, state, version, release } = context;
   const { nodeId, base, heartbeatMs } = config;
   const isDraining = (): boolean => state.stopping || draining();
@@ -52,15 +52,15 @@ export function composeSelf(context: NodeContext, { member, look, draining, writ
     const { until } = certificate();
     // Both are ISO 8601 in UTC.
     if (context.clock.wallIso() < until) return state.notReady;
-    const next = config.role === 'worker' ? 'on its host: claudecluster join VOTER --token-file -' : 'start it anew';
-    return `its certificate has ended on ${until}; ${next}`;
+    const next = config.role === 'worker' ? 'on its host: claudecluster join VOTER --token-file -' : 'restart it';
+    return `its certificate expired on ${until}; ${next}`;
   };
   const facts = (): SelfFacts => ({
     notReady: notReady(),
     member: member?.state() ?? null,
     heartbeatMsAgo: written().lastMsAgo,
     heartbeatMs,
-    damaged: look.damaged(),
+    damaged: verifier.damaged(),
   });
   const hostPart = (): Pick<HeartbeatFields, 'host'> => {
     const host = isInstalled(config) ? readHostPackage(hostPlaces().package) : null;
@@ -78,7 +78,7 @@ export function composeSelf(context: NodeContext, { member, look, draining, writ
       release: { ...release },
       trial: readTrial(base)?.release ?? null,
       healthy: isHealthy(),
-      ...(look.looked().damage.length > 0 ? { damaged: true } : {}),
+      ...(verifier.looked().damage.length > 0 ? { damaged: true } : {}),
       ...hostPart(),
       certificate: { ...certificate(), ...(state.cas === '' ? {} : { cas: state.cas }) },
       protocol: version.protocol,
@@ -87,7 +87,7 @@ export function composeSelf(context: NodeContext, { member, look, draining, writ
   };
 }
 
-/** How far this node is with new CAs: the others wait for it, and hear of it at once. */
+/** Reports this node's progress in a CA rotation immediately, because the other nodes wait for it. */
 export const tellCas =
   ({ state }: Pick<NodeContext, 'state'>, { touch }: { touch(): unknown }) =>
   (word: string): void => {

@@ -10,16 +10,16 @@ import { membersApart } from '../etcd/apart.ts';
 import { otherMembers } from '../etcd/others.ts';
 import type { StoreContext } from './context.ts';
 
-/** A heartbeat that was not taken by then is written anew, ms: a Raft leader that moves drops what was forwarded to it. */
+/** A heartbeat is retried after this many ms, because a moving Raft leader drops forwarded writes. */
 const heartbeatWriteMs = 1_000;
 
 export interface Stores {
-  /** A voter's lease and heartbeats go through its own member only: each one proves that it takes writes (P4). */
+  /** For the lease and heartbeats. It uses only the voter's own member, which proves that it accepts writes (P4). */
   own: Store;
-  /** Everything else: the own member first, the others behind it. */
+  /** For everything else. It prefers the voter's own member and falls back to the others. */
   store: Store;
   admin: RaftAdmin;
-  /** Of the same member as `own`. */
+  /** Uses the same member as `own`. */
   snapshots: SnapshotSource;
   close(): Promise<unknown>;
 }

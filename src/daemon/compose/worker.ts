@@ -24,7 +24,7 @@ import { keepMetrics } from './metrics.ts';
 import type { OwnWork } from './own-work.ts';
 import { composeSelf, tellCas } from './self.ts';
 
-export function composeWorker(context: NodeContext, { tasks, hooks, look }: OwnWork): NodeLife {
+export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: OwnWork): NodeLife {
   const { config, clock, logger, tls, incarnation, state, audit, revoked } = context;
   const { nodeId, own: base, heartbeatMs, leaseMs } = config;
   const book = createVoterBook({ base, configured: config, clock, logger });
@@ -34,7 +34,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, look }: OwnW
   });
   const self = composeSelf(context, {
     member: null,
-    look,
+    verifier,
     draining: tasks.draining,
     written: () => heartbeat.written(),
   });
@@ -56,21 +56,21 @@ export function composeWorker(context: NodeContext, { tasks, hooks, look }: OwnW
   });
   const { questions } = link;
   const certificates = createRenewal({ ...context, issue: issueByVoter(nodeId, link.voters) });
-  const cas = workerAuthorities({ ...context, renew: certificates.renew, tell: tellCas(context, heartbeat) });
+  const cas = workerAuthorities({ ...context, renew: certificates.renew, reportProgress: tellCas(context, heartbeat) });
   link.onNews(cas.hear);
-  const ownPart = createOwnPart({
+  const nodeSocket = createOwnPart({
     base,
     renew: certificates.renew,
     nodeId,
     clock,
     logger,
     questions,
-    warm: async () => undefined, // Its stream is.
+    warm: async () => undefined, // The stream to its voter is always open.
     draining: self.isDraining,
   });
   const { touch } = heartbeat;
   const nothing = { appliedIndex: async () => null, waitsFor: () => null };
-  const agent = composeAgent(context, { self, touch, look, tasks, ownPart, questions, ...nothing });
+  const agent = composeAgent(context, { self, touch, verifier, tasks, nodeSocket, questions, ...nothing });
   return createWorkerLife({
     ...context,
     ...self,
@@ -78,16 +78,16 @@ export function composeWorker(context: NodeContext, { tasks, hooks, look }: OwnW
     link,
     tasks,
     hooks,
-    look,
+    verifier,
     certificates,
     listen: async () => {
-      await ownPart.listen();
+      await nodeSocket.listen();
       void keepMetrics(context, self, null, context.ending.signal);
       const control = workerControl(nodeId, book);
       const rights = { callers: askingCallers(questions.whoIs, clock), olderBuilds: !isInstalled(config) };
       const placeOf = (): Promise<never> => {
-        throw new ClusterError('unavailable', `${nodeId} is a worker and passes no bytes on`, {
-          next: '--via a voter',
+        throw new ClusterError('unavailable', `${nodeId} is a worker and does not relay connections`, {
+          next: 'use --via with a voter',
         });
       };
       return createGrpcServer({ listen: config.listen, tls, agent, control, placeOf, rights, revoked, audit, logger });
@@ -101,7 +101,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, look }: OwnW
     },
     disconnect: async () => {
       await audit.close();
-      await ownPart.close();
+      await nodeSocket.close();
     },
   });
 }
@@ -110,7 +110,8 @@ function composeLink(context: NodeContext, book: ReturnType<typeof createVoterBo
   const { config, clock, logger, tls } = context;
   const { leaseMs } = config;
   const proto = loadProto();
-  // A host that falls silent is noticed after half a lease, so that another voter has the worker before its record goes.
+  // Detect an unresponsive voter within half a lease, so that another voter takes over before the worker's record
+  // expires.
   const settings = { keepaliveMs: leaseMs / 4, connectTimeoutMs: 1_000 };
   return createLink({
     clock,
@@ -123,7 +124,7 @@ function composeLink(context: NodeContext, book: ReturnType<typeof createVoterBo
   });
 }
 
-/** An epoch that the cluster never got to would make this node refuse every leader (P6). */
+/** Repairs a stored epoch that the cluster never reached, which would make this node refuse every leader (P6). */
 async function mendInTime(context: NodeContext, storeEpoch: () => Promise<number>, signal: AbortSignal): Promise<void> {
   const { config, clock, logger } = context;
   const { own: base, nodeId, heartbeatMs } = config;
@@ -131,7 +132,7 @@ async function mendInTime(context: NodeContext, storeEpoch: () => Promise<number
     try {
       return await mendOwnEpoch({ base, nodeId, logger, storeEpoch });
     } catch (thrown) {
-      logger.debug({ error: asClusterError(thrown).message }, 'looking after itself: later');
+      logger.debug({ error: asClusterError(thrown).message }, 'cannot check the stored epoch, retrying');
       await clock.sleep(heartbeatMs, signal);
     }
   }

@@ -4,7 +4,7 @@ import { ClusterError } from '../../errors.ts';
 import type { RaftAdmin } from '../../ports/raft-admin.ts';
 import { membersApart } from './apart.ts';
 
-it('members of an etcd that runs apart are no nodes, whatever they are called, and nobody here changes them', async () => {
+it('members of an external etcd never count as nodes and cannot be changed', async () => {
   const members = [
     { memberId: 'a1', name: 'n1' },
     { memberId: 'a2', name: '' },
@@ -22,12 +22,12 @@ it('members of an etcd that runs apart are no nodes, whatever they are called, a
   for (const change of [admin.removeMember('a1'), admin.moveLeader('h:1', 'a2'), admin.addLearner('h:1')]) {
     await expect(change).rejects.toMatchObject({
       code: 'refused',
-      message: expect.stringContaining('runs apart from it'),
+      message: expect.stringContaining('uses an external etcd'),
     });
   }
 });
 
-it('members that only tell root how they are count as well, and one that is silent does not', async () => {
+it('an external etcd member counts as healthy if it denies a status request, but not if it does not respond', async () => {
   const endpoints = ['h1:1', 'h2:1', 'h3:1'];
   const named = endpoints.map((address, at) => ({
     memberId: `a${at}`,

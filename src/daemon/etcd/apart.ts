@@ -1,24 +1,19 @@
-/**
- * An etcd that runs already (`etcd.endpoints`): its members are no nodes, whatever they are called, and its group is not this
- * cluster's to change.
- */
+/** An external etcd (`etcd.endpoints`). Its members are never nodes, and the cluster does not change its Raft group. */
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { RaftAdmin, RaftMember } from '../../ports/raft-admin.ts';
 
-/** A node's name has no such sign. */
+/** A nodeId cannot contain `@`, so these names never match a node. */
 const apart = (name: string): string => `${name}@etcd`;
 
 /**
- * Some versions (3.5.28 to 3.5.31 and their like) tell only etcd's root who the members are, or how one is. A refusal is an answer all
- * the same: each endpoint that refuses counts as a member that is well, and whether writes come through this cluster sees by its own.
- * @param endpoints host:port each, of the configuration
+ * Some versions, such as 3.5.28 to 3.5.31, show the member list and status only to etcd's root user. An endpoint that
+ * denies the request has responded, so it counts as a healthy member. The cluster's own writes show whether the store
+ * works.
+ * @param endpoints the configured endpoints, as host:port
  */
 export function membersApart(admin: RaftAdmin, endpoints: readonly string[]): RaftAdmin {
   const refuse = async (): Promise<never> => {
-    throw notOurs(
-      'its members and its Raft leader stay as they are',
-      'change them with etcdctl, where that etcd is run',
-    );
+    throw notOurs('it cannot change the members or the Raft leader', 'change them with etcdctl on the external etcd');
   };
   const members = (): Promise<RaftMember[]> =>
     unlessDenied(admin.members(), () =>
@@ -30,7 +25,7 @@ export function membersApart(admin: RaftAdmin, endpoints: readonly string[]): Ra
     status: (address, timeoutMs) =>
       unlessDenied(admin.status(address, timeoutMs), async () => {
         const memberId = (await members()).find((one) => one.addresses.includes(address))?.memberId ?? address;
-        // Who of them leads is not told, and is nobody's concern here: the first one that answers counts as the leader.
+        // The Raft leader is unknown and does not matter here, so the first member that responds counts as it.
         const unknown = { version: '', term: 0, index: 0, appliedIndex: 0, dbSizeBytes: 0 };
         return { ...unknown, memberId, leaderMemberId: memberId, errors: [] };
       }),
@@ -48,9 +43,9 @@ const unlessDenied = <T>(asked: Promise<T>, otherwise: () => T | Promise<T>): Pr
     return otherwise();
   });
 
-/** What a cluster does not do to an etcd that it does not run, and who does. */
+/** Returns the error for an operation that the cluster does not perform on an external etcd. */
 export const notOurs = (what: string, next: string): ClusterError =>
-  new ClusterError('refused', `this cluster uses an etcd that runs apart from it: ${what}`, {
+  new ClusterError('refused', `this cluster uses an external etcd: ${what}`, {
     seen: 'etcd.endpoints in the configuration',
     next,
   });

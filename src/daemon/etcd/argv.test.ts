@@ -21,20 +21,20 @@ const input: EtcdArgvInput = {
 };
 
 describe('the argv of etcd', () => {
-  it('founds a group with the cluster id as token', () => {
+  it('creates a Raft group with the cluster id as token', () => {
     const argv = etcdArgv(input);
     expect(argv).toContain('--initial-cluster-state=new');
     expect(argv).toContain('--initial-cluster-token=c1');
     expect(argv).toContain('--initial-cluster=n1=https://host-1.example:2380,n2=https://10.0.0.2:2380');
   });
 
-  it('never says new for data that exists, nor for a join', () => {
+  it('never uses the state new for existing data or a join', () => {
     expect(etcdArgv({ ...input, start: { kind: 'existing' } }).join(' ')).not.toContain('state=new');
     const join = { ...input.start, kind: 'join' } as EtcdArgvInput['start'];
     expect(etcdArgv({ ...input, start: join })).toContain('--initial-cluster-state=existing');
   });
 
-  it('demands certificates of clients and peers, votes before it campaigns, and keeps fsync', () => {
+  it('requires client and peer certificates, enables pre-vote, and keeps fsync', () => {
     const argv = etcdArgv(input);
     for (const flag of ['--client-cert-auth=true', '--peer-client-cert-auth=true', '--pre-vote=true']) {
       expect(argv).toContain(flag);

@@ -1,4 +1,4 @@
-/** How etcd is started: a pure function from what is known to an argv array. */
+/** Builds the arguments and environment of etcd. Pure. */
 import { isIP } from 'node:net';
 import { quotaBytes } from '../../base/store-limits.ts';
 
@@ -17,15 +17,17 @@ export interface EtcdArgvInput {
   peer: string;
   /** PEM files; the node's own certificate is server and client on both sides. */
   tls: PemFiles;
-  /** Among the members. Default: as for clients. */
+  /** For traffic between members. Default: `tls`. */
   peerTls?: PemFiles | undefined;
-  /** Serial numbers that are let in no more, DER; it must stay there: etcd reads it at each handshake. Default: none. */
+  /**
+   * Path of the revocation list (DER). It must keep existing, because etcd reads it at each handshake. Default: none.
+   */
   revoked?: string | undefined;
   heartbeatMs: number;
   electionMs: number;
   /**
-   * existing: the data directory says it all · new: the group's first start, once in its life · join: a member that was
-   * added to a running group.
+   * `existing`: start from the data directory. `new`: create the Raft group, which happens only once. `join`: start a
+   * member that was added to a running group.
    */
   start:
     | { kind: 'existing' }
@@ -33,24 +35,25 @@ export interface EtcdArgvInput {
 }
 
 /**
- * What not every etcd has a flag for: a variable that it does not know it only warns of, a flag stops it. Snapshots are
- * taken as often as 3.6 does by itself; 3.4 and 3.5 keep ten times as many entries in memory. The flag ends with 3.7.
+ * Settings that not every etcd version has. An unknown variable causes a warning, but an unknown flag prevents the
+ * start. The snapshot count is the default of 3.6; 3.4 and 3.5 keep ten times as many entries in memory, and 3.7 drops
+ * the flag.
  */
 export const etcdVariables = {
   ETCD_SNAPSHOT_COUNT: '10000',
-  // A host may have several addresses, and speak to other members from one that is not in its certificate. Only members have a
-  // certificate of the CA that is asked for there (P9). The first name is that of before 3.6.
+  // A host may connect to other members from an address that is not in its certificate. That is safe, because only
+  // members have a certificate of the peer CA (P9). The first name is for versions before 3.6.
   ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION: 'true',
   ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION: 'true',
 };
 
 /**
- * Has a member that has data compare it with the others' before it serves, and end where it differs. 3.6 is the last version that knows
- * the name.
+ * Makes a member compare its data with the others before it serves, and exit on a mismatch. 3.6 is the last version
+ * that knows this name.
  */
 export const comparingVariables = { ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK: 'true' };
 
-/** etcd binds addresses, not names: a name is listened for on all interfaces (both sides demand a certificate). */
+/** etcd binds only addresses, so for a host name it listens on all interfaces. Both ports require a certificate. */
 function listenUrl(hostPort: string): string {
   const at = hostPort.lastIndexOf(':');
   const host = hostPort.slice(0, at);
@@ -60,12 +63,12 @@ function listenUrl(hostPort: string): string {
 }
 
 /**
- * Arguments for etcd 3.4 and all that came after it: only flags that all of them have. What differs between them are the
- * `--experimental-*` ones, and none is needed. Nothing here ever weakens fsync.
+ * Returns arguments that etcd 3.4 and all later versions accept. Only the `--experimental-*` flags differ between them,
+ * and none is needed. No argument weakens fsync.
  */
 export function etcdArgv(input: EtcdArgvInput): string[] {
   const { start, tls, peerTls = tls, revoked } = input;
-  // Were the data gone after all, 'existing' makes etcd fail instead of founding a second cluster.
+  // If the data is gone, 'existing' makes etcd fail instead of creating a second cluster.
   const group =
     start.kind === 'existing'
       ? ['--initial-cluster-state=existing', `--initial-cluster=${input.name}=https://${input.peer}`]
@@ -92,7 +95,7 @@ export function etcdArgv(input: EtcdArgvInput): string[] {
     `--peer-cert-file=${peerTls.cert}`,
     `--peer-key-file=${peerTls.key}`,
     ...(revoked === undefined ? [] : [`--client-crl-file=${revoked}`, `--peer-crl-file=${revoked}`]),
-    // A member that comes back must not disturb a leader that the others have (off by default in 3.4).
+    // A returning member must not disturb the current Raft leader (off by default in 3.4).
     '--pre-vote=true',
     `--heartbeat-interval=${input.heartbeatMs}`,
     `--election-timeout=${input.electionMs}`,

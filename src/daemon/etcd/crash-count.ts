@@ -1,7 +1,7 @@
 /** How often a process ended lately, and how long to wait before it is started again. Pure, but for what it remembers. */
 
 export interface CrashLimits {
-  /** Starts in `crashWindowMs` after which it is not started at once any more. Default 5. */
+  /** Number of crashes within `crashWindowMs` after which restarts slow down. Default 5. */
   maxCrashes?: number;
   /** Default 60,000. */
   crashWindowMs?: number;
@@ -12,10 +12,10 @@ export interface CrashLimits {
 }
 
 export interface Crashes {
-  /** It has ended too often: it is tried again only after `retryMs`. */
+  /** The process crashed too often, and is restarted only after `retryMs`. */
   failing: boolean;
   pauseMs: number;
-  /** For people: "5 times in 60 s, tried again every 30 s". */
+  /** For messages: "5 times in 60 s, retrying every 30 s". */
   often: string;
 }
 
@@ -30,7 +30,7 @@ export function createCrashCount(limits: CrashLimits): { count(nowMs: number): C
       const failing = atMs.length >= maxCrashes;
       const pauseMs = failing ? retryMs : Math.min(backoff.first * 2 ** (atMs.length - 1), backoff.most);
       const [window, retry] = [crashWindowMs, retryMs].map((ms) => Math.round(ms / 1000));
-      return { failing, pauseMs, often: `${atMs.length} times in ${window} s, tried again every ${retry} s` };
+      return { failing, pauseMs, often: `${atMs.length} times in ${window} s, retrying every ${retry} s` };
     },
   };
 }

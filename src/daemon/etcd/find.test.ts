@@ -29,7 +29,7 @@ async function problemOf(script: string): Promise<ClusterError> {
   return found;
 }
 
-describe('what a node needs of its host', () => {
+describe('the search for etcd and rsync', () => {
   it('finds the etcd and the rsync of this host, with their versions', async () => {
     const found = await findPrograms([{ name: 'etcd' }, { name: 'rsync' }], { path: process.env.PATH, cwd: '/' });
     expect(found.map((one) => one.version)).toEqual([
@@ -39,14 +39,14 @@ describe('what a node needs of its host', () => {
     expect(found.map((one) => one.path)).toEqual([expect.stringMatching(/\/etcd$/), expect.stringMatching(/\/rsync$/)]);
   });
 
-  it('takes 3.4 and whatever came after it', async () => {
+  it('accepts etcd 3.4 and later', async () => {
     for (const version of ['3.4.0', '3.5.21', '3.6.0-rc.1', '4.0.0', '10.1.0']) {
       const { bin, ...places } = placesWith({ etcd: says(version) });
       expect(await findProgram({ name: 'etcd' }, places)).toEqual({ name: 'etcd', path: join(bin, 'etcd'), version });
     }
   });
 
-  it('says which one is too old, and what is wanted', async () => {
+  it('reports an outdated etcd with the required version', async () => {
     const error = await problemOf(says('3.3.27'));
     expect(error).toMatchObject({ code: 'operator-needed', message: 'etcd is too old' });
     expect(error.detail).toMatchObject({
@@ -56,18 +56,18 @@ describe('what a node needs of its host', () => {
     });
   });
 
-  it('takes a program that does not tell its version: that is no reason to stay down', async () => {
+  it('accepts a program that prints no version', async () => {
     expect(await findProgram({ name: 'etcd' }, placesWith({ etcd: 'echo hello' }))).toMatchObject({ version: null });
   });
 
-  it('says what a program said that cannot run here', async () => {
+  it('reports the output of a program that cannot run', async () => {
     const error = await problemOf(
       'echo "etcd on unsupported platform without ETCD_UNSUPPORTED_ARCH=arm64 set" >&2; exit 1',
     );
     expect(error.detail.seen).toContain('unsupported platform');
   });
 
-  it('looks at the path that the configuration names, relative to the working directory, and nowhere else', async () => {
+  it('uses only the configured path, relative to the working directory', async () => {
     const places = placesWith({ etcd: says('3.4.1'), other: says('3.5.1') });
     const found = await findProgram({ name: 'etcd', binary: './bin/other' }, places);
     expect(found).toMatchObject({ path: join(places.bin, 'other'), version: '3.5.1' });
@@ -75,7 +75,7 @@ describe('what a node needs of its host', () => {
     expect(missing).toMatchObject({ detail: { seen: 'no program at /no/such/etcd' } });
   });
 
-  it('does not take a directory or a file that may not be run for a program', async () => {
+  it('skips directories and files that are not executable', async () => {
     const places = placesWith({});
     mkdirSync(join(places.bin, 'etcd'));
     writeFileSync(join(places.bin, 'rsync'), '');
@@ -83,7 +83,7 @@ describe('what a node needs of its host', () => {
     await expect(findPrograms([{ name: 'rsync' }], places)).rejects.toThrow('rsync is not installed on this host');
   });
 
-  it('notices that another etcd was installed, and asks each one once', async () => {
+  it('detects a newly installed etcd and runs each binary once', async () => {
     const places = placesWith({ etcd: `echo x >> "$0.asked"; ${says('3.5.16')}` });
     const etcd = watchProgram({ name: 'etcd' }, places);
     expect([await etcd(), await etcd()]).toMatchObject([{ version: '3.5.16' }, { version: '3.5.16' }]);

@@ -1,6 +1,6 @@
 /**
- * Is there on this host what a node needs and no release brings: etcd (a voter's Raft member) and rsync (transfers)?
- * Asked before anything is started, so that what is missing is said at once, with how to install it (P8).
+ * Finds the programs that the host must provide: etcd for a voter, and rsync for transfers. The check runs before
+ * anything starts, and reports what is missing and how to install it (P8).
  */
 import { execFile } from 'node:child_process';
 import { accessSync, constants, statSync } from 'node:fs';
@@ -17,7 +17,7 @@ export interface FoundProgram {
   name: WantedProgram['name'];
   /** Absolute. */
   path: string;
-  /** As `--version` says it ('3.4.23'); null: it did not say, which is no reason against it. */
+  /** From `--version` ('3.4.23'). Null if it printed none, which is accepted. */
   version: string | null;
 }
 
@@ -29,9 +29,9 @@ export interface ProgramPlaces {
 }
 
 interface Traits {
-  /** What it says of itself to `--version`. */
+  /** Matches the output of `--version`. */
   version: RegExp;
-  /** The lowest `major.minor` that will do; null: any. */
+  /** The lowest supported `major.minor`, or null for any. */
   atLeast: readonly [major: number, minor: number] | null;
   install: string;
 }
@@ -39,11 +39,11 @@ interface Traits {
 const traits: Record<WantedProgram['name'], Traits> = {
   etcd: {
     version: /^etcd Version: (\d+\.\d+\.\d+\S*)/m,
-    // Learners come with 3.4, which is Debian 12's; older ones are tried nowhere.
+    // 3.4, the version in Debian 12, introduced learners. Older versions are untested.
     atLeast: [3, 4],
     install:
       'install it: apt-get install etcd-server (Debian 12, Ubuntu 24.04; its own service is not needed: systemctl disable --now etcd), ' +
-      'dnf install etcd (Fedora), or a release of https://github.com/etcd-io/etcd; one that is elsewhere is named by etcd.binary in config.yaml',
+      'dnf install etcd (Fedora), or a release of https://github.com/etcd-io/etcd; if it is not in PATH, set etcd.binary in config.yaml',
   },
   rsync: {
     version: /^rsync\s+version v?(\d+\.\d+\.\d+\S*)/m,
@@ -52,12 +52,12 @@ const traits: Record<WantedProgram['name'], Traits> = {
   },
 };
 
-/** An answer to `--version` takes a hundredth of a second; on a host that is that slow it is done without, ms. */
+/** Timeout of `--version`, in ms. It normally takes 10 ms; after a timeout the version counts as unknown. */
 const versionMs = 5_000;
 
 /**
- * What is there, in the order of `wanted`. Throws one ClusterError 'operator-needed' (exit code 5) for everything that is
- * not there, cannot be run, or is too old: what, where it was looked for, and how to install it.
+ * Returns the programs in the order of `wanted`. Throws one ClusterError 'operator-needed' (exit code 5) for all that
+ * are missing, cannot run or are too old, with the searched paths and how to install them.
  */
 export async function findPrograms(wanted: WantedProgram[], places: ProgramPlaces): Promise<FoundProgram[]> {
   const looked = await Promise.all(wanted.map((one) => findProgram(one, places)));
@@ -79,7 +79,7 @@ export async function findPrograms(wanted: WantedProgram[], places: ProgramPlace
   );
 }
 
-/** One program; what keeps it from being used is returned, not thrown. */
+/** Finds one program. Returns the error instead of throwing it. */
 export async function findProgram(
   wanted: WantedProgram,
   { path, cwd }: ProgramPlaces,
@@ -100,10 +100,7 @@ export async function findProgram(
   return { name, path: file, version };
 }
 
-/**
- * What `findProgram` says, for who asks often: the program is asked for its version once, and again when another file is there, as
- * after an upgrade of the host.
- */
+/** A cached `findProgram`. It runs the program again only when the file changes, as after an upgrade of the host. */
 export function watchProgram(wanted: WantedProgram, places: ProgramPlaces): () => Promise<FoundProgram | ClusterError> {
   let last: { file: string; found: Promise<FoundProgram | ClusterError> } | null = null;
   return () => {
@@ -112,14 +109,14 @@ export function watchProgram(wanted: WantedProgram, places: ProgramPlaces): () =
     const asked = { file, found: findProgram(wanted, places) };
     last = asked;
     void asked.found.then((found) => {
-      // It took too long, or could not be run just now.
+      // Do not cache a timeout or a failure.
       if (last === asked && (found instanceof ClusterError || found.version === null)) last = null;
     });
     return asked.found;
   };
 }
 
-/** Another one for each file that was ever there. */
+/** Returns a value that changes whenever the file does. */
 function fileStamp(path: string | null): string {
   const stat = path === null ? undefined : statSync(path, { throwIfNoEntry: false });
   return stat === undefined ? '' : [path, stat.ino, stat.size, stat.mtimeMs, stat.ctimeMs].join();
@@ -143,7 +140,7 @@ function isTooOld(name: WantedProgram['name'], version: string | null): boolean 
 
 const isPath = (binary: string): boolean => binary.includes('/');
 
-/** Absolute path of the program as spawn(3) would find it; null: there is none that we may run. */
+/** Returns the absolute path that spawn(3) would use, or null if there is no executable. */
 function lookUp(binary: string, path: string | undefined, cwd: string): string | null {
   const candidates = isPath(binary)
     ? [resolve(cwd, binary)]
@@ -160,7 +157,7 @@ function isRunnable(file: string): boolean {
   }
 }
 
-/** What it says; one that takes too long has said nothing, and one that cannot be run has a problem. */
+/** Runs `--version`. A timeout returns the output so far; any other failure returns a problem. */
 function askVersion(file: string): Promise<{ text: string } | { problem: string }> {
   return new Promise((done) => {
     execFile(file, ['--version'], { timeout: versionMs, encoding: 'utf8' }, (error, stdout, stderr) => {

@@ -14,24 +14,24 @@ export interface LeftOver {
   pidFile: string;
 }
 
-/** An etcd whose daemon was killed still holds the data directory and the ports (the one before us, on our base). */
+/** Stops the etcd of a killed daemon, which still holds the data directory and the ports. */
 export async function endLeftOver(options: LeftOver, graceMs: number): Promise<void> {
   for (const id of findEtcdOf(options.dataDir)) {
-    options.logger.warn({ pid: id.pid }, 'ending an etcd that was left over on our data directory');
+    options.logger.warn({ pid: id.pid }, 'stopping an orphaned etcd that uses this data directory');
     if (await endProcess(id, options.clock, graceMs)) continue;
-    throw new ClusterError('operator-needed', 'an etcd that was left over cannot be ended', {
+    throw new ClusterError('operator-needed', 'cannot stop an orphaned etcd', {
       seen: `process ${id.pid} still runs on ${options.dataDir}`,
       wanted: 'no other etcd on this data directory',
-      next: `end process ${id.pid} by hand; the daemon goes on when it is gone`,
+      next: `stop process ${id.pid} manually; the daemon then continues`,
     });
   }
 }
 
-/** For people and tools; a left-over is found without it, so a full disk does no harm here. */
+/** The pid file is for operators and tools. Orphans are found without it, so a full disk does no harm. */
 export function notePid(options: LeftOver, pid: number): void {
   try {
     writeFileSync(options.pidFile, `${JSON.stringify(identify(pid) ?? { pid, startTime: '' })}\n`);
   } catch (error) {
-    options.logger.warn({ error: String(error) }, 'cannot write the pid of etcd');
+    options.logger.warn({ error: String(error) }, 'cannot write the pid file of etcd');
   }
 }

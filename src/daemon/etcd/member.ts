@@ -16,7 +16,7 @@ import { type EtcdProgram, spawnEtcd, trimLog, whyEnded } from './spawn.ts';
 
 export interface EtcdMemberOptions extends EtcdProgram, LeftOver, CrashLimits {
   probe: EtcdProbeTarget;
-  /** Time that SIGTERM is given, ms. Default 5,000. */
+  /** Time from SIGTERM to SIGKILL, in ms. Default 5,000. */
   stopGraceMs?: number;
 }
 
@@ -30,7 +30,9 @@ export interface EtcdMemberState {
 }
 
 export interface EtcdMember {
-  /** Ends a left-over of this data directory and starts. Throws ClusterError when the left-over cannot be ended. */
+  /**
+   * Stops any orphaned etcd on this data directory, then starts. Throws ClusterError if the orphan cannot be stopped.
+   */
   start(): Promise<void>;
   /** Resolves when it serves clients, which needs a quorum of its group; rejects only when `signal` aborts. */
   ready(signal?: AbortSignal): Promise<void>;
@@ -51,28 +53,27 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
   };
 
   const begun = (pid: number, life: AbortSignal): void => {
-    become({ phase: 'starting', pid, reason: 'etcd is starting: it does not serve yet' });
+    become({ phase: 'starting', pid, reason: 'etcd is starting and not serving yet' });
     notePid(options, pid);
     putMemberFirst(pid);
     void probeEtcd(options.probe, clock, life).then(
       (serving) => {
         if (!serving || stopping.signal.aborted) return;
-        putMemberFirst(pid); // threads that began before the first time
+        putMemberFirst(pid); // threads that started during the first call
         become({ phase: 'serving', reason: '' });
       },
-      // A certificate and a key that do not belong together, say: the node's health tells, and the daemon lives.
-      (thrown: unknown) =>
-        become({ reason: `etcd cannot be asked whether it serves: ${asClusterError(thrown).message}` }),
+      // For example, certificate and key do not match. The daemon stays up and reports it in its health.
+      (thrown: unknown) => become({ reason: `cannot probe etcd: ${asClusterError(thrown).message}` }),
     );
   };
 
-  /** One life of the process; resolves with why it ended. */
+  /** Runs the process once, and resolves with the reason for its exit. */
   const runOnce = async (): Promise<string> => {
     let child: ChildProcess;
     try {
       child = spawnEtcd(options);
     } catch (error) {
-      // The data may be gone by now: `argv` then says so, and nothing is started on what is left.
+      // `argv` throws if the data is gone, so that etcd never starts on what remains.
       return asClusterError(error).message;
     }
     const ended = whyEnded(child, options.logFile);
@@ -91,8 +92,8 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
       if (stopping.signal.aborted) break;
       const { failing, pauseMs, often } = crashes.count(clock.nowMs());
       const reason = failing
-        ? `etcd ended ${often}: ${why}; see ${options.logFile}`
-        : `etcd ended: ${why}; starting it again`;
+        ? `etcd exited ${often}: ${why}; see ${options.logFile}`
+        : `etcd exited: ${why}; restarting it`;
       logger.error({ restarts: current.restarts, failing, pauseMs }, reason);
       become({ phase: failing ? 'failing' : 'crashed', pid: null, reason });
       await clock.sleep(pauseMs, stopping.signal);
@@ -110,7 +111,7 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
     },
     async ready(signal) {
       while (current.phase !== 'serving') {
-        if (signal?.aborted) throw new ClusterError('unavailable', 'etcd does not serve yet', { seen: current.reason });
+        if (signal?.aborted) throw new ClusterError('unavailable', 'etcd is not serving yet', { seen: current.reason });
         await clock.sleep(20, signal);
       }
     },
@@ -120,7 +121,7 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
       stopping.abort();
       become({ phase: 'stopping', reason: 'etcd is being stopped' });
       const id = pid === null ? null : identify(pid);
-      if (id && !(await endProcess(id, clock, stopGraceMs))) logger.error({ pid }, 'etcd did not end');
+      if (id && !(await endProcess(id, clock, stopGraceMs))) logger.error({ pid }, 'etcd did not stop');
       await running;
     },
   };

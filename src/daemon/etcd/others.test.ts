@@ -11,7 +11,7 @@ const data = tempDir('others');
 afterAll(() => removeDir(data));
 const logger = { debug: () => undefined } as unknown as Logger;
 
-it('follows the other members wherever they go, and begins with those of the configuration', async () => {
+it('a voter tracks the addresses of the other etcd members and falls back to the configured ones', async () => {
   const configured = ['10.0.0.9:2379'];
   expect(otherMembers(data, configured)).toEqual(configured);
   const stop = new AbortController();

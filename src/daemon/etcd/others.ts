@@ -1,6 +1,6 @@
 /**
- * Where the other members of the group answer clients, `data/etcd-others.json`, as this node saw them last: the way into the store
- * when its own member does not answer. The configuration has those of the day when the node joined, and hosts come, go and move.
+ * Keeps the client addresses of the other etcd members in `data/etcd-others.json`, as a fallback for this node's
+ * member. The configuration has only the addresses from when the node joined.
  */
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -12,18 +12,20 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { RaftAdmin } from '../../ports/raft-admin.ts';
 
-/** Between two looks, ms. What was seen is used at the next start. */
+/** Poll interval, in ms. The result is used at the next start. */
 const lookMs = 60_000;
 
 const fileOf = (data: string): string => join(data, 'etcd-others.json');
 const schema = z.looseObject({ clients: z.array(z.string()) });
 
-/** host:port each: those that were seen, and behind them those of the configuration, for a young group has not told of all. */
+/**
+ * Returns the saved addresses, then the configured ones, because a new Raft group may not have reported all members.
+ */
 export function otherMembers(data: string, configured: readonly string[]): string[] {
   return [...new Set([...(readSeen(data) ?? []), ...configured])];
 }
 
-/** null: nothing yet, or nothing that makes sense. */
+/** Returns null if the file is missing or invalid. */
 function readSeen(data: string): string[] | null {
   try {
     const parsed = parseAs(readTextOrNull(fileOf(data)) ?? '', schema);
@@ -35,14 +37,14 @@ function readSeen(data: string): string[] | null {
 
 export interface FollowOthersDeps {
   admin: Pick<RaftAdmin, 'members'>;
-  /** Of this node. */
+  /** This node's id. */
   nodeId: string;
   data: string;
   clock: Clock;
   logger: Logger;
 }
 
-/** Until `signal` aborts. Never rejects. */
+/** Runs until `signal` aborts. Never rejects. */
 export async function followOthers(deps: FollowOthersDeps, signal: AbortSignal): Promise<void> {
   const { admin, nodeId, data, clock, logger } = deps;
   while (!signal.aborted) {
@@ -51,7 +53,10 @@ export async function followOthers(deps: FollowOthersDeps, signal: AbortSignal):
       const clients = members.filter((one) => one.name !== nodeId).flatMap((one) => one.addresses.slice(0, 1));
       if (clients.join() !== readSeen(data)?.join()) writeJsonAtomic(fileOf(data), { v: 1, clients });
     } catch (thrown) {
-      logger.debug({ error: asClusterError(thrown).message }, 'the other members: not noted now');
+      logger.debug(
+        { error: asClusterError(thrown).message },
+        'cannot save the addresses of the other etcd members, retrying',
+      );
     }
     await clock.sleep(lookMs, signal);
   }

@@ -9,15 +9,15 @@ export interface EtcdProbeTarget {
   tls: { ca: Buffer; cert: Buffer; key: Buffer };
 }
 
-/** Between two attempts, ms: short, for the node's readiness waits on it. */
+/** Pause between probes, in ms. It is short because the node's readiness depends on it. */
 const pauseMs = 25;
 /**
- * A member listens long before it serves; the handshake then hangs until it does. So an attempt is given time, and the
- * answer comes at the very moment when it serves.
+ * A member listens long before it serves, and the handshake blocks until then. With a long timeout the probe returns as
+ * soon as the member serves.
  */
 const attemptMs = 2_000;
 
-/** True as soon as the member answers over TLS, whatever it says of its health; false when `signal` aborts first. */
+/** Returns true once the member responds over TLS, healthy or not, and false if `signal` aborts first. */
 export async function probeEtcd(target: EtcdProbeTarget, clock: Clock, signal: AbortSignal): Promise<boolean> {
   while (!signal.aborted) {
     if (await answers(target, signal)) return !signal.aborted;

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { identify, isSameProcess, type ProcessIdentity } from '../../base/boot.ts';
 import type { Clock } from '../../ports/clock.ts';
 
-/** Processes that run etcd on this data directory, whoever started them. */
+/** Returns all etcd processes that use this data directory. */
 export function findEtcdOf(dataDir: string): ProcessIdentity[] {
   const found: ProcessIdentity[] = [];
   for (const entry of readdirSync('/proc')) {
@@ -13,7 +13,7 @@ export function findEtcdOf(dataDir: string): ProcessIdentity[] {
     try {
       argv = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
     } catch {
-      continue; // It ended while we looked.
+      continue; // It exited during the scan.
     }
     if (!argv.includes(`--data-dir=${dataDir}`) || !argv.some((word) => word.startsWith('--initial-cluster-state='))) {
       continue;
@@ -29,14 +29,14 @@ function send(id: ProcessIdentity, signal: NodeJS.Signals): void {
   try {
     process.kill(id.pid, signal);
   } catch {
-    // It is gone, which is what was wanted; or not ours, and the wait says so.
+    // The process is gone or belongs to another user. The wait that follows shows which.
   }
 }
 
 /** SIGTERM, then SIGKILL after `graceMs`. True when it is gone. */
 export async function endProcess(id: ProcessIdentity, clock: Clock, graceMs: number): Promise<boolean> {
   send(id, 'SIGTERM');
-  // A stopped process takes no SIGTERM before it goes on.
+  // A stopped process handles SIGTERM only after it continues.
   send(id, 'SIGCONT');
   if (await goneWithin(id, clock, graceMs)) return true;
   send(id, 'SIGKILL');

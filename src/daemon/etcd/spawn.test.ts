@@ -12,7 +12,7 @@ it.each([
   ['{"level":"fatal","msg":"discovery failed","error":"listen tcp 10.0.0.1:2380: bind: address already in use"}', 1],
   ['{"level":"info","msg":"closed etcd server","error":"none of interest"}', 0],
   ['goroutine 1 [running]:', 2],
-])('an etcd that ends is told of with its own reason, where it gave one: %s', async (line, code) => {
+])('the exit reason of etcd includes its fatal error, if any: %s', async (line, code) => {
   const [binary, logFile] = [join(root, `etcd-${code}`), join(root, `${code}.log`)];
   writeFileSync(binary, `#!/bin/sh\necho '{"level":"info"}'\necho '${line}'\nexit ${code}\n`);
   chmodSync(binary, 0o755);
@@ -24,7 +24,7 @@ it.each([
   expect(why).toBe(`exit code ${code}${reason}`);
 });
 
-it('no variable of the environment leads an etcd through a proxy, or changes its settings', async () => {
+it('etcd inherits no proxy or ETCD_* variables', async () => {
   const stray = ['http_proxy', 'HTTPS_PROXY', 'no_proxy', 'ALL_PROXY', 'ETCD_DATA_DIR'];
   for (const name of [...stray, 'OF_SOMEBODY']) vi.stubEnv(name, 'http://127.0.0.1:1');
   const [binary, logFile] = [join(root, 'etcd-env'), join(root, 'env.log')];
@@ -42,7 +42,7 @@ it('no variable of the environment leads an etcd through a proxy, or changes its
   expect(names.filter((name) => stray.includes(name ?? ''))).toEqual([]);
 });
 
-it('etcd compares its data with that of the others only at a start that no release is judged by', async () => {
+it('etcd checks for damaged data only at starts that do not count against a release', async () => {
   const [binary, logFile] = [join(root, 'etcd-compares'), join(root, 'compares.log')];
   writeFileSync(binary, '#!/bin/sh\necho "compares: $ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK"\n');
   chmodSync(binary, 0o755);

@@ -10,9 +10,12 @@ import { comparingVariables, etcdVariables } from './argv.ts';
 
 export interface EtcdProgram {
   binary: string;
-  /** From `etcdArgv`; asked before every start, for the second one is no bootstrap any more. */
+  /** Returns `etcdArgv`. Called before every start, because only the first one is a bootstrap. */
   argv: () => string[];
-  /** Asked before every start: may damaged data keep it from serving? It must not where a release would be blamed for that (P10). Default: no. */
+  /**
+   * Whether this start checks for damaged data. It must not if a release would be blamed for the failure (P10).
+   * Default: false.
+   */
   comparesData?: () => boolean;
   /** log/etcd.log. */
   logFile: string;
@@ -22,13 +25,13 @@ export interface EtcdProgram {
 }
 
 /**
- * etcd takes settings from ETCD_* too, which must not change how our member runs. With the proxy variables its members would send what
- * they say to each other to a proxy.
+ * Variables that etcd must not inherit: ETCD_* would change its settings, and the proxy variables would reroute the
+ * traffic between members.
  */
 const isStray = (name: string): boolean =>
   /^ETCD_(?!UNSUPPORTED_ARCH$)/.test(name) || /^(https?|all|no|grpc)_proxy$/i.test(name);
 
-/** Not detached: in the daemon's process group, so that a kill of the group takes it along. */
+/** Starts etcd in the daemon's process group, so that killing the group kills it too. */
 export function spawnEtcd(options: EtcdProgram): ChildProcess {
   const log = openSync(options.logFile, 'a', 0o600);
   try {
@@ -41,7 +44,7 @@ export function spawnEtcd(options: EtcdProgram): ChildProcess {
   }
 }
 
-/** With what etcd itself gave as the reason: its log may be gone before anybody looks there, as after a founding that failed. */
+/** Resolves with the exit reason and etcd's own error, because its log may be deleted, as after a failed `init`. */
 export function whyEnded(child: ChildProcess, logFile: string): Promise<string> {
   return new Promise((resolve) => {
     child.once('error', (error) => resolve(error.message));
@@ -53,7 +56,7 @@ export function whyEnded(child: ChildProcess, logFile: string): Promise<string> 
 
 const givingUp = z.looseObject({ level: z.enum(['fatal', 'panic']), error: z.string() });
 
-/** '' when its last line is no reason to end, or nobody can read it. */
+/** Returns '' if the last line of the log is unreadable or is no fatal error. */
 function lastWords(logFile: string): string {
   let last = '';
   quietly(() => {
@@ -73,7 +76,7 @@ export async function trimLog(options: EtcdProgram, clock: Clock, life: AbortSig
         truncateSync(options.logFile);
       }
     } catch (error) {
-      options.logger.warn({ error: String(error) }, 'cannot bound the log of etcd');
+      options.logger.warn({ error: String(error) }, 'cannot rotate the log of etcd');
     }
     await clock.sleep(10_000, life);
   }

@@ -1,18 +1,18 @@
-/** The end of a node, in the order that costs the others least: drain, what others rely on, tasks, last sign of life, server. */
+/** Shuts a node down in the least disruptive order: drain, hand over, stop tasks, stop heartbeats, stop the server. */
 import type { GrpcServer } from '../../grpc/server.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { LifeParts, Place } from './parts.ts';
 
-/** For tasks that still run when the node is asked to stop, ms; a planned restart drains before it asks. */
+/** Time for running tasks to finish, in ms. A planned restart drains the node beforehand. */
 const tasksMs = 2_000;
-/** For the node's own verbs to give their answers, ms. */
+/** Time for node commands to respond, in ms. */
 const verbsMs = 1_000;
-/** Every farewell that needs the store, ms: without a quorum none of them is heard. */
+/** Deadline of each shutdown step that needs the store, in ms. Without a quorum none succeeds. */
 export const farewellMs = 1_000;
-/** For calls that are under way when the server stops, ms. */
+/** Time for calls in progress when the server stops, in ms. */
 const serverGraceMs = 300;
 
-/** `server` null: it never listened. */
+/** @param server null if the node never listened */
 export async function sayFarewell(parts: LifeParts, place: Place, server: GrpcServer | null): Promise<void> {
   const { clock, logger, tasks, heartbeat } = parts;
   parts.state.stopping = true;
@@ -23,8 +23,8 @@ export async function sayFarewell(parts: LifeParts, place: Place, server: GrpcSe
   await waitForTasks(parts);
   await place.handOver();
   const ended = await tasks.endAll();
-  if (ended.length > 0) logger.warn({ count: ended.length, programs: ended }, 'ended tasks that still ran');
-  // The verb that asked for this restart has an answer to give: a caller that never hears it asks again.
+  if (ended.length > 0) logger.warn({ count: ended.length, programs: ended }, 'stopped tasks that were still running');
+  // Let the node command that requested this restart respond, or its caller would retry.
   await tasks.verbsEnded(verbsMs);
   await tasks.endAll({ verbs: true });
   await place.leave();
@@ -33,10 +33,10 @@ export async function sayFarewell(parts: LifeParts, place: Place, server: GrpcSe
   await within(clock, farewellMs, parts.disconnect());
 }
 
-/** Waits for `work`, at most `ms`; how it ended is nobody's business any more. */
+/** Waits for `work` for at most `ms`, and ignores its failure. */
 export function within(clock: Clock, ms: number, work: Promise<unknown>): Promise<unknown> {
   return Promise.race([
-    work.catch(() => undefined), // On the way out: whoever needs it finds out from the lease that ran out.
+    work.catch(() => undefined), // The other nodes still see the lease expire.
     clock.sleep(ms),
   ]);
 }

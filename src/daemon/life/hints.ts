@@ -4,7 +4,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store, Watch } from '../../ports/store.ts';
 
-/** Between two attempts to have a watch, ms; until there is one, polling finds what it would have told. */
+/** Pause between attempts to open a watch, in ms. Polling finds the changes meanwhile. */
 const retryMs = 1_000;
 
 export interface HintDeps {
@@ -14,11 +14,14 @@ export interface HintDeps {
 }
 
 export interface Hints {
-  /** No hint comes after this; resolves when every watch is closed. Never rejects. */
+  /** Stops the hints, and resolves when every watch is closed. Never rejects. */
   end(): Promise<void>;
 }
 
-/** Calls `onHint` when something below that prefix may have changed. A watch that is refused is asked for again. */
+/**
+ * Calls `onHint` when a key below a prefix may have changed. Watches are only hints: a failed one is retried, and never
+ * stops or blocks the node.
+ */
 export function followKeys(deps: HintDeps, prefixes: readonly string[], onHint: (prefix: string) => void): Hints {
   const stopping = new AbortController();
   const had: Watch[] = [];
@@ -39,7 +42,7 @@ export function followKeys(deps: HintDeps, prefixes: readonly string[], onHint: 
   };
 }
 
-/** The watch, when there is one; null: it was not wanted any more. Never rejects. */
+/** Retries until the watch is open. Returns null if `stopping` aborts first. Never rejects. */
 async function keepTrying(
   { store, clock, logger }: HintDeps,
   prefix: string,
@@ -49,10 +52,10 @@ async function keepTrying(
   for (let failed = false; !stopping.aborted; failed = true) {
     try {
       const watch = await store.watch(prefix, hint);
-      if (failed) hint(); // What happened while there was none is not known.
+      if (failed) hint(); // Changes before the watch opened were missed.
       return watch;
     } catch (thrown) {
-      if (!failed) logger.warn({ err: asClusterError(thrown).toJSON(), prefix }, 'no watch yet: it is asked for again');
+      if (!failed) logger.warn({ err: asClusterError(thrown).toJSON(), prefix }, 'cannot watch the store, retrying');
       await clock.sleep(retryMs, stopping);
     }
   }

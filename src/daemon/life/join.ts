@@ -7,12 +7,15 @@ import { registerMember } from '../../members/registration.ts';
 import type { NodeConfig } from '../config.ts';
 import type { NodeParts } from './parts.ts';
 
-/** Between two attempts at a step of the start, ms. */
+/** Pause between attempts at a startup step, in ms. */
 const retryMs = 250;
 
 const peerOf = ({ etcd }: NodeConfig): string => (etcd === undefined || 'endpoints' in etcd ? '' : etcd.peer);
 
-/** Starts the member, or says why it may not start; a node never becomes a cluster of its own. False: it waits. */
+/**
+ * Starts the etcd member, or reports why it must not start and returns false. A node never creates a cluster on its
+ * own.
+ */
 export async function startMember(parts: NodeParts, signal: AbortSignal): Promise<boolean> {
   const { config, member, boot, state, logger } = parts;
   const { nodeId } = config;
@@ -21,14 +24,14 @@ export async function startMember(parts: NodeParts, signal: AbortSignal): Promis
     await parts.etcdUsable();
     const planned = prepareEtcdStart(boot, nodeId, peerOf(config));
     if (planned.kind !== 'wait') {
-      state.notReady = 'its etcd does not serve yet';
+      state.notReady = 'its etcd is not serving yet';
       await member.start();
     }
     return planned;
   });
   if (start === null) return false;
   if (start.kind === 'wait') {
-    // For good: data that somebody is putting back must not be started on before all of it is there.
+    // No retry: etcd must not start on data that an operator is still restoring.
     state.notReady = `${start.reason}; ${start.next}`;
     logger.error({ reason: start.reason, next: start.next }, 'the Raft member is not started');
     return false;
@@ -37,12 +40,14 @@ export async function startMember(parts: NodeParts, signal: AbortSignal): Promis
     if (!signal.aborted) throw thrown;
   });
   if (signal.aborted) return false;
-  await untilItWorks(parts, signal, 'cannot note that the member serves', async () => confirmMember(boot, nodeId));
+  await untilItWorks(parts, signal, 'cannot record that the etcd member is serving', async () =>
+    confirmMember(boot, nodeId),
+  );
   state.memberId = await parts.ownMemberId().catch(() => null);
   return true;
 }
 
-/** Joins the cluster; as long as it cannot be reached, waits and says so. */
+/** Joins the cluster. While it is unreachable, waits and reports the reason. */
 export async function joinCluster(parts: NodeParts, signal: AbortSignal): Promise<void> {
   const clusterId = await untilItWorks(parts, signal, 'waiting for the cluster', async () => {
     const id = await checkClusterId(parts.store, parts.clock, parts.boot);
@@ -61,8 +66,8 @@ async function registerSelf({ config, boot, store, version, release }: NodeParts
 }
 
 /**
- * Tries `work` until it works: a start that fails once must not end the process, which on trial would cost a good build
- * one of its starts. Meanwhile the node's health says why, and the log, once for each reason. null: `signal` aborted first.
+ * Retries `work` until it succeeds, because exiting would cost a good release one of its starts on trial. The node's
+ * health shows the reason meanwhile, and each reason is logged once. Returns null if `signal` aborts first.
  */
 async function untilItWorks<T>(
   { state, logger, clock }: NodeParts,

@@ -1,17 +1,17 @@
 /**
- * Keeps the node's releases in order: at its start, when an update has ended, and at times while it lives. What an update
- * in course still fills is kept, and so is all of it while nobody can say whether one runs.
+ * Cleans up releases/ at startup, after each update, and periodically. It keeps the partial release of a running
+ * update, and all partial releases while it is unknown whether an update is running.
  */
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { type PurgeOptions, purgeStale, separateWithinRoom } from '../../release/tidy.ts';
 
-/** Between two looks, ms. */
+/** Interval between cleanups, in ms. */
 const lookEveryMs = 600_000;
-/** From a hint to the question what became of the update, ms: one step makes many hints, and one question answers them. */
+/** Delay from a hint to reading the update, in ms, so that one read covers the many hints of a step. */
 const settleMs = 2_000;
-/** With no update, a partial that was tried less than so long ago may be that of a push, which comes in several calls, ms. */
+/** A partial release younger than this many ms may belong to a push, which takes several calls and needs no update. */
 const pushMs = 60_000;
 
 export interface TidyParts {
@@ -19,29 +19,29 @@ export interface TidyParts {
   clock: Clock;
   logger: Logger;
   reserveBytes: number | undefined;
-  /** The update that runs, null for none. Rejects when that cannot be told. */
+  /** Returns the running update, or null. Rejects if that is unknown. */
   update(): Promise<RunningUpdate | null>;
 }
 
 export interface RunningUpdate {
   id: string;
-  /** buildHash that it brings. */
+  /** The buildHash of its release. */
   target: string;
 }
 
 export interface Tidy {
-  /** Removes what was left half done; before the store starts, for it may need that very room. Never rejects. */
+  /** Removes incomplete releases. Call it before etcd starts, which may need the disk space. Never rejects. */
   purge(): Promise<void>;
   /** Something about the update may have changed. */
   hint(): void;
-  /** Goes on until `signal` aborts. Never rejects. */
+  /** Runs until `signal` aborts. Never rejects. */
   run(signal: AbortSignal): Promise<void>;
 }
 
 export function createTidy(parts: TidyParts): Tidy {
   const { base, clock, logger, reserveBytes } = parts;
   const beganMs = clock.nowMs();
-  /** The update that was seen last; undefined: nobody could say yet. */
+  /** The last update seen; undefined while that is unknown. */
   let seen: RunningUpdate | null | undefined;
   let hinted = false;
   let wake = new AbortController();
@@ -50,21 +50,20 @@ export function createTidy(parts: TidyParts): Tidy {
   const purge = (options: PurgeOptions = {}): Promise<void> =>
     told(parts, async () => {
       const removed = await purgeStale(base, { reserveBytes, ...options });
-      if (removed.length > 0) logger.info({ removed }, 'removed what was left half done in releases/');
+      if (removed.length > 0) logger.info({ removed }, 'removed incomplete entries from releases/');
     });
 
   const separate = (signal: AbortSignal): Promise<void> =>
     told(parts, async () => {
       const { separated, left } = await separateWithinRoom(base, { reserveBytes, signal });
-      if (separated > 0) logger.info({ files: separated }, 'releases of an older build shared files: separated');
+      if (separated > 0) logger.info({ files: separated }, 'separated hard-linked files of older releases');
       if (left.files > 0) {
-        const next =
-          'make room on the disk: until then what a build writes into its own files can reach another release';
-        logger.warn({ ...left, next }, 'releases share files, and there is no room to separate them');
+        const next = 'free disk space: until then, a release that writes to its own files can damage another release';
+        logger.warn({ ...left, next }, 'releases share files, and there is not enough disk space to separate them');
       }
     });
 
-  /** Where no update runs any more nobody goes on with what it left, nor, after a start, with what was left before. */
+  /** Removes partial releases that will not be resumed: those of a finished update, and those from before the start. */
   const follow = async (): Promise<void> => {
     const now = await parts.update();
     const before = seen;
@@ -73,7 +72,7 @@ export function createTidy(parts: TidyParts): Tidy {
     if (now === null) {
       const sinceStartMs = before === undefined ? clock.nowMs() - beganMs : pushMs;
       await purge({ keepYoungerMs: Math.min(pushMs, sinceStartMs), unwanted: ended });
-      if (before !== null) dueMs = Math.min(dueMs, clock.nowMs() + pushMs); // For what was too young just now.
+      if (before !== null) dueMs = Math.min(dueMs, clock.nowMs() + pushMs); // Revisit the entries that were too recent.
     } else if (ended !== undefined) {
       await purge({ unwanted: ended });
     }
@@ -98,7 +97,10 @@ export function createTidy(parts: TidyParts): Tidy {
         if (hinted) {
           hinted = false;
           await follow().catch((thrown: unknown) => {
-            logger.debug({ error: asClusterError(thrown).message }, 'whether an update runs: asked again');
+            logger.debug(
+              { error: asClusterError(thrown).message },
+              'cannot tell whether an update is running, retrying',
+            );
             hinted = true;
           });
         }
@@ -111,9 +113,9 @@ export function createTidy(parts: TidyParts): Tidy {
   };
 }
 
-/** A disk that refuses must not end a node that serves: it is told, and tried again. */
+/** A disk error must not stop a serving node. It is logged, and the cleanup runs again later. */
 async function told(parts: TidyParts, work: () => Promise<void>): Promise<void> {
   await work().catch((thrown: unknown) => {
-    parts.logger.warn({ err: asClusterError(thrown).toJSON() }, 'cannot keep releases/ in order');
+    parts.logger.warn({ err: asClusterError(thrown).toJSON() }, 'cannot clean up releases/');
   });
 }

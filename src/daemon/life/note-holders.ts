@@ -1,4 +1,4 @@
-/** Keeps on the disk who ran what, for a guard that has to say from where a release is to be copied (trial/holders-file.ts). */
+/** Saves what this node knows about other nodes, for the guard and the next start, which cannot ask the cluster. */
 
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError } from '../../errors.ts';
@@ -14,23 +14,26 @@ export interface HolderParts {
   logger: Logger;
 }
 
-/** Call it whenever it may have changed. Never throws. */
+/**
+ * Saves which nodes run which release, so that the guard can name one to copy from (trial/holders-file.ts). Never
+ * throws.
+ */
 export function noteHolders({ base, nodeId, logger }: HolderParts, holders: readonly Holder[]): void {
   const others = othersOf(holders, nodeId);
-  // Alone, or cut off: what was known is worth more than nothing.
+  // A node that is alone or partitioned keeps its last list.
   if (others.length === 0) return;
   try {
     keepHolders(base, others);
   } catch (thrown) {
-    logger.debug({ error: asClusterError(thrown, 'disk').message }, 'who ran what is not kept');
+    logger.debug({ error: asClusterError(thrown, 'disk').message }, 'cannot save which nodes run which release');
   }
 }
 
-/** And who the other voters are, for the next start (members/fellows.ts). Never throws. */
+/** Saves the other voters for the next start (members/fellows.ts). Never throws. */
 export function noteFellows({ base, nodeId, logger }: HolderParts, nodes: readonly NodeInfo[]): void {
   try {
     keepFellows(nodePaths(base).data, nodes, nodeId);
   } catch (thrown) {
-    logger.debug({ error: asClusterError(thrown, 'disk').message }, 'who the other voters are is not kept');
+    logger.debug({ error: asClusterError(thrown, 'disk').message }, 'cannot save the list of other voters');
   }
 }

@@ -1,4 +1,4 @@
-/** What the life of a node is made of; compose/node.ts puts a voter's together, compose/worker.ts a worker's. */
+/** The parts that a node's lifecycle runs. compose/voter.ts and compose/worker.ts assemble them. */
 
 import type { Backups } from '../../cluster/aftercare/backups.ts';
 import type { Journal } from '../../cluster/journal/journal.ts';
@@ -26,18 +26,18 @@ import type { SelfFacts } from '../self-health.ts';
 import type { WorkerNews } from '../worker-news.ts';
 import type { RunningUpdate } from './keep-tidy.ts';
 
-/** What the parts of a node tell each other about where it is in its life. */
+/** The lifecycle state that the parts of a node share. */
 export interface NodeState {
-  /** Why the node does not take part yet; '' when it does. */
+  /** Why the node is not ready, or '' if it is. */
   notReady: string;
   stopping: boolean;
   /** Hex id of its Raft member, once known. */
   memberId: string | null;
-  /** How far this node is with new CAs; '' when there are none. */
+  /** This node's progress in a CA rotation, or '' if there is none. */
   cas: string;
 }
 
-/** Of every node. */
+/** The parts of every node. */
 export interface LifeParts {
   config: NodeConfig;
   release: ReleaseRef;
@@ -49,47 +49,47 @@ export interface LifeParts {
   notifier: Notifier;
   tasks: TaskRegistry;
   hooks: Hooks;
-  look: LookWatch;
+  verifier: LookWatch;
   /** Aborts when the node begins to stop. */
   ending: AbortController;
   facts(): SelfFacts;
   isHealthy(): boolean;
   listen(): Promise<GrpcServer>;
-  /** Its own, which end; renewed in time until the signal aborts. */
+  /** Renews the node's certificates until the signal aborts. */
   certificates: Pick<Renewal, 'run'>;
-  /** What the node puts right about itself while it takes part, until the signal aborts. Never rejects. */
+  /** Runs the node's own maintenance until the signal aborts. Never rejects. */
   upkeep(signal: AbortSignal): Promise<void>;
-  /** Connections to others, last of all. */
+  /** Closes outgoing connections, as the last step. */
   disconnect(): Promise<void>;
 }
 
-/** What a node is in its cluster: life/voter.ts and life/worker.ts. */
+/** The steps that differ by role: life/voter.ts and life/worker.ts. */
 export interface Place {
-  /** Has that update ended? Throws ClusterError when that cannot be known now. */
+  /** True if that update has ended. Throws ClusterError if that is unknown. */
   updateEnded(updateId: string): Promise<boolean>;
-  /** The update that runs; null: none. Throws ClusterError when that cannot be known now. */
+  /** Returns the running update, or null. Throws ClusterError if that is unknown. */
   runningUpdate(): Promise<RunningUpdate | null>;
-  /** A damaged node leads nothing. */
+  /** Gives up the leadership, which a damaged node must not hold. */
   stepDown(): Promise<void>;
   /**
-   * Takes part, when it can; returns when all of it runs, when it waits for good, or when `signal` aborted. `onUpdate` is
-   * called when the running update can be asked for, and whenever it may have changed.
+   * Starts the role. Returns when it runs, when it is permanently blocked, or when `signal` aborts. Calls `onUpdate`
+   * once the running update can be read, and whenever it may have changed.
    */
   take(signal: AbortSignal, onUpdate: () => void): Promise<void>;
-  /** What others rely on goes to another node. Each of these is bounded in time, and none rejects. */
+  /** Hands this node's duties over. This step and the next two have deadlines and never reject. */
   handOver(): Promise<void>;
-  /** The last sign of life. */
+  /** Stops the heartbeats. */
   leave(): Promise<void>;
-  /** After the server. */
+  /** Runs after the server has stopped. */
   close(): Promise<void>;
 }
 
-/** Of a voter. */
+/** The parts of a voter. */
 export interface NodeParts extends LifeParts {
   version: VersionInfo;
   boot: BootstrapPaths;
   store: Store;
-  /** null: the node runs no member. */
+  /** Null if the node runs no etcd member. */
   member: EtcdMember | null;
   heartbeat: Heartbeat;
   membership: LiveMembership;
@@ -98,21 +98,23 @@ export interface NodeParts extends LifeParts {
   journal: Journal;
   updater: RollingUpdater;
   backups: Pick<Backups, 'run'>;
-  /** Tells people who are not looking, as long as this node leads; until the signal aborts. Never rejects. */
-  notices(signal: AbortSignal): Promise<void>;
-  /** The workers that it hears, and what they are told. */
+  /** Sends notifications while this node is the leader, until the signal aborts. Never rejects. */
+  notifications(signal: AbortSignal): Promise<void>;
+  /** The workers that report to this voter, and the cluster state that it sends them. */
   attached: Attached;
   workerNews: WorkerNews;
-  /** As long as this node leads, has damaged releases staged again, wherever they are. */
-  mend(signal: AbortSignal): Promise<void>;
-  /** Takes the leadership from a build that cannot lead this cluster any more; until `signal` aborts. Never rejects. */
+  /** Repairs damaged releases on all nodes while this node is the leader. */
+  repairReleases(signal: AbortSignal): Promise<void>;
+  /** Takes over from a leader whose release is too old for this cluster. Runs until `signal` aborts. Never rejects. */
   supersede(signal: AbortSignal): Promise<void>;
   /** Throws ClusterError 'operator-needed' as long as the host has no etcd that the member can run. */
   etcdUsable(): Promise<void>;
   ownMemberId(): Promise<string | null>;
-  /** Was the cluster not founded anew without this node? Asked of the other voters, and again until `signal` aborts. Never rejects. */
-  mayGoOn(signal: AbortSignal): Promise<boolean>;
-  /** Lets nodes in that have a token, and gives new voters their vote; until `signal` aborts. Never rejects. */
+  /**
+   * False if the cluster was recovered without this node. Polls the other voters until `signal` aborts. Never rejects.
+   */
+  mayParticipate(signal: AbortSignal): Promise<boolean>;
+  /** Admits nodes with a token and promotes learners, until `signal` aborts. Never rejects. */
   admission(signal: AbortSignal): Promise<void>;
 }
 

@@ -9,12 +9,12 @@ import { joinCluster, startMember } from './join.ts';
 import { noteFellows, noteHolders } from './note-holders.ts';
 import type { NodeParts, Place } from './parts.ts';
 
-/** Moving the Raft leader away, ms. */
+/** Deadline for moving the Raft leader away, in ms. */
 const moveAwayMs = 3_000;
-/** For the workers to be heard by other voters, ms. */
+/** Time for the workers to switch to other voters, in ms. */
 const sendAwayMs = 1_500;
 
-/** What was begun, and has an end. */
+/** The running jobs that the shutdown must stop. */
 interface Part {
   hints: Hints;
   stopKeeper(): Promise<void>;
@@ -33,10 +33,10 @@ export function placeOfVoter(parts: NodeParts): Place {
     },
     stepDown: leadership.stepDown,
     async take(signal, onUpdate) {
-      void parts.mend(signal);
-      // Beside the start of the member, which without the others waits for ever.
-      const mayGoOn = parts.mayGoOn(signal);
-      if (!(await startMember(parts, signal)) || !(await mayGoOn) || signal.aborted) return;
+      void parts.repairReleases(signal);
+      // This runs concurrently, because the member waits forever without the other voters.
+      const mayParticipate = parts.mayParticipate(signal);
+      if (!(await startMember(parts, signal)) || !(await mayParticipate) || signal.aborted) return;
       await joinCluster(parts, signal);
       if (!signal.aborted) part = takePart(parts, onUpdate);
     },
@@ -44,7 +44,7 @@ export function placeOfVoter(parts: NodeParts): Place {
       if (member !== null) await within(clock, moveAwayMs, moveRaftLeaderAway(parts));
       await within(clock, farewellMs, Promise.all([part?.stopKeeper(), part?.leading]));
       await within(clock, farewellMs, leadership.resign());
-      // Before the lease goes, and their records with it: they are with other voters then, and never offline.
+      // Move the workers before their records expire with this lease, so that they never appear offline.
       await within(clock, sendAwayMs, parts.attached.sendAway(sendAwayMs));
     },
     async leave() {
@@ -69,7 +69,7 @@ function takePart(parts: NodeParts, onUpdate: () => void): Part {
   membership.start();
   leadership.start();
   parts.state.notReady = '';
-  // An operator's wish, and every heartbeat, is looked at when it comes: polling is for what nobody announces.
+  // React to operator requests and heartbeats at once. Polling covers the changes that no watch reports.
   const hints = followKeys(parts, [keys.update, keys.nodes], (prefix) => {
     if (prefix !== keys.update) return updater.hear();
     updater.wake();
@@ -87,7 +87,7 @@ function takePart(parts: NodeParts, onUpdate: () => void): Part {
   });
   for (const each of [
     parts.backups.run,
-    parts.notices,
+    parts.notifications,
     parts.upkeep,
     parts.supersede,
     parts.admission,
@@ -98,7 +98,7 @@ function takePart(parts: NodeParts, onUpdate: () => void): Part {
   return { hints, stopKeeper, leading: updater.lead(ending.signal) };
 }
 
-/** A Raft leader that stops without notice costs the writers seconds; a move costs them milliseconds. */
+/** Stopping the Raft leader blocks writes for seconds; moving it blocks them for milliseconds. */
 async function moveRaftLeaderAway({ raft, config, logger }: NodeParts): Promise<void> {
   const { nodeId } = config;
   const peers = await raft.getPeers();

@@ -5,7 +5,7 @@ import { readTrial, writeHealthyMarker } from '../../trial/trial-view.ts';
 import { unhealthyReasons } from '../self-health.ts';
 import type { LifeParts } from './parts.ts';
 
-/** Between two looks, ms. */
+/** Interval between checks of the node's own health, in ms. */
 const selfCheckMs = 250;
 
 interface Seen {
@@ -13,7 +13,7 @@ interface Seen {
   trial: string | null;
 }
 
-/** Looks until `signal` aborts. */
+/** Reports health changes to the cluster, and writes the healthy marker for the guard, until `signal` aborts. */
 export async function watchSelf(parts: LifeParts, server: GrpcServer, signal: AbortSignal): Promise<void> {
   const { logger, clock } = parts;
   const seen: Seen = { healthy: null, trial: null };
@@ -23,9 +23,9 @@ export async function watchSelf(parts: LifeParts, server: GrpcServer, signal: Ab
       lookAtSelf(parts, server, seen);
       told = '';
     } catch (thrown) {
-      // A disk that refuses must not end a node that serves: what could not be written is tried again.
+      // A disk error must not stop a serving node. The next check retries the write.
       const { message } = asClusterError(thrown);
-      if (message !== told) logger.warn({ error: message }, 'cannot keep what this node knows of itself');
+      if (message !== told) logger.warn({ error: message }, "cannot record this node's health");
       told = message;
     }
     await clock.sleep(selfCheckMs, signal);
@@ -48,7 +48,7 @@ function lookAtSelf(parts: LifeParts, server: GrpcServer, seen: Seen): void {
     } else if (seen.healthy !== null) logger.warn({ reasons }, 'unhealthy');
     seen.healthy = healthy;
   }
-  // The others read it from the record, and ask nobody for it.
+  // Other nodes read the health only from the record.
   if (isNews && heartbeat.written().seq > 0) void heartbeat.touch();
   seen.trial = trial;
 }

@@ -1,4 +1,4 @@
-/** A worker in its cluster: a voter hears it, and tells it what it needs to know. It leads nothing and has no hand in the store. */
+/** The lifecycle of a worker. It reports to a voter and gets the cluster state from it. It never leads. */
 
 import { ClusterError } from '../../errors.ts';
 import type { Beats } from '../../members/beats.ts';
@@ -21,7 +21,7 @@ export function placeOfWorker(parts: WorkerParts): Place {
     async runningUpdate() {
       const update = link.news()?.update;
       if (update !== undefined) return update;
-      throw new ClusterError('unavailable', 'no voter has said yet whether an update runs');
+      throw new ClusterError('unavailable', 'no voter has reported yet whether an update is running');
     },
     stepDown: async () => undefined,
     async take(signal, onUpdate) {

@@ -1,0 +1,48 @@
+/** Assembles a voter's part in membership changes: it admits hosts, promotes learners and completes interrupted changes. */
+
+import { watchLearners } from '../../cluster/aftercare/learners.ts';
+import { finishVoterChanges } from '../../cluster/voters/finish.ts';
+import type { JoinRequest } from '../../members/join-documents.ts';
+import { trustedKeys } from '../../release/signed/admit.ts';
+import { admit } from '../admission/admit.ts';
+import { keepAdmission } from '../admission/listener.ts';
+import { certificateLifeMs } from '../config.ts';
+import { followOthers } from '../etcd/others.ts';
+import type { VoterCore } from './cluster.ts';
+import type { StoreContext } from './context.ts';
+
+/** Runs until `signal` aborts. Never rejects. */
+export async function runAdmission(
+  context: StoreContext,
+  { stores, presence, raft }: VoterCore,
+  signal: AbortSignal,
+): Promise<void> {
+  const { config, managed, clock, logger, tls, audit } = context;
+  const { nodeId, base, join } = config;
+  const { data } = context.boot;
+  const { store, admin } = stores;
+  const { membership } = presence;
+  const deps = {
+    store,
+    admin,
+    membership,
+    data,
+    audit,
+    clock,
+    logger,
+    certificateLifeMs: certificateLifeMs(config),
+    needsApproval: config.approval === 'required',
+    trustedKeys: () => (config.releases.require === 'signed' ? trustedKeys(base) : null),
+  };
+  const admitHost = (request: JoinRequest, peer: string): ReturnType<typeof admit> => admit(deps, request, peer);
+  const listening =
+    join === undefined
+      ? []
+      : [keepAdmission({ listen: join, tls, data, store, audit, clock, logger, admit: admitHost }, signal)];
+  await Promise.all([
+    watchLearners({ admin, raft, membership, store, clock, logger }, signal),
+    finishVoterChanges({ admin, raft, store, clock, logger }, signal),
+    ...(managed === null ? [] : [followOthers({ admin, nodeId, data, clock, logger }, signal)]),
+    ...listening,
+  ]);
+}

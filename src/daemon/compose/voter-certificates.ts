@@ -1,0 +1,67 @@
+/** Assembles a voter's certificate maintenance: renewal, revocation and CA rotation. */
+
+import { newCas } from '../../cluster/by-hand.ts';
+import { holdForNewStart, stayAfterAll } from '../../cluster/new-start.ts';
+import type { Revocation } from '../../members/revocations.ts';
+import { noteOwnSerials, writeEtcdRevoked } from '../certificates/etcd-revoked.ts';
+import { followAuthorities } from '../certificates/follow-authorities.ts';
+import { createRenewal, issueAsMember, issueOwn, type Renewal } from '../certificates/renew.ts';
+import { followRevoked } from '../certificates/revoke.ts';
+import type { WorkerNews } from '../worker-news.ts';
+import type { VoterCore } from './cluster.ts';
+import type { StoreContext } from './context.ts';
+import { tellCas } from './self.ts';
+
+export interface VoterCertificates {
+  renewal: Renewal;
+  /** Applies revocations and CA rotations from the store until `signal` aborts. Never rejects. */
+  follow(signal: AbortSignal): Promise<void>;
+}
+
+/** @param restart shuts the daemon down cleanly, so that its service manager restarts it */
+export function composeVoterCertificates(
+  context: StoreContext,
+  { stores, presence, raft }: VoterCore,
+  workerNews: WorkerNews,
+  restart: () => void,
+): VoterCertificates {
+  const { config, managed, clock, logger, revoked } = context;
+  const { nodeId } = config;
+  const { data } = context.boot;
+  const { store } = stores;
+  const { membership } = presence;
+  const renewal = createRenewal({ ...context, issue: issueAsMember(store, nodeId, issueOwn(config, data)) });
+  const learn = (list: Revocation[]): void => {
+    revoked.learn(list);
+    workerNews.revoked(list);
+  };
+  const keepList = (): Promise<void> => writeEtcdRevoked(data, revoked.list(), logger);
+  revoked.onChange(() => void keepList());
+  const authorities = {
+    ...context,
+    data,
+    store,
+    hasMember: managed !== null,
+    renew: renewal.renew,
+    reportProgress: tellCas(context, presence.heartbeat),
+    forwardToWorkers: workerNews.cas,
+    restart: async () => {
+      await holdForNewStart({ store, raft, clock, membership }, nodeId, newCas, {
+        acceptGap: true,
+      });
+      logger.info({}, 'restarting so that etcd loads the changed CAs');
+      restart();
+    },
+    cancelRestart: () => stayAfterAll(store, nodeId, newCas),
+  };
+  return {
+    renewal,
+    follow: async (signal) => {
+      await Promise.all([
+        followRevoked({ store, clock, logger, learn }, signal),
+        ...(managed === null ? [] : [noteOwnSerials({ config, store, clock, logger, keepList }, signal)]),
+        followAuthorities(authorities, signal),
+      ]);
+    },
+  };
+}

@@ -1,0 +1,133 @@
+/**
+ * Assembles a voter from these parts:
+ *
+ * - stores.ts: connections to etcd
+ * - cluster.ts: leadership, journal, updater and the Control API
+ * - voter-services.ts: everything that the voter serves
+ * - voter-certificates.ts: renewal, revocation and CA rotation
+ * - voter-admission.ts: new nodes and changes of the Raft group
+ * - fellows.ts: detects a recovery that excluded this voter
+ */
+
+import { watchDamaged } from '../../cluster/aftercare/damaged.ts';
+import { supersedeOlderLeader } from '../../cluster/leadership/supersede.ts';
+import { ownAnswers } from '../../cluster/own-answers.ts';
+import { ownUpkeep } from '../../cluster/own-upkeep.ts';
+import { GrpcClientPool } from '../../grpc/client-pool.ts';
+import { createAttached } from '../../members/attached.ts';
+import { isNamed, knownClusterId } from '../../members/bootstrap-files.ts';
+import { readStoodDown } from '../../members/founding.ts';
+import { keepAuditHead } from '../audit-head.ts';
+import type { NodeLife } from '../life/parts.ts';
+import { createNodeLife } from '../node-life.ts';
+import { stoodDownControl } from '../worker-control.ts';
+import { createWorkerNews } from '../worker-news.ts';
+import { createWriteProbe } from '../write-probe.ts';
+import { composeCluster, type VoterCore } from './cluster.ts';
+import type { StoreContext } from './context.ts';
+import { composeFellows } from './fellows.ts';
+import { composeMember } from './member.ts';
+import { composeNotices } from './notices.ts';
+import type { OwnWork } from './own-work.ts';
+import { composePresence } from './presence.ts';
+import { composeStores } from './stores.ts';
+import { runAdmission } from './voter-admission.ts';
+import { composeVoterCertificates } from './voter-certificates.ts';
+import { composeVoterServices } from './voter-services.ts';
+
+/** What a voter needs from its process and host. */
+export interface VoterHost {
+  /** Throws ClusterError 'operator-needed' while the host has no usable etcd. */
+  etcdUsable(): Promise<void>;
+  /** Shuts the daemon down cleanly, so that its service manager restarts it. */
+  restart(): void;
+}
+
+/** Starts nothing and opens no connection. */
+export function composeVoter(context: StoreContext, work: OwnWork, { etcdUsable, restart }: VoterHost): NodeLife {
+  const { config, clock, logger, tls, release, audit } = context;
+  const { nodeId, base, own, heartbeatMs } = config;
+  const { tasks, verifier } = work;
+  const stores = composeStores(context);
+  const { store, admin } = stores;
+  const member = composeMember(context);
+  const presence = composePresence(context, { stores, member, verifier, draining: tasks.draining });
+  const clientPool = new GrpcClientPool({ tls });
+  const { control: ownControl, ...cluster } = composeCluster(context, { stores, presence, clientPool });
+  const stoodDown = readStoodDown(context.boot.data);
+  const control = stoodDown === null ? ownControl : stoodDownControl(nodeId, stoodDown);
+  const { raft, journal } = cluster;
+  const core: VoterCore = { ...cluster, control, stores, presence, clientPool };
+  const { workerNews, attached } = composeAttachedWorkers(context, core);
+  const certificates = composeVoterCertificates(context, core, workerNews, restart);
+  const { everyMs } = config.probe;
+  const running = async (): Promise<string | null> => (await journal.current())?.id ?? null;
+  const probe = everyMs === 0 ? null : createWriteProbe({ store, clock, nodeId, everyMs, running });
+  const services = composeVoterServices(context, core, { work, attached, probe, renew: certificates.renewal.renew });
+  return createNodeLife({
+    ...context,
+    ...presence,
+    ...cluster,
+    ...work,
+    workerNews,
+    attached,
+    store,
+    member,
+    certificates: certificates.renewal,
+    etcdUsable,
+    // A voter that knows it is excluded need not ask again.
+    mayParticipate: stoodDown === null ? composeFellows(context, { presence, clientPool, restart }) : async () => false,
+    repairReleases: (signal) =>
+      watchDamaged({ ...presence, ...cluster, clientPool, clock, logger, heartbeatMs }, signal),
+    notifications: composeNotices(context, {
+      ...{ store, journal, control, leads: raft.isLeader },
+      clusterId: knownClusterId(context.boot) ?? '',
+    }),
+    supersede: (signal) => {
+      const { max: protocol } = context.version.protocol;
+      const deps = { ...presence, ...cluster, store, clock, logger, nodeId, heartbeatMs, protocol };
+      return supersedeOlderLeader(deps, signal);
+    },
+    admission: (signal) => runAdmission(context, core, signal),
+    ownMemberId: async () => (await admin.members()).find((one) => one.name === nodeId)?.memberId ?? null,
+    listen: services.listen,
+    upkeep: async (signal) => {
+      const mine = { base, own, nodeId, release: release.buildHash, healthy: presence.isHealthy };
+      const questions = ownAnswers({ store, raft, clock, journal }, nodeId);
+      await Promise.all([
+        ownUpkeep({ ...mine, store, clock, logger, heartbeatMs }, signal),
+        probe?.run(signal),
+        certificates.follow(signal),
+        keepAuditHead({ audit, questions, clock, logger, everyMs: heartbeatMs }, signal),
+      ]);
+    },
+    disconnect: async () => {
+      await audit.close();
+      await services.close();
+      clientPool.closeAll();
+      await stores.close();
+    },
+  });
+}
+
+/** The workers that report to this voter, and the cluster state that it sends them. */
+function composeAttachedWorkers(context: StoreContext, { stores, presence }: VoterCore) {
+  const { store } = stores;
+  const { heartbeat, membership } = presence;
+  const { config, boot, clock, logger } = context;
+  const { nodeId, heartbeatMs } = config;
+  const workerNews = createWorkerNews({ store, membership, clock, logger, heartbeatMs });
+  const attached = createAttached({
+    nodeId,
+    store,
+    clock,
+    logger,
+    lease: heartbeat.lease,
+    onLease: heartbeat.onLease,
+    membership,
+    isNamed: (worker) => isNamed(boot, worker),
+    protocol: workerNews.protocol,
+    news: workerNews.news,
+  });
+  return { workerNews, attached };
+}
