@@ -1,4 +1,4 @@
-/** One step of an update: its intent is recorded, it is done, and what came of it is recorded (P5). */
+/** Runs one step of an update: records the intent, executes it and records the outcome (P5). */
 import type { Logger } from '../ports/logger.ts';
 import { type ExecuteDeps, execute } from './execute.ts';
 import type { Journal } from './journal/journal.ts';
@@ -9,19 +9,22 @@ import { recordIntent, recordOutcome } from './update/record-step.ts';
 import type { Step } from './update/step.ts';
 import { noteStep } from './update/waits.ts';
 
-/** Before a question that nobody answered, or a step that was a fault of ours, is looked at again, ms. */
+/** Delay before a retry after a missing response or an internal error, ms. */
 export const backOffMs = 300;
 
 export interface ActDeps extends ExecuteDeps {
   journal: Journal;
   logger: Logger;
-  /** When each await began, and each step was first and last done (update/waits.ts). */
+  /** When each wait began, and when each step ran first and last (update/waits.ts). */
   since: Map<string, number>;
-  /** Until then, or until somebody wakes the loop. */
+  /** Sleeps for `ms`, or until the loop is woken. */
   sleep(ms: number): Promise<void>;
 }
 
-/** The record after the step, under the epoch of the observation that it was planned from. */
+/**
+ * Records the step as the intent, executes it, and records its outcome (P5). All writes use the epoch of the
+ * observation that the step was planned from. Returns the record after the step.
+ */
 export async function act(
   deps: ActDeps,
   before: UpdateRecord,
@@ -41,14 +44,14 @@ export async function act(
   const after = await journal.change(id, epoch, (now) => recordOutcome(now, step, outcome, durations));
   if (outcome.kind === 'retry') {
     const about = { updateId: id, epoch, target: nodeId, step: step.kind, seen: outcome.seen };
-    logger.warn(about, 'no answer to a step: looking again');
+    logger.warn(about, 'step did not complete, retrying');
     await deps.sleep(backOffMs);
   }
   if (isEnded(after)) since.clear();
   return after;
 }
 
-/** How long the part took that ends with this step. */
+/** Returns the duration of the wait that ends with this step. */
 function partDurations(
   since: ReadonlyMap<string, number>,
   step: Step,

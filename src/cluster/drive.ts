@@ -1,7 +1,4 @@
-/**
- * The loop that every update goes through, whoever asked for it: observe, plan, record, act, until something has come
- * true. A fault of ours in it is looked at again, for it may have been a moment's; one that comes again ends the update.
- */
+/** The loop of every update: observe, plan, record, act. */
 import { asClusterError, type ClusterError, errorMeanings } from '../errors.ts';
 import type { LiveWait } from '../ports/agent.ts';
 import { type ActDeps, act, backOffMs } from './act.ts';
@@ -16,19 +13,22 @@ import type { Observation } from './update/observation.ts';
 import { awaited, plan } from './update/plan.ts';
 import { isEnded, type UpdateRecord } from './update/record.ts';
 import type { Step } from './update/step.ts';
-import { answerKeys, noteAwait, waitsAt } from './update/waits.ts';
+import { answerKeys, isSameWait, noteAwait, waitsAt } from './update/waits.ts';
 import { whomToAsk } from './update/whom-to-ask.ts';
 
 /** Polling starts fast and slows down while nothing changes, ms. */
 const pollFirstMs = 50;
 const pollMostMs = 500;
-/** Each node that is looked at makes the pause between two looks longer by this, ms: hundreds may be in flight (P12). */
+/** Each polled node lengthens the polling interval by this much, because hundreds may be in flight (P12), ms. */
 const pollPerNodeMs = 5;
-/** A heartbeat that is due is in the record so much later, ms. */
+/** Time for a heartbeat to reach the store, ms. */
 const signTakesMs = 50;
-/** What is seen of one wait may change with every look (a lag, an age): it is noted no more often than this, ms (P12). */
+/**
+ * Minimum interval between writes for the same wait, whose details (a lag, an age) may change with every poll (P12),
+ * ms.
+ */
 const noteEveryMs = 5_000;
-/** The same fault so many times is no passing one. */
+/** The update ends when the same internal error has occurred this many times. */
 const faultsMost = 3;
 
 export interface DriveDeps extends ObserverDeps, Omit<ActDeps, 'since' | 'sleep' | 'signal'> {}
@@ -37,15 +37,15 @@ export class Drive {
   private readonly deps: DriveDeps;
   private readonly observer: Observer;
   private readonly acting: ActDeps;
-  /** When each await began, and each step was first and last done, by this leader's monotonic clock. */
+  /** When each wait began, and when each step ran first and last, by this leader's monotonic clock. */
   private readonly since = new Map<string, number>();
-  /** Steps that go on beside the loop. */
+  /** Steps that run concurrently with the loop. */
   private lanes: Lanes = createLanes(() => this.wake());
-  /** The update, and our leadership, that these times and steps are about. */
+  /** The update and the epoch that the timers and the concurrent steps belong to. */
   private sinceOf = '';
-  /** When what is waited for was last noted, by the monotonic clock. */
+  /** When the current wait was last recorded, by the monotonic clock. */
   private notedMs = Number.NEGATIVE_INFINITY;
-  /** As seen at the last look; null: nothing is waited for. */
+  /** The wait as of the last poll, or null if there is none. */
   private waits: LiveWait | null = null;
   private wakeUp = new AbortController();
   private busy: Promise<unknown> = Promise.resolve();
@@ -57,10 +57,11 @@ export class Drive {
   }
 
   /**
-   * Goes on with the running update until `done`, its end, or the end of our leadership; null: there is none. One after
-   * the other: two loops of one leader would act at once, and no epoch tells them apart (P6).
-   * What does not answer for a moment, as the store when its leader moves, is waited for.
-   * @throws ClusterError 'stale-epoch', 'operator-needed' (a record that this build cannot read), 'unavailable' at the start
+   * Drives the running update until `done` is true, the update ends, or this node loses the leadership. Returns null if
+   * no update is running. Transient errors, such as a leader change in the store, are retried.
+   * Calls run one after another, because the epoch cannot fence two loops of the same leader (P6).
+   * @throws ClusterError 'stale-epoch', 'operator-needed' (this build cannot read the record), 'unavailable' at the
+   * start
    */
   until(done: (record: UpdateRecord) => boolean): Promise<UpdateRecord | null> {
     const mine = this.busy.then(() => this.begin(done));
@@ -68,7 +69,7 @@ export class Drive {
     return mine;
   }
 
-  /** Everything that may influence a decision, as it is now. Without a record every node is asked. */
+  /** Observes the cluster. Without a record it polls every node. */
   async observe(record?: UpdateRecord, underWay: Step[] = []): Promise<Observation> {
     const waits = waitsAt(this.since, this.deps.clock.nowMs());
     if (record === undefined) return this.observer.observe(waits);
@@ -81,13 +82,13 @@ export class Drive {
     return this.waits;
   }
 
-  /** Something was asked for: look now. */
+  /** Makes the loop poll immediately. */
   wake(): void {
     this.wakeUp.abort();
     this.wakeUp = new AbortController();
   }
 
-  /** Until then, or until somebody wakes us. */
+  /** Sleeps for `ms`, or until `wake` is called. */
   sleep(ms: number): Promise<void> {
     return this.deps.clock.sleep(ms, this.wakeUp.signal);
   }
@@ -98,8 +99,8 @@ export class Drive {
     if (record === null) return null;
     const { epoch, leader } = await raft.leadership();
     if (leader !== this.deps.selfNodeId) return record;
-    refuseNewerRecord(record, this.deps.selfNodeId); // P11: before anything is decided by it
-    // Times from an earlier leadership of ours would end this update's waits before they began.
+    refuseNewerRecord(record, this.deps.selfNodeId); // P11: before any decision
+    // Timers from an earlier epoch or update would make new waits time out immediately.
     if (this.sinceOf !== `${record.id} ${epoch}`) this.startAnew();
     this.sinceOf = `${record.id} ${epoch}`;
     return this.persist(record, epoch, done);
@@ -111,7 +112,7 @@ export class Drive {
     this.lanes = createLanes(() => this.wake());
   }
 
-  /** What passes is waited for, as long as we lead; the same fault of ours again and again is the end. */
+  /** Retries transient errors while this node is the leader. A repeated internal error ends the update. */
   private async persist(
     record: UpdateRecord,
     epoch: number,
@@ -131,16 +132,16 @@ export class Drive {
         const about = { updateId: now.id, epoch, err: error.toJSON() };
         const meaning = errorMeanings[error.code];
         if (meaning === 'passing' || meaning === 'held-up') {
-          if (message !== told) logger.warn(about, 'the update waits: the store or a peer did not answer');
+          if (message !== told) logger.warn(about, 'update is waiting: the store or a peer did not respond');
           told = message;
           if (!raft.isLeader() || done(now)) return now;
         } else {
-          // A clear no is handled where it is asked for; one that comes up to here nobody has expected.
+          // Callers handle the refusals that they expect, so one that arrives here counts as an internal error.
           if (meaning !== 'fault' && meaning !== 'answer') throw error;
           const times = (faults.get(message) ?? 0) + 1;
           faults.set(message, times);
           if (times >= faultsMost) return this.endInFault(now, epoch, error);
-          logger.warn(about, 'a fault of ours: looking again');
+          logger.warn(about, 'internal error, retrying');
         }
         await this.sleep(backOffMs);
       }
@@ -156,8 +157,8 @@ export class Drive {
     let pollMs = pollFirstMs;
     while (!isEnded(record) && !done(record) && this.deps.raft.isLeader()) {
       this.lanes.rethrow();
-      // Read after them: what came of a step that has ended by now is in the record, and one that ends later counts as
-      // under way, for neither the record nor the look knows of its end.
+      // List the running steps before reading the record. A step that has finished is then in the record, and one that
+      // finishes later still counts as running, which matches the record and the observation.
       const underWay = this.lanes.steps();
       record = await this.reread(record);
       if (isEnded(record) || done(record)) break;
@@ -165,7 +166,7 @@ export class Drive {
       if (observation.epoch !== epoch) break;
       record = await this.seeRaftLeader(record, observation);
       const step = this.planBeside(record, observation);
-      // One that has ended since the look was waited for in vain, and its wake-up came before we slept.
+      // A step that finished after the observation has already sent its wake-up, so do not sleep.
       const running = this.lanes.steps();
       if (step.kind === 'await' && underWay.some((one) => !running.includes(one))) continue;
       this.waits = step.kind === 'await' ? { updateId: record.id, ...step.waiting } : null;
@@ -186,7 +187,7 @@ export class Drive {
     return record;
   }
 
-  /** Begins all that can go on beside the loop; returns the first step that cannot. */
+  /** Starts every step that can run concurrently, and returns the first one that cannot. */
   private planBeside(record: UpdateRecord, observation: Observation): Step {
     const { lanes, acting, deps } = this;
     for (;;) {
@@ -200,12 +201,12 @@ export class Drive {
     }
   }
 
-  /** Notes what is waited for, where an operator sees it; true when that is something new. */
+  /** Records the current wait for operators. Returns true if it wrote a change. */
   private async wait(record: UpdateRecord, step: Extract<Step, { kind: 'await' }>, epoch: number): Promise<boolean> {
     noteAwait(this.since, step.key, this.deps.clock.nowMs());
     const { waiting } = step;
     const old = record.waiting;
-    const same = old !== null && old.what === waiting.what;
+    const same = old !== null && isSameWait(old, waiting);
     const nowMs = this.deps.clock.nowMs();
     if (same && (old.seen === waiting.seen || nowMs - this.notedMs < noteEveryMs)) return false;
     this.notedMs = nowMs;
@@ -213,10 +214,10 @@ export class Drive {
     return true;
   }
 
-  /** A record that another leader left: from here on it is ours. */
+  /** Takes over the record from the previous leader. */
   private async adopt(record: UpdateRecord, epoch: number): Promise<UpdateRecord> {
     const { journal, selfNodeId, logger } = this.deps;
-    logger.info({ updateId: record.id, epoch, before: record.leader }, 'going on with the update of another leader');
+    logger.info({ updateId: record.id, epoch, before: record.leader }, 'continuing the update of the previous leader');
     return journal.change(record.id, epoch, (now) => noteLeader(now, selfNodeId, epoch));
   }
 
@@ -229,11 +230,11 @@ export class Drive {
     return (await this.deps.journal.current()) ?? (await this.deps.journal.get(record.id)) ?? record;
   }
 
-  /** With what an operator must do about it; nothing is retried for ever (P8). */
+  /** Ends the update with instructions for the operator, so that nothing is retried forever (P8). */
   private async endInFault(record: UpdateRecord, epoch: number, error: ClusterError): Promise<UpdateRecord> {
     const { journal, logger } = this.deps;
     const stack = (error.cause instanceof Error ? error.cause : error).stack ?? '';
-    logger.error({ updateId: record.id, epoch, err: error.toJSON(), stack }, 'a fault of ours ends the update');
+    logger.error({ updateId: record.id, epoch, err: error.toJSON(), stack }, 'internal error, ending the update');
     const evidence = stack.split('\n').slice(0, 6);
     const ended = await journal.change(record.id, epoch, (now) => endInFault(now, error.message, evidence));
     this.startAnew();
@@ -241,7 +242,7 @@ export class Drive {
   }
 }
 
-/** Until the next heartbeat of a node on trial should be there, ms: what is waited for may well come with it. */
+/** Returns the time until the next heartbeat of a node on trial is due, in ms. That heartbeat may end the wait. */
 function untilSignMs({ nodes, heartbeatMs }: Observation): number {
   const due = nodes
     .filter(({ health }) => health !== null && health.trial !== null)

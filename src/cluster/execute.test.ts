@@ -5,7 +5,7 @@ import { ClusterError } from '../errors.ts';
 import type { AgentClient } from '../ports/agent.ts';
 import { type ExecuteDeps, execute } from './execute.ts';
 
-it('a node that says no to its rehearsal is heard, also while another one does not answer', async () => {
+it('a refused rollback rehearsal is reported even while another node does not respond', async () => {
   const refusal = JSON.stringify({
     ok: false,
     error: { code: 'verify-failed', message: 'its known-good release rots' },
@@ -24,7 +24,7 @@ it('a node that says no to its rehearsal is heard, also while another one does n
   expect(outcome).toMatchObject({ kind: 'refused', failure: { nodeId: 'n3', kind: 'rehearsal' } });
 });
 
-it('hands the leadership over with the Raft leader, and without it where etcd runs apart', async () => {
+it('a hand-over also moves the Raft leader, unless etcd is external', async () => {
   const handOver = async (members: string[]): Promise<string[]> => {
     const done: string[] = [];
     const raft = {

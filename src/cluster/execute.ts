@@ -1,7 +1,4 @@
-/**
- * The table from kind of step to what is done for it. Exhaustive by type: a new kind without an executor does not
- * compile. Executors do, and say what they saw; they decide nothing and write no record.
- */
+/** One executor for each kind of step. Executors report what happened; they decide nothing and write no record. */
 import { ClusterError } from '../errors.ts';
 import type { ClientPool } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -10,19 +7,18 @@ import { runVerb } from './run-verb.ts';
 import { stageNode } from './stage-node.ts';
 import { asRetry, attempt, failureFrom, quietly } from './step-outcomes.ts';
 import type { UpdateRecord } from './update/record.ts';
-import type { StepOutcome } from './update/record-step.ts';
-import type { Step, StepKind } from './update/step.ts';
+import type { Step, StepKind, StepOutcome } from './update/step.ts';
 
-/** A verb that only writes a few small files and asks for a restart, ms. */
+/** Timeout of a node command that only writes a few small files and requests a restart, ms. */
 const verbTimeoutMs = 30_000;
-/** An activation may run the node's own hook first, ms. */
+/** Timeout of an activation, which may run the node's hook first, ms. */
 const activateTimeoutMs = 120_000;
 
 export interface ExecuteDeps {
   clientPool: ClientPool;
   raft: Raft;
   clock: Clock;
-  /** Aborts when nobody waits for the step any more. Default: never. */
+  /** Aborts when the result of the step is no longer needed. Default: never. */
   signal?: AbortSignal;
 }
 
@@ -49,7 +45,7 @@ const executors: { [K in StepKind]: Executor<K> } = {
       }),
     );
     const ms = deps.clock.nowMs() - startMs;
-    // A clear no of one node is not held back by the silence of another.
+    // A refusal from one node takes precedence over a missing response from another.
     const bad =
       answers.find((one) => one.outcome.kind === 'refused') ?? answers.find((one) => one.outcome.kind === 'retry');
     if (bad === undefined) return { kind: 'ok', ms };
@@ -86,7 +82,7 @@ const executors: { [K in StepKind]: Executor<K> } = {
       );
       return { kind: 'refused', ms: outcome.ms, failure };
     }
-    // The restart takes the connection with it: what comes next must dial anew. Without one the next try needs it.
+    // The restart breaks the connection, so the next call must reconnect. Without a restart, the retry reuses it.
     if (outcome.kind === 'ok') deps.clientPool.closeConnection(step.address);
     return outcome;
   },
@@ -98,7 +94,7 @@ const executors: { [K in StepKind]: Executor<K> } = {
       await attempt(deps, async () => {
         if (step.done === true) return;
         const argv = ['claudecluster', 'node', 'commit', '--update', record.id, '--epoch', String(record.epoch)];
-        // The process that was judged, and no later one (P4): the command may be long on its way.
+        // Commit only the process that passed the checks (P4). The command may be delayed until after a restart.
         const judged = record.tasks.findLast((one) => one.nodeId === step.nodeId)?.incarnationTrial ?? '';
         if (judged !== '') argv.push('--incarnation', judged);
         argv.push('--json');
@@ -113,7 +109,7 @@ const executors: { [K in StepKind]: Executor<K> } = {
       await runVerb(deps, step, argv, verbTimeoutMs);
     });
     deps.clientPool.closeConnection(step.address);
-    return asRetry(outcome); // If it cannot be asked, its guard does it (P3).
+    return asRetry(outcome); // If the node is unreachable, its guard rolls back (P3).
   },
 
   rolledBack: nothing,
@@ -131,7 +127,7 @@ const executors: { [K in StepKind]: Executor<K> } = {
   handOver: async (step, _record, deps) =>
     asRetry(
       await attempt(deps, async () => {
-        // Where etcd runs apart, its leader is no node, and stays where it is.
+        // The Raft leader of an external etcd is not a node and is not moved.
         const peers = await deps.raft.getPeers();
         if (peers.some(({ nodeId }) => nodeId === step.to)) await deps.raft.moveRaftLeader(step.to);
         if (await deps.raft.handOver(step.to)) return;
@@ -144,7 +140,7 @@ const executors: { [K in StepKind]: Executor<K> } = {
   await: nothing,
 };
 
-/** Does the step. Throws 'stale-epoch' only: everything else comes back as an outcome. */
+/** Executes the step. Throws only 'stale-epoch'; every other error is returned as an outcome. */
 export async function execute(step: Step, record: UpdateRecord, deps: ExecuteDeps): Promise<StepOutcome> {
   const executor = executors[step.kind] as Executor<StepKind>;
   return executor(step as never, record, deps);

@@ -1,7 +1,7 @@
-/** How far each voter is behind the Raft leader, and since when that has not become less. */
+/** Tracks how far each voter is behind the Raft leader. */
 import type { RaftPeer } from '../ports/raft.ts';
 
-/** Entries that this voter has still to apply; null: a worker, or unknown. */
+/** Returns the number of Raft entries that the voter has yet to apply, or null for a worker or if unknown. */
 export function lagOf(nodeId: string, peers: readonly RaftPeer[]): number | null {
   const leader = peers.find((peer) => peer.isRaftLeader);
   const peer = peers.find((one) => one.nodeId === nodeId);
@@ -10,7 +10,7 @@ export function lagOf(nodeId: string, peers: readonly RaftPeer[]): number | null
 }
 
 export interface LagWatch {
-  /** In entries, and ms since it last became smaller; null: a worker, or unknown. */
+  /** Returns the lag in entries and the ms since it last decreased. Both are null for a worker or if unknown. */
   measure(nodeId: string, peers: RaftPeer[], nowMs: number): { lag: number | null; stillMs: number | null };
 }
 

@@ -6,7 +6,7 @@ import type { Step } from './update/step.ts';
 const drain = (nodeId: string): Step => ({ kind: 'drain', nodeId, address: `${nodeId}:1` });
 const turn = () => new Promise((resolve) => setImmediate(resolve));
 
-it('steps are under way until their end is heard, each wakes the loop, and silence is no fault of theirs', async () => {
+it('concurrent steps are tracked until they finish, wake the loop, and ignore transient errors', async () => {
   let woken = 0;
   const lanes = createLanes(() => {
     woken += 1;
@@ -21,15 +21,15 @@ it('steps are under way until their end is heard, each wakes the loop, and silen
   expect(() => lanes.rethrow()).not.toThrow();
 });
 
-it('a fault in one of them is the loop’s, once', async () => {
+it('an error in a concurrent step is rethrown to the loop once', async () => {
   const lanes = createLanes(() => undefined);
-  lanes.start(drain('w1'), () => Promise.reject(new Error('illegal move')));
+  lanes.start(drain('w1'), () => Promise.reject(new Error('illegal transition')));
   await turn();
-  expect(() => lanes.rethrow()).toThrow('illegal move');
+  expect(() => lanes.rethrow()).toThrow('illegal transition');
   expect(() => lanes.rethrow()).not.toThrow();
 });
 
-it('what nobody waits for any more is called off, and says nothing', async () => {
+it('cancelled concurrent steps are aborted and report nothing', async () => {
   let woken = 0;
   const lanes = createLanes(() => {
     woken += 1;

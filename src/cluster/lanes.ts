@@ -1,22 +1,19 @@
-/**
- * Steps that are done beside the loop, each with a node to itself (update/beside.ts). The loop goes on planning for all the
- * others, and looks again when one has ended.
- */
+/** Tracks the steps that run concurrently with the loop, at most one per node. */
 import { asClusterError, type ClusterError, errorMeanings } from '../errors.ts';
 import type { Step } from './update/step.ts';
 
 export interface Lanes {
-  /** Those whose end was not heard yet. */
+  /** Returns the steps that are still running. */
   steps(): Step[];
-  /** `signal` aborts when nobody waits for the step any more. */
+  /** `signal` aborts when the result of the step is no longer needed. */
   start(step: Step, work: (signal: AbortSignal) => Promise<unknown>): void;
-  /** What went wrong in one of them is for the loop to judge, once. */
+  /** Throws the first error of a step, once, so that the loop can handle it. */
   rethrow(): void;
-  /** The update has ended, or another one leads: what still runs is called off. */
+  /** Cancels the running steps, because the update has ended or the leader has changed. */
   end(): void;
 }
 
-/** @param onEnd called when a step has ended: there may be something new to plan */
+/** @param onEnd called when a step has finished, so that the loop can plan again */
 export function createLanes(onEnd: () => void): Lanes {
   const running = new Set<Step>();
   const ending = new AbortController();
@@ -28,7 +25,7 @@ export function createLanes(onEnd: () => void): Lanes {
       work(ending.signal)
         .catch((thrown: unknown) => {
           const error = asClusterError(thrown);
-          // Who does not answer is looked at again anyway; and an update that has ended takes no outcome any more.
+          // Transient errors are retried anyway, and an update that has ended accepts no more outcomes.
           if (!ending.signal.aborted && errorMeanings[error.code] !== 'passing') broken ??= error;
         })
         .finally(() => {

@@ -1,17 +1,17 @@
-/** Every node's own answer, none of them old when the last one is there: the leader decides by it. */
+/** Polls the health of nodes, so that all results are fresh when the last one arrives. */
 import pMap from 'p-map';
 import { asClusterError } from '../errors.ts';
 import type { ClientPool, NodeHealth } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 
-/** One look at one node may take this long, ms. */
+/** Timeout of one health check, ms. */
 const healthCheckTimeoutMs = 2_000;
-/** What was answered longer ago than this, ms, is asked again before anything is decided on it. */
+/** A health check older than this is repeated before the leader decides, ms. */
 const freshMs = 500;
 const secondLookTimeoutMs = 1_000;
 
-/** So many are asked at once, where everybody is. */
+/** Maximum number of concurrent health checks. */
 const atOnce = 64;
 
 interface Look {
@@ -20,8 +20,8 @@ interface Look {
 }
 
 /**
- * By nodeId. One that does not answer holds the others up: what they said is old by then, and a node must not be
- * committed for having been well two seconds ago (P4). They are asked again.
+ * Returns the health of each node, by nodeId. If a slow node delays the round, the responding nodes are polled again: a
+ * node must not be committed because it was healthy two seconds ago (P4).
  */
 export async function lookAfresh(
   deps: { clientPool: ClientPool; clock: Clock },
@@ -47,7 +47,7 @@ async function look(clientPool: ClientPool, info: NodeInfo, timeoutMs: number): 
       healthError: '',
     };
   } catch (thrown) {
-    // A stale channel would answer late: the next look dials anew.
+    // A stale channel would respond late, so the next health check reconnects.
     clientPool.closeConnection(info.address);
     return { health: null, healthError: asClusterError(thrown).message };
   }

@@ -1,35 +1,37 @@
-/**
- * Before an update every node must have looked at the release that it would go back to, not longer ago than an hour: one
- * that did not is asked to look now. Builds that say nothing of looks are not asked (P11).
- */
+/** Has every node verify its rollback target before an update. */
 import { asClusterError } from '../errors.ts';
 import type { ClientPool } from '../ports/agent.ts';
 import { runVerb } from './run-verb.ts';
 import type { NodeObservation, Observation } from './update/observation.ts';
 
-/** A look that is older is none, ms. */
+/** A verification older than this is repeated, ms. */
 const freshMs = 3_600_000;
-/** The hash of a large release from a slow disk, ms. */
+/** Time to hash a large release on a slow disk, ms. */
 const verifyTimeoutMs = 120_000;
 
 export interface FreshLooks {
-  /** How many nodes were asked: what they said is in their next health report. */
+  /** Number of nodes that were asked to verify. The result is in their next health report. */
   asked: number;
-  /** Why there is no look, by nodeId. */
+  /** The reason why a verification could not run, by nodeId. */
   failed: Record<string, string>;
 }
 
-/** An observation in which every node has looked at the release that it would go back to (P7), or `notLooked` says why not. */
+/**
+ * Observes the cluster after every node has verified its rollback target (P7). Also returns the nodes that could not.
+ */
 export async function lookedObservation(
   eyes: { observe(): Promise<Observation> },
   clientPool: ClientPool,
-): Promise<{ observation: Observation; notLooked: FreshLooks['failed'] }> {
+): Promise<{ observation: Observation; unverified: FreshLooks['failed'] }> {
   const observation = await eyes.observe();
-  const { asked, failed: notLooked } = await freshLooks(observation.nodes, clientPool);
-  return { observation: asked === 0 ? observation : await eyes.observe(), notLooked };
+  const { asked, failed: unverified } = await freshLooks(observation.nodes, clientPool);
+  return { observation: asked === 0 ? observation : await eyes.observe(), unverified };
 }
 
-/** Asks all at once. Never rejects. */
+/**
+ * Runs `node verify` concurrently on the nodes that have not verified within the last hour. Skips builds that do not
+ * report verifications (P11). Never rejects.
+ */
 export async function freshLooks(nodes: NodeObservation[], clientPool: ClientPool): Promise<FreshLooks> {
   const stale = nodes.filter(({ health }) => {
     const ago = health?.lastLookMsAgo;
@@ -42,7 +44,7 @@ export async function freshLooks(nodes: NodeObservation[], clientPool: ClientPoo
         await runVerb({ clientPool }, node, ['claudecluster', 'node', 'verify', '--json'], verifyTimeoutMs);
       } catch (thrown) {
         const error = asClusterError(thrown);
-        // That one has looked, and says so in its health report.
+        // After 'verify-failed' the verification did run, and the health report shows the damage.
         if (error.code !== 'verify-failed') failed[node.nodeId] = error.message;
       }
     }),

@@ -19,11 +19,11 @@ const newer: [what: string, record: UpdateRecord][] = [
 ];
 
 describe('the record of a newer build (P11)', () => {
-  it.each(newer)('with an unknown %s is read as it stands, by whoever only shows it', (_, written) => {
+  it.each(newer)('with an unknown %s can be read unchanged for display', (_, written) => {
     expect(parseUpdateRecord(JSON.stringify(written))).toEqual(written);
   });
 
-  it.each(newer)('with an unknown %s is left to a leader that knows it, and the word is named', (what, written) => {
+  it.each(newer)('with an unknown %s is not acted on, and the error names the value', (what, written) => {
     expect(() => refuseNewerRecord(written, 'n1')).toThrow(
       expect.objectContaining({
         code: 'operator-needed',
@@ -33,7 +33,7 @@ describe('the record of a newer build (P11)', () => {
     );
   });
 
-  it('with fields, steps and failures of its own is acted on: nothing is decided by those', () => {
+  it('is acted on despite unknown fields, steps and failures, which decide nothing', () => {
     const written = {
       ...withTask({ failure: { nodeId: 'n2', kind: 'weather', seen: 'rain', wanted: 'none' }, mood: 'good' }),
       intent: { kind: 'dance', nodeId: 'n2' },
@@ -44,14 +44,14 @@ describe('the record of a newer build (P11)', () => {
     expect(() => refuseNewerRecord(parsed, 'n1')).not.toThrow();
   });
 
-  it('of this build is known in every state and phase that there is', () => {
+  it('is accepted in every state and phase that this build knows', () => {
     for (const phase of Object.keys(taskTransitions) as TaskPhase[]) refuseNewerRecord(withTask({ phase }), 'n1');
     for (const state of Object.keys(updateTransitions) as UpdateState[]) {
       refuseNewerRecord({ ...record(), state }, 'n1');
     }
   });
 
-  it('has events that are read whatever kind they are', () => {
+  it('has readable events even if their kind is unknown', () => {
     const event = { number: 3, updateId: 'u-1', kind: 'song', text: 'la', at: '', by: 'n1', epoch: 1, nodeId: null };
     expect(parseUpdateEvent(JSON.stringify(event))).toEqual(event);
   });

@@ -1,13 +1,9 @@
-/**
- * A record is read by every build and acted on only by one that knows its words (P11). To show it, list it, or see whom
- * it holds takes no phase and no state; to take the next step takes all of them, and what this build does not know it
- * names, and leaves to a leader that does.
- */
+/** Every build can show a record, but only a build that knows all its values may act on it (P11). */
 import { ClusterError } from '../errors.ts';
 import type { UpdateRecord } from './update/record.ts';
 import { taskTransitions, updateTransitions } from './update/states.ts';
 
-/** What the planner decides by, where it is, and the words that this build knows for it. */
+/** Yields each field that the planner depends on, with its value and the values that this build knows. */
 function* wordsOf(record: UpdateRecord): Generator<{ what: string; said: string; known: string[] }> {
   yield { what: 'state', said: record.state, known: Object.keys(updateTransitions) };
   yield { what: 'requested', said: record.requested ?? 'nothing', known: ['nothing', 'pause', 'abort', 'revert'] };
@@ -19,7 +15,11 @@ function* wordsOf(record: UpdateRecord): Generator<{ what: string; said: string;
   }
 }
 
-/** For whoever is to act on it. @throws ClusterError 'operator-needed' that names the word: it takes a newer build */
+/**
+ * Call this before acting on a record. Every build may show a record, but only one that knows all its values may take
+ * the next step (P11).
+ * @throws ClusterError 'operator-needed' with the unknown value
+ */
 export function refuseNewerRecord(record: UpdateRecord, nodeId: string): void {
   for (const { what, said, known } of wordsOf(record)) {
     if (known.includes(said)) continue;
@@ -27,7 +27,7 @@ export function refuseNewerRecord(record: UpdateRecord, nodeId: string): void {
       nodeId,
       seen: `${what}: ${JSON.stringify(said)}`,
       wanted: known.join(', '),
-      next: `have a node lead that runs the newer build: restart the daemon of ${nodeId}, and see \`claudecluster status\``,
+      next: `restart the daemon of ${nodeId} so that a node with the newer build becomes leader, then check \`claudecluster status\``,
     });
   }
 }

@@ -4,7 +4,7 @@ import type { Clock } from '../ports/clock.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { createObserver } from './observe.ts';
 
-/** Two nodes; each answers after so many ms of a clock that only their answers move, or (null) not at all. */
+/** Two nodes. Each responds after the given ms, or never (null). Only their responses advance the clock. */
 function observerOf(
   answers: Record<string, (ask: number, nowMs: number) => { afterMs: number; healthy: boolean | null }>,
 ) {
@@ -44,7 +44,7 @@ function observerOf(
 }
 
 describe('an observation', () => {
-  it('asks each node once where all answer at once', async () => {
+  it('polls each node once if all respond promptly', async () => {
     const quick = () => ({ afterMs: 1, healthy: true });
     const { observer, asked } = observerOf({ n1: quick, n2: quick });
     const { nodes } = await observer.observe({});
@@ -52,7 +52,7 @@ describe('an observation', () => {
     expect(asked).toEqual({ n1: 1, n2: 1 });
   });
 
-  it('counts the time of a worker that a voter hears and nobody tries: its own number stands still', async () => {
+  it('counts the heartbeats of an idle worker by elapsed time, because its voter does not store them', async () => {
     const answer = () => ({ afterMs: 400, healthy: true });
     const { observer, members } = observerOf({ w1: answer });
     const beats = async () => (await observer.observe({})).nodes[0]?.heartbeats;
@@ -63,7 +63,7 @@ describe('an observation', () => {
     expect(await beats()).toBe(0);
   });
 
-  it('counts heartbeats after the one that first says that the node is healthy, for that one came out of turn (P4)', async () => {
+  it('counts only the heartbeats after the extra one that first reports the node healthy (P4)', async () => {
     const { observer, members } = observerOf({ n1: () => ({ afterMs: 1, healthy: true }) });
     const beats = async (healthy: boolean, heartbeatSeq: number) => {
       Object.assign(members, { healthy, heartbeatSeq });
@@ -75,7 +75,7 @@ describe('an observation', () => {
     expect([await beats(false, 5), await beats(true, 6)]).toEqual([0, 0]);
   });
 
-  it('is of now, also when a node without power holds it up (P4, simulation seed 112471)', async () => {
+  it('is fresh even if a powered-off node delays it (P4, simulation seed 112471)', async () => {
     const { observer, asked } = observerOf({
       n1: () => ({ afterMs: 2_000, healthy: null }),
       n2: (ask) => ({ afterMs: 1, healthy: ask === 1 }),

@@ -1,8 +1,4 @@
-/**
- * Gathers everything that may influence a decision into one plain value (docs/architecture.md). What it remembers between two
- * looks, heartbeats since healthy and how a lag moves, is this leader's own view: the next leader begins anew, which
- * costs a few heartbeats and can only make it more careful.
- */
+/** Gathers everything that may influence a decision into one plain value (docs/architecture.md). */
 import type { ClientPool, NodeHealth } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Membership, NodeInfo } from '../ports/membership.ts';
@@ -23,21 +19,21 @@ export interface ObserverDeps {
 
 interface Seen {
   incarnation: string;
-  /** heartbeatSeq when this incarnation was first seen healthy; null: its record was not seen yet. */
+  /** The heartbeatSeq when this incarnation was first seen healthy, or null if its record has not been seen yet. */
   baseSeq: number | null;
-  /** When that was, by the monotonic clock. */
+  /** When it was first seen healthy, by the monotonic clock. */
   atMs: number;
 }
 
 export interface Observer {
   /**
-   * Looks at every node at once, or at those that `whom` names; the others are known by their records (P12). `waits` comes
-   * from the updater.
+   * Polls all nodes, or only those that `whom` returns. The others are described by their membership records (P12).
+   * `waits` has the leader's timers.
    */
   observe(waits: Record<string, number>, whom?: (infos: NodeInfo[]) => ReadonlySet<string>): Promise<Observation>;
 }
 
-/** By the one wall clock that certificates go by. */
+/** Returns the remaining lifetime of the node's certificate. Certificates expire by the wall clock. */
 function certificateAt({ certificate }: NodeInfo, clock: Clock): Pick<NodeObservation, 'certificate'> {
   if (certificate === undefined) return {};
   const leftMs = Date.parse(certificate.until) - Date.parse(clock.wallIso());
@@ -48,9 +44,9 @@ export function createObserver(deps: ObserverDeps): Observer {
   const healthySince = new Map<string, Seen>();
   const lags = createLagWatch();
 
-  /** Heartbeats of the incarnation that answers now, since it first answered healthy (P4). */
+  /** Counts the heartbeats of the current incarnation since it first reported healthy (P4). */
   const countHeartbeats = (info: NodeInfo, health: NodeHealth | null): number => {
-    // The sign that first says that it is healthy comes out of turn, at once: the count begins with it (P4).
+    // A node sends an extra heartbeat as soon as it becomes healthy. The count starts there (P4).
     if (health === null || !health.healthy || info.healthy === false || info.status === 'offline') {
       healthySince.delete(info.nodeId);
       return 0;
@@ -61,7 +57,7 @@ export function createObserver(deps: ObserverDeps): Observer {
       healthySince.set(info.nodeId, { incarnation: health.incarnation, baseSeq: seq, atMs: deps.clock.nowMs() });
       return 0;
     }
-    // A voter hears it with every one of its own heartbeats, and writes nothing down where nothing is to be proved.
+    // The voter of an idle worker receives its heartbeats but does not store them, so count by elapsed time.
     const isIdle = info.via !== undefined && info.trial === null && health.trial === null && info.status === 'active';
     if (isIdle && seq !== null) return Math.floor((deps.clock.nowMs() - seen.atMs) / deps.heartbeatMs);
     if (seen.baseSeq === null) seen.baseSeq = seq;
@@ -82,7 +78,7 @@ export function createObserver(deps: ObserverDeps): Observer {
       );
       const nowMs = deps.clock.nowMs();
       const nodes = infos.map((info): NodeObservation => {
-        const { health, healthError } = looks.get(info.nodeId) ?? { health: null, healthError: 'not asked' };
+        const { health, healthError } = looks.get(info.nodeId) ?? { health: null, healthError: 'not polled' };
         const { lag, stillMs } = lags.measure(info.nodeId, peers, nowMs);
         return {
           nodeId: info.nodeId,

@@ -1,8 +1,11 @@
-/** A node verb through ExecuteTask: its argv, its one JSON line, and what it means when that does not come. */
+/** Runs a node command through ExecuteTask and parses its JSON result. */
 import { ClusterError, type ErrorCode } from '../errors.ts';
 import type { ClientPool } from '../ports/agent.ts';
 
-/** Runs a node verb and returns its JSON answer; `signal` ends it there. Throws the verb's own ClusterError, or 'unavailable'. */
+/**
+ * Runs a node command and returns its JSON result. `signal` cancels the command on the node.
+ * @throws the command's own ClusterError, or 'unavailable'
+ */
 export async function runVerb(
   deps: { clientPool: ClientPool },
   node: { nodeId: string; address: string },
@@ -21,9 +24,9 @@ export async function runVerb(
     const { code, message, ...detail } = error;
     throw new ClusterError(code, message ?? code, detail);
   }
-  const ended = result.timedOut ? 'ran out of time' : (result.signal ?? `exit code ${result.exitCode}`);
+  const ended = result.timedOut ? 'timed out' : (result.signal ?? `exit code ${result.exitCode}`);
   const tail = (result.stderr || result.stdout).trim().split('\n').slice(-5).join(' | ');
-  // A verb that was killed with its daemon says nothing: look at the node before deciding anything.
+  // A command that was killed with its daemon has no result. The leader must observe the node before it decides.
   const code = result.signal !== null || result.timedOut ? 'unavailable' : 'internal';
   throw new ClusterError(code, `${argv.slice(1, 3).join(' ')}: ${ended}`, { seen: tail });
 }
@@ -34,7 +37,7 @@ function lastJson(stdout: string): Record<string, unknown> | null {
       const value: unknown = JSON.parse(line);
       if (typeof value === 'object' && value !== null) return value as Record<string, unknown>;
     } catch {
-      // Not the answer: a library's word on stdout.
+      // A library printed this line; it is not the result.
     }
   }
   return null;

@@ -4,7 +4,7 @@ import { jumpingClock } from '../../test/support/jumping-clock.ts';
 import type { ClientPool, Task } from '../ports/agent.ts';
 import { stageNode } from './stage-node.ts';
 
-it('the verb on the node has the time that the update gives it, and not ten minutes of its own', async () => {
+it("staging passes the update's timeout to the node command, replacing its default of ten minutes", async () => {
   const asked: Task[] = [];
   const executeTask = async (task: Task) => {
     asked.push(task);
@@ -23,9 +23,9 @@ it('the verb on the node has the time that the update gives it, and not ten minu
 });
 
 it.each([
-  ['what it had itself, it has it from another node', 'n2', 'retry'],
-  ['what it was given, the build is not what its name says', 'n1', 'staged'],
-])('where a node finds fault with %s (P7)', async (_, from, kind) => {
+  ['a local copy by fetching from another node', 'n2', 'retry'],
+  ['a fetched copy by failing the node', 'n1', 'staged'],
+])('staging handles a failed verification of %s (P7)', async (_, from, kind) => {
   const stdout = '{"error":{"code":"verify-failed","message":"the tree has another hash"}}\n';
   const executeTask = async () => ({ exitCode: 1, signal: null, timedOut: false, stdout, stderr: '' });
   const clientPool = { getConnection: () => ({ executeTask }) } as unknown as ClientPool;

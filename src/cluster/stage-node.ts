@@ -1,4 +1,4 @@
-/** Staging one node: fetch, verification and self-test in one verb; a passing fault of the network is not the end. */
+/** Stages a release on one node. */
 import { asClusterError } from '../errors.ts';
 import type { ClientPool } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -6,10 +6,12 @@ import { runVerb } from './run-verb.ts';
 import { failureFrom } from './step-outcomes.ts';
 import { stageAttempts } from './update/plan-staging.ts';
 import type { UpdateRecord } from './update/record.ts';
-import type { StepOutcome } from './update/record-step.ts';
-import type { Step } from './update/step.ts';
+import type { Step, StepOutcome } from './update/step.ts';
 
-/** `retry`: from another source, or when the node answers again. Never throws. */
+/**
+ * Fetches, verifies and self-tests a release on one node. Returns `retry` if another source or a later attempt may
+ * succeed. Never throws.
+ */
 export async function stageNode(
   step: Extract<Step, { kind: 'stage' }>,
   record: UpdateRecord,
@@ -19,7 +21,7 @@ export async function stageNode(
   const { nodeId } = node;
   const startMs = deps.clock.nowMs();
   const timeoutMs = record.options.stageTimeoutMs;
-  // The verb has a limit of its own, which is ten minutes where it is told none: every build knows the flag.
+  // Without this flag the command times out after ten minutes. Every build supports the flag.
   const limit = ['--timeout', `${timeoutMs}ms`];
   const argv = ['claudecluster', 'node', 'stage', step.release, '--from', step.from, ...limit, '--json'];
   try {
@@ -31,9 +33,9 @@ export async function stageNode(
     const error = asClusterError(thrown);
     const ms = deps.clock.nowMs() - startMs;
     const failure = failureFrom(nodeId, 'pending', error, 'fetch');
-    // A node that does not answer may be restarting: it has as long as any gate.
+    // A node that does not respond may be restarting, so it gets the gate timeout.
     const again = step.attempt < stageAttempts || (error.code === 'unavailable' && step.patient);
-    // What a node had already and is not whole any more, another one has (P7).
+    // If the node's own copy is damaged, it can fetch the release from another node (P7).
     const rotted = failure.kind === 'verify' && step.from === nodeId;
     if ((failure.kind === 'fetch' || rotted) && again) return { kind: 'retry', ms, seen: failure.seen };
     return { kind: 'staged', ms, results: [{ nodeId, ms, bytesTransferred: 0, failure }] };

@@ -1,11 +1,11 @@
-/** What a call to a node came to, in the words of the record. */
+/** Converts the result of a call to a node into an outcome for the record. */
 import { asClusterError, type ClusterError, type ErrorCode, isPassing } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Failure, FailureKind } from './update/failure.ts';
 import type { NodeTask } from './update/record.ts';
-import type { StepOutcome } from './update/record-step.ts';
+import type { StepOutcome } from './update/step.ts';
 
-/** Which class of failure a verb's error is: it decides whether the build is to blame. */
+/** The kind of failure for each error of a node command. It decides whether the release is to blame. */
 const kindOfCode: Partial<Record<ErrorCode, FailureKind>> = {
   'verify-failed': 'verify',
   'release-invalid': 'verify',
@@ -16,7 +16,7 @@ const kindOfCode: Partial<Record<ErrorCode, FailureKind>> = {
   'quorum-unsafe': 'quorum',
 };
 
-/** @param otherwise the class of an error that says nothing of its own */
+/** @param otherwise the kind of failure for any other error code */
 export function failureFrom(
   nodeId: string,
   phase: NodeTask['phase'],
@@ -30,18 +30,20 @@ export function failureFrom(
     phase,
     seen: seen === undefined ? error.message : `${error.message}: ${seen}`,
     wanted: wanted ?? 'the step to succeed',
-    next: next ?? `see the log of ${nodeId}, mend what it names, then start the update again`,
+    next: next ?? `check the log of ${nodeId}, fix the cause, then start the update again`,
     evidence: [`${error.code}: ${error.message}`, ...evidence],
   };
 }
 
-/** Only what can be told apart at once; the policy is the callers'. */
+/** The immediate result of a call. The caller decides what follows from it. */
 export type Attempt =
   | { kind: 'ok'; ms: number }
   | { kind: 'retry'; ms: number; seen: string }
   | { kind: 'refused'; ms: number; error: ClusterError };
 
-/** A peer that does not answer is looked at again; a clear no is an outcome; a newer epoch ends our part (P6). */
+/**
+ * Runs a call. A transient error becomes `retry`, 'stale-epoch' is thrown (P6), and any other error becomes `refused`.
+ */
 export async function attempt(deps: { clock: Clock }, act: () => Promise<void>): Promise<Attempt> {
   const startMs = deps.clock.nowMs();
   try {
@@ -59,16 +61,16 @@ export async function attempt(deps: { clock: Clock }, act: () => Promise<void>):
   }
 }
 
-/** For steps whose truth is on the node: whatever the verb said, look at the node again. */
+/** Turns a refusal into a retry, for steps whose result the leader learns by observing the node. */
 export function asRetry(outcome: Attempt): StepOutcome {
   return outcome.kind === 'refused' ? { kind: 'retry', ms: outcome.ms, seen: outcome.error.message } : outcome;
 }
 
-/** For what is done beside a step and decides nothing. */
+/** Runs a best-effort call whose result decides nothing. */
 export async function quietly(act: () => Promise<unknown>): Promise<void> {
   try {
     await act();
   } catch {
-    // The node restarts or is gone: it does not stay drained either way.
+    // The node is restarting or gone. In both cases it does not stay drained.
   }
 }

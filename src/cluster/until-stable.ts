@@ -1,11 +1,11 @@
-/** Waiting until one node is stable (P4), by the rules that an update goes by. */
+/** Waits until a node is stable (P4), by the same rules as an update. */
 import { ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Observation } from './update/observation.ts';
 import { defaultOptions } from './update/options.ts';
 import { judgeNode } from './update/stability.ts';
 
-/** Between two looks at a node that is not stable yet, ms. */
+/** Polling interval for a node that is not stable yet, ms. */
 const pollMs = 500;
 
 export interface Eyes {
@@ -13,14 +13,17 @@ export interface Eyes {
   sleep(ms: number): Promise<void>;
 }
 
-/** As it runs now. Throws ClusterError 'not-found', or 'refused' with what was missing when `timeoutMs` were over. */
+/**
+ * Waits until the node is stable on its current release, by the same rules as an update (P4).
+ * @throws ClusterError 'not-found', or 'refused' with the unmet condition after `timeoutMs`
+ */
 export async function untilStable(eyes: Eyes, clock: Clock, nodeId: string, timeoutMs: number): Promise<void> {
   const startMs = clock.nowMs();
   let incarnation = '';
   for (;;) {
     const observation = await eyes.observe();
     const seen = observation.nodes.find((one) => one.nodeId === nodeId);
-    if (seen === undefined) throw new ClusterError('not-found', `${nodeId} is no member`, { nodeId });
+    if (seen === undefined) throw new ClusterError('not-found', `${nodeId} is not a node of this cluster`, { nodeId });
     incarnation ||= seen.health?.incarnation ?? '';
     const runs = seen.health?.release.buildHash ?? '';
     const verdict = judgeNode(observation, seen, incarnation, runs, defaultOptions);

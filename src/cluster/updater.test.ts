@@ -16,7 +16,7 @@ afterEach(() => {
   for (const one of stopping.splice(0)) one.abort();
 });
 
-/** A leader of three nodes that are well, and that answer nothing to a verb until the test says so. */
+/** The leader of three healthy nodes, which do not respond to node commands until the test allows it. */
 function leader(more: Partial<ConstructorParameters<typeof RollingUpdater>[0]> = {}) {
   const reads = { ofRecord: 0 };
   const memory = memoryStore({}, (call, key) => {
@@ -31,11 +31,11 @@ function leader(more: Partial<ConstructorParameters<typeof RollingUpdater>[0]> =
   const logger = { debug: keep('debug'), info: keep('info'), warn: keep('warn'), error: keep('error') } as Logger;
   const journal = createJournal(memory.store, clock, 'n1', logger);
   const world = {
-    /** Stands between the updater and its journal. */
+    /** Intercepts the updater's calls to its journal. */
     change: (async (...given) => journal.change(...given)) as Journal['change'],
-    looks: 0,
+    polls: 0,
     look: async (): Promise<void> => undefined,
-    verb: async (): Promise<TaskResult> => {
+    command: async (): Promise<TaskResult> => {
       throw new ClusterError('unavailable', 'no answer');
     },
   };
@@ -47,7 +47,7 @@ function leader(more: Partial<ConstructorParameters<typeof RollingUpdater>[0]> =
     membership: { getAllNodes: async () => nodes },
     raft: {
       getPeers: async () => {
-        world.looks += 1;
+        world.polls += 1;
         await world.look();
         return seen.peers;
       },
@@ -66,7 +66,7 @@ function leader(more: Partial<ConstructorParameters<typeof RollingUpdater>[0]> =
           return found;
         },
         drain: async () => ({ runningTasks: 0 }),
-        executeTask: () => world.verb(),
+        executeTask: () => world.command(),
       }),
     },
     logger,
@@ -85,7 +85,7 @@ function leader(more: Partial<ConstructorParameters<typeof RollingUpdater>[0]> =
   return { memory, reads, journal, updater, world, seen, clock, logged, lead, stop };
 }
 
-/** Waits for turns of the event loop, and no longer than many of them. */
+/** Waits for a condition, for a limited number of event loop turns. */
 async function until(holds: () => boolean | Promise<boolean>, what: string): Promise<void> {
   for (let turn = 0; turn < 20_000; turn += 1) {
     if (await holds()) return;
@@ -94,47 +94,50 @@ async function until(holds: () => boolean | Promise<boolean>, what: string): Pro
   throw new Error(`in vain: ${what}`);
 }
 
-/** Has it come to the first step of an update that nobody answers? */
+/** Whether the update has reached its first step, to which no node responds. */
 async function stages(journal: Journal, id: string): Promise<boolean> {
   return (await journal.events(id, 0)).some(({ step }) => step?.kind === 'stage');
 }
 
-describe('a fault of ours in the middle of an update', () => {
-  it('an illegal move of a node ends the update: exit code 5, with what to do and who was in flight', async () => {
+describe('an internal error during an update', () => {
+  it('ends the update after an illegal transition, with exit code 5, instructions and the nodes in flight', async () => {
     const { journal, world, lead, logged } = leader();
     const record = await journal.create(aRecord({ n2: 'trial', n3: 'staged', n1: 'staged' }), 'an update');
     world.change = (id, epoch, change) =>
       journal.change(id, epoch, (now) => {
         const next = change(now);
-        if (next.record.state === 'running') throw new Error('illegal move of n2: trial -> staged');
+        if (next.record.state === 'running') throw new Error('illegal transition of n2: trial -> staged');
         return next;
       });
     lead();
     await until(async () => (await journal.current()) === null, 'the update ends');
     const ended = await journal.get(record.id);
     expect(ended).toMatchObject({ state: 'aborted', outcome: 'failed', reservation: null });
-    expect(ended?.failure).toMatchObject({ kind: 'internal', seen: expect.stringContaining('illegal move of n2') });
+    expect(ended?.failure).toMatchObject({
+      kind: 'internal',
+      seen: expect.stringContaining('illegal transition of n2'),
+    });
     expect(ended?.operatorMust).toContain('n2');
     expect((await journal.events(record.id, 0)).at(-1)).toMatchObject({ kind: 'ended', outcome: 'failed' });
-    expect(logged.some((one) => one.level === 'error' && one.text.includes('fault'))).toBe(true);
+    expect(logged.some((one) => one.level === 'error' && one.text.includes('internal error'))).toBe(true);
     expect(await journal.quarantine(record.target.buildHash)).toBeNull();
   });
 
-  it('one that does not come again ends nothing', async () => {
+  it('does not end the update if it occurs only once', async () => {
     const { journal, world, lead, stop } = leader();
     const { id: begun } = await journal.create(aRecord(), 'an update');
     let faults = 1;
     world.change = (id, epoch, change) => {
       faults -= 1;
-      if (faults >= 0) throw new Error('illegal move, once');
+      if (faults >= 0) throw new Error('illegal transition, once');
       return journal.change(id, epoch, change);
     };
     lead();
-    await until(() => stages(journal, begun), 'the update goes on');
+    await until(() => stages(journal, begun), 'the update continues');
     stop.abort();
   });
 
-  it('a store that does not answer, is full or refuses us is not one: the update waits', async () => {
+  it('is not assumed when the store is unavailable, full or denies access: the update waits', async () => {
     for (const code of ['unavailable', 'no-leader', 'disk', 'denied'] as const) {
       const { journal, memory, world, lead, stop, logged } = leader();
       const { id: begun } = await journal.create(aRecord(), 'an update');
@@ -148,13 +151,13 @@ describe('a fault of ours in the middle of an update', () => {
       await until(() => stages(journal, begun), `${code} passes`);
       stop.abort();
       expect(keys.update in memory.held).toBe(true);
-      expect(logged.some((one) => one.level === 'warn' && one.text.includes('waits'))).toBe(true);
+      expect(logged.some((one) => one.level === 'warn' && one.text.includes('is waiting'))).toBe(true);
     }
   });
 });
 
-describe('a caller that names a node which the update is not about', () => {
-  it('is told so, and the update is none the worse for it', async () => {
+describe('a call for a node that the update does not include', () => {
+  it('fails without affecting the update', async () => {
     const { journal, updater, memory } = leader();
     await journal.create(aRecord(), 'an update');
     const before = memory.held[keys.update];
@@ -165,8 +168,8 @@ describe('a caller that names a node which the update is not about', () => {
   });
 });
 
-describe('what an update waits for', () => {
-  it('is noted once in five seconds where what is seen of it changes with every look (P12)', async () => {
+describe('the current wait of an update', () => {
+  it('is recorded only every five seconds if its details change with every poll (P12)', async () => {
     const { journal, seen, clock, lead, stop } = leader();
     const { id } = await journal.create(aRecord({ n2: 'staged', n3: 'staged', n1: 'staged' }), 'an update');
     const health = seen.nodes.find((node) => node.nodeId === 'n2')?.health;
@@ -182,8 +185,8 @@ describe('what an update waits for', () => {
   });
 });
 
-describe('a step beside the loop that ends during a look', () => {
-  it('is looked at again at once: nobody would wake the loop, and what it saw was of before', async () => {
+describe('a concurrent step that finishes during a poll', () => {
+  it('causes another poll immediately, because the observation is stale and no wake-up follows', async () => {
     const { journal, world, seen, clock, lead, stop } = leader();
     const { id, target } = await journal.create(aRecord(), 'an update');
     seen.nodes.find(({ nodeId }) => nodeId === 'n1')?.health?.staged.push(target.buildHash);
@@ -191,7 +194,7 @@ describe('a step beside the loop that ends during a look', () => {
     const held = new Promise<TaskResult>((resolve) => {
       answer = resolve;
     });
-    world.verb = () => held;
+    world.command = () => held;
     let endedMs = 0;
     let nextMs = 0;
     world.look = async () => {
@@ -214,7 +217,7 @@ describe('a step beside the loop that ends during a look', () => {
 });
 
 describe('a record that this build cannot read', () => {
-  it('is left as it is and told once, is looked at no more than once a second, and goes on when it can be read', async () => {
+  it('is left unchanged, logged once and read at most once a second, until the update can continue', async () => {
     const { journal, memory, reads, clock, lead, logged, world } = leader();
     const record = await journal.create(aRecord(), 'an update');
     const readable = JSON.stringify(record);
@@ -225,16 +228,16 @@ describe('a record that this build cannot read', () => {
     const before = reads.ofRecord;
     await until(() => clock.nowMs() - beganMs > 60_000, 'a minute is over');
     expect(reads.ofRecord - before).toBeLessThanOrEqual(61);
-    expect(world.looks).toBe(0);
+    expect(world.polls).toBe(0);
     expect(memory.held[keys.update]).toBe(newer);
     expect(logged.filter((one) => one.level === 'error')).toMatchObject([{ code: 'operator-needed' }]);
     expect(logged.some((one) => one.level === 'warn')).toBe(false);
     memory.put(keys.update, readable);
-    await until(() => stages(journal, record.id), 'the update goes on');
+    await until(() => stages(journal, record.id), 'the update continues');
   });
 });
 
-it('an update does not begin beside new CAs, though they were begun while its backup was made', async () => {
+it('an update is refused if a CA rotation began during its backup', async () => {
   const release = { version: versionOf('B'), sizeBytes: 1 };
   const backups = {
     warning: async () => null,

@@ -1,25 +1,31 @@
 /**
- * RollingUpdater: walks one release through the cluster, one node at a time, and has a node go back that does not
- * prove itself. The story in one line: observe, plan, record, act, again and again.
+ * RollingUpdater rolls a release out to the cluster, one voter at a time, and rolls back a node that fails its trial.
+ * It repeats one cycle: observe, plan, record, act.
  *
- * Where the rest is:
- *   drive.ts             the loop itself, and the end of an update that is our own fault
- *   observe.ts           everything that may influence a decision, as one plain value; look-afresh.ts, lag.ts: its eyes
- *   update/plan.ts       observation + record -> the next step (pure); plan-next, plan-active, plan-back are its turns
- *   update/record.ts     the record; record-step.ts: what a step makes of it (pure); states.ts: the legal moves
- *   update/preflight.ts  phase 0: plan and refusals (pure); refuse-cluster, refuse-node, lint, needs are its rules
- *   act.ts               one step: record the intent, do it, record what came of it; lanes.ts: steps that go on beside others
- *   execute.ts           the table from kind of step to what is done on the nodes; run-verb.ts runs a verb there
- *   journal/             the record in etcd: compare-and-swap on its revision and on the epoch; builds that must not run again
- *   looks.ts             every node has looked at its known-good release before an update begins
- *   until-stable.ts      waiting for one node; why-not.ts: what a leader that cannot go on says, once
- *   aftercare/           a node that nobody put back into service, that missed an update, or whose release rots; what all
- *                        builds of the cluster understand; backups of the store
- *   control/             what CLI and MCP can ask, answered on any node
- *   leadership/          who leads; raft.ts: where the Raft leader is
- *   newer-record.ts      what a newer build wrote is not acted on (P11)
- *   by-hand.ts           what an operator does beside updates; quorum-check.ts: the last question on the node itself;
- *                        own-upkeep.ts: what a node puts right about itself
+ * One update runs through these files, in this order:
+ *    1. updater.ts                 accepts the request
+ *    2. update/preflight.ts        computes the plan and the initial record (pure)
+ *    3. update/refusals.ts         finds every reason not to begin (pure)
+ *    4. journal/journal.ts         creates the record in etcd
+ *    5. drive.ts                   runs the cycle until the update ends
+ *    6. journal/stored-record.ts   reads the record
+ *    7. observe.ts                 gathers the state of the cluster into one plain value
+ *    8. update/plan.ts             chooses the next step: staging, the next node, or the end (pure)
+ *    9. update/plan-node.ts        chooses the next step of one node, up to its commit or rollback (pure)
+ *   10. update/change.ts           computes the record before and after the step (pure)
+ *   11. journal/write-queue.ts     writes the record, fenced by the epoch
+ *   12. execute.ts                 runs the step on a node
+ *   13. quorum-check.ts            checks the quorum again, on the node that is about to stop
+ *   14. raft.ts                    moves the Raft leader off that node
+ *   15. leadership/leadership.ts   hands the leadership over, so that the leader is updated last
+ *
+ * The data that they pass to each other is defined, with pure helpers, in:
+ *   update/record.ts, update/observation.ts, update/options.ts, update/waits.ts, update/features.ts
+ *
+ * They also use cluster state that outlives the update:
+ *   journal/quarantine.ts, journal/committed-release.ts, journal/agreed-protocol.ts, leadership/leader-state.ts
+ *
+ * Other subsystems are only consulted (voter-hold.ts, backups.ts, voters/) or run between updates (reconcilers/).
  */
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { ClientPool, LiveWait } from '../ports/agent.ts';
@@ -48,9 +54,9 @@ import { inFlightPhases } from './update/states.ts';
 import type { UpdatePlan } from './update/update-plan.ts';
 import { createWhyNot, type WhyNot } from './why-not.ts';
 
-/** Between two looks for something to do, ms; a wish of an operator wakes it at once. */
+/** Polling interval while idle, ms. An operator's request wakes the loop immediately. */
 const idleMs = 1_000;
-/** The same, of a leader that has just seen that no update runs, ms. */
+/** Polling interval of a leader that has just seen that no update is running, ms. */
 const restMs = ({ heartbeatMs }: Pick<RollingUpdaterDeps, 'heartbeatMs'>): number => Math.max(idleMs, heartbeatMs);
 
 export interface RollingUpdaterDeps {
@@ -65,9 +71,9 @@ export interface RollingUpdaterDeps {
   service: string;
   /** The cluster's membership heartbeat, ms. */
   heartbeatMs: number;
-  /** What happens to a node that comes back on a release that the cluster has left: brought up, or left alone. */
+  /** Whether the leader updates a node that returns with an earlier release of the cluster. */
   stragglers: 'update' | 'leave';
-  /** Default: none are made. */
+  /** Default: no backups. */
   backups?: Pick<Backups, 'warning' | 'beforeUpdate'>;
 }
 
@@ -78,7 +84,7 @@ export class RollingUpdater {
   private readonly leftDrained: ReturnType<typeof createLeftDrainedWatch>;
   private readonly agreement: ReturnType<typeof createAgreement>;
   private readonly whyNot: WhyNot;
-  /** No update runs, and nothing but a wish changes that. */
+  /** True while no update is running. Only a request can change that. */
   private rests = false;
 
   constructor(deps: RollingUpdaterDeps) {
@@ -91,8 +97,8 @@ export class RollingUpdater {
   }
 
   /**
-   * Phases 0 to 4. Returns when the update ended, or when the leadership was handed over: the record, which the next
-   * leader goes on from, then has no outcome yet.
+   * Phases 0 to 4. Returns when the update has ended or the leadership was handed over. After a hand-over the record
+   * has no outcome yet, and the next leader continues from it.
    * @throws ClusterError 'refused', 'update-running', 'stale-epoch', 'unavailable', 'operator-needed'
    */
   async execute(request: UpdateRequest = {}): Promise<UpdateResult> {
@@ -101,9 +107,9 @@ export class RollingUpdater {
     return { plan: started.plan, record: await this.onwards(started.record.id, () => false) };
   }
 
-  /** Phase 0: what the update would do, and every reason why it may not begin. No effect. */
+  /** Phase 0: returns what the update would do, and every reason why it cannot begin. Changes nothing. */
   async preflight(request: UpdateRequest = {}): Promise<UpdatePlan> {
-    const [{ observation, notLooked }, release, running, leadership, held, cas, warning] = await Promise.all([
+    const [{ observation, unverified }, release, running, leadership, held, cas, warning] = await Promise.all([
       lookedObservation(this.drive, this.deps.clientPool),
       this.deps.releases.inspect(request.buildHash),
       this.deps.journal.current(),
@@ -117,7 +123,7 @@ export class RollingUpdater {
     const protocol = 'invalid' in release ? 0 : updateProtocol(observation.nodes, release.version);
     return preflight({
       observation,
-      notLooked,
+      unverified,
       options: settleOptions(request.options ?? {}, workers, protocol),
       release,
       running,
@@ -130,19 +136,19 @@ export class RollingUpdater {
     });
   }
 
-  /** Writes the record of a new update; `lead` goes on with it. @throws ClusterError 'refused', 'update-running' */
+  /** Writes the record of a new update, which `lead` then drives. @throws ClusterError 'refused', 'update-running' */
   async start(request: UpdateRequest): Promise<{ plan: UpdatePlan; record: UpdateRecord }> {
     const { clock, journal, raft, selfNodeId } = this.deps;
     const made = await this.preflight(request);
     if (made.refusals.length > 0) throw refusedBy(made);
-    // A straggler is brought to what the others run: its update changes nothing that a backup would bring back.
+    // A straggler only gets the release that the other nodes run, so its update needs no backup.
     if (request.kind !== 'straggler' && this.deps.backups !== undefined) {
       await this.deps.backups.beforeUpdate();
-      // That takes its time. Of all that may have begun meanwhile, new CAs are the one thing that `create` does not compare.
+      // A CA rotation may have begun during the backup. It is the only conflict that `create` does not check.
       if ((await journal.caStep()) !== null) throw refusedBy(await this.preflight(request));
     }
     const { epoch, leader } = await raft.leadership();
-    // Lost since preflight: an update must not begin in another leader's name (P6).
+    // The leader may have changed since preflight. An update must not begin with another leader's epoch (P6).
     if (leader !== selfNodeId) throw leadsNoMore(selfNodeId, leader);
     const workers = made.order.filter(({ role }) => role === 'worker').length;
     const record = newRecord(made, settleOptions(request.options ?? {}, workers, made.protocol ?? 0), {
@@ -163,28 +169,28 @@ export class RollingUpdater {
   }
 
   /**
-   * Phases 1 to 3 for one node of the running update: returns when its part ended. null: no update runs.
-   * @throws ClusterError 'not-found': the update is not about that node
+   * Phases 1 to 3 for one node of the running update. Returns when its task has ended, or null if no update is running.
+   * @throws ClusterError 'not-found' if the update does not include the node
    */
   async upgradeFollower({ nodeId }: Pick<NodeInfo, 'nodeId'>): Promise<UpdateRecord | null> {
     const running = await this.deps.journal.current();
     if (running !== null) partOf(running, nodeId);
     return this.drive.until((record) => {
-      // Another update that began meanwhile may leave the node out: what throws here would count as a fault of the update.
+      // A later update may not include the node. Do not throw here, because that would count as an internal error.
       const phase = record.tasks.findLast((task) => task.nodeId === nodeId)?.phase;
       if (phase === undefined) return true;
       return phase !== 'pending' && phase !== 'staged' && !inFlightPhases.includes(phase);
     });
   }
 
-  /** Phase 4: goes on until the leadership was handed over (the next leader updates this node) or the update ended. */
+  /** Phase 4: continues until the update ends or the leadership is handed over. The next leader updates this node. */
   async upgradeLeader(): Promise<UpdateRecord | null> {
     return this.drive.until(() => false);
   }
 
   /**
-   * Has a node in flight go back to its known-good release, and stops the update there; returns when it is back.
-   * @throws ClusterError 'not-found': the update is not about that node
+   * Rolls a node in flight back to its known-good release and stops the update. Returns when the rollback has ended.
+   * @throws ClusterError 'not-found' if the update does not include the node
    */
   async rollbackNode(node: Pick<NodeInfo, 'nodeId'>): Promise<UpdateRecord | null> {
     const { journal } = this.deps;
@@ -199,19 +205,21 @@ export class RollingUpdater {
     return this.onwards(record.id, (now) => !inFlightPhases.includes(currentTask(now, node.nodeId).phase));
   }
 
-  /** Waits until a node is stable (P4) as it runs now; throws 'refused' with what was missing at the end. */
+  /**
+   * Waits until a node is stable on its current release (P4). On timeout, throws 'refused' with the unmet condition.
+   */
   waitForStabilization(node: Pick<NodeInfo, 'nodeId'>, timeoutMs: number): Promise<void> {
     return untilStable(this.drive, this.deps.clock, node.nodeId, timeoutMs);
   }
 
-  /** For the daemon: as long as this node leads, whatever update there is goes on, also one that another leader began. */
+  /** The daemon's loop. While this node is the leader, it drives any running update, including another leader's. */
   async lead(signal: AbortSignal): Promise<void> {
     signal.addEventListener('abort', () => this.wake(), { once: true });
     while (!signal.aborted) {
       let pauseMs = idleMs;
       try {
         const leads = (): boolean => this.deps.raft.isLeader() && !signal.aborted;
-        // Where none runs, one begins by `start` here, and that wakes us.
+        // A new update begins only through `start`, which wakes this loop.
         if (leads() && (await this.drive.until(() => signal.aborted)) === null) pauseMs = restMs(this.deps);
         if (leads()) await this.leftDrained.look();
         if (leads()) await this.stragglers.look();
@@ -227,32 +235,32 @@ export class RollingUpdater {
     }
   }
 
-  /** What the update of this leader waits for now; null: nothing, or there is none. */
+  /** Returns what this leader's update is waiting for, or null. */
   waitsFor(): LiveWait | null {
     return this.deps.raft.isLeader() ? this.drive.waitsFor() : null;
   }
 
-  /** Something was asked for: look now. */
+  /** Makes the loop poll immediately, for example after an operator's request. */
   wake(): void {
     this.drive.wake();
   }
 
-  /** A heartbeat has come: an update may wait for it. */
+  /** Reports a heartbeat, which a running update may be waiting for. */
   hear(): void {
     if (!this.rests) this.drive.wake();
   }
 
-  /** The update of this id, driven until `done`: its record, also when another loop of ours ended it meanwhile. */
+  /** Drives this update until `done`. Returns its record, even if another call has ended it in the meantime. */
   private async onwards(id: string, done: (record: UpdateRecord) => boolean): Promise<UpdateRecord | null> {
     const record = await this.drive.until((now) => now.id !== id || done(now));
     return record?.id === id ? record : this.deps.journal.get(id);
   }
 }
 
-/** The node's part in the update, named by whoever calls. @throws ClusterError 'not-found' */
+/** Returns the task of a node that the caller named. @throws ClusterError 'not-found' */
 function partOf(record: UpdateRecord, nodeId: string): NodeTask {
   if (record.tasks.some((task) => task.nodeId === nodeId)) return currentTask(record, nodeId);
-  throw new ClusterError('not-found', `update ${record.id} is not about ${nodeId}`, {
+  throw new ClusterError('not-found', `update ${record.id} does not include ${nodeId}`, {
     nodeId,
     seen: record.tasks.map((task) => task.nodeId).join(', '),
     wanted: 'a node of this update',
@@ -261,10 +269,10 @@ function partOf(record: UpdateRecord, nodeId: string): NodeTask {
 }
 
 function leadsNoMore(selfNodeId: string, leader: string | null): ClusterError {
-  return new ClusterError('not-leader', `${selfNodeId} does not lead any more`, {
+  return new ClusterError('not-leader', `${selfNodeId} is no longer the leader`, {
     nodeId: selfNodeId,
-    seen: leader === null ? 'no leader' : `${leader} leads`,
-    wanted: `${selfNodeId} to lead`,
-    next: leader === null ? 'try again in a few seconds' : `ask ${leader}`,
+    seen: leader === null ? 'no leader' : `the leader is ${leader}`,
+    wanted: `${selfNodeId} to be the leader`,
+    next: leader === null ? 'try again in a few seconds' : `send the request to ${leader}`,
   });
 }

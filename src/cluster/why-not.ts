@@ -1,10 +1,11 @@
-/** Why a leader does not go on, in its log: what stays as it is is told once. */
+/** Logs why the leader cannot continue. */
 import { type ClusterError, errorMeanings } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
 
+/** Logs why the leader cannot continue. A lasting cause is logged only once. */
 export interface WhyNot {
   tell(error: ClusterError): void;
-  /** Nothing is in the way any more: the same is told again when it comes again. */
+  /** Call this after progress, so that the same cause is logged again if it returns. */
   goesOn(): void;
 }
 
@@ -15,13 +16,13 @@ export function createWhyNot(logger: Logger): WhyNot {
       const err = error.toJSON();
       const meaning = errorMeanings[error.code];
       if (meaning === 'superseded') {
-        logger.info({ err }, 'another leader acts: this one stops its part'); // P6
+        logger.info({ err }, 'another node is now the leader; this node stops driving the update'); // P6
       } else if (meaning === 'passing') {
-        logger.warn({ err }, 'the update waits: the store or a peer did not answer');
+        logger.warn({ err }, 'update is waiting: the store or a peer did not respond');
       } else if (JSON.stringify(err) !== told) {
         told = JSON.stringify(err);
-        if (meaning === 'held-up') logger.warn({ err }, 'the update waits for what is named');
-        else logger.error({ err }, 'the leader cannot go on: an operator must act');
+        if (meaning === 'held-up') logger.warn({ err }, 'update is blocked until this error is resolved');
+        else logger.error({ err }, 'the leader cannot continue; operator action required');
       }
     },
     goesOn() {

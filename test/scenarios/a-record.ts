@@ -1,4 +1,4 @@
-/** The record of an update of three voters, for tests of what reads one. */
+/** A sample record of an update of three voters. */
 import { newRecord } from '../../src/cluster/update/new-record.ts';
 import type { Observation } from '../../src/cluster/update/observation.ts';
 import { defaultOptions } from '../../src/cluster/update/options.ts';
@@ -15,7 +15,7 @@ export function observation(): Observation {
   return observe(world);
 }
 
-/** An update of them to another one, as it begins, with what is given changed. */
+/** The initial record of an update to another release, with the given overrides. */
 export function record(
   phases: Partial<Record<string, TaskPhase>> = {},
   part: Partial<UpdateRecord> = {},

@@ -1,4 +1,6 @@
-/** Generators for fast-check: observations from plausible to hostile, and records that our own moves can lead to. */
+/**
+ * Generators for fast-check: observations from plausible to hostile, and records that legal transitions can produce.
+ */
 import fc from 'fast-check';
 import { type Failure, failureKinds } from '../../src/cluster/update/failure.ts';
 import { newRecord } from '../../src/cluster/update/new-record.ts';
@@ -12,7 +14,7 @@ import { releaseRef, versionOf } from './world.ts';
 
 export const updateId = 'u-20260217143000-1';
 const ids = ['n1', 'n2', 'n3', 'n4', 'n5', 'w1', 'w2'] as const;
-/** As many as there are, and one that no observation knows. */
+/** All nodes, and one that appears in no observation. */
 const anyId = fc.constantFrom(...ids, 'stranger');
 const hash = fc.constantFrom('A', 'B', 'C');
 const incarnation = fc.constantFrom('i1', 'i2', 'i3', '');
@@ -105,7 +107,7 @@ const doneKeys = ['drain', 'activate', 'commit', 'rollback', 'handOver', 'moveRa
   ids.flatMap((id) => [`first:${kind}:${id}`, `last:${kind}:${id}`]),
 );
 
-/** A cluster that is well, but for the place of each node in the walk: most steps forward need one. */
+/** A healthy cluster whose nodes differ only in their progress. Most forward steps need one. */
 const likelyNode = (nodeId: string): fc.Arbitrary<NodeObservation> =>
   fc.record({ node: nodeOf(nodeId), health: healthOf(nodeId), ours: fc.boolean() }).map(({ node, health, ours }) => {
     const trialOfOurs = health.trial === null ? null : { ...health.trial, updateId, release: health.installed };
@@ -205,7 +207,7 @@ function taskOf(
 
 const settled: readonly TaskPhase[] = ['staged', 'committed', 'rolled-back', 'failed', 'skipped', 'pending'];
 
-/** What a record of ours has beside what a property is about. */
+/** A record with defaults for the fields that a property does not vary. */
 function bareRecord(): UpdateRecord {
   const target = versionOf('B');
   const nothing = { voters: 0, healthyVoters: 0, quorum: 0, leaderMoves: [], bytesAtMost: 0, bestMs: 0, worstMs: 0 };
@@ -214,7 +216,10 @@ function bareRecord(): UpdateRecord {
   return newRecord(plan, defaultOptions, { ...beginning, kind: 'update', leader: 'n1', epoch: 1 });
 }
 
-/** Running updates as the planner leaves them: one voter in flight, or workers, or nobody. What a node says may be anything. */
+/**
+ * Running updates as the planner leaves them: one voter, several workers or no node in flight. Node reports are
+ * arbitrary.
+ */
 export const anyRecord: fc.Arbitrary<UpdateRecord> = fc
   .record({
     options: anyOptions,

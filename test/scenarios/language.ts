@@ -1,4 +1,4 @@
-/** The text of a scenario: blocks of comments, commands, `----`, and the output that they gave. */
+/** Parses and prints a scenario: blocks of comments, commands, `----` and output. */
 
 export interface Block {
   /** Comments and blank lines above the commands, kept as they are. */

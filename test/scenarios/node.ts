@@ -1,11 +1,11 @@
 /**
- * What a scenario can have happen to a node:
+ * Scenario commands that change a node:
  *
- *   node n2 restarts                 a new process of what is installed, healthy, caught up
- *   node n2 restarts outside         the same, because somebody on its host restarted the service
- *   node n2 goes-back cause=boots why="…" exit=1 log="…"   its guard ends the trial; it restarts on the known-good release
- *   node n2 goes-back forgotten      the same, and nothing is left to say why
- *   node n2 is silent why="…"        no answer to HealthCheck
+ *   node n2 restarts                 a new process of the installed release, healthy, caught up
+ *   node n2 restarts outside         the same, after an external restart of the service
+ *   node n2 rolls-back cause=boots why="…" exit=1 log="…"   its guard ends the trial; it restarts on the known-good release
+ *   node n2 rolls-back forgotten     the same, without a recorded reason
+ *   node n2 is unreachable why="…"   no answer to HealthCheck
  *   node n2 is answering | healthy | draining | active | offline | mute (no heartbeats) | gone (from the cluster)
  *   node n2 is unhealthy why="…"
  *   node n2 has lag=4000 still=6s tasks=2 raft=down|up|learner|none disk=10 protocol=2-3 seen=9s trial=other runs=B status=…
@@ -20,14 +20,14 @@ export function changeNode(world: World, record: UpdateRecord | null, command: C
   const [nodeId = '', verb = '', ...words] = command.words;
   const node = nodeIn(world, nodeId);
   if (verb === 'restarts') restartNode(world, node, words.includes('outside'));
-  else if (verb === 'goes-back') goBack(world, node, command, words.includes('forgotten'));
+  else if (verb === 'rolls-back') goBack(world, node, command, words.includes('forgotten'));
   else if (verb === 'is') for (const word of words) become(world, node, word, command.given);
   else if (verb === 'has') for (const [key, value] of Object.entries(command.given)) give(node, record, key, value);
-  else throw new Error(`a node does not know how to: ${verb}`);
+  else throw new Error(`unknown node action: ${verb}`);
   return [];
 }
 
-/** The Raft leader does not survive the restart of its node, where another voter can take over. */
+/** Restarts a node. If it is the Raft leader, another voter takes over if possible. */
 export function restartNode(world: World, node: WorldNode, outside = false): void {
   restart(node, outside);
   if (world.raftLeader !== node.nodeId) return;
@@ -49,7 +49,7 @@ function goBack(world: World, node: WorldNode, { given }: Command, forgotten: bo
 function become(world: World, node: WorldNode, word: string, given: Record<string, string>): void {
   const unhealthy = { healthy: false, beatingMs: 0, reasons: given.why === undefined ? [] : [given.why] };
   const changes: Record<string, Partial<WorldNode>> = {
-    silent: { answers: false, silentWhy: given.why ?? 'connection refused', beatingMs: 0 },
+    unreachable: { answers: false, unreachableWhy: given.why ?? 'connection refused', beatingMs: 0 },
     answering: { answers: true },
     healthy: { healthy: true, reasons: [] },
     unhealthy,
@@ -61,7 +61,7 @@ function become(world: World, node: WorldNode, word: string, given: Record<strin
     gone: {},
   };
   const change = changes[word];
-  if (change === undefined) throw new Error(`a node cannot be: ${word}`);
+  if (change === undefined) throw new Error(`unknown node state: ${word}`);
   Object.assign(node, change);
   if (word === 'gone') world.nodes = world.nodes.filter((one) => one !== node);
 }
@@ -89,5 +89,5 @@ function give(node: WorldNode, record: UpdateRecord | null, key: string, value: 
     const update = { updateId: value === 'this' ? (record?.id ?? '') : value, epoch: 1, switched: true };
     const limits = { bootsUsed: 1, bootsMax: 3, healthyInMs: null, commitInMs: 60_000 };
     node.trial = { ...update, release: node.runs, knownGood: 'A', ...limits };
-  } else throw new Error(`a node has no: ${key}`);
+  } else throw new Error(`unknown node property: ${key}`);
 }

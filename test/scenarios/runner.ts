@@ -3,17 +3,17 @@
  *
  *   cluster voters=n1,n2,n3 workers=w1 leader=n1 raft=n1 heartbeat=1s release=A
  *   update to=B [health=60s stabilize=45s trial=120s gate=60s drain=30s rollback=180s on-failure=revert accept-downtime=yes …]
- *   preflight to=B [the same; epoch=0 running="…" quarantine="…" by-hand=n2 invalid="…" size=… protocol=2-3]
+ *   preflight to=B [the same; epoch=0 running="…" quarantine="…" voter-hold=n2 invalid="…" size=… protocol=2-3]
  *   step               plan one step, do it, record it
  *   step lost          the intent is recorded, then the leader dies: nothing was done
  *   step unrecorded    the step is done, then the leader dies: the record does not know
- *   step retry="…"     no answer to the step
- *   step refused="…" kind=…   the node says no; done-but-refused="…": it says no after it was done
+ *   step retry="…"     the node does not respond
+ *   step refused="…" kind=…   the node refuses; done-but-refused="…": it reports an error after doing the step
  *    step fails=n3 kind=fetch seen="…"   one node cannot be staged
- *   run                steps, until something is waited for or the update ended
- *   walk [until=n3:trial]     the same, and nodes restart and beat as good ones do
- *   node n2 restarts | goes-back | is … (see node.ts)
- *   raft leader=n3 | none | apart (an etcd of its own hosts)      leader n3 (takes over)
+ *   run                run steps until the update waits or ends
+ *   advance [until=n3:trial]  the same, but nodes restart and send heartbeats as healthy nodes do
+ *   node n2 restarts | rolls-back | is … (see node.ts)
+ *   raft leader=n3 | none | external (etcd runs on other hosts)      leader n3 (takes over)
  *   wait 3s            request pause|resume|abort|revert             record     world
  */
 import { type ByHand, describeByHand, wayOutOf } from '../../src/cluster/by-hand.ts';
@@ -25,9 +25,9 @@ import { defaultOptions, type UpdateOptions } from '../../src/cluster/update/opt
 import { plan } from '../../src/cluster/update/plan.ts';
 import { preflight } from '../../src/cluster/update/preflight.ts';
 import { isEnded, type UpdateRecord } from '../../src/cluster/update/record.ts';
-import { recordIntent, recordOutcome, type StepOutcome } from '../../src/cluster/update/record-step.ts';
+import { recordIntent, recordOutcome } from '../../src/cluster/update/record-step.ts';
 import type { PreflightInput } from '../../src/cluster/update/refusal.ts';
-import type { Step } from '../../src/cluster/update/step.ts';
+import type { Step, StepOutcome } from '../../src/cluster/update/step.ts';
 import { noteAwait, noteStep } from '../../src/cluster/update/waits.ts';
 import { type Block, type Command, parseCommand, parseTime } from './language.ts';
 import { changeNode, restartNode } from './node.ts';
@@ -45,7 +45,7 @@ import {
   type World,
 } from './world.ts';
 
-/** More steps without a wait than any story needs: the planner goes round in circles. */
+/** More steps than this without a wait mean that the planner is looping. */
 const stepsAtMost = 200;
 
 export interface Story {
@@ -55,7 +55,7 @@ export interface Story {
 
 export const openStory = (): Story => ({ world: emptyWorld(), record: null });
 
-/** The blocks with the output that their commands give now. */
+/** Runs the commands and returns the blocks with their current output. */
 export function runScenario(blocks: Block[]): Block[] {
   const story = openStory();
   return blocks.map((block) => {
@@ -108,7 +108,7 @@ const commands: Record<string, (story: Story, command: Command) => string[]> = {
   },
   step: (story, command) => oneStep(story, command).lines,
   run: (story) => manySteps(story, () => false),
-  walk: (story, { given }) => {
+  advance: (story, { given }) => {
     const [nodeId, phase] = (given.until ?? ':').split(':');
     return manySteps(
       story,
@@ -118,7 +118,7 @@ const commands: Record<string, (story: Story, command: Command) => string[]> = {
   },
   node: (story, command) => changeNode(story.world, story.record, command),
   raft: (story, { given, words }) => {
-    if (words[0] === 'apart') setEtcdApart(story.world);
+    if (words[0] === 'external') setEtcdApart(story.world);
     else story.world.raftLeader = words[0] === 'none' ? null : (given.leader ?? null);
     return [];
   },
@@ -141,7 +141,7 @@ const commands: Record<string, (story: Story, command: Command) => string[]> = {
   world: (story) => tellWorld(story.world),
 };
 
-/** One command; what it printed. */
+/** Runs one command and returns its output. */
 export function runLine(story: Story, line: string): string[] {
   const command = parseCommand(line);
   const run = commands[command.name];
@@ -154,13 +154,13 @@ function running(story: Story): UpdateRecord {
   return story.record;
 }
 
-/** As RollingUpdater does it when the record is another leader's. */
+/** Takes over another leader's record, as RollingUpdater does. */
 function adopt(story: Story): string[] {
   const { self, epoch } = story.world;
   if (story.record !== null) {
     story.record = { ...story.record, leader: self, epoch, leaderMoves: story.record.leaderMoves + 1, waiting: null };
   }
-  return [`${self} leads now, epoch ${epoch}`];
+  return [`${self} is now the leader, epoch ${epoch}`];
 }
 
 // ------------------------------------------------------------------------------------- steps
@@ -190,7 +190,7 @@ function oneStep(story: Story, command: Command): { step: Step; lines: string[] 
   return { step, lines };
 }
 
-/** All that is staged side by side is one step of a story. */
+/** Concurrent staging counts as one step in a scenario. */
 function stageAtOnce(story: Story, command: Command): { step: Step; lines: string[] } {
   const { world } = story;
   const observation = observe(world);
@@ -240,9 +240,9 @@ function outcomeOf(story: Story, step: Step, { given }: Command): StepOutcome {
   }
   if (step.kind !== 'stage') return { kind: 'ok', ms: 10 };
   const results = step.nodes.map(({ nodeId }) => {
-    const silent = story.world.nodes.find((node) => node.nodeId === nodeId && !node.answers);
+    const down = story.world.nodes.find((node) => node.nodeId === nodeId && !node.answers);
     const fails = nodeId === given.fails ? failureOf(story, nodeId, given.seen ?? 'it failed', given.kind) : null;
-    const failure = silent === undefined ? fails : failureOf(story, nodeId, silent.silentWhy, 'fetch');
+    const failure = down === undefined ? fails : failureOf(story, nodeId, down.unreachableWhy, 'fetch');
     return { nodeId, ms: 10, bytesTransferred: 100, failure };
   });
   return { kind: 'staged', ms: 10, results };
@@ -254,7 +254,7 @@ function failureOf(story: Story, nodeId: string, seen: string, kind = 'activate'
   return { nodeId, kind: kind as FailureKind, phase, seen, wanted: 'the step to succeed', next, evidence: [] };
 }
 
-/** `goOn` is asked at every wait; true: look again. `done` ends it after a step. */
+/** Runs steps. At each wait it continues only if `goOn` returns true. `done` stops it after a step. */
 function manySteps(
   story: Story,
   goOn: (step: Step) => boolean,
@@ -271,7 +271,7 @@ function manySteps(
   throw new Error(`more than ${stepsAtMost} steps:\n${lines.slice(-20).join('\n')}`);
 }
 
-/** Nodes that were switched restart; others beat. False where only somebody else can help. */
+/** Restarts activated nodes and lets the others send heartbeats. Returns false if that cannot end the wait. */
 function doWhatGoodNodesDo({ world }: Story, step: Step): boolean {
   if (step.kind !== 'await' || !/^(health|stable|rollback):/.test(step.key)) return false;
   const switched = world.nodes.find((node) => node.installed !== node.runs);
@@ -297,14 +297,14 @@ function preflightInput(world: World, { given }: Command): PreflightInput {
         : { invalid: given.invalid, next: 'build it again: `npm run build`' },
     running: given.running === undefined ? null : { id: given.running, ...since },
     quarantine: given.quarantine === undefined ? null : { buildHash: to, why: given.quarantine },
-    byHand: given['by-hand'] === undefined ? null : byHandOf(given['by-hand']),
+    byHand: given['voter-hold'] === undefined ? null : byHandOf(given['voter-hold']),
     leader: leads ? world.self : (given.leads ?? null),
     planHash: given.plan ?? null,
   };
 }
 
 function byHandOf(nodeId: string): NonNullable<PreflightInput['byHand']> {
-  const held: ByHand = { v: 1, nodeId, updateId: 'by-hand-1', at: '2026-02-17T14:00:00Z' };
+  const held: ByHand = { v: 1, kind: 'trial', nodeId, updateId: 'by-hand-1', at: '2026-02-17T14:00:00Z' };
   return { nodeId, seen: describeByHand(held), next: wayOutOf(held) };
 }
 

@@ -1,6 +1,6 @@
 /**
- * The planner's decisions, told as stories: each .txt beside this file has commands, and below `----` what they gave.
- * `UPDATE_SCENARIOS=1 npx vitest run test/scenarios` writes the outputs anew; the diff is what a reviewer reads.
+ * Golden files of the planner's decisions. Each .txt file has commands, and their output below `----`.
+ * `UPDATE_SCENARIOS=1 npx vitest run test/scenarios` rewrites the output; review the diff.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -14,7 +14,7 @@ const files = readdirSync(dir)
   .sort();
 
 describe('decision scenarios', () => {
-  it('are many, and each begins with a sentence that says what it is about', () => {
+  it('number at least 30, and each begins with a descriptive sentence', () => {
     expect(files.length).toBeGreaterThanOrEqual(30);
     for (const file of files) expect(readFileSync(join(dir, file), 'utf8'), file).toMatch(/^# [A-Z].*\.\n/s);
   });

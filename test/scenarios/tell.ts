@@ -1,22 +1,23 @@
-/** What a scenario prints: steps, waits, and whatever of the record changed. */
+/** Formats the output of a scenario: steps, waits and changes of the record. */
 import { describeFailure, describeStep } from '../../src/cluster/update/describe.ts';
 import type { Failure } from '../../src/cluster/update/failure.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { Refusal } from '../../src/cluster/update/refusal.ts';
 import type { Step } from '../../src/cluster/update/step.ts';
 import type { UpdatePlan } from '../../src/cluster/update/update-plan.ts';
+import { describeWait } from '../../src/cluster/update/waits.ts';
 import { formatTime } from './language.ts';
 import type { World } from './world.ts';
 
 export function tellStep(step: Step): string[] {
   if (step.kind === 'await') {
-    const { what, seen, waitedMs, atMostMs } = step.waiting;
+    const { seen, waitedMs, atMostMs } = step.waiting;
     const limit = atMostMs === 0 ? 'without a limit' : `${formatTime(waitedMs)} of ${formatTime(atMostMs)}`;
-    return [`await ${what}: ${seen} (${limit})`];
+    return [`await ${describeWait(step.waiting)}: ${seen} (${limit})`];
   }
   const lines = [describeStep(step)];
   if ('failure' in step) lines.push(...tellFailure(step.failure));
-  if (step.kind === 'finish' && step.operatorMust !== null) lines.push(`  operator must: ${step.operatorMust}`);
+  if (step.kind === 'finish' && step.operatorMust !== null) lines.push(`  action required: ${step.operatorMust}`);
   return lines;
 }
 
@@ -25,7 +26,7 @@ export function tellFailure(failure: Failure): string[] {
   return failure.evidence.length > 0 ? [...lines, `  ! evidence: ${failure.evidence.join(' | ')}`] : lines;
 }
 
-/** What a record has that the one before had not. */
+/** Formats the differences between two records. */
 export function tellChange(before: UpdateRecord, after: UpdateRecord): string[] {
   const lines: string[] = [];
   after.tasks.forEach((task, at) => {
@@ -49,7 +50,7 @@ export function tellRecord(record: UpdateRecord): string[] {
     lines.push(`  ${task.nodeId}${way}: ${task.phase}`);
   }
   if (record.failure !== null) lines.push(`  because of ${describeFailure(record.failure)}`);
-  if (record.operatorMust !== null) lines.push(`  operator must: ${record.operatorMust}`);
+  if (record.operatorMust !== null) lines.push(`  action required: ${record.operatorMust}`);
   return lines;
 }
 
@@ -72,7 +73,7 @@ export function tellWorld(world: World): string[] {
   const lines = [`${world.self} leads, epoch ${world.epoch}; the Raft leader is on ${world.raftLeader ?? 'no node'}`];
   for (const node of world.nodes) {
     const trial = node.trial === null ? '' : ', on trial';
-    const state = !node.answers ? 'silent' : node.healthy ? 'healthy' : `unhealthy: ${node.reasons.join('; ')}`;
+    const state = !node.answers ? 'unreachable' : node.healthy ? 'healthy' : `unhealthy: ${node.reasons.join('; ')}`;
     lines.push(
       `  ${node.nodeId}: ${node.role}, runs ${node.runs}${trial}, ${state}${node.draining ? ', draining' : ''}`,
     );

@@ -1,7 +1,6 @@
 /**
- * Random stories in the language of the scenarios: whatever happens to nodes and leaders, at most one voter is in our
- * hands (P1), and once the trouble is over the update ends and its record tells the truth. A story that fails is printed
- * as the commands that make it: paste them into a scenario.
+ * Random scenarios. Under any faults, at most one voter is out of service for the update (P1). Once the faults stop,
+ * the update ends with a correct record. A failure prints its commands, which you can paste into a scenario file.
  */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
@@ -10,7 +9,7 @@ import { propertyRuns, propertyTimeoutMs } from './arbitraries.ts';
 import { openStory, runLine, type Story } from './runner.ts';
 import type { WorldNode } from './world.ts';
 
-/** Looks until the update ends when all is well again; a wait is a second. */
+/** Limit of polls for the update to end once all nodes are healthy. Each wait takes a second. */
 const looksAtMost = 1_000;
 
 const voters = ['n1', 'n2', 'n3', 'n4', 'n5'];
@@ -41,9 +40,9 @@ const happening: fc.Arbitrary<string[]> = fc.oneof(
       .tuple(
         fc.constantFrom(...nodes),
         fc.constantFrom(
-          'goes-back',
-          'goes-back forgotten',
-          'is silent',
+          'rolls-back',
+          'rolls-back forgotten',
+          'is unreachable',
           'is answering',
           'is unhealthy why="no disk"',
           'is healthy',
@@ -65,10 +64,10 @@ const happening: fc.Arbitrary<string[]> = fc.oneof(
   { arbitrary: fc.constantFrom('pause', 'resume', 'abort', 'revert').map((wish) => [`request ${wish}`]), weight: 1 },
 );
 
-/** Somewhere in the middle of a walk: trouble before the first switch is only a part of it. */
+/** A starting point in the middle of an update, so that faults also occur after the first activation. */
 const reached = fc
   .tuple(fc.constantFrom('n2', 'n3', 'w1', 'n1'), fc.constantFrom('draining', 'activating', 'trial', 'committed'))
-  .map(([id, phase]) => `walk until=${id}:${phase}`);
+  .map(([id, phase]) => `advance until=${id}:${phase}`);
 
 const beginning = fc
   .tuple(
@@ -90,7 +89,7 @@ function tell(story: Story, lines: string[], line: string): string[] {
   // The guards keep their deadlines whatever the leader does (P3).
   for (const { nodeId, trial } of line.startsWith('wait') ? story.world.nodes : []) {
     if (trial?.commitInMs === 0)
-      tell(story, lines, `node ${nodeId} goes-back cause=commit-deadline why="not committed in time"`);
+      tell(story, lines, `node ${nodeId} rolls-back cause=commit-deadline why="not committed in time"`);
   }
   return printed;
 }
@@ -108,9 +107,9 @@ const hasNode = (story: Story, line: string): boolean => {
   return id === undefined || line.startsWith('cluster') || story.world.nodes.some((node) => node.nodeId === id);
 };
 
-/** Has it just gone back from what it was committed to? Where nobody hears of that before the update ends, aftercare/fallen.ts judges it. */
+/** Detects a probation rollback. If the update ends before the leader sees it, aftercare/fallen.ts handles it. */
 function hasFallen(story: Story, line: string): string | null {
-  const [, nodeId = ''] = /^node (\S+) goes-back/.exec(line) ?? [];
+  const [, nodeId = ''] = /^node (\S+) rolls-back/.exec(line) ?? [];
   return story.record !== null && lastTask(story.record, nodeId)?.phase === 'committed' ? nodeId : null;
 }
 
@@ -124,7 +123,7 @@ function recover(story: Story, lines: string[]): void {
   }
 }
 
-/** Every node does what a good one does. */
+/** Runs the update to its end with healthy nodes. */
 function goOnUntilTheEnd(story: Story, lines: string[]): void {
   for (let looks = 0; looks < looksAtMost && !isEnded(recordOf(story)); looks += 1) {
     const printed = tell(story, lines, 'step');
@@ -139,7 +138,7 @@ function lastTask(record: UpdateRecord, nodeId: string): NodeTask | undefined {
   return record.tasks.findLast((task) => task.nodeId === nodeId);
 }
 
-/** What the record says that the node runs for good; null: it says that an operator must look. */
+/** The node's final release according to the record, or null if an operator must check. */
 function expectedRelease(record: UpdateRecord, nodeId: string): string | null {
   const task = lastTask(record, nodeId);
   if (task === undefined || record.operatorMust !== null) return null;
@@ -147,8 +146,8 @@ function expectedRelease(record: UpdateRecord, nodeId: string): string | null {
   return task.direction === 'back' ? 'B' : 'A';
 }
 
-describe('random stories', { timeout: propertyTimeoutMs }, () => {
-  it('never have two voters in our hands, end when the trouble is over, and are recorded as they were', () => {
+describe('random scenarios', { timeout: propertyTimeoutMs }, () => {
+  it('never take two voters out of service, end once the faults stop, and leave a correct record', () => {
     fc.assert(
       fc.property(beginning, fc.array(happening, { maxLength: 60 }), (begin, happenings) => {
         const story = openStory();
@@ -156,7 +155,7 @@ describe('random stories', { timeout: propertyTimeoutMs }, () => {
         const fallen: (string | null)[] = [];
         const check = (): void => {
           const held = story.world.nodes.filter(inOurHands).map((node) => node.nodeId);
-          expect(held.length, `two voters in our hands:\n${lines.join('\n')}`).toBeLessThanOrEqual(1);
+          expect(held.length, `two voters out of service:\n${lines.join('\n')}`).toBeLessThanOrEqual(1);
         };
         for (const line of begin) if (hasNode(story, line)) tell(story, lines, line);
         for (const line of happenings.flat().filter((one) => hasNode(story, one))) {
@@ -169,7 +168,7 @@ describe('random stories', { timeout: propertyTimeoutMs }, () => {
         goOnUntilTheEnd(story, lines);
         check();
         const record = recordOf(story);
-        expect(isEnded(record), `it does not end:\n${lines.join('\n')}`).toBe(true);
+        expect(isEnded(record), `the update does not end:\n${lines.join('\n')}`).toBe(true);
         expect(record.reservation).toBeNull();
         for (let minute = 0; minute < 4; minute += 1) tell(story, lines, 'wait 60s');
         for (const node of story.world.nodes) {

@@ -1,6 +1,6 @@
 /**
- * A small cluster in memory for the decision scenarios: nodes that do what a verb says, and nothing else until the
- * scenario tells them to restart, to fall silent, to go back. Time moves only with `passTime`.
+ * An in-memory cluster for the scenarios. Nodes execute node commands, and restart, stop responding or roll back only
+ * when the scenario says so. Only `passTime` advances the clock.
  */
 
 import type { NodeObservation, Observation } from '../../src/cluster/update/observation.ts';
@@ -19,14 +19,14 @@ export interface WorldNode {
   lastSeenMsAgo: number | null;
   protocol: { min: number; max: number };
   answers: boolean;
-  silentWhy: string;
+  unreachableWhy: string;
   healthy: boolean;
   reasons: string[];
   starts: number;
   runs: string;
   installed: string;
   trial: TrialView | null;
-  /** The trial that was committed last: it can still be gone back on. */
+  /** The last committed trial, which can still be rolled back on probation. */
   probation: TrialView | null;
   lastRollback: RollbackView | null;
   staged: string[];
@@ -34,7 +34,7 @@ export interface WorldNode {
   tasks: number;
   diskFreeBytes: number;
   lagStandsStillMs: number | null;
-  /** Time in which it was healthy, since its start or since the present leader took over. */
+  /** How long it has been healthy, since its start or since the current leader took over. */
   beatingMs: number;
   beats: boolean;
   raft: { member: 'voter' | 'learner' | 'none'; healthy: boolean; reason: string; lag: number | null };
@@ -45,7 +45,7 @@ export interface World {
   self: string;
   epoch: number;
   raftLeader: string | null;
-  /** Members on hosts that are no nodes of this cluster. */
+  /** etcd members on hosts that are not nodes of this cluster. */
   foreignPeers: string[];
   heartbeatMs: number;
   nowMs: number;
@@ -70,7 +70,7 @@ export function createNode(nodeId: string, role: NodeRole, release: string): Wor
     lastSeenMsAgo: 500,
     protocol: { min: 1, max: 1 },
     answers: true,
-    silentWhy: 'connection refused',
+    unreachableWhy: 'connection refused',
     healthy: true,
     reasons: [],
     starts: 1,
@@ -157,7 +157,7 @@ function observeNode(world: World, node: WorldNode): NodeObservation {
     protocol: node.protocol,
     release: releaseRef(node.runs),
     health: node.answers ? healthOf(world, node) : null,
-    healthError: node.answers ? '' : node.silentWhy,
+    healthError: node.answers ? '' : node.unreachableWhy,
     heartbeats: counts ? Math.floor(node.beatingMs / world.heartbeatMs) : 0,
     lag: node.raft.healthy ? node.raft.lag : null,
     lagStandsStillMs: node.lagStandsStillMs,
@@ -187,7 +187,7 @@ function healthOf(world: World, node: WorldNode): NodeHealth {
 
 // ------------------------------------------------------------------------------------- what happens
 
-/** What a step does in a world where everything works. */
+/** Applies a successful step. */
 export function act(world: World, step: Step, record: UpdateRecord): void {
   switch (step.kind) {
     case 'stage':
@@ -245,7 +245,7 @@ function activate(node: WorldNode, release: string, record: UpdateRecord): void 
   node.installed = release;
 }
 
-/** Ends the trial on the node's disk; the process runs on until it restarts. Nothing without a trial. */
+/** Rolls back the trial on the node's disk, if there is one. The process keeps running until it restarts. */
 export function switchBack(node: WorldNode, cause: string, why: string, ended: Partial<RollbackView> = {}): void {
   const over = node.trial ?? node.probation;
   if (over === null) return;
@@ -268,8 +268,8 @@ export function switchBack(node: WorldNode, cause: string, why: string, ended: P
 }
 
 /**
- * A new process of what `dist` points to, healthy and caught up unless the scenario says otherwise afterwards. `outside`: somebody told the
- * host's service manager so.
+ * Starts a new, healthy and caught-up process of the release that `dist` points to. `outside` marks an external restart
+ * through the host's service manager.
  */
 export function restart(node: WorldNode, outside = false): void {
   const before = incarnationOf(node);
@@ -291,7 +291,7 @@ export function restart(node: WorldNode, outside = false): void {
   node.trial = { ...node.trial, ...counted, healthyInMs: null };
 }
 
-/** Another leader: its view of waits and heartbeats begins anew. */
+/** Changes the leader, which resets wait timers and heartbeat counts. */
 export function takeOver(world: World, nodeId: string): void {
   world.self = nodeIn(world, nodeId).nodeId;
   world.epoch += 1;

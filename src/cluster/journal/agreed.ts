@@ -1,7 +1,8 @@
 /**
- * The protocol that the cluster has agreed on: what voters write for others to read (a worker's record only when it changed,
- * members/) is in its form. It is raised by one recorded step when every member speaks it and no update runs, and lowered in
- * the very transaction that begins an update which an older build may have to go on with (P11).
+ * The protocol that the cluster has agreed on. It decides the format of what voters write for other nodes, for example
+ * whether a worker's record is written only when it changes (members/).
+ * The leader raises it in one write when every node supports it and no update is running. It is lowered in the
+ * transaction that begins an update which an older build may have to continue (P11).
  */
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
@@ -9,12 +10,12 @@ import { keys } from '../../base/store-keys.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Compare, KeyValue, Op, Store } from '../../ports/store.ts';
 
-/** What builds speak that never agreed on anything. */
+/** The protocol of a cluster that has no agreement. */
 export const firstProtocol = 1;
 
 const schema = z.looseObject({ protocol: z.int().positive() });
 
-/** Of the value as read; what is not there, or makes no sense, is the first one. */
+/** Parses the stored value. A missing or invalid value means the first protocol. */
 export function agreedProtocol(kv: Pick<KeyValue, 'value'> | null): number {
   const parsed = kv === null ? null : parseAs(kv.value, schema);
   return parsed !== null && 'value' in parsed ? parsed.value.protocol : firstProtocol;
@@ -25,7 +26,7 @@ const put = (clock: Clock, protocol: number): Op => ({
   value: JSON.stringify({ protocol, at: clock.wallIso() }),
 });
 
-/** What an update of `protocol` needs in the transaction that begins it. */
+/** Returns the compares and writes for the transaction that begins an update with `protocol`. */
 export async function lowerAgreed(
   store: Store,
   clock: Clock,
@@ -36,7 +37,7 @@ export async function lowerAgreed(
   return { compares, ops: agreedProtocol(kv) > protocol ? [put(clock, Math.max(firstProtocol, protocol))] : [] };
 }
 
-/** True: it is `protocol` now, and was lower before. False: it was not, an update runs, or another one leads. */
+/** Raises the agreed protocol. Returns false if it was not lower, an update is running, or the leader has changed. */
 export async function agreeOn(store: Store, clock: Clock, protocol: number, fence: Compare): Promise<boolean> {
   const kv = await store.get(keys.protocol);
   if (agreedProtocol(kv) >= protocol) return false;

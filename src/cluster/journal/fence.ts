@@ -1,15 +1,17 @@
-/** What a write needs to hold only while its leader leads. */
+/** Fencing: a write succeeds only while its author is the leader. */
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Compare, Store } from '../../ports/store.ts';
 
 export interface Fence {
   /**
-   * The compare that holds only while nobody led after `epoch` (P6). Throws ClusterError 'stale-epoch' when somebody did,
-   * 'unavailable'.
+   * Returns a compare that holds only while `epoch` is the latest epoch (P6).
+   * @throws ClusterError 'stale-epoch' if there is a later one, 'unavailable'
    */
   read(epoch: number): Promise<Compare>;
-  /** The same without asking, where it was read before: an epoch is written once, so whoever leads later breaks the compare. */
+  /**
+   * Returns the cached compare, if any. It is safe to reuse: each epoch is written once, so a later leader breaks it.
+   */
   known(epoch: number): Compare | null;
 }
 
@@ -26,12 +28,16 @@ export function createFence(store: Store, selfNodeId: string): Fence {
         return compare;
       }
       last = null;
-      throw new ClusterError('stale-epoch', `${selfNodeId} acts for epoch ${epoch}, the cluster is at ${seen}`, {
-        nodeId: selfNodeId,
-        seen: `epoch ${epoch}`,
-        wanted: `epoch ${seen}`,
-        next: 'nothing: the present leader goes on',
-      });
+      throw new ClusterError(
+        'stale-epoch',
+        `${selfNodeId} acted in epoch ${epoch}, but the cluster is at epoch ${seen}`,
+        {
+          nodeId: selfNodeId,
+          seen: `epoch ${epoch}`,
+          wanted: `epoch ${seen}`,
+          next: 'no action required: the current leader continues',
+        },
+      );
     },
   };
 }

@@ -1,4 +1,4 @@
-/** One transaction: changes of the record, the lines of its story, and all that must be true with it or not at all (P5, P10). */
+/** Writes a change of the record, its events and all dependent keys in one transaction (P5, P10). */
 import { keys } from '../../base/store-keys.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
@@ -18,10 +18,12 @@ export interface WriteDeps {
   selfNodeId: string;
 }
 
-/** etcd takes 128 operations in a transaction by default; beside tasks and events there are the head, a quarantine, and the like. */
+/**
+ * Limit for task and event writes. etcd allows 128 operations per transaction; the head and other keys need the rest.
+ */
 export const mostOps = 110;
 
-/** The record that a change leaves, and the writes of its events, numbered on from `before`. */
+/** Returns the changed record and the writes of its events, whose numbers continue from `before`. */
 export function numbered(
   { clock, selfNodeId }: WriteDeps,
   change: Change,
@@ -41,7 +43,10 @@ export function numbered(
   return { record: { ...change.record, lastEvent, endedAt: isEnded(change.record) ? at : '' }, ops };
 }
 
-/** null: somebody else was faster. @param change with the events of all that is written at once */
+/**
+ * Writes the record, its events and all dependent keys atomically (P5, P10). Returns null if another write came first.
+ * @param change includes the events of the entire batch
+ */
 export async function writeChange(
   deps: WriteDeps,
   before: Current,
@@ -74,17 +79,17 @@ export async function writeChange(
 
 interface TasksToWrite {
   record: UpdateRecord;
-  /** Those that the set has already. */
+  /** The tasks that the set already contains. */
   before: readonly NodeTask[];
   set: TaskSet;
   fences: Compare[];
-  /** Operations that the head's transaction has left for them. */
+  /** Number of operations left for tasks in the head's transaction. */
   room: number;
 }
 
 /**
- * What goes into the head's transaction. More than one can take are written before it, as a new set that belongs to nobody
- * until the head names it: whoever dies in between leaves the record as it was (P5).
+ * Returns the task writes for the head's transaction. If they do not fit, they are written first as a new set. That set
+ * is unused until the head refers to it, so a crash in between leaves the record unchanged (P5).
  */
 export async function writeTasks(
   { store, clock }: Pick<WriteDeps, 'store' | 'clock'>,
@@ -95,7 +100,7 @@ export async function writeTasks(
   const fresh = setFor(record, clock.randomId(4));
   const all = taskOps(fresh, [], record) ?? [];
   for (let at = 0; at < all.length; at += mostOps) {
-    // A former leader's set is nobody's, and writes no more (P6); the head's own transaction tells it so.
+    // A former leader stops writing here, and its set stays unused (P6). The head's transaction reports the error.
     if ((await store.txn(fences, all.slice(at, at + mostOps))) === 0) break;
   }
   return { ops: [], set: fresh };

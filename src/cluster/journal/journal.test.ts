@@ -29,12 +29,12 @@ const failure = (nodeId: string): Failure => ({
   phase: 'trial',
   seen: 'it died',
   wanted: 'it to live',
-  next: 'mend it',
+  next: 'fix it',
   evidence: [],
 });
 
 describe('the journal', () => {
-  it('an update that was begun has begun, also when what is old cannot be removed', async () => {
+  it('creates an update even if old updates cannot be pruned', async () => {
     const { journal, fault, warned } = journalOn();
     Object.assign(fault, { of: keys.updates, answer: new ClusterError('unavailable', 'the store does not answer') });
     const record = aRecord();
@@ -43,7 +43,7 @@ describe('the journal', () => {
     expect(warned).toHaveLength(1);
   });
 
-  it('no update begins with a build that was quarantined since preflight read it (P10)', async () => {
+  it('refuses an update to a release that was quarantined after preflight (P10)', async () => {
     const { journal, memory } = journalOn();
     const record = aRecord();
     const { buildHash } = record.target;
@@ -54,7 +54,7 @@ describe('the journal', () => {
     await expect(journal.create(record, 'an update')).resolves.toMatchObject({ id: record.id });
   });
 
-  it('a build that is blamed is quarantined with the record, and what somebody wrote of it before stands (P10)', async () => {
+  it('quarantines a failed release together with the record, and keeps an existing entry (P10)', async () => {
     for (const by of ['ann', null]) {
       const { journal, memory } = journalOn();
       const record = await journal.create(aRecord({ n2: 'rolling-back' }), 'an update');
@@ -67,7 +67,7 @@ describe('the journal', () => {
     }
   });
 
-  it('an operator who quarantines what is quarantined changes nothing of what was written', async () => {
+  it('keeps the existing entry when an operator quarantines a release again', async () => {
     const { journal } = journalOn();
     const entry = { buildHash: 'b'.repeat(64), why: 'first', at: '', by: 'u-1', evidence: null };
     await journal.setQuarantine(entry);
@@ -75,21 +75,21 @@ describe('the journal', () => {
     expect(await journal.quarantine(entry.buildHash)).toEqual(entry);
   });
 
-  it('a step that no longer fits, for the next leader has moved the record on, is a stale one and no fault (P6)', async () => {
+  it('reports a stale epoch, not an internal error, when the next leader has advanced the record (P6)', async () => {
     const { journal, put } = journalOn();
     const record = await journal.create(aRecord({ n2: 'rolling-back' }), 'an update');
     const overtaken = journal.change(record.id, 1, () => {
       put(keys.epoch, '2');
-      throw new ClusterError('internal', 'illegal move of n2');
+      throw new ClusterError('internal', 'illegal transition of n2');
     });
     await expect(overtaken).rejects.toMatchObject({ code: 'stale-epoch' });
     const ours = journal.change(record.id, 2, () => {
-      throw new ClusterError('internal', 'illegal move of n2');
+      throw new ClusterError('internal', 'illegal transition of n2');
     });
     await expect(ours).rejects.toMatchObject({ code: 'internal' });
   });
 
-  it('what comes late for an update that has ended is no answer to who writes of the next one (seed 17408)', async () => {
+  it('does not fail a write for the next update because of a late write for an ended one (seed 17408)', async () => {
     const { journal } = journalOn();
     const { id } = await journal.create(aRecord(), 'an update');
     const keep = (now: UpdateRecord): Change => ({ record: now, events: [], quarantine: null });
@@ -98,7 +98,7 @@ describe('the journal', () => {
     expect(answers.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
   });
 
-  it('a word that not every member knows is not written, neither at the start nor in a change (P11)', async () => {
+  it('refuses to create or change a record with a value that some nodes do not support (P11)', async () => {
     const { journal, memory } = journalOn();
     const table: Record<string, number> = features;
     table['phase staged'] = 2;
@@ -110,7 +110,7 @@ describe('the journal', () => {
         events: [],
         quarantine: null,
       });
-      const refused = { code: 'internal', detail: { seen: 'phase staged, which came with protocol 2' } };
+      const refused = { code: 'internal', detail: { seen: 'phase staged, which requires protocol 2' } };
       await expect(journal.change(id, 1, staged)).rejects.toMatchObject(refused);
       await expect(journal.request(id, staged)).rejects.toMatchObject(refused);
       expect(memory.held[keys.update]).not.toContain('"staged"');
@@ -119,7 +119,7 @@ describe('the journal', () => {
     }
   });
 
-  it('a running record that this build cannot read is nobody else’s excuse: exit code 5, with what to do', async () => {
+  it('reports an unreadable running record with exit code 5 and instructions', async () => {
     const { journal, put } = journalOn();
     const record = aRecord();
     for (const text of ['{', JSON.stringify({ ...record, v: 2 })]) {
@@ -130,7 +130,7 @@ describe('the journal', () => {
     }
   });
 
-  it('ended updates can be read while the running one cannot, and a list names what it cannot read', async () => {
+  it('reads ended updates while the running one is unreadable, and lists unreadable records', async () => {
     const { journal, put } = journalOn();
     put(keys.update, 'no record at all');
     put(keys.updateRecord('u-1'), JSON.stringify(aRecord({}, { id: 'u-1', state: 'done', outcome: 'committed' })));

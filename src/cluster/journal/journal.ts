@@ -1,12 +1,4 @@
-/**
- * The update's record in the replicated store. Every write compares the record's revision and the epoch in one
- * transaction: what a former leader writes is refused (P6), and nothing is written over what somebody else changed (P5).
- * A record that this build cannot read is never written over: another build's leader may go on from it (P11).
- *
- * parts.ts: how it stands there · running-record.ts reads it · journal-write.ts: one transaction for a change and all that goes
- * with it · leaders-line.ts: what one leader writes at once · fence.ts: the compare of the epoch · journal-read.ts: what was.
- * Beside it: agreed.ts, quarantine.ts, committed-release.ts, prune-updates.ts.
- */
+/** The record of an update in the store. Every write compares the record's revision and the epoch (P5, P6). */
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { readCaProgress } from '../../members/ca-steps.ts';
@@ -30,33 +22,37 @@ import { createQuarantine, type Quarantine } from './quarantine.ts';
 import { createRunningRecord } from './running-record.ts';
 
 export interface Journal extends Quarantine {
-  /** The update that runs. Throws 'operator-needed' when this build cannot read its record; so do all that need it. */
+  /** Returns the running update. Like all methods that read it, throws 'operator-needed' if this build cannot. */
   current(): Promise<UpdateRecord | null>;
   /**
-   * Begins an update. Throws 'update-running' (with whose), 'quorum-unsafe' (a voter is out by hand), 'quarantined' (since
-   * preflight read it) or 'stale-epoch'.
+   * Begins an update.
+   * @throws ClusterError 'update-running', 'quorum-unsafe' (a voter hold exists), 'quarantined' (since preflight),
+   * 'stale-epoch'
    */
   create(record: UpdateRecord, text: string): Promise<UpdateRecord>;
   /**
-   * Applies `change` to the record as it is now and writes it, as the leader of `epoch`. When an operator's request
-   * came in between, it is applied again to what that left. Throws 'stale-epoch' when another one leads.
+   * Applies `change` to the current record and writes it as the leader of `epoch`. If an operator's request changed the
+   * record in between, `change` is applied again. Throws 'stale-epoch' if the leader has changed.
    */
   change(id: string, epoch: number, change: (record: UpdateRecord) => Change): Promise<UpdateRecord>;
-  /** An operator's wish, from any node: no epoch, compare-and-swap only. Throws 'not-found' when it does not run. */
+  /**
+   * Writes an operator's request from any node, by compare-and-swap without an epoch. Throws 'not-found' if the update
+   * is not running.
+   */
   request(id: string, change: (record: UpdateRecord) => Change): Promise<UpdateRecord>;
   get(id: string): Promise<UpdateRecord | null>;
   list(limit: number): Promise<UpdateSummary[]>;
   events(id: string, after: number): Promise<UpdateEvent[]>;
   committedRelease(): Promise<CommittedRelease | null>;
-  /** Who is out of service by hand: no update begins beside it (P1). */
+  /** Returns the voter hold. No update begins while it exists (P1). */
   byHand(): Promise<ByHand | null>;
-  /** The step of new CAs that are on their way, beside which no update begins; null: none are. */
+  /** Returns the step of the running CA rotation, or null. No update begins during a rotation. */
   caStep(): Promise<string | null>;
-  /** As the leader of `epoch`: what is written for others to read is in this protocol from now on, where no update runs (agreed.ts). */
+  /** Raises the agreed protocol as the leader of `epoch`, unless an update is running (agreed.ts). */
   agree(protocol: number, epoch: number): Promise<boolean>;
 }
 
-/** @param keep so many updates that have ended keep their record */
+/** @param keep number of ended updates whose record is kept */
 export function createJournal(
   store: Store,
   clock: Clock,
@@ -82,16 +78,16 @@ export function createJournal(
       const room = mostOps - started.ops.length;
       const tasks = await writeTasks(deps, { record: started.record, before: [], set, fences, room });
       const agreed = await lowerAgreed(store, clock, record.protocol ?? 1);
-      // One at a time, and none beside a hand (P1); whatever was written since preflight read it (P10).
+      // Check again what preflight checked: no other update, no voter hold (P1) and no quarantine (P10).
       const none = [keys.update, keys.byHand, keys.quarantined(buildHash)];
       const free = none.map((key): Compare => ({ key, modRevision: 0 }));
       const ops = [...tasks.ops, headOp(started.record, tasks.set), ...agreed.ops, ...started.ops];
       const modRevision = await store.txn([fenced, ...free, ...agreed.compares], ops);
       if (modRevision > 0) {
         running.note({ record: started.record, modRevision, set: tasks.set });
-        // The update has begun, whatever becomes of the old ones: they go with the next one.
+        // The update has begun even if pruning fails. The next update prunes again.
         await pruneUpdates(store, keep).catch((thrown) => {
-          logger.warn({ err: asClusterError(thrown).toJSON() }, 'old updates are not removed');
+          logger.warn({ err: asClusterError(thrown).toJSON() }, 'could not remove old updates');
         });
         return started.record;
       }
@@ -132,13 +128,13 @@ export function createJournal(
 
 function isQuarantined(buildHash: string): ClusterError {
   return new ClusterError('quarantined', `${buildHash.slice(0, 12)} has just been quarantined`, {
-    wanted: 'a build that is not',
-    next: `\`claudecluster releases list\` says why; update with a mended build, or lift it: \`claudecluster releases unquarantine ${buildHash}\``,
+    wanted: 'a release that is not quarantined',
+    next: `\`claudecluster releases list\` shows the reason; update to a fixed release, or run \`claudecluster releases unquarantine ${buildHash}\``,
   });
 }
 
 function alreadyRuns(running: UpdateRecord | undefined): ClusterError {
-  return new ClusterError('update-running', `update ${running?.id ?? ''} runs already`, {
+  return new ClusterError('update-running', `update ${running?.id ?? ''} is already running`, {
     seen: running === undefined ? 'an update' : `${running.id}, by ${running.startedBy}, since ${running.startedAt}`,
     wanted: 'no other update',
     next: `\`claudecluster updates watch ${running?.id ?? ''}\``,

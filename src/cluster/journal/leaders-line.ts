@@ -1,4 +1,4 @@
-/** What one leader changes of the record: in one line, several changes in a transaction, each applied to what the one before left. */
+/** The leader's write queue. It batches changes into one transaction and applies them in order. */
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Change } from '../update/change.ts';
 import { isEnded, type UpdateRecord } from '../update/record.ts';
@@ -7,7 +7,7 @@ import { type WriteDeps, writeChange } from './journal-write.ts';
 import { createLine, type Served } from './line.ts';
 import type { Current, RunningRecord } from './running-record.ts';
 
-/** With the nodes that they are about, and their events, well below what a transaction takes. */
+/** Maximum number of changes in a batch. Their tasks and events stay well below the limit of a transaction. */
 const mostAtOnce = 30;
 
 export interface Wish {
@@ -22,8 +22,8 @@ interface Applied {
 }
 
 /**
- * Takes a wish, and answers with the record after it was written. Throws as `Journal.change` does. The record and the fence
- * are those that were last seen; where that was not the present, the transaction fails, and both are read again.
+ * Returns a function that queues a change and resolves with the written record. It throws like `Journal.change`.
+ * The queue uses the cached record and fence. If either is stale, the transaction fails and both are read again.
  */
 export function createLeadersLine(
   deps: WriteDeps,
@@ -33,7 +33,7 @@ export function createLeadersLine(
   const fresh = async (id: string, epoch: number): Promise<Current> => {
     await fence.read(epoch);
     const current = await running.read();
-    // Gone or another one: ended by the leader that came after us, unless it is still us who lead.
+    // If the update is gone, a later leader may have ended it. Report that as a stale epoch.
     if (current?.record.id !== id) await fence.read(epoch);
     return mustRun(current, id);
   };
@@ -43,7 +43,7 @@ export function createLeadersLine(
     let before = known?.record.id === id && fence.known(epoch) !== null ? known : await fresh(id, epoch);
     for (let again = false; ; again = true) {
       const { change, taken } = applyAll(before.record, these);
-      // A record that our successor has moved on takes no step of ours any more: that is no fault of the step (P6).
+      // A change may throw because a later leader has advanced the record. That is not an internal error (P6).
       const faulty = taken.some((one) => one !== null);
       if (faulty && !again) {
         before = await fresh(id, epoch);
@@ -53,7 +53,7 @@ export function createLeadersLine(
       if (taken.every((one) => one !== null)) return { taken };
       const fenced = fence.known(epoch) ?? (await fence.read(epoch));
       const written = await writeChange(deps, before, change, [fenced]).catch((thrown: unknown) => {
-        running.note(null); // Whether it was written nobody knows.
+        running.note(null); // The write may or may not have been applied.
         throw thrown;
       });
       running.note(written);
@@ -66,12 +66,12 @@ export function createLeadersLine(
     const [first] = wishes as [Wish];
     const same = wishes.findIndex((one) => one.id !== first.id || one.epoch !== first.epoch);
     const these = wishes.slice(0, same < 0 ? mostAtOnce : Math.min(same, mostAtOnce));
-    // That one update has ended says nothing to who writes of the next one.
+    // An error fails only this batch. Queued changes of another update or epoch are not affected.
     return serve(first, these).catch((thrown: unknown) => ({ taken: these.map(() => ({ thrown })) }));
   });
 }
 
-/** One after the other; what throws changes nothing. The one that blames a build, and the one that ends the update, are the last. */
+/** Applies changes in order, skipping those that throw. A quarantine or the end of the update closes the batch. */
 function applyAll(from: UpdateRecord, wishes: Wish[]): Applied {
   let all: Change = { record: from, events: [], quarantine: null };
   const taken: Applied['taken'] = [];
@@ -90,5 +90,5 @@ function applyAll(from: UpdateRecord, wishes: Wish[]): Applied {
 
 export function mustRun(current: Current | null, id: string): Current {
   if (current !== null && current.record.id === id) return current;
-  throw new ClusterError('not-found', `update ${id} does not run`, { next: `\`claudecluster updates show ${id}\`` });
+  throw new ClusterError('not-found', `update ${id} is not running`, { next: `\`claudecluster updates show ${id}\`` });
 }

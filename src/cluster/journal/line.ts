@@ -1,24 +1,21 @@
-/**
- * All writers of one leader form one line: what is asked for while a transaction is under way goes into the next one together,
- * so that a hundred nodes that take a step at once cost few writes (P12).
- */
+/** A queue that batches the changes which arrive during a transaction into the next one (P12). */
 
-interface Waiting<Wish, Result> {
-  wish: Wish;
+interface Waiting<Item, Result> {
+  item: Item;
   resolve(result: Result): void;
   reject(thrown: unknown): void;
 }
 
-/** What became of the wishes that were taken, from the first one on; the others come again. */
+/** The results for the first entries of a batch, in order. The remaining entries are queued again. */
 export interface Served<Result> {
   taken: ({ result: Result } | { thrown: unknown })[];
 }
 
-/** @param serve takes at least one of them, and answers with what went wrong; it never rejects */
-export function createLine<Wish, Result>(
-  serve: (wishes: Wish[]) => Promise<Served<Result>>,
-): (wish: Wish) => Promise<Result> {
-  let waiting: Waiting<Wish, Result>[] = [];
+/** @param serve handles at least one entry and returns errors as results; it never rejects */
+export function createLine<Item, Result>(
+  serve: (items: Item[]) => Promise<Served<Result>>,
+): (item: Item) => Promise<Result> {
+  let waiting: Waiting<Item, Result>[] = [];
   let busy = false;
 
   const run = async (): Promise<void> => {
@@ -26,7 +23,7 @@ export function createLine<Wish, Result>(
     while (waiting.length > 0) {
       const these = waiting;
       waiting = [];
-      const { taken } = await serve(these.map(({ wish }) => wish));
+      const { taken } = await serve(these.map(({ item }) => item));
       taken.forEach((answer, at) => {
         if ('result' in answer) these[at]?.resolve(answer.result);
         else these[at]?.reject(answer.thrown);
@@ -36,9 +33,9 @@ export function createLine<Wish, Result>(
     busy = false;
   };
 
-  return (wish) =>
+  return (item) =>
     new Promise((resolve, reject) => {
-      waiting.push({ wish, resolve, reject });
+      waiting.push({ item, resolve, reject });
       if (!busy) void run();
     });
 }

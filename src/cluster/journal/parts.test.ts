@@ -1,4 +1,4 @@
-/** The record of an update that all members can read in parts: what is written, what is asked, and what nobody overlooks. */
+/** Tests reads and writes of a record that is stored as a head and one key per node. */
 import { describe, expect, it } from 'vitest';
 import { record as aRecord } from '../../../test/scenarios/a-record.ts';
 import { jumpingClock } from '../../../test/support/jumping-clock.ts';
@@ -13,7 +13,7 @@ import { createJournal } from './journal.ts';
 
 const logger = { warn: () => undefined } as unknown as Logger;
 
-/** An update of three voters and so many workers. */
+/** An update of three voters and the given number of workers. */
 function wide(workers: number, protocol = 2): UpdateRecord {
   const record = aRecord({}, { protocol });
   const [first] = record.tasks as [UpdateRecord['tasks'][number]];
@@ -38,7 +38,7 @@ const staged =
   });
 
 describe('a record in parts', () => {
-  it('costs a step the same among 3 nodes and among 1,000: one transaction of a head and one node (P12)', async () => {
+  it('writes only the head and one node per step, with 3 nodes and with 1,000 (P12)', async () => {
     const bytes = [];
     for (const workers of [0, 1_000]) {
       const { memory, calls, journalOf } = cluster();
@@ -55,7 +55,7 @@ describe('a record in parts', () => {
     expect((bytes[1] ?? 0) / (bytes[0] ?? 1)).toBeLessThan(1.05);
   });
 
-  it('is one record for whoever reads it, in the order of the walk, and follows what changed', async () => {
+  it('is read as one record in update order, including later changes', async () => {
     const { journalOf } = cluster();
     const [leader, other] = [journalOf('n1'), journalOf('n2')];
     const begun = await leader.create(wide(300), 'an update');
@@ -65,7 +65,7 @@ describe('a record in parts', () => {
     expect((await other.current())?.tasks.filter(({ phase }) => phase === 'staged')).toHaveLength(2);
   });
 
-  it('is read again where head and tasks are not of one moment', async () => {
+  it('is read again if its tasks change between reading the head and the tasks', async () => {
     const { memory, journalOf } = cluster();
     const [leader, other] = [journalOf('n1'), journalOf('n2')];
     const { id } = await leader.create(wide(2), 'an update');
@@ -82,7 +82,7 @@ describe('a record in parts', () => {
     expect(seen?.tasks.find(({ nodeId }) => nodeId === 'w0')?.phase).toBe('staged');
   });
 
-  it('changes all its nodes at once as a set of its own, which is nobody’s until the head names it (P5)', async () => {
+  it('writes a change of all nodes as a new set, which is unused until the head refers to it (P5)', async () => {
     const { memory, journalOf } = cluster();
     const journal = journalOf('n1');
     const { id } = await journal.create(wide(300), 'an update');
@@ -105,7 +105,7 @@ describe('a record in parts', () => {
     expect((await journalOf('n2').current())?.tasks.every(({ phase }) => phase === 'staged')).toBe(true);
   });
 
-  it('ends as one value of the old kind, and leaves nothing behind', async () => {
+  it('is stored as a single value when the update ends, and leaves no task keys', async () => {
     const { memory, journalOf } = cluster();
     const journal = journalOf('n1');
     const { id } = await journal.create(wide(5), 'an update');
@@ -119,7 +119,7 @@ describe('a record in parts', () => {
     expect(Object.keys(memory.held).filter((key) => key.startsWith(keys.tasks(id)))).toEqual([]);
   });
 
-  it('stands there whole where a member or the target does not know it, and takes the agreement back (P11)', async () => {
+  it('is not used if a node or the target does not support it, and the agreed protocol is lowered (P11)', async () => {
     const { memory, journalOf } = cluster();
     const journal = journalOf('n1');
     expect(await journal.agree(2, 1)).toBe(true);
@@ -134,7 +134,7 @@ describe('a record in parts', () => {
     expect(JSON.parse(memory.held[keys.update] ?? '').tasks[3].phase).toBe('staged');
   });
 
-  it('takes what several nodes do at once in few transactions', async () => {
+  it('batches concurrent changes of several nodes into few transactions', async () => {
     const { calls, journalOf } = cluster();
     const journal = journalOf('n1');
     const { id } = await journal.create(wide(100), 'an update');

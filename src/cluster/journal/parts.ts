@@ -1,23 +1,18 @@
-/**
- * How the record of a running update stands in the store. Where every member and the target understand it, in parts: a small
- * head, and what has to be done on each node for itself, so that a step writes as much among 1,000 nodes as among 3 (P12).
- * Otherwise whole, as older builds have it (P11). The head is the one key that all writers compare, and every change of a
- * task comes with one of the head: of one moment they have one revision, and whoever reads them apart sees it.
- */
+/** The layout of a running update in the store: a head and one key per node (P12), or a single value (P11). */
 import { keys } from '../../base/store-keys.ts';
 import type { KeyValue, Op } from '../../ports/store.ts';
 import { speaks } from '../update/features.ts';
 import type { NodeTask, UpdateRecord } from '../update/record.ts';
 import { type Head, type NodeTasks, parseNodeTasks } from './record-schema.ts';
 
-/** Name of the set of tasks that a head belongs to; null: the record stands there whole. */
+/** The name of a head's set of tasks, or null if the record is stored as a single value. */
 export type TaskSet = string | null;
 
-/** @param name what a new set is to be called */
+/** @param name the name for a new set */
 export const setFor = (record: UpdateRecord, name: string): TaskSet =>
   speaks(record, 'record in parts') ? name : null;
 
-/** The write of the key that says that an update runs. */
+/** Returns the write of the running update's key. */
 export function headOp(record: UpdateRecord, set: TaskSet): Op {
   if (set === null) return { put: keys.update, value: JSON.stringify(record) };
   const { tasks, ...rest } = record;
@@ -26,8 +21,8 @@ export function headOp(record: UpdateRecord, set: TaskSet): Op {
 }
 
 /**
- * The writes of what changed from `before` to `after`, node by node. Tasks are never changed in place: the same is the same.
- * null: a node has nothing to do any more, and a set never loses one.
+ * Returns one write for each node whose tasks changed. Tasks are immutable, so they are compared by identity.
+ * Returns null if a node has no task left. That needs a new set, because keys are never removed from one.
  */
 export function taskOps(set: TaskSet, before: readonly NodeTask[], after: UpdateRecord): Op[] | null {
   if (set === null || before === after.tasks) return [];
@@ -47,7 +42,7 @@ export function taskOps(set: TaskSet, before: readonly NodeTask[], after: Update
   }));
 }
 
-/** The tasks in the order of the walk. `known`: those that were read before, by their keys; they are brought up to date. */
+/** Returns the tasks in update order. `known` caches the tasks by key and is updated from `changed`. */
 export function tasksOf(known: Map<string, NodeTasks>, changed: KeyValue[]): NodeTask[] {
   for (const { key, value } of changed) known.set(key, parseNodeTasks(value));
   const all = [...known.values()].flat();

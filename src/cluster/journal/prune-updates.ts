@@ -1,13 +1,15 @@
-/** Old updates go, with their events; and of many events the oldest go before their updates do. */
+/** Removes old updates and events. */
 import { keys } from '../../base/store-keys.ts';
 import type { Store } from '../../ports/store.ts';
 
-/** Ended updates whose record is kept, where nobody says otherwise. */
+/** Default number of ended updates whose record is kept. */
 export const keptUpdates = 50;
-/** Of the events of all of them so many are kept, the newest updates' first: one of 1,000 nodes has 12,000. */
+/** Total number of events kept, newest updates first. An update of 1,000 nodes has 12,000. */
 const keepEvents = 100_000;
 
-/** Removes the oldest updates; a record without events is whole, the other way round it is not. */
+/**
+ * Removes the oldest updates and excess events. A record may outlive its events, but events never outlive their record.
+ */
 export async function pruneUpdates(store: Store, keep: number = keptUpdates): Promise<void> {
   const all = await store.list(keys.updates, { keysOnly: true });
   const ids = all.map((kv) => kv.key.slice(keys.updates.length)).sort();

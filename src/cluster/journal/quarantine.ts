@@ -1,7 +1,7 @@
 /**
- * Builds that must not run again (P10). Whoever wrote an entry first is whom it names: an entry is created only where there
- * is none. One fall of a node makes one entry: which fall was judged is kept in the store, so that an operator's lift
- * stands until the node falls anew, whoever leads then and however long the node remembers.
+ * Releases that must not run again (P10). An entry is never overwritten, so it names its first author.
+ * Each probation rollback quarantines a release only once. The store remembers which one was handled, so a lifted
+ * quarantine stays lifted until the node rolls back again, even if the leader changes or the node still reports it.
  */
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
@@ -19,30 +19,30 @@ export interface QuarantineEntry {
   evidence: Failure | null;
 }
 
-/** A node that went back from a release that it had committed. */
+/** A node's rollback from a release that it had committed. */
 export interface Fall {
   nodeId: string;
   updateId: string;
-  /** buildHash that it went back from. */
+  /** The buildHash that the node rolled back from. */
   release: string;
-  /** When, by the node's own wall clock: part of the fall's name, and never compared as a time. */
+  /** The time by the node's wall clock. It only identifies the rollback and is never compared as a time. */
   at: string;
 }
 
 export interface Quarantine {
-  /** null: it may run. */
+  /** Returns null if the release is not quarantined. */
   quarantine(hash: string): Promise<QuarantineEntry | null>;
   quarantined(): Promise<QuarantineEntry[]>;
-  /** An operator's: creates the entry if there is none, or lifts it. */
+  /** For operators: creates the entry if there is none, or lifts the quarantine. */
   setQuarantine(entry: QuarantineEntry | { buildHash: string; lift: true }): Promise<void>;
   /**
-   * Judges a fall, once: the leader of `epoch` quarantines its release, unless that is quarantined already. A fall that
-   * was judged before changes nothing. Throws 'stale-epoch' when another one leads (P6).
+   * Handles a probation rollback once: the leader of `epoch` quarantines the release, unless it already is quarantined.
+   * Throws 'stale-epoch' if the leader has changed (P6).
    */
   judgeFall(fall: Fall, entry: QuarantineEntry, epoch: number): Promise<void>;
 }
 
-/** `at` '': the update itself recorded it, without knowing what the node remembers of it. */
+/** `at` is '' if the update recorded the rollback without knowing the node's timestamp. */
 const judgedSchema = z.looseObject({ updateId: z.string(), release: z.string(), at: z.string() });
 
 const judgedOp = ({ nodeId, updateId, release, at }: Fall): Op => ({
@@ -57,7 +57,7 @@ function isJudged(text: string | undefined, fall: Fall): boolean {
   return updateId === fall.updateId && release === fall.release && (at === '' || at === fall.at);
 }
 
-/** @param fence the compare that holds only while nobody led after `epoch` (P6) */
+/** @param fence returns a compare that holds only while `epoch` is the latest epoch (P6) */
 export function createQuarantine(store: Store, fence: (epoch: number) => Promise<Compare>): Quarantine {
   return {
     quarantine: async (hash) => {
@@ -93,7 +93,7 @@ export function createQuarantine(store: Store, fence: (epoch: number) => Promise
   };
 }
 
-/** What goes into the transaction that records a failure for which the build is to blame (P10). */
+/** Returns the compares and writes that quarantine the target together with the failure that it caused (P10). */
 export async function quarantineInRecord(
   store: Store,
   clock: Clock,
@@ -103,7 +103,7 @@ export async function quarantineInRecord(
   const { buildHash } = record.target;
   const { nodeId } = failure;
   const wentBack = record.tasks.findLast((task) => task.nodeId === nodeId)?.phase === 'rolled-back';
-  // Judged here: the leader must not come back to it because the node remembers it for longer than the entry stands.
+  // Mark the rollback as handled, because the node may still report it after the quarantine is lifted.
   const ops: Op[] = wentBack ? [judgedOp({ nodeId, updateId: record.id, release: buildHash, at: '' })] : [];
   const key = keys.quarantined(buildHash);
   const present = await store.get(key);

@@ -1,6 +1,5 @@
 /**
- * Edge of the store: what is read from it is checked here once. Unknown fields stay, and so do unknown words, for builds must
- * read each other's (P11); who is to act on a record asks newer-record.ts whether it can.
+ * Validates records read from the store. Unknown fields and values are kept, because builds read each other's (P11).
  */
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
@@ -32,21 +31,22 @@ const common = {
   lastEvent: z.int(),
   epoch: z.number(),
   protocol: z.int().nonnegative().optional(),
+  waiting: z.looseObject({ code: z.string().optional() }).nullish(),
 };
 const record = z.looseObject({ v: z.literal(1), ...common, tasks: z.array(task) });
 const head = z.looseObject({ v: z.literal(2), ...common, set: z.string().min(1), nodes: z.int() });
 const running = z.discriminatedUnion('v', [record, head]);
 const nodeTasks = z.array(z.tuple([z.int().nonnegative(), task]));
 
-/** A record without what is to be done on each node: parts.ts. */
+/** A record without its tasks. */
 export type Head = Omit<UpdateRecord, 'v' | 'tasks'> & {
   v: 2;
-  /** Which tasks are its own, and of how many nodes. */
+  /** The name of its set of tasks; `nodes` is the number of keys in that set. */
   set: string;
   nodes: number;
 };
 
-/** What one node has to do, each with its place in the walk: a revert gives it another one. */
+/** The tasks of one node, each with its position in the update order. A revert adds a second task. */
 export type NodeTasks = [number, NodeTask][];
 const event = z.looseObject({ number: z.int(), updateId: z.string(), kind: z.string(), text: z.string() });
 
@@ -54,16 +54,15 @@ const event = z.looseObject({ number: z.int(), updateId: z.string(), kind: z.str
 function parse<T>(schema: z.ZodType, text: string, what: string): T {
   const parsed = parseAs(text, schema);
   if ('value' in parsed) return parsed.value as T;
-  const next = 'it was written by a newer build, or is damaged: ask a node that runs the newest build';
+  const next = 'it is damaged or was written by a newer build; use a node that runs the newest build';
   throw new ClusterError('internal', `${what} is not readable by this build`, { seen: parsed.problem, next });
 }
 
 export const parseUpdateRecord = (text: string): UpdateRecord =>
   parse<UpdateRecord>(record, text, "the update's record");
-/** What stands at the key of the running update: the whole record, or its head. */
+/** Parses the value of the running update's key: a full record or a head. */
 export const parseRunningRecord = (text: string): UpdateRecord | Head =>
   parse<UpdateRecord | Head>(running, text, "the update's record");
-export const parseNodeTasks = (text: string): NodeTasks =>
-  parse<NodeTasks>(nodeTasks, text, 'what is to be done on a node');
+export const parseNodeTasks = (text: string): NodeTasks => parse<NodeTasks>(nodeTasks, text, "a node's task list");
 export const parseUpdateEvent = (text: string): UpdateEvent =>
   parse<UpdateEvent>(event, text, 'an event of the update');

@@ -1,7 +1,4 @@
-/**
- * The record of the update that runs, as read. What was read or written last is kept, and of a record in parts only what
- * changed since is asked for (P12); whether anything did, the head says, which is read linearizably each time.
- */
+/** Reads and caches the record of the running update. */
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { KeyValue, Store } from '../../ports/store.ts';
@@ -9,20 +6,20 @@ import type { UpdateRecord } from '../update/record.ts';
 import { type TaskSet, tasksOf } from './parts.ts';
 import { type Head, type NodeTasks, parseRunningRecord } from './record-schema.ts';
 
-/** The record of the running update, and how it stands in the store. */
+/** The record of the running update, with its revision and layout in the store. */
 export interface Current {
   record: UpdateRecord;
-  /** Of the key that every writer compares. */
+  /** The revision of the key that every writer compares. */
   modRevision: number;
   set: TaskSet;
 }
 
 export interface RunningRecord {
-  /** null: no update runs. Throws 'operator-needed' for a record that this build cannot read (P11). */
+  /** Returns null if no update is running. Throws 'operator-needed' if this build cannot read the record (P11). */
   read(): Promise<Current | null>;
-  /** As it was last seen or written, without asking: who writes by it compares its revision. */
+  /** Returns the cached record. It may be stale, so a write based on it must compare its revision. */
   known(): Current | null;
-  /** It was written, or nobody can say any more (null). */
+  /** Caches a record that was written. null clears the cache when the state is unknown. */
   note(current: Current | null): void;
 }
 
@@ -34,7 +31,7 @@ export function createRunningRecord(deps: { store: Store; selfNodeId: string }):
     const same = known?.record.id === head.id && known.set === head.set ? known : null;
     const prefix = keys.taskSet(head.id, head.set);
     const { changed, count } = await store.changes(prefix, same?.modRevision ?? 0);
-    // Head and tasks change together: a later task does not belong to this head, nor do fewer than it had.
+    // The head and its tasks change together. A newer task or a different count means that this head is stale.
     if (count !== head.nodes || changed.some((kv) => kv.modRevision > modRevision)) return null;
     const before = new Map<string, NodeTasks>();
     same?.record.tasks.forEach((task, at) => {
@@ -68,7 +65,7 @@ export function createRunningRecord(deps: { store: Store; selfNodeId: string }):
   };
 }
 
-/** It is not for this build to end or to change what it cannot read: that is said, and left to people. */
+/** This build must not change or end a record that it cannot read, so it reports the problem to the operator. */
 function parseRunning({ value }: KeyValue, selfNodeId: string): UpdateRecord | Head {
   try {
     return parseRunningRecord(value);
@@ -76,12 +73,12 @@ function parseRunning({ value }: KeyValue, selfNodeId: string): UpdateRecord | H
     const { message, detail } = asClusterError(thrown);
     throw new ClusterError(
       'operator-needed',
-      `an update runs whose record the build on ${selfNodeId} cannot read`,
+      `the build on ${selfNodeId} cannot read the record of the running update`,
       {
         nodeId: selfNodeId,
         seen: detail.seen ?? message,
-        wanted: 'a record that this build knows',
-        next: `have a node lead that runs the build which wrote it: restart the daemon of the leader, see \`claudecluster status\`. A node on trial goes back by itself meanwhile. What no build can read: docs/troubleshooting.md, "A record that cannot be read"`,
+        wanted: 'a record that this build can read',
+        next: 'restart the leader\'s daemon so that a node with the build that wrote the record takes over, and check `claudecluster status`. A node on trial rolls back automatically. If no build can read the record, see docs/troubleshooting.md, "A record that cannot be read"',
       },
       thrown,
     );

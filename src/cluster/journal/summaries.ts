@@ -1,4 +1,4 @@
-/** Updates as a list shows them; those that this build cannot read with as much as can be made out. */
+/** Summaries of updates for lists, including as much as possible of unreadable records. */
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import type { UpdateSummary } from '../control/control-api.ts';
@@ -7,7 +7,7 @@ import { parseUpdateRecord } from './record-schema.ts';
 
 const text = z.string().catch('');
 const noTarget = { buildHash: '', version: '', gitCommit: '' };
-/** A record of a newer build, most likely: any field may have become something else. */
+/** A lenient schema for an unreadable record. It most likely comes from a newer build, so any field may differ. */
 const fragments = z.looseObject({
   id: text,
   state: text,
@@ -18,7 +18,10 @@ const fragments = z.looseObject({
   startedBy: text,
 });
 
-/** @param id what is known of it besides, '' for nothing. Never throws: one bad record must not hide the others. */
+/**
+ * Summarises a stored record. Never throws, because one bad record must not hide the others.
+ * @param id the update's id if it is known from the key, otherwise ''
+ */
 export function summaryOf(value: string, id: string): UpdateSummary {
   try {
     return summarise(parseUpdateRecord(value));

@@ -1,7 +1,4 @@
-/**
- * What happens to a record, in small parts: each takes it and returns what it becomes. Pure. Illegal moves of a phase or a state
- * (states.ts) are our own bug and throw.
- */
+/** Small, pure changes of a record. An illegal transition is an internal error and throws. */
 
 import type { EventDraft } from './event.ts';
 import type { Failure } from './failure.ts';
@@ -12,13 +9,13 @@ import { heldBack, isTolerated, notTaken } from './tolerance.ts';
 export interface Change {
   record: UpdateRecord;
   events: EventDraft[];
-  /** Build to be quarantined in the same transaction (P10). */
+  /** The failure for which the target is quarantined in the same transaction (P10). */
   quarantine: Failure | null;
 }
 
 export const same = (record: UpdateRecord): Change => ({ record, events: [], quarantine: null });
 
-/** The node is back in service, or was never out of it. */
+/** Releases the node's reservation, if it has one. */
 export function release(record: UpdateRecord, nodeId: string): UpdateRecord {
   return record.reservation === nodeId ? { ...record, reservation: null } : record;
 }
@@ -43,7 +40,7 @@ export function addDurations(record: UpdateRecord, nodeId: string, durations: Re
 export function withPhase(record: UpdateRecord, nodeId: string, phase: TaskPhase): UpdateRecord {
   return changeTask(record, nodeId, (task) => {
     if (!taskTransitions[task.phase].includes(phase)) {
-      throw new Error(`illegal move of ${nodeId} in ${record.id}: ${task.phase} -> ${phase}`);
+      throw new Error(`illegal transition of ${nodeId} in ${record.id}: ${task.phase} -> ${phase}`);
     }
     return { ...task, phase };
   });
@@ -56,15 +53,15 @@ export function phaseChange(record: UpdateRecord, nodeId: string, phase: TaskPha
 
 export function withState(record: UpdateRecord, state: UpdateState): UpdateRecord {
   if (!updateTransitions[record.state].includes(state)) {
-    throw new Error(`illegal move of update ${record.id}: ${record.state} -> ${state}`);
+    throw new Error(`illegal transition of update ${record.id}: ${record.state} -> ${state}`);
   }
   return { ...record, state };
 }
 
-/** The update stops for it, unless it is one of the workers that may fail. */
+/** Stops the update because of a failure, unless the node is a worker that is allowed to fail. */
 export function stopping(record: UpdateRecord, failure: Failure): UpdateRecord {
   if (isTolerated(record, failure)) return record;
-  // The first node that failed is the reason; what is learned of it later replaces what was thought of it.
+  // The first node that failed is the reason. Later findings about that node replace earlier ones.
   const better = record.failure?.nodeId === failure.nodeId && failure.phase !== 'rolling-back';
   const first = record.failure === null || better ? failure : record.failure;
   return record.state === 'running'
@@ -72,7 +69,7 @@ export function stopping(record: UpdateRecord, failure: Failure): UpdateRecord {
     : { ...record, failure: first };
 }
 
-/** Its end, with what an operator must do; null: nothing. */
+/** Ends the update. `operatorMust` is the required action, or null if there is none. */
 export function finish(record: UpdateRecord, outcome: Outcome, operatorMust: string | null): Change {
   const state: UpdateState = outcome === 'committed' ? 'done' : outcome === 'reverted' ? 'reverted' : 'aborted';
   const next = withState(
@@ -80,9 +77,9 @@ export function finish(record: UpdateRecord, outcome: Outcome, operatorMust: str
     state,
   );
   const left = outcome === 'committed' ? notTaken(record) : [];
-  const but = left.length === 0 ? '' : `, but for ${left.join(', ')}`;
+  const but = left.length === 0 ? '' : `, except for ${left.join(', ')}`;
   const text =
-    operatorMust === null ? `ended: ${outcome}${but}` : `ended: ${outcome}; an operator must act: ${operatorMust}`;
+    operatorMust === null ? `ended: ${outcome}${but}` : `ended: ${outcome}; action required: ${operatorMust}`;
   const quarantine = outcome === 'committed' ? null : heldBack(record);
   const must = operatorMust === null ? {} : { operatorMust };
   return { record: next, events: [{ kind: 'ended', nodeId: null, text, outcome, ...must }], quarantine };

@@ -1,4 +1,4 @@
-/** Steps and failures in words, for events and logs. */
+/** Describes steps and failures for events and logs. */
 import type { Failure } from './failure.ts';
 import type { Step } from './step.ts';
 
@@ -9,20 +9,20 @@ export function nodeOf(step: Step): string | null {
   return null;
 }
 
-/** One line: node, kind, what was seen, what was wanted (P8). */
+/** Returns one line with the node, the kind of failure, what was seen and what was wanted (P8). */
 export function describeFailure(failure: Failure): string {
   return `${failure.nodeId}: ${failure.kind} failed: ${failure.seen}; wanted: ${failure.wanted}`;
 }
 
-/** A step in words. */
+/** Describes a step for events and logs. */
 export function describeStep(step: Step): string {
   switch (step.kind) {
     case 'stage':
       return `stage ${step.release.slice(0, 12)} on ${step.nodes.map((node) => node.nodeId).join(', ')} from ${step.from}`;
     case 'rehearse':
-      return `rehearse the way back on ${step.nodes.map((node) => node.nodeId).join(', ')}`;
+      return `rehearse the rollback on ${step.nodes.map((node) => node.nodeId).join(', ')}`;
     case 'canaryPassed':
-      return 'the canary has stood its time: going on';
+      return 'the canary period has passed; continuing';
     case 'moveRaftLeader':
       return `move the Raft leader from ${step.from} to ${step.to}`;
     case 'drain':
@@ -32,11 +32,11 @@ export function describeStep(step: Step): string {
     case 'trial':
       return `${step.nodeId} is on trial`;
     case 'commit':
-      return step.done === true ? `${step.nodeId} went there by itself` : `commit ${step.nodeId}`;
+      return step.done === true ? `${step.nodeId} already rolled back automatically` : `commit ${step.nodeId}`;
     case 'rollback':
       return `roll back ${step.nodeId}: ${step.failure.seen}`;
     case 'rolledBack':
-      return `${step.nodeId} went back: ${step.failure.seen}`;
+      return `${step.nodeId} rolled back: ${step.failure.seen}`;
     case 'failed':
       return `${step.nodeId} failed: ${step.failure.seen}`;
     case 'handOver':
@@ -46,6 +46,6 @@ export function describeStep(step: Step): string {
     case 'finish':
       return `finish: ${step.outcome}`;
     case 'await':
-      return step.waiting.what;
+      return step.waiting.what; // Waits are never logged as steps. People see `describeWait`.
   }
 }

@@ -2,7 +2,7 @@ import type { Failure } from './failure.ts';
 import type { Outcome, TaskPhase } from './states.ts';
 import type { Step, Waiting } from './step.ts';
 
-/** One numbered line of an update's story. */
+/** One numbered entry in the timeline of an update. */
 export interface UpdateEvent {
   number: number;
   updateId: string;
@@ -18,9 +18,9 @@ export interface UpdateEvent {
   waiting?: Waiting;
   failure?: Failure;
   outcome?: Outcome;
-  /** With the end: what is left for a person to do. */
+  /** On the last event: the action required from an operator. */
   operatorMust?: string;
 }
 
-/** An event without what the journal adds: number, time, leader. */
+/** An event before the journal adds its number, time and leader. */
 export type EventDraft = Pick<UpdateEvent, 'kind' | 'nodeId' | 'text'> & Partial<UpdateEvent>;

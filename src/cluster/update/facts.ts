@@ -1,9 +1,9 @@
-/** What an observation says about a node: small questions that the planner asks. */
+/** Queries on an observation. */
 import { nodeOf } from './describe.ts';
 import type { NodeObservation, Observation } from './observation.ts';
 import type { NodeTask, UpdateRecord } from './record.ts';
 
-/** Of each observation its nodes by nodeId: every rule asks for them, of each of perhaps 1,000 (P12). */
+/** Caches each observation's nodes by nodeId, because every rule looks up as many as 1,000 nodes (P12). */
 const indexes = new WeakMap<readonly NodeObservation[], Map<string, NodeObservation>>();
 
 export function findNode({ nodes }: Pick<Observation, 'nodes'>, nodeId: string): NodeObservation | undefined {
@@ -15,16 +15,16 @@ export function findNode({ nodes }: Pick<Observation, 'nodes'>, nodeId: string):
   return index.get(nodeId);
 }
 
-/** Can it be asked? Of a node that was not asked its record tells. */
+/** Whether the node responds. For a node that was not polled, its membership record decides. */
 export function isThere(node: NodeObservation | undefined): boolean {
   return node?.asked === false ? node.status !== 'offline' : node?.health != null;
 }
 
-/** What speaks against it, by its own answer or, where it was not asked, by its record; null: nothing. */
+/** Returns why the node is unhealthy, or null. For a node that was not polled, its membership record decides. */
 export function troubleOf(node: NodeObservation | undefined): string | null {
   if (node?.asked === false) {
     if (node.status === 'offline') return 'offline';
-    return node.saysHealthy === false ? 'unhealthy, by its own record' : null;
+    return node.saysHealthy === false ? 'unhealthy according to its last heartbeat' : null;
   }
   if (node?.health == null) return noAnswer(node);
   return node.health.healthy ? null : reasonsOf(node.health);
@@ -35,12 +35,15 @@ export function isWell(observation: Observation, nodeId: string): boolean {
   return trouble === null && !observation.peers.some((peer) => peer.nodeId === nodeId && !peer.healthy);
 }
 
-/** Nodes with a command under way: they are left alone until its end is heard. */
+/** Returns the nodes that are running a command. The planner skips them until it completes. */
 export function busyNodes({ underWay = [] }: Observation): Set<string> {
   return new Set(underWay.map((step) => nodeOf(step) ?? ''));
 }
 
-/** It runs the target for good: no trial, `dist` on it, and no memory of having gone back in this update. */
+/**
+ * Whether the node has committed the target: it runs it, `dist` points to it, and it has no trial and no rollback from
+ * it in this update.
+ */
 export function isCommitted(record: UpdateRecord, task: NodeTask, node: NodeObservation | undefined): boolean {
   const health = node?.health ?? null;
   if (health === null || health.trial !== null) return false;
@@ -49,13 +52,13 @@ export function isCommitted(record: UpdateRecord, task: NodeTask, node: NodeObse
   return health.release.buildHash === task.to && health.installed === task.to;
 }
 
-/** No node of the cluster has a member in the Raft group: stopping a node stops no voter of it. */
+/** Whether etcd is external: no node has a Raft member, so stopping a node does not affect the quorum. */
 export function isEtcdApart(observation: Observation): boolean {
   const { peers } = observation;
   return peers.length > 0 && peers.every((peer) => findNode(observation, peer.nodeId) === undefined);
 }
 
-/** A voter whose member is not in the group as it is seen. */
+/** Whether the node is a voter whose member is missing from the observed Raft group. */
 export function lacksRaftMember(observation: Observation, node: Pick<NodeTask, 'nodeId' | 'role'>): boolean {
   if (node.role !== 'voter' || observation.peers.some((peer) => peer.nodeId === node.nodeId)) return false;
   return !isEtcdApart(observation);

@@ -1,7 +1,7 @@
-/** What broke on a node, and in which class: the class decides whether the build is to blame (P10). */
+/** The failure of a node. */
 import type { TaskPhase } from './states.ts';
 
-/** What broke, in the classes that decide about quarantine. */
+/** The kinds of failure. The kind decides whether the release is quarantined (P10). */
 export const failureKinds = [
   'fetch',
   'verify',
@@ -14,7 +14,7 @@ export const failureKinds = [
   'stability',
   'quorum',
   'operator',
-  'internal', // a fault of ours: it says nothing against the build
+  'internal', // an internal error; the release is not to blame
   'unknown',
 ] as const;
 export type FailureKind = (typeof failureKinds)[number];
@@ -27,6 +27,6 @@ export interface Failure {
   seen: string;
   wanted: string;
   next: string;
-  /** Last lines of output, exit codes, deadlines: whatever was at hand. */
+  /** Available details, such as the last lines of output, exit codes and deadlines. */
   evidence: string[];
 }

@@ -9,7 +9,7 @@ const failure: Failure = {
   phase: 'trial',
   seen: 'started 3 times of 3',
   wanted: 'a daemon that stays up',
-  next: 'mend the build',
+  next: 'fix the build',
   evidence: [],
 };
 
@@ -18,17 +18,17 @@ function recordWith(phase: 'rolling-back' | 'trial', task: { failure?: Failure; 
   return { ...record, tasks: record.tasks.map((one) => (one.nodeId === 'n2' ? { ...one, ...task } : one)) };
 }
 
-describe('an update that ends by a fault of ours', () => {
-  it('blames no build for the fault', () => {
+describe('an update that ends with an internal error', () => {
+  it('does not quarantine the release for that error', () => {
     expect(endInFault(recordWith('trial', {}), 'a line threw', [])).toMatchObject({ quarantine: null });
   });
 
-  it('quarantines the build that a node was about to go back from (P10)', () => {
+  it('quarantines a release that a node was already rolling back from (P10)', () => {
     const change = endInFault(recordWith('rolling-back', { failure }), 'a line threw', []);
     expect(change).toMatchObject({ quarantine: failure, record: { outcome: 'failed', failure: { kind: 'internal' } } });
   });
 
-  it('and neither one whose node failed for another reason, nor one on its way back to it', () => {
+  it('quarantines nothing if the node failed for another reason or during a revert', () => {
     const asked: Failure = { ...failure, kind: 'operator' };
     for (const task of [{ failure: asked }, { failure, direction: 'back' as const }]) {
       expect(endInFault(recordWith('rolling-back', task), 'a line threw', []).quarantine).toBeNull();

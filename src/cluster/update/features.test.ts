@@ -10,11 +10,11 @@ import type { UpdateRecord } from './record.ts';
 
 const protocol = (max: number) => ({ protocol: { min: Math.min(1, max), max } });
 const member = (max: number, status: NodeObservation['status'] = 'active') => ({ ...protocol(max), status });
-/** As a later build has it: one word of today is its news. */
+/** The feature table of a hypothetical later build, in which one existing value needs a newer protocol. */
 const table = { 'state running': 1, 'phase staged': 3 };
 
 describe('the protocol of an update (P11)', () => {
-  it('is the lowest of all members and of the target: those that are away count, those that wait for approval do not', () => {
+  it('is the lowest of all nodes and the target, including offline nodes but not those pending approval', () => {
     expect(updateProtocol([member(3), member(4)], protocol(5))).toBe(3);
     expect(updateProtocol([member(3), member(2, 'offline')], protocol(5))).toBe(2);
     expect(updateProtocol([member(3), member(1, 'pending_approval')], protocol(5))).toBe(3);
@@ -34,25 +34,25 @@ describe('the protocol of an update (P11)', () => {
   });
 });
 
-describe('what others must understand', () => {
+describe('a protocol feature', () => {
   const of = (said: number | undefined): Pick<UpdateRecord, 'protocol'> =>
     said === undefined ? {} : { protocol: said };
 
-  it('is spoken in an update whose protocol has it, and in none that an older build began', () => {
+  it("is available if the update's protocol supports it, but not in an update that an older build began", () => {
     expect(speaks(of(3), 'phase staged', table)).toBe(true);
     expect(speaks(of(2), 'phase staged', table)).toBe(false);
     expect(speaks(of(undefined), 'phase staged', table)).toBe(false);
   });
 
-  it('is never less than what the first protocol had, whatever the record says', () => {
+  it('of protocol 1 is always available, regardless of the record', () => {
     for (const said of [undefined, 0, 1]) expect(speaks(of(said), 'phase trial')).toBe(true);
   });
 
-  it('is not written before: the word and the protocol are named, and a word of a newer build is passed on', () => {
+  it('is refused by name below its protocol, while an unknown value of a newer build is kept', () => {
     const record = aRecord({ n2: 'staged' }, { protocol: 2 });
     expect(() => refuseUnspoken(record, table)).toThrow(
       expect.objectContaining({
-        detail: expect.objectContaining({ seen: 'phase staged, which came with protocol 3' }),
+        detail: expect.objectContaining({ seen: 'phase staged, which requires protocol 3' }),
       }),
     );
     expect(() => refuseUnspoken({ ...record, protocol: 3 }, table)).not.toThrow();

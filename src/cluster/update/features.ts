@@ -1,9 +1,4 @@
-/**
- * What others must understand is used only when all of them do (P11). Every word of a record has here the protocol from
- * which on builds know it, and a word without a number does not compile; the journal writes none that is above the
- * update's own protocol. What is no word (a new form of the record, a flag of a verb) is added as a name of its own, and
- * whoever writes or sends it asks `speaks` first. Pure.
- */
+/** The protocol that introduced each feature. A feature is used only when all nodes support it (P11). Pure. */
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/releases.ts';
 import type { UpdateEvent } from './event.ts';
@@ -26,7 +21,7 @@ type Word =
   | 'option maxFailedWorkers'
   | 'workers without a store';
 
-/** Name to the first protocol that has it. What protocol 1 has stays there: builds of it are in use. */
+/** The first protocol that supports each feature. Existing numbers never change, because those builds are in use. */
 export const features = {
   'state running': 1,
   'state stopping': 1,
@@ -78,7 +73,7 @@ export const features = {
   'failure stability': 1,
   'failure quorum': 1,
   'failure operator': 1,
-  // 0.1.0 does not know it and takes it all the same: its reader asks for any text, and what is not in its list blames no build.
+  // 0.1.0 does not know this kind but accepts any string, and it blames no release for an unknown kind.
   'failure internal': 1,
   'failure unknown': 1,
   'outcome committed': 1,
@@ -89,22 +84,22 @@ export const features = {
   'requested pause': 1,
   'requested abort': 1,
   'requested revert': 1,
-  // A small head, and each node's tasks for themselves (journal/parts.ts).
+  // A small head, and a separate key for each node's tasks (journal/parts.ts).
   'record in parts': 2,
-  // An older leader would stop at the first worker that fails, and blame the build.
+  // An older leader would stop at the first failed worker and blame the release.
   'option maxFailedWorkers': 2,
-  // They are heard by voters, and need no way into the store.
+  // Workers report to voters and need no access to the store.
   'workers without a store': 2,
 } as const satisfies Record<Word, number>;
 
 export type Feature = keyof typeof features;
 
-/** Records of builds that write no protocol into them are of the first one. */
+/** The protocol of a record that does not name one. */
 const firstProtocol = 1;
 
 /**
- * The highest protocol that every member and the target speak: those that are away count as the store knows them, those
- * that wait for their approval do not. 0: a member never told.
+ * Returns the highest protocol that all nodes and the target support, or 0 if a node never reported one. Offline nodes
+ * count with their stored protocol. Nodes that are pending approval do not count.
  */
 export function updateProtocol(
   members: Pick<NodeObservation, 'protocol' | 'status'>[],
@@ -114,7 +109,7 @@ export function updateProtocol(
   return lowestProtocol([...belong, target]);
 }
 
-/** Do all who take part in this update know it? Decided when the update began, and the same until its end. */
+/** Whether all nodes in this update support the feature. This is fixed when the update begins. */
 export function speaks<F extends string = Feature>(
   record: Pick<UpdateRecord, 'protocol'>,
   feature: NoInfer<F>,
@@ -136,16 +131,20 @@ function* wordsOf(record: UpdateRecord): Generator<string> {
 }
 
 /**
- * For whoever is about to write it. What this build does not know itself stands there from a newer one, and is passed on.
- * @throws ClusterError 'internal' that names the word: it was to be asked for with `speaks`
+ * Call this before writing a record. Values that this build does not know come from a newer one and are kept.
+ * @throws ClusterError 'internal' with the value that the writer should have checked with `speaks`
  */
 export function refuseUnspoken(record: UpdateRecord, table: Readonly<Record<string, number>> = features): void {
   for (const word of wordsOf(record)) {
     if (table[word] === undefined || speaks(record, word, table)) continue;
-    throw new ClusterError('internal', `update ${record.id} was to be written with a word that not every node knows`, {
-      seen: `${word}, which came with protocol ${table[word]}`,
-      wanted: `protocol ${record.protocol ?? firstProtocol}, which all members and the target speak`,
-      next: 'nothing: the update goes on without it, or ends',
-    });
+    throw new ClusterError(
+      'internal',
+      `cannot write update ${record.id}: it contains a value that some nodes do not support`,
+      {
+        seen: `${word}, which requires protocol ${table[word]}`,
+        wanted: `protocol ${record.protocol ?? firstProtocol}, which all nodes and the target support`,
+        next: 'no action required: the update continues without it, or ends',
+      },
+    );
   }
 }

@@ -1,19 +1,19 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { propertyRuns, propertyTimeoutMs } from '../../../test/scenarios/arbitraries.ts';
-import { commitMarginMs, lintTiming } from './lint.ts';
-import { defaultOptions, type UpdateOptions } from './options.ts';
+import { lintTiming } from './lint.ts';
+import { commitMarginMs, defaultOptions, type UpdateOptions } from './options.ts';
 
 const seenBy = (change: Partial<UpdateOptions>, heartbeatMs = 5_000): string[] =>
   lintTiming({ ...defaultOptions, ...change }, heartbeatMs).map((one) => one.seen);
 
-describe('timing lint', () => {
-  it('takes the defaults, at the default heartbeat and at the fastest', () => {
+describe('the check of timing options', () => {
+  it('accepts the defaults at the default and the fastest heartbeat', () => {
     expect(seenBy({}, 5_000)).toEqual([]);
     expect(seenBy({}, 100)).toEqual([]);
   });
 
-  it('spells the sum out that a trial is too short for', () => {
+  it('shows the calculation when the trial is too short', () => {
     const sum = 60_000 + 45_000 + commitMarginMs;
     expect(seenBy({ trialMs: sum })).toEqual([]);
     const [seen] = seenBy({ trialMs: sum - 1 });
@@ -22,7 +22,7 @@ describe('timing lint', () => {
     );
   });
 
-  it('wants time for one heartbeat more than stability counts, for the first one may just have passed', () => {
+  it('requires time for one extra heartbeat, because one may just have passed', () => {
     expect(seenBy({ stabilizeTimeoutMs: 20_000 })).toEqual([]);
     expect(seenBy({ stabilizeTimeoutMs: 19_999 })).toEqual([expect.stringContaining('= 20000 ms')]);
   });
@@ -42,24 +42,24 @@ describe('timing lint', () => {
     ['maxLagEntries', Number.NaN],
     ['maxLagEntries', -1],
     ['gateTimeoutMs', '60s'],
-  ])('refuses %s = %s, by its name', (name, value) => {
+  ])('refuses %s = %s and names the option', (name, value) => {
     expect(seenBy({ [name]: value } as Partial<UpdateOptions>).join('\n')).toContain(name);
   });
 
-  it('takes a lag of zero as a bound', () => {
+  it('accepts a lag limit of zero', () => {
     expect(seenBy({ maxLagEntries: 0 })).toEqual([]);
   });
 
-  it('finds numbers that its own advice mends', { timeout: propertyTimeoutMs }, () => {
+  it('accepts the options after its own advice is applied', { timeout: propertyTimeoutMs }, () => {
     const ms = fc.integer({ min: 1, max: 300_000 });
     const some = fc.record({ healthTimeoutMs: ms, stabilizeTimeoutMs: ms, trialMs: ms, rollbackTimeoutMs: ms });
     fc.assert(
       fc.property(some, fc.integer({ min: 100, max: 30_000 }), (given, heartbeatMs) => {
-        const mended = { ...defaultOptions, ...given };
-        mended.stabilizeTimeoutMs = Math.max(mended.stabilizeTimeoutMs, 4 * heartbeatMs);
-        mended.trialMs = Math.max(mended.trialMs, mended.healthTimeoutMs + mended.stabilizeTimeoutMs + commitMarginMs);
-        mended.rollbackTimeoutMs = Math.max(mended.rollbackTimeoutMs, mended.trialMs + mended.healthTimeoutMs);
-        expect(lintTiming(mended, heartbeatMs)).toEqual([]);
+        const fixed = { ...defaultOptions, ...given };
+        fixed.stabilizeTimeoutMs = Math.max(fixed.stabilizeTimeoutMs, 4 * heartbeatMs);
+        fixed.trialMs = Math.max(fixed.trialMs, fixed.healthTimeoutMs + fixed.stabilizeTimeoutMs + commitMarginMs);
+        fixed.rollbackTimeoutMs = Math.max(fixed.rollbackTimeoutMs, fixed.trialMs + fixed.healthTimeoutMs);
+        expect(lintTiming(fixed, heartbeatMs)).toEqual([]);
       }),
       propertyRuns,
     );

@@ -1,14 +1,14 @@
-/** The record that an update begins with. */
+/** Creates the initial record of an update. */
 import type { UpdateOptions } from './options.ts';
 import { leftOffline } from './preflight.ts';
 import type { NodeTask, UpdateRecord } from './record.ts';
 import type { UpdatePlan } from './update-plan.ts';
 
-/** Who begins the update, when, and as which leader. */
+/** Who starts the update, when, and under which leader. */
 export interface Beginning {
   service: string;
   startedAt: string;
-  /** A few random characters: two updates may begin in the same second. */
+  /** A few random characters, because two updates may begin in the same second. */
   suffix: string;
   by: string;
   kind: UpdateRecord['kind'];
@@ -16,7 +16,7 @@ export interface Beginning {
   epoch: number;
 }
 
-/** The record of an update that was just planned. Its id sorts by time. */
+/** Creates the initial record from a plan. Its id sorts by time. */
 export function newRecord(plan: UpdatePlan, options: UpdateOptions, beginning: Beginning): UpdateRecord {
   const { service, startedAt, suffix, by, leader, epoch } = beginning;
   return {

@@ -7,7 +7,7 @@ import type { Step } from './step.ts';
 
 export interface Observation {
   self: string;
-  /** Epoch under which self leads; 0: it does not lead. */
+  /** The epoch of this node's leadership, or 0 if it is not the leader. */
   epoch: number;
   nodes: NodeObservation[];
   peers: RaftPeer[];
@@ -15,11 +15,11 @@ export interface Observation {
   raftLeader: string | null;
   heartbeatMs: number;
   /**
-   * Milliseconds, under this leader, since each await (by its `key`) began, and since a step was first done
-   * (`first:<kind>:<nodeId>`) and last done (`last:<kind>:<nodeId>`). A key that is not there: 0.
+   * This leader's timers, in ms: since each wait began (by its `key`), and since a step ran first
+   * (`first:<kind>:<nodeId>`) and last (`last:<kind>:<nodeId>`). A missing key means 0.
    */
   waits: Record<string, number>;
-  /** Steps that this leader has begun beside others and has not heard the end of: their nodes are left alone. Default: none. */
+  /** Concurrent steps that are still running. The planner skips their nodes. Default: none. */
   underWay?: Step[];
 }
 
@@ -31,29 +31,31 @@ export interface NodeObservation {
   status: NodeStatus;
   lastSeenMsAgo: number | null;
   protocol: { min: number; max: number };
-  /** What the membership record says that it runs. */
+  /** The running release according to the membership record. */
   release: ReleaseRef | null;
-  /** buildHash that its record says is on trial; null: none. Default: none. */
+  /** The buildHash on trial according to the membership record. Default: none. */
   trial?: string | null;
-  /** What its record says that it thinks of itself. Absent: an older build, or it is away. */
+  /** The node's health according to the membership record. Absent if it is offline or runs an older build. */
   saysHealthy?: boolean;
-  /** It cannot do without voters that speak for it (it has no way into the store of its own). Default: it can. */
+  /** Whether the node depends on a voter because it has no access to the store. Default: false. */
   needsVoter?: boolean;
-  /** What its record says of its host's package. Absent: it is away, or no installed host. */
+  /** The package of the node's host. Absent if the node is offline or not on an installed host. */
   host?: HostPackage;
-  /** What its record says of its certificate, ms. Absent: it is away, or an older build. */
+  /** The remaining and total lifetime of its certificate, ms. Absent if it is offline or runs an older build. */
   certificate?: { leftMs: number; lifeMs: number };
-  /** By how much its clock is ahead of the other nodes', ms; negative: behind. Absent: about a minute at most, or it does not say. */
+  /**
+   * How far its clock is ahead of the other nodes (negative: behind), ms. Absent if within about a minute, or unknown.
+   */
   clockAheadMs?: number;
-  /** false: it was not asked this time, and all that is known of it is its record (P12). Default: it was asked. */
+  /** False if the node was not polled this time, so only its membership record is known (P12). Default: true. */
   asked?: boolean;
-  /** Its own answer just now; null: no answer, or not asked. */
+  /** The result of the health check, or null if the node did not respond or was not polled. */
   health: NodeHealth | null;
-  /** Why there was no answer. */
+  /** Why the health check has no result. */
   healthError: string;
   /**
-   * Consecutive heartbeats that this leader saw of the incarnation that answers now, since that incarnation first
-   * answered healthy; 0 when it is not healthy now. A heartbeat is a linearizable write by the node (P4).
+   * Consecutive heartbeats that this leader has seen from the current incarnation since it first reported healthy, or 0
+   * if it is unhealthy. A heartbeat is a linearizable write by the node (P4).
    */
   heartbeats: number;
   /** Entries behind the Raft leader; null: a worker, or unknown. */

@@ -1,4 +1,4 @@
-/** Every number of an update, with its meaning and its default. Times in milliseconds. */
+/** The options of an update, with their defaults. Times are in milliseconds. */
 export interface UpdateOptions {
   /** From the activation to `healthy` on the new incarnation. Default 60,000. */
   healthTimeoutMs: number;
@@ -6,7 +6,7 @@ export interface UpdateOptions {
   stabilizeTimeoutMs: number;
   /** The node's own deadline for the commit, from the switch. Default 120,000. */
   trialMs: number;
-  /** Starts of the build on trial before the node goes back. Default 3. */
+  /** Starts allowed on trial before the node rolls back. Default 3. */
   bootsMax: number;
   /** Consecutive heartbeats of one incarnation that stability needs. Default 3. */
   heartbeats: number;
@@ -18,25 +18,25 @@ export interface UpdateOptions {
   stageConcurrency: number;
   /** Running tasks may finish for this long before they are ended. Default 30,000. */
   drainTimeoutMs: number;
-  /** A gate (quorum, catching up, hand-over) may be waited for this long before the update stops. Default 60,000. */
+  /** How long to wait at a gate (quorum, catching up, hand-over) before the update stops. Default 60,000. */
   gateTimeoutMs: number;
   /** Rolling back one node, from the request to healthy on the known-good release. Default 180,000. */
   rollbackTimeoutMs: number;
   /** What happens to the nodes already updated when one fails. Default 'abort'. */
   onFailure: 'abort' | 'revert';
-  /** Let the cluster be without quorum while one of one or two voters restarts. Default false. */
+  /** Accept the loss of quorum while a voter restarts in a cluster of one or two voters. Default false. */
   acceptDowntime: boolean;
-  /** Check the way back on every node before the first one is taken out of service. Default false. */
+  /** Rehearse the rollback on every node before the first one is taken out of service. Default false. */
   rehearse: boolean;
   /** Stop after the first node until an operator resumes, or for canaryMs. Default false. */
   canary: boolean;
-  /** How long the canary is watched before the walk goes on by itself; 0: until an operator resumes. Default 0. */
+  /** How long to watch the canary before continuing; 0: until an operator resumes. Default 0. */
   canaryMs: number;
   /** Only these nodeIds; empty: all. Default empty. */
   only: string[];
-  /** At most so many nodes; 0: all. Default 0. */
+  /** The maximum number of nodes to update; 0: all. Default 0. */
   max: number;
-  /** Leave nodes that are offline to the straggler's update later, where the quorum allows. Default false. */
+  /** Skip offline nodes if the quorum allows it. They are updated later as stragglers. Default false. */
   skipOffline: boolean;
   /** Workers that may be out of service at once; voters are always one at a time. Default 1. */
   maxUnavailableWorkers: number;
@@ -44,7 +44,7 @@ export interface UpdateOptions {
   maxFailedWorkers?: number;
 }
 
-/** As somebody asks for them: "10%" is a share of the workers that there are. */
+/** The options as requested. "10%" is a share of the cluster's workers. */
 export type AskedOptions = Partial<Omit<UpdateOptions, 'maxUnavailableWorkers'>> & {
   maxUnavailableWorkers?: number | string;
 };
@@ -73,19 +73,22 @@ export const defaultOptions: UpdateOptions = {
   maxFailedWorkers: 0,
 };
 
+/** Time from "stable" until the commit is on disk: one poll and one node command, ms. */
+export const commitMarginMs = 10_000;
+
 /** "1%" to "100%". */
 export function isShare(text: string): boolean {
   const percent = /^(\d{1,3}(?:\.\d+)?)%$/.exec(text)?.[1];
   return percent !== undefined && Number(percent) > 0 && Number(percent) <= 100;
 }
 
-/** What an older build stages at once; it takes 0 for none at all. */
+/** The staging concurrency for 0.1.0, which would stage no node at all with 0. */
 const olderStageConcurrency = 4;
 
 /**
- * What an update goes by. A share is rounded down, and at least one worker.
- * @param workers how many the cluster has
- * @param protocol that every member and the target speak: what an older leader would go on with must make sense to it (P11)
+ * Returns the effective options. A percentage is rounded down, to at least one worker.
+ * @param workers the number of workers in the cluster
+ * @param protocol the protocol of the update; an older leader must be able to continue with these options (P11)
  */
 export function settleOptions(asked: AskedOptions, workers: number, protocol: number): UpdateOptions {
   const { maxUnavailableWorkers = defaultOptions.maxUnavailableWorkers, ...rest } = asked;

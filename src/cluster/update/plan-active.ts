@@ -1,18 +1,19 @@
-/** A node in flight: drained, switched, on trial. What comes next for it, or what it is waited for. */
-import { describeFailure, describeStep } from './describe.ts';
+/** Plans the next step for a node in flight: draining, activating or on trial. */
+import { describeFailure } from './describe.ts';
 import { findNode, isCommitted, noAnswer, waited } from './facts.ts';
-import { commitMarginMs } from './lint.ts';
 import type { NodeObservation, Observation } from './observation.ts';
+import { commitMarginMs } from './options.ts';
 import { isBack, planRollingBack, wasCutShort, wentBack } from './plan-back.ts';
 import { gateBefore } from './plan-next.ts';
 import type { NodeTask, UpdateRecord } from './record.ts';
 import { judgeNode } from './stability.ts';
 import type { Step } from './step.ts';
 import { failStep, rollBack, waitFor } from './steps.ts';
+import { describeWait, waitCode, waitReason } from './waits.ts';
 
-/** A voter whose lag has not become smaller for this long stands still, ms. */
+/** A voter counts as stalled if its lag has not decreased for this long, ms. */
 const standsStillMs = 5_000;
-/** A node that was switched and does not restart is asked again after this long, ms: longer than a clean stop takes. */
+/** The activation is repeated if a switched node has not restarted after this long, ms. A clean stop takes less. */
 const restartAgainMs = 15_000;
 
 export function planActive(observation: Observation, record: UpdateRecord, task: NodeTask): Step {
@@ -22,12 +23,12 @@ export function planActive(observation: Observation, record: UpdateRecord, task:
 
   const gone = wentBack(record, task, node);
   if (gone !== null) {
-    // Its place is held until it is well again: nobody else goes down before that (P1).
+    // The reservation stays until the node is healthy again, so no other voter stops before that (P1).
     if (isBack(task, node)) return { kind: 'rolledBack', nodeId: task.nodeId, failure: gone };
     return { kind: 'rollback', nodeId: task.nodeId, address: task.address, failure: gone };
   }
   if (record.requested === 'abort' && !isCommitted(record, task, node)) {
-    return rollBack(task, 'operator', 'an operator aborted the update', 'the update to go on', []);
+    return rollBack(task, 'operator', 'an operator aborted the update', 'the update to continue', []);
   }
   return task.phase === 'activating'
     ? planActivating(observation, record, task, node)
@@ -42,35 +43,49 @@ function planDraining(
 ): Step {
   if (record.requested === 'abort') {
     const next = 'start a new update when you are ready';
-    return failStep(task, 'operator', 'aborted by an operator', 'the update to go on', next, []);
+    return failStep(task, 'operator', 'aborted by an operator', 'the update to continue', next, []);
   }
   if (record.state === 'stopping') {
-    // Another worker, in flight beside this one, failed: what was not switched yet is not switched any more.
-    const why = record.failure === null ? 'the update stops' : `the update stops: ${describeFailure(record.failure)}`;
-    return failStep(task, 'unknown', why, 'the update to go on', `see what is said of ${record.failure?.nodeId}`, []);
+    // Another worker in flight has failed, so no further node is activated.
+    const why = `the update is stopping${record.failure === null ? '' : `: ${describeFailure(record.failure)}`}`;
+    return failStep(task, 'unknown', why, 'the update to continue', `see the failure of ${record.failure?.nodeId}`, []);
   }
   if (node?.health != null && !node.health.draining) {
-    // The request did not arrive, or the node restarted since: ask again, for so long.
+    // The request was lost, or the node has restarted since. Retry until the gate timeout.
     if (waited(observation, `first:drain:${task.nodeId}`) < record.options.gateTimeoutMs) {
       return { kind: 'drain', nodeId: task.nodeId, address: task.address };
     }
-    const wanted = `it to drain within ${record.options.gateTimeoutMs} ms`;
-    return failStep(task, 'activate', `${task.nodeId} does not drain`, wanted, `see the log of ${task.nodeId}`, []);
+    const wanted = `the node to drain within ${record.options.gateTimeoutMs} ms`;
+    return failStep(
+      task,
+      'activate',
+      `${task.nodeId} did not start draining`,
+      wanted,
+      `see the log of ${task.nodeId}`,
+      [],
+    );
   }
   const closed = gateBefore(observation, record, task);
   const running = node?.health?.runningTasks ?? 0;
   const key = `drain:${task.nodeId}`;
   if (closed !== null) {
-    // A time of its own: a passing fault at the end of a long drain is not the end of the update.
+    // This wait has its own timer, so that a transient fault at the end of a long drain does not stop the update.
     const held = `held:${task.nodeId}`;
     if (waited(observation, held) >= record.options.drainTimeoutMs) {
-      return failStep(task, 'quorum', closed.seen, closed.what, 'mend what is named, then start the update again', []);
+      return failStep(
+        task,
+        'quorum',
+        closed.seen,
+        describeWait(closed),
+        'fix the cause, then start the update again',
+        [],
+      );
     }
-    return waitFor(observation, held, task.nodeId, closed.what, closed.seen, record.options.drainTimeoutMs);
+    return waitFor(observation, held, task.nodeId, closed, closed.seen, record.options.drainTimeoutMs);
   }
   if (running > 0 && waited(observation, key) < record.options.drainTimeoutMs) {
-    const what = `${task.nodeId} to finish its tasks`;
-    return waitFor(observation, key, task.nodeId, what, `${running} running`, record.options.drainTimeoutMs);
+    const reason = waitReason('drain', task.nodeId);
+    return waitFor(observation, key, task.nodeId, reason, `${running} running`, record.options.drainTimeoutMs);
   }
   return { kind: 'activate', nodeId: task.nodeId, address: task.address, release: task.to };
 }
@@ -93,8 +108,8 @@ function planActivating(
     if ((restarted && onTarget && health.healthy) || isCommitted(record, task, node)) {
       return { kind: 'trial', nodeId: task.nodeId, incarnation: health.incarnation };
     }
-    // Never switched, or the leader died between its intent and the act: ask again, the verb does nothing twice.
-    // Switched and never started: the verb may have ended before it asked for the restart.
+    // Repeat the command, which is idempotent, in two cases. The node never switched, perhaps because the leader died
+    // after recording its intent. Or it switched but never restarted, because the command ended too early.
     const trial = health.trial?.updateId === record.id && health.trial.switched ? health.trial : null;
     const last = waited(observation, `last:activate:${task.nodeId}`);
     const lost = !restarted && trial?.bootsUsed === 0 && waited(observation, key) >= restartAgainMs;
@@ -106,9 +121,11 @@ function planActivating(
       return trial === null ? (drainAgain(observation, record, task, health) ?? activate) : activate;
     }
     if (!onTarget && trial === null && !restarted && askedMs >= gateTimeoutMs) {
-      // Nobody said no, and nobody said yes: a node that runs as before is not kept out of service for longer.
-      const last = record.waiting?.what === describeStep(activate) ? record.waiting.seen : 'not restarted yet';
-      return rollBack(task, 'activate', last, `${task.nodeId} to be switched within ${gateTimeoutMs} ms`, []);
+      // The activation was neither refused nor confirmed. Do not keep an unchanged node out of service any longer.
+      const { waiting } = record;
+      const isRetried = waiting?.nodeId === task.nodeId && waitCode(waiting) === 'step-activate';
+      const last = isRetried ? waiting.seen : 'not restarted yet';
+      return rollBack(task, 'activate', last, `${task.nodeId} to be activated within ${gateTimeoutMs} ms`, []);
     }
   }
   const seen =
@@ -117,15 +134,16 @@ function planActivating(
       : health.incarnation === task.incarnationBefore
         ? 'not restarted yet'
         : health.reasons.join('; ') || `runs ${health.release.buildHash.slice(0, 12)}`;
-  const what = `${task.nodeId} to be healthy on ${short}`;
-  if (!overdue) return waitFor(observation, key, task.nodeId, what, seen, limit);
-  // A process that was never replaced says nothing against the build that it should have made way for.
+  const reason = waitReason('health', task.nodeId, short);
+  if (!overdue) return waitFor(observation, key, task.nodeId, reason, seen, limit);
+  const what = describeWait(reason);
+  // If the old process still runs, the new release never started and is not to blame.
   const started = health?.incarnation !== task.incarnationBefore;
   const kind = health === null ? 'start' : started ? 'health' : 'activate';
   return rollBack(task, (health?.trial?.spared ?? 0) > 0 ? 'unknown' : kind, seen, `${what} within ${limit} ms`, []);
 }
 
-/** A node that was killed before its switch takes tasks again: they are given their time once more. null: none runs. */
+/** Drains a node again that was killed before its switch and accepts tasks again. Returns null when it is drained. */
 function drainAgain(
   observation: Observation,
   record: UpdateRecord,
@@ -136,7 +154,7 @@ function drainAgain(
   const key = `drain-again:${task.nodeId}`;
   const limit = record.options.drainTimeoutMs;
   if (runningTasks === 0 || waited(observation, key) >= limit) return null;
-  return waitFor(observation, key, task.nodeId, `${task.nodeId} to finish its tasks`, `${runningTasks} running`, limit);
+  return waitFor(observation, key, task.nodeId, waitReason('drain', task.nodeId), `${runningTasks} running`, limit);
 }
 
 function planTrial(
@@ -145,44 +163,51 @@ function planTrial(
   task: NodeTask,
   node: NodeObservation | undefined,
 ): Step {
-  const what = `${task.nodeId} to be stable on ${task.to.slice(0, 12)}`;
+  const reason = waitReason('stability', task.nodeId, task.to.slice(0, 12));
+  const what = describeWait(reason);
   const limit = record.options.stabilizeTimeoutMs;
   const key = `stable:${task.nodeId}`;
   if (node === undefined) return rollBack(task, 'join', 'not a member of the cluster', what, []);
   const verdict = judgeNode(observation, node, task.incarnationTrial, task.to, record.options);
   const commit: Step = { kind: 'commit', nodeId: task.nodeId, address: task.address };
   if (isCommitted(record, task, node)) {
-    // The commit was done and not recorded: there is no trial to end, and the record follows the node (P5).
-    // On the walk back it may have gone there by itself: a commit of this update is nothing that it could take any more.
+    // The node committed, but that was not recorded. The record follows the node (P5). During a revert the node may
+    // have rolled back automatically, and then it would refuse a commit for this update.
     const wentByItself = node.health?.lastRollback?.updateId === record.id;
     const there: Step = task.direction === 'back' && wentByItself ? { ...commit, done: true } : commit;
     if (node.health?.healthy === true || waited(observation, key) >= limit) return there;
-    return waitFor(observation, key, task.nodeId, what, verdict.stable ? 'stable' : verdict.seen, limit);
+    return waitFor(observation, key, task.nodeId, reason, verdict.stable ? 'stable' : verdict.seen, limit);
   }
   if (verdict.stable) {
     const asked = waited(observation, `first:commit:${task.nodeId}`);
     if (asked < record.options.gateTimeoutMs) return commit;
-    return rollBack(task, 'unknown', `it did not take the commit for ${asked} ms`, `${task.nodeId} committed`, []);
+    return rollBack(
+      task,
+      'unknown',
+      `the node did not accept the commit for ${asked} ms`,
+      `${task.nodeId} committed`,
+      [],
+    );
   }
   const { health } = node;
   const cutShort = wasCutShort(task, health);
   if (health !== null && health.incarnation !== task.incarnationTrial) {
-    // "Stable" is about one incarnation: a process that had to be started again has failed its trial (P4). One that was stopped from
-    // outside, or with its host, has not, and the next one is judged from the beginning.
+    // Stability applies to one incarnation: a process that had to be restarted has failed its trial (P4). After an
+    // external stop or a reboot it has not failed, and the checks start again with the next process.
     if (!cutShort) return rollBack(task, 'stability', verdict.seen, what, []);
     if (health.healthy) return { kind: 'trial', nodeId: task.nodeId, incarnation: health.incarnation };
   }
   const more = catchesUpForMs(node);
   if (waited(observation, key) < limit || more > 0) {
     const atMostMs = Math.max(limit, waited(observation, key) + more);
-    return waitFor(observation, key, task.nodeId, what, verdict.seen, more > 0 ? atMostMs : limit);
+    return waitFor(observation, key, task.nodeId, reason, verdict.seen, more > 0 ? atMostMs : limit);
   }
   return rollBack(task, cutShort ? 'unknown' : verdict.kind, verdict.seen, `${what} within ${limit} ms`, []);
 }
 
 /**
- * How much longer a voter whose lag shrinks may go on, ms: as long as its own trial leaves time for the commit.
- * 0: it stands still, or it is something else that it lacks.
+ * Returns the extra time for a voter that is catching up, in ms: as much as its trial allows before the commit. Returns
+ * 0 if it has stalled or has another problem.
  */
 function catchesUpForMs(node: NodeObservation): number {
   const { health, lag, lagStandsStillMs } = node;

@@ -1,4 +1,4 @@
-/** A node on its way back: asked where it can be asked, and recognised when its own guard did it (P3). */
+/** Plans a rollback: requests it if the node responds, and detects one that the node's guard performed (P3). */
 import { isCommitted, noAnswer, waited } from './facts.ts';
 import type { Failure, FailureKind } from './failure.ts';
 import type { NodeObservation, Observation } from './observation.ts';
@@ -6,20 +6,21 @@ import type { NodeTask, UpdateRecord } from './record.ts';
 import type { Step } from './step.ts';
 import { failStep, failureOf, nextAfter, waitFor } from './steps.ts';
 import { buildsFault } from './tolerance.ts';
+import { waitReason } from './waits.ts';
 
-/** A build at fault, as told by the limit that ended its trial. */
+/** The kind of failure for each cause of a rollback. */
 const kindOfCause: Record<string, FailureKind> = {
   boots: 'start',
   'healthy-deadline': 'health',
   'commit-deadline': 'stability',
   probation: 'stability',
   operator: 'operator',
-  // A disk that garbles files says nothing against the build.
+  // The release is not to blame for a disk that corrupts files.
   'trial-unreadable': 'unknown',
   damaged: 'unknown',
 };
 
-/** A node that answers but is still on trial is asked again to go back after this long, ms. */
+/** The rollback request is repeated if a responding node is still on trial after this long, ms. */
 const askAgainMs = 5_000;
 
 export function planRollingBack(
@@ -31,37 +32,37 @@ export function planRollingBack(
   const recorded =
     task.failure ?? failureOf(task, 'unknown', 'no reason recorded', 'a reason', `see the log of ${task.nodeId}`, []);
   const health = node?.health ?? null;
-  // It was taken for a build that does not start, and here it runs, well: it was the way to it that was cut (P10).
+  // The release seemed not to start, but it runs and is healthy. The node was only unreachable (P10).
   const runsAfterAll = health?.healthy === true && health.release.buildHash === task.to && recorded.kind === 'start';
   const remembered = wentBack(record, task, node);
-  // It was silent because somebody had stopped it, or its host went down: the node says so when it answers again.
+  // The node was stopped externally, or its host went down. It reports that when it responds again.
   const cutShort =
     buildsFault.includes(recorded.kind) && (wasCutShort(task, health) || remembered?.kind === 'operator');
   const notItsFault = runsAfterAll
-    ? `see what keeps others from reaching ${task.nodeId}, then update again`
-    : `see who restarted ${task.nodeId}, then update again`;
+    ? `find out why ${task.nodeId} was unreachable, then update again`
+    : `find out what restarted ${task.nodeId}, then update again`;
   const failure: Failure = runsAfterAll || cutShort ? { ...recorded, kind: 'unknown', next: notItsFault } : recorded;
   const key = `rollback:${task.nodeId}`;
   const limit = record.options.rollbackTimeoutMs;
   const overdue = waited(observation, key) >= limit;
   if (isBack(task, node) || (overdue && remembered !== null && isBack({ ...task, incarnationBefore: '' }, node))) {
-    // A build may say the same at each start: only what both have is not repeated.
+    // A release may log the same line at each start, so drop only the lines that both sources have.
     const more = (remembered?.evidence ?? []).filter((line) => !failure.evidence.includes(line));
     const evidence = [...failure.evidence, ...more];
     return { kind: 'rolledBack', nodeId: task.nodeId, failure: { ...failure, evidence } };
   }
   if (remembered === null && wasNeverSwitched(record, task, node)) {
-    // It never ran, so whatever its silence looked like is not the build's fault.
+    // The release never ran, so it is not to blame.
     const kind = ['start', 'health', 'join', 'stability'].includes(failure.kind) ? 'activate' : failure.kind;
     return { kind: 'failed', nodeId: task.nodeId, failure: { ...failure, kind, phase: 'activating' } };
   }
   if (health?.healthy === true && task.incarnationTrial !== '' && isCommitted(record, task, node)) {
-    // It was on trial and took the commit that it never answered to: there is nothing to go back from, and the record follows it (P5).
+    // The node committed, but its response was lost. There is no trial to roll back, so record the commit (P5).
     return { kind: 'commit', nodeId: task.nodeId, address: task.address };
   }
   const seen = health === null ? `no answer: ${noAnswer(node)}` : describeWayBack(task, health);
   if (overdue) {
-    const next = `log in on ${task.nodeId}: \`claudecluster node status\`, then \`claudecluster node rollback\`; its guard's last words are in log/daemon.log`;
+    const next = `run \`claudecluster node status\` on ${task.nodeId}, then \`claudecluster node rollback\`; the guard logs to log/daemon.log`;
     return failStep(
       task,
       failure.kind,
@@ -71,23 +72,22 @@ export function planRollingBack(
       failure.evidence,
     );
   }
-  // It answers and is still on trial: it can be asked. Otherwise its own guard does it.
+  // Request the rollback if the node responds and is still on trial. Otherwise its guard rolls back.
   const asked = waited(observation, `last:rollback:${task.nodeId}`);
   if (health?.trial?.updateId === record.id && (asked === 0 || asked > askAgainMs || runsAfterAll)) {
     return { kind: 'rollback', nodeId: task.nodeId, address: task.address, failure };
   }
-  const what = `${task.nodeId} to run its known-good release again`;
-  return waitFor(observation, key, task.nodeId, what, seen, limit);
+  return waitFor(observation, key, task.nodeId, waitReason('rollback', task.nodeId), seen, limit);
 }
 
-/** Was the process that is judged stopped or restarted from outside, or with its host? That says nothing against the build (P10). */
+/** Whether the process on trial was stopped externally or by a reboot. The release is not to blame for that (P10). */
 export function wasCutShort(task: NodeTask, health: NodeObservation['health']): boolean {
   return health?.trial?.replaced?.includes(task.incarnationTrial) === true;
 }
 
 /**
- * Did the node end this trial by itself? It restarted, is not on trial and does not run the target. Its own memory
- * says why; one that was on trial and lost that memory is back all the same.
+ * Returns the failure if the node rolled back automatically: it restarted, has no trial and does not run the target.
+ * The reason comes from its last rollback. A node that was on trial counts as rolled back even without that report.
  */
 export function wentBack(record: UpdateRecord, task: NodeTask, node: NodeObservation | undefined): Failure | null {
   const health = node?.health ?? null;
@@ -95,10 +95,10 @@ export function wentBack(record: UpdateRecord, task: NodeTask, node: NodeObserva
   const last = health.lastRollback;
   if (last === null || last.updateId !== record.id || last.release !== task.to) {
     if (health.incarnation === task.incarnationBefore) return null;
-    // A way back is remembered even where the disk was full. Without a memory, most likely the switch never happened: the
-    // node was killed before it. It is asked again, within the time that its health has, and under a trial as before.
+    // A node records a rollback even on a full disk. Without one, it was most likely killed before the switch. The
+    // activation is then repeated within the health timeout, again with a trial.
     if (task.phase === 'activating') return null;
-    const seen = `restarted on ${health.release.buildHash.slice(0, 12)}, with no memory of why`;
+    const seen = `restarted on ${health.release.buildHash.slice(0, 12)}, with no recorded reason`;
     return failureOf(
       task,
       'unknown',
@@ -114,13 +114,13 @@ export function wentBack(record: UpdateRecord, task: NodeTask, node: NodeObserva
     task,
     kind,
     `${last.why} (last run: ${ended})`,
-    `${task.nodeId} to prove itself on ${task.to.slice(0, 12)}`,
+    `${task.nodeId} to pass its trial on ${task.to.slice(0, 12)}`,
     nextAfter(kind, task.nodeId),
     last.logTail,
   );
 }
 
-/** Its known-good release runs as a new process, well, and nothing is left of the trial: no restart is due (P1). */
+/** Whether the rollback is complete: a new, healthy process runs the known-good release and no restart is due (P1). */
 export function isBack(task: NodeTask, node: NodeObservation | undefined): boolean {
   const health = node?.health ?? null;
   if (health === null || health.trial !== null || !health.healthy) return false;
@@ -128,7 +128,7 @@ export function isBack(task: NodeTask, node: NodeObservation | undefined): boole
   return !onTarget && health.incarnation !== task.incarnationBefore;
 }
 
-/** The same process as before, on the same release, and nothing of this update on its disk. */
+/** Whether the same process still runs the same release, with no trial of this update on disk. */
 function wasNeverSwitched(record: UpdateRecord, task: NodeTask, node: NodeObservation | undefined): boolean {
   const health = node?.health ?? null;
   if (health === null || !health.healthy || health.trial?.updateId === record.id) return false;
@@ -138,11 +138,13 @@ function wasNeverSwitched(record: UpdateRecord, task: NodeTask, node: NodeObserv
 
 function describeWayBack(task: NodeTask, health: NonNullable<NodeObservation['health']>): string {
   if (health.trial !== null)
-    return `still on trial, its guard ends it in ${Math.round(health.trial.commitInMs / 1000)} s`;
+    return `still on trial; its guard rolls back in ${Math.round(health.trial.commitInMs / 1000)} s`;
   if (health.release.buildHash === task.to) {
-    return health.installed === task.to ? 'its release is committed: there is no trial to end' : 'not restarted yet';
+    return health.installed === task.to
+      ? 'the release is committed, so there is no trial to roll back'
+      : 'not restarted yet';
   }
-  if (health.installed === task.to) return 'its dist was not switched back';
+  if (health.installed === task.to) return 'the dist link was not switched back';
   if (health.incarnation === task.incarnationBefore) return 'not restarted yet';
   return health.reasons.join('; ') || 'not healthy yet';
 }

@@ -1,4 +1,4 @@
-/** The next node: what must hold before it is taken out of service (P1), and who takes over from a leader. */
+/** Plans the start of the next node: the gates before it is taken out of service (P1), and the next leader. */
 import { describePeers, findNode, isEtcdApart, isThere, lacksRaftMember, troubleOf, waited } from './facts.ts';
 import type { NodeObservation, Observation } from './observation.ts';
 import { describeQuorum, quorumWithout } from './quorum.ts';
@@ -6,18 +6,29 @@ import type { NodeTask, UpdateRecord } from './record.ts';
 import type { Step } from './step.ts';
 import { failStep, waitFor } from './steps.ts';
 import { spareWorkers } from './tolerance.ts';
+import { describeWait, type WaitReason, waitReason } from './waits.ts';
 
-/** A try that ended longer ago than this, ms, says nothing about now. */
+/** An attempt that ended longer ago than this is out of date, ms. */
 const lastTryMs = 5_000;
+
+/** A condition that keeps a node in service for now. */
+type ClosedGate = WaitReason & { seen: string };
 
 export function planNext(observation: Observation, record: UpdateRecord, task: NodeTask): Step {
   const closed = gateBefore(observation, record, task);
   if (closed !== null) {
     const key = `gate:${task.nodeId}`;
     if (waited(observation, key) < record.options.gateTimeoutMs) {
-      return waitFor(observation, key, task.nodeId, closed.what, closed.seen, record.options.gateTimeoutMs);
+      return waitFor(observation, key, task.nodeId, closed, closed.seen, record.options.gateTimeoutMs);
     }
-    return failStep(task, 'quorum', closed.seen, closed.what, 'mend what is named, then start the update again', []);
+    return failStep(
+      task,
+      'quorum',
+      closed.seen,
+      describeWait(closed),
+      'fix the cause, then start the update again',
+      [],
+    );
   }
   const limit = record.options.gateTimeoutMs;
   const heir = chooseHeir(observation, record, task.nodeId);
@@ -28,13 +39,13 @@ export function planNext(observation: Observation, record: UpdateRecord, task: N
     votersOf(observation).length > 2 &&
     waited(observation, `heir:${task.nodeId}`) < limit
   ) {
-    // One slow look must not cost the hand-over.
-    const what = `a voter that can take over from ${task.nodeId}`;
-    return waitFor(observation, `heir:${task.nodeId}`, task.nodeId, what, 'none is healthy and caught up', limit);
+    // One slow health check must not prevent the hand-over.
+    const reason = waitReason('next-leader', task.nodeId);
+    return waitFor(observation, `heir:${task.nodeId}`, task.nodeId, reason, 'none is healthy and caught up', limit);
   }
   if (task.nodeId === observation.self) {
     if (heir !== null && triesAgain(observation, `handOver:${heir}`, limit)) return { kind: 'handOver', to: heir };
-    // No one to hand over to: so switch and restart locally, under the same guard.
+    // No voter can take over, so the leader updates itself. Its guard protects it like any other node.
   } else if (observation.raftLeader === task.nodeId) {
     if (heir !== null && triesAgain(observation, `moveRaftLeader:${heir}`, limit)) {
       return { kind: 'moveRaftLeader', from: task.nodeId, to: heir };
@@ -44,7 +55,7 @@ export function planNext(observation: Observation, record: UpdateRecord, task: N
         task,
         'quorum',
         `the Raft leader stayed on ${task.nodeId}`,
-        `it to move to ${heir}`,
+        `the Raft leader to move to ${heir}`,
         'see etcd.log on both nodes',
         [],
       );
@@ -53,67 +64,59 @@ export function planNext(observation: Observation, record: UpdateRecord, task: N
   return { kind: 'drain', nodeId: task.nodeId, address: task.address };
 }
 
-/** For `limitMs`, and once more when the last try was long ago: nothing was tried while the store did not answer. */
+/** Retries for `limitMs`, and once more if the last attempt is old: none is made while the store is unavailable. */
 function triesAgain(observation: Observation, step: string, limitMs: number): boolean {
   return waited(observation, `first:${step}`) < limitMs || waited(observation, `last:${step}`) > lastTryMs;
 }
 
-/** What keeps this node from being taken out of service now; null: nothing. */
-export function gateBefore(
-  observation: Observation,
-  record: UpdateRecord,
-  task: NodeTask,
-): { what: string; seen: string } | null {
+/** Returns the reason why this node cannot be taken out of service now, or null if it can. */
+export function gateBefore(observation: Observation, record: UpdateRecord, task: NodeTask): ClosedGate | null {
   const node = findNode(observation, task.nodeId);
   const trouble = troubleOf(node);
   if (node === undefined || !isThere(node)) {
-    return { what: `${task.nodeId} to answer`, seen: trouble ?? 'not a member' };
+    return { ...waitReason('reachable', task.nodeId), seen: trouble ?? 'not a member' };
   }
   const otherTrial = trialBeside(record, node);
   if (otherTrial !== null) {
-    return { what: `${task.nodeId} to end its other trial`, seen: `on trial for ${otherTrial}` };
+    return { ...waitReason('other-trial', task.nodeId), seen: `on trial for ${otherTrial}` };
   }
   if (task.direction === 'forward' && trouble !== null) {
-    // As in preflight: what it lacks now would be taken for the new build's fault. On the way back the sick come first.
-    return { what: `${task.nodeId} to be healthy before its turn`, seen: trouble };
+    // As in preflight: an existing problem would be blamed on the new release. A revert takes unhealthy nodes first.
+    return { ...waitReason('next-node-health', task.nodeId), seen: trouble };
   }
   const sick = sickBefore(observation, record, task);
   if (sick !== null) return sick;
   if (!observation.peers.some((peer) => peer.nodeId === task.nodeId)) {
     if (!lacksRaftMember(observation, task)) return null;
-    return { what: `the Raft member of ${task.nodeId}`, seen: describePeers(observation) };
+    return { ...waitReason('raft-member', task.nodeId), seen: describePeers(observation) };
   }
-  if (observation.raftLeader === null) return { what: 'a Raft leader', seen: 'no Raft leader' };
+  if (observation.raftLeader === null) return { ...waitReason('raft-leader'), seen: 'no Raft leader' };
   const view = quorumWithout(observation, task.nodeId);
   if (!view.safe && !(record.options.acceptDowntime && view.voters < 3)) {
-    return { what: `the quorum to be safe without ${task.nodeId}`, seen: describeQuorum(view, task.nodeId) }; // P1
+    return { ...waitReason('quorum', task.nodeId), seen: describeQuorum(view, task.nodeId) }; // P1
   }
   const behind = observation.nodes.find(
     (other) => other.nodeId !== task.nodeId && other.lag !== null && other.lag > record.options.maxLagEntries,
   );
   if (behind !== undefined) {
-    return { what: `${behind.nodeId} to catch up`, seen: `${behind.lag} Raft entries behind the leader` };
+    return { ...waitReason('catch-up', behind.nodeId), seen: `${behind.lag} Raft entries behind the leader` };
   }
   return null;
 }
 
-/** A trial of the node that is not of this update; null: none. */
+/** Returns the node's trial if it does not belong to this update, otherwise null. */
 function trialBeside(record: UpdateRecord, node: NodeObservation): string | null {
-  // Before its turn no trial of its can be this update's; whoever is asked says whose it is.
+  // A node that was not polled is not in flight, so its trial cannot belong to this update.
   if (node.asked === false) return node.trial ?? null;
   const trial = node.health?.trial ?? null;
   return trial === null || trial.updateId === record.id ? null : trial.updateId;
 }
 
 /**
- * A node already updated that is no longer well stops the walk before it goes on, but for as many workers as may fail. The way
- * back does not wait for the build that it leaves: there only those that went back before count.
+ * An updated node that has become unhealthy blocks the update, except for the workers that are allowed to fail. During
+ * a revert only the nodes that are already reverted count.
  */
-function sickBefore(
-  observation: Observation,
-  record: UpdateRecord,
-  task: NodeTask,
-): { what: string; seen: string } | null {
+function sickBefore(observation: Observation, record: UpdateRecord, task: NodeTask): ClosedGate | null {
   let spare = spareWorkers(record);
   for (const other of record.tasks) {
     if (other.phase !== 'committed' || other.direction !== task.direction || other.nodeId === task.nodeId) continue;
@@ -121,12 +124,12 @@ function sickBefore(
     const why = node === undefined ? null : troubleOf(node);
     if (why === null) continue;
     if (other.role === 'worker' && spare > 0) spare -= 1;
-    else return { what: `${other.nodeId}, updated before, to be healthy again`, seen: why };
+    else return { ...waitReason('updated-node-health', other.nodeId), seen: why };
   }
   return null;
 }
 
-/** Who could lead: where etcd runs apart, its members are nobody of ours. */
+/** Returns the nodes that can become leader. The members of an external etcd are not nodes. */
 function votersOf(observation: Observation): string[] {
   const voters = isEtcdApart(observation)
     ? observation.nodes.filter(({ role }) => role === 'voter')
@@ -134,7 +137,7 @@ function votersOf(observation: Observation): string[] {
   return voters.map(({ nodeId }) => nodeId);
 }
 
-/** A voter that can take over from `leaving`: healthy, caught up; one that already runs the target before others. */
+/** Chooses a healthy, caught-up voter to take over from `leaving`. Voters that already run the target come first. */
 function chooseHeir(observation: Observation, record: UpdateRecord, leaving: string): string | null {
   const isApart = isEtcdApart(observation);
   const able = votersOf(observation).filter((nodeId) => {
@@ -144,11 +147,11 @@ function chooseHeir(observation: Observation, record: UpdateRecord, leaving: str
     const isCaughtUp = node.lag !== null && node.lag <= record.options.maxLagEntries;
     return isCaughtUp && observation.peers.some((peer) => peer.nodeId === nodeId && peer.healthy);
   });
-  const isThere = (nodeId: string): boolean => {
+  const isUpdated = (nodeId: string): boolean => {
     const task = record.tasks.findLast((one) => one.nodeId === nodeId);
     return task === undefined || task.phase === 'committed' || task.phase === 'skipped';
   };
-  // Where the Raft leader is already, nothing moves: prefer it among equals.
-  const byUse = (nodeId: string): number => (isThere(nodeId) ? 0 : 2) + (observation.raftLeader === nodeId ? 0 : 1);
+  // Among equal candidates prefer the Raft leader, which saves a move.
+  const byUse = (nodeId: string): number => (isUpdated(nodeId) ? 0 : 2) + (observation.raftLeader === nodeId ? 0 : 1);
   return able.sort((one, two) => byUse(one) - byUse(two) || (one < two ? -1 : 1))[0] ?? null;
 }

@@ -9,7 +9,7 @@ import { noteStep, waitsAt } from './waits.ts';
 
 type Stage = Extract<Step, { kind: 'stage' }>;
 
-/** A leader that has the build, and so many workers. */
+/** A leader that has the release, and the given number of workers. */
 function cluster(workers: number): { seen: Observation; record: UpdateRecord } {
   const seen = observation();
   const begun = aRecord();
@@ -43,7 +43,7 @@ function sideBySide(seen: Observation, record: UpdateRecord): Stage[] {
 }
 
 it.each([7, 30, 120, 997])(
-  '%i workers and two voters get a build in about log2 of their number of transfers, two at most from one node',
+  '%i workers and two voters are staged in about log2(N) rounds, with at most two transfers per source',
   (workers) => {
     let { seen, record } = cluster(workers);
     let rounds = 0;
@@ -60,12 +60,12 @@ it.each([7, 30, 120, 997])(
       }
       seen = { ...seen };
     }
-    // Two from each source at once: the holders are three times as many after each round.
+    // Each source serves two nodes at once, so the number of sources triples in each round.
     expect(rounds).toBeLessThanOrEqual(Math.ceil(Math.log2(workers + 3)));
   },
 );
 
-it('a source that fails is replaced by another one, after a moment', () => {
+it('staging replaces a failed source after a short delay', () => {
   const { seen, record } = cluster(0);
   for (const node of seen.nodes.slice(0, 2)) node.health?.staged.push(record.target.buildHash);
   const since = new Map<string, number>();
@@ -78,7 +78,7 @@ it('a source that fails is replaced by another one, after a moment', () => {
   expect(at(1_500)).toMatchObject({ from: 'n2', attempt: 2 });
 });
 
-it('a release that a node has, and not whole any more, comes from another one, and from that node to nobody', () => {
+it('a node with a damaged copy fetches the release again and is not used as a source', () => {
   const { seen, record } = cluster(0);
   const { buildHash } = record.target;
   const damage = [{ release: buildHash, why: 'it rotted', inUse: false }];
@@ -92,7 +92,7 @@ it('a release that a node has, and not whole any more, comes from another one, a
   expect(from()).toEqual(['n1>n1', 'n1>n2', 'n3>n3']);
 });
 
-it('stageConcurrency is a bound where one is given', () => {
+it('stageConcurrency limits the number of concurrent transfers', () => {
   const { seen, record } = cluster(20);
   const options = { ...record.options, stageConcurrency: 2 };
   expect(sideBySide(seen, { ...record, options })).toHaveLength(2);

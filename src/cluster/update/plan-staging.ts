@@ -1,21 +1,23 @@
-/**
- * Who is staged next, and from whom. Every node that holds the release is a source for others, of two at a time, so that N
- * nodes take about log2(N) transfers one after the other; a source that fails is replaced by another one. Pure.
- */
+/** Plans which node is staged next, and from which source. Pure. */
 import { busyNodes, findNode, isThere, waited } from './facts.ts';
 import type { NodeObservation, Observation } from './observation.ts';
 import type { NodeTask, UpdateRecord } from './record.ts';
 import type { Step } from './step.ts';
 import { waitFor } from './steps.ts';
+import { waitReason } from './waits.ts';
 
 /** Transfers that one node serves at a time. */
 const servedAtOnce = 2;
-/** Between two tries to stage one node, ms. */
+/** Delay between two attempts to stage a node, ms. */
 const tryAgainMs = 1_000;
-/** So many sources are tried for one node before it has failed. */
+/** Number of sources that are tried before staging a node fails. */
 export const stageAttempts = 3;
 
-/** @param due tasks whose node has not got its release yet */
+/**
+ * Chooses the next node to stage, and its source. Every node that has the release serves two others at a time, so N
+ * nodes take about log2(N) rounds. A source that fails is replaced.
+ * @param due tasks whose node does not have its release yet
+ */
 export function planStaging(observation: Observation, record: UpdateRecord, due: NodeTask[]): Step {
   const busy = busyNodes(observation);
   const transfers = (observation.underWay ?? []).filter((step) => step.kind === 'stage');
@@ -34,15 +36,15 @@ export function planStaging(observation: Observation, record: UpdateRecord, due:
   const [first] = free.length > 0 ? free : due;
   const release = first?.to ?? record.target.buildHash;
   if (transfers.length > 0 || free.some((task) => waited(observation, `last:stage:${task.to}:${task.nodeId}`) > 0)) {
-    const seen = `${due.length} to go, ${transfers.length} under way`;
-    return waitFor(observation, 'staging', null, `${release.slice(0, 12)} to be staged`, seen, 0);
+    const seen = `${due.length} remaining, ${transfers.length} in progress`;
+    return waitFor(observation, 'staging', null, waitReason('staging', release.slice(0, 12)), seen, 0);
   }
-  // The leader that had it died before anybody else did: it may be back in a moment, and its release with it (P5).
-  const what = `a node that has ${release.slice(0, 12)}`;
-  return waitFor(observation, 'source', null, what, 'none of those that answer', gateTimeoutMs);
+  // The previous leader died before any other node had the release. It may return soon (P5).
+  const reason = waitReason('source', release.slice(0, 12));
+  return waitFor(observation, 'source', null, reason, 'no responding node has it', gateTimeoutMs);
 }
 
-/** nodeIds that have the release whole: by their own answer, or because this update staged them; the leader first. */
+/** Returns the nodes that report an intact copy of the release or were staged by this update, the leader first. */
 function holdersOf(observation: Observation, record: UpdateRecord, release: string): string[] {
   const staged = new Set(
     record.tasks.filter(({ to, phase }) => to === release && phase !== 'pending').map(({ nodeId }) => nodeId),
@@ -54,19 +56,19 @@ function holdersOf(observation: Observation, record: UpdateRecord, release: stri
   return found.includes(self) ? [self, ...found.filter((nodeId) => nodeId !== self)] : found;
 }
 
-/** By its own answer: on its disk, and not found to be damaged there. */
+/** Whether the node reports the release as on disk and not damaged. */
 function hasWhole({ health }: NodeObservation, release: string): boolean {
   return health?.staged.includes(release) === true && !health.damage?.some((one) => one.release === release);
 }
 
 interface Sources {
-  /** Transfers under way, by who serves them. */
+  /** Number of running transfers, by source. */
   served: Map<string, number>;
-  /** How long a source, or an answer, is waited for, ms. */
+  /** How long to wait for a source or a response, ms. */
   patientMs: number;
 }
 
-/** null: nobody can serve it now. */
+/** Returns null if no source is available now. */
 function stageFrom(
   observation: Observation,
   task: NodeTask,
@@ -88,7 +90,7 @@ function stageFrom(
     attempt,
     patient,
   });
-  // What is there already is only verified: that takes no source, unless it turns out not to be whole.
+  // A release that is already on the node is only verified. It needs a source only if it turns out to be damaged.
   const node = findNode(observation, nodeId);
   if (attempt === 1 && node !== undefined && hasWhole(node, to)) return step(nodeId);
   const others = holders.filter((one) => one !== nodeId);

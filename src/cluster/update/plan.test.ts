@@ -9,10 +9,11 @@ import type { Observation } from './observation.ts';
 import { plan } from './plan.ts';
 import { quorumWithout } from './quorum.ts';
 import { currentTask, type UpdateRecord } from './record.ts';
-import { recordIntent, recordOutcome, type StepOutcome } from './record-step.ts';
+import { recordIntent, recordOutcome } from './record-step.ts';
 import { judgeStability } from './stability.ts';
 import { inFlightPhases } from './states.ts';
-import type { Step } from './step.ts';
+import type { Step, StepOutcome } from './step.ts';
+import { waitCode } from './waits.ts';
 
 function freeze<T>(value: T): T {
   if (typeof value === 'object' && value !== null && !Object.isFrozen(value)) {
@@ -43,7 +44,7 @@ function everyOutcome(step: Step): StepOutcome[] {
 
 const flyingIn = (record: UpdateRecord) => record.tasks.filter((task) => inFlightPhases.includes(task.phase));
 
-/** One voter and nobody else, or as many workers as may be (P1). */
+/** Either exactly one voter is in flight, or at most the allowed number of workers (P1). */
 function expectLawful(record: UpdateRecord, workersBefore: number): void {
   const flying = flyingIn(record);
   const voters = flying.filter((task) => task.role === 'voter');
@@ -61,8 +62,8 @@ function check(property: (observation: Observation, record: UpdateRecord, step: 
   );
 }
 
-describe('the planner, whatever it sees', { timeout: propertyTimeoutMs }, () => {
-  it('never throws, changes nothing that it was given, and gives the same step again', () => {
+describe('the planner, for any observation,', { timeout: propertyTimeoutMs }, () => {
+  it('never throws, does not modify its input, and is deterministic', () => {
     fc.assert(
       fc.property(anyObservation, anyRecord, (observation, record) => {
         const step = plan(freeze(observation), freeze(record));
@@ -73,10 +74,12 @@ describe('the planner, whatever it sees', { timeout: propertyTimeoutMs }, () => 
     );
   });
 
-  it('says in every wait what for and what is seen, and how long at most', () => {
+  it('gives every wait a reason, the current state and a time limit', () => {
     check((_observation, _record, step) => {
       if (step.kind !== 'await') return;
       expect(step.waiting.what).not.toBe('');
+      expect(step.waiting.code).not.toBe('unknown');
+      expect(waitCode({ what: step.waiting.what })).toBe(step.waiting.code);
       expect(step.waiting.seen).not.toBe('');
       const { atMostMs, waitedMs } = step.waiting;
       if (atMostMs > 0) expect(atMostMs).toBeGreaterThan(waitedMs);
@@ -84,7 +87,7 @@ describe('the planner, whatever it sees', { timeout: propertyTimeoutMs }, () => 
     });
   });
 
-  it('says in every failure which node, what was seen and wanted, and what to do next (P8)', () => {
+  it('gives every failure a node, what was seen and wanted, and a next action (P8)', () => {
     check((_observation, _record, step) => {
       if (!('failure' in step)) return;
       const { nodeId, seen, wanted, next } = step.failure;
@@ -92,11 +95,11 @@ describe('the planner, whatever it sees', { timeout: propertyTimeoutMs }, () => 
     });
   });
 
-  it('takes a voter out of service only where the others alone are a quorum (P1)', () => {
+  it('takes a voter out of service only if the other voters form a quorum (P1)', () => {
     check((observation, record, step) => {
       if (step.kind !== 'drain' && step.kind !== 'activate') return;
       const { phase } = currentTask(record, step.nodeId);
-      // A drain or a switch that is asked for again adds nothing to what is under way already.
+      // A repeated drain or activation takes no further node out of service.
       if (step.kind === 'drain' ? phase !== 'staged' : phase !== 'draining') return;
       if (!observation.peers.some((peer) => peer.nodeId === step.nodeId)) return;
       const view = quorumWithout(observation, step.nodeId);
@@ -120,7 +123,7 @@ describe('the planner, whatever it sees', { timeout: propertyTimeoutMs }, () => 
     });
   });
 
-  it('commits only what proved itself, or what the node committed already (P4)', () => {
+  it('commits only a node that is stable or has already committed (P4)', () => {
     check((observation, record, step) => {
       if (step.kind !== 'commit') return;
       const task = currentTask(record, step.nodeId);
@@ -132,7 +135,7 @@ describe('the planner, whatever it sees', { timeout: propertyTimeoutMs }, () => 
     });
   });
 
-  it('leads to legal moves only, whatever comes of the step, and never to a second voter in flight', () => {
+  it('causes only legal transitions for any outcome, and never puts a second voter in flight', () => {
     check((observation, record, step) => {
       if (step.kind === 'await') return;
       const before = flyingIn(record).length;
@@ -146,7 +149,7 @@ describe('the planner, whatever it sees', { timeout: propertyTimeoutMs }, () => 
     });
   });
 
-  it('can be asked again after every step: what was recorded is something that it can go on from', () => {
+  it('can continue from the record after every step', () => {
     check((observation, record, step) => {
       if (step.kind === 'await') return;
       const intended = recordIntent(record, step, observation).record;
@@ -158,7 +161,7 @@ describe('the planner, whatever it sees', { timeout: propertyTimeoutMs }, () => 
     });
   });
 
-  it('stages at least one node when it stages, and no more than may be staged at once', () => {
+  it('stages at least one node per staging step, within the concurrency limit', () => {
     check((_observation, record, step) => {
       if (step.kind !== 'stage') return;
       expect(step.nodes.length).toBeGreaterThan(0);
@@ -167,11 +170,11 @@ describe('the planner, whatever it sees', { timeout: propertyTimeoutMs }, () => 
   });
 });
 
-describe('a node on trial that runs the target without a trial', () => {
-  /** n2 on trial, as another leader finds it: `change` is what its disk says. */
+describe('a node recorded as on trial that runs the target without a trial', () => {
+  /** n2 on trial, as the next leader finds it. `change` sets the state of its disk. */
   function stepAfter(change: (node: WorldNode, updateId: string) => void): Step {
     const story = openStory();
-    for (const line of ['cluster voters=n1,n2,n3 leader=n1', 'update to=B', 'walk until=n2:trial'])
+    for (const line of ['cluster voters=n1,n2,n3 leader=n1', 'update to=B', 'advance until=n2:trial'])
       runLine(story, line);
     const [node] = story.world.nodes.filter((one) => one.nodeId === 'n2');
     const { record } = story;
@@ -181,18 +184,18 @@ describe('a node on trial that runs the target without a trial', () => {
     return plan(observe(story.world), record);
   }
 
-  it('was committed, if its disk says nothing else: the record follows', () => {
+  it('is recorded as committed if nothing on its disk contradicts that', () => {
     expect(stepAfter(() => {}).kind).toBe('commit');
   });
 
-  it('is going back, if dist leads elsewhere already: nothing is recorded as committed', () => {
+  it('is not recorded as committed if dist already points to another release', () => {
     const step = stepAfter((node) => {
       node.installed = 'A';
     });
     expect(step).toMatchObject({ kind: 'await', key: 'stable:n2' });
   });
 
-  it('is going back, if it remembers so: the claim on its trial comes before the switch of dist', () => {
+  it('counts as rolling back if it reports a rollback, even before dist is switched', () => {
     const step = stepAfter((node, updateId) => {
       const why = { cause: 'commit-deadline', why: 'late', exitCode: null, signal: null, logTail: [], at: '' };
       node.lastRollback = { updateId, release: 'B', knownGood: 'A', ...why };
@@ -200,7 +203,7 @@ describe('a node on trial that runs the target without a trial', () => {
     expect(step).toMatchObject({ kind: 'await', key: 'stable:n2' });
   });
 
-  it('was committed, if all it remembers is how another update ended with the same build', () => {
+  it('is recorded as committed if its last rollback from this release belongs to another update', () => {
     const step = stepAfter((node) => {
       const why = { cause: 'boots', why: 'then', exitCode: 1, signal: null, logTail: [], at: '' };
       node.lastRollback = { updateId: 'u-then', release: 'B', knownGood: 'A', ...why };

@@ -1,12 +1,7 @@
 /**
- * observation + record -> the next step. Pure: the same input gives the same step, on any node, at any time. A crash
- * needs no code of its own, because the next leader calls this with what it sees and with what was recorded (P5).
- *
- * Reading order: plan → plan-active.ts (a node is in flight), plan-back.ts (it goes back) → planForward (nobody is) →
- * plan-staging.ts (who gets the release from whom), plan-next.ts (the gates of the next node, and the hand-over). facts.ts
- * and steps.ts are the small parts. beside.ts: what is done while the leader goes on with others.
+ * Computes the next step from an observation and the record. Pure, so the next leader can continue after a crash (P5).
  */
-import { describeStep, nodeOf } from './describe.ts';
+import { nodeOf } from './describe.ts';
 import { busyNodes, findNode, isThere, isWell, noAnswer, waited } from './facts.ts';
 import type { Observation } from './observation.ts';
 import { planActive } from './plan-active.ts';
@@ -15,23 +10,24 @@ import { planNext } from './plan-next.ts';
 import { planStaging } from './plan-staging.ts';
 import type { NodeTask, UpdateRecord } from './record.ts';
 import { inFlightPhases } from './states.ts';
-import { anOperator, type Step } from './step.ts';
+import type { Step } from './step.ts';
 import { failStep, waitFor } from './steps.ts';
+import { stepWaitReason, waitCode, waitReason } from './waits.ts';
 
 export function plan(observation: Observation, record: UpdateRecord): Step {
   const busy = busyNodes(observation);
-  // What was begun beside others may not be on record yet: its node is in flight all the same.
+  // A concurrent step may not be recorded yet, but its node already counts as in flight.
   const active = record.tasks.filter(
     (task) => inFlightPhases.includes(task.phase) || (task.phase === 'staged' && busy.has(task.nodeId)),
   );
   const steps = active.filter((task) => !busy.has(task.nodeId)).map((task) => planActive(observation, record, task));
-  // Each wait of several workers begins at once, by being planned once: none of their times starts when another's ends.
+  // Plan each worker's wait once, so that all timers start now and not one after another.
   const unbegun = steps.find((one) => one.kind === 'await' && waited(observation, one.key) === 0);
   const acts = steps.find((one) => one.kind !== 'await') ?? planMoreWorkers(observation, record, active);
   const step = acts ?? unbegun ?? steps[0];
   if (step !== undefined) return step;
   if (active.length > 0) return waitForAnswer(observation);
-  // Also when the update stops already: its record must tell the truth about every node in the end.
+  // Check this even if the update is already stopping: the final record must be correct for every node.
   const fallen = planFallen(observation, record);
   if (fallen !== null) return fallen;
   const failedOnTheWayBack = record.tasks.some(
@@ -41,7 +37,7 @@ export function plan(observation: Observation, record: UpdateRecord): Step {
   return planForward(observation, record);
 }
 
-/** Keys of all that is waited for on nodes in flight: none of these times may start when another one ends. */
+/** Returns the keys of the waits of all nodes in flight, so that their timers run concurrently. */
 export function awaited(observation: Observation, record: UpdateRecord): string[] {
   const busy = busyNodes(observation);
   const active = record.tasks.filter((task) => inFlightPhases.includes(task.phase) && !busy.has(task.nodeId));
@@ -49,22 +45,29 @@ export function awaited(observation: Observation, record: UpdateRecord): string[
   return steps.flatMap((step) => (step.kind === 'await' ? [step.key] : []));
 }
 
-/** Whoever is in flight has a command to answer, each of which has a time limit of its own. */
+/** Waits while every node in flight is running a command. Each command has its own timeout. */
 function waitForAnswer(observation: Observation): Step {
   const [first, ...others] = observation.underWay ?? [];
   const nodeId = first === undefined ? null : nodeOf(first);
-  const seen = others.length === 0 ? 'under way' : `under way, and ${others.length} more`;
-  return waitFor(observation, 'answer', nodeId, first === undefined ? 'an answer' : describeStep(first), seen, 0);
+  const seen = others.length === 0 ? 'in progress' : `in progress, along with ${others.length} more`;
+  return waitFor(
+    observation,
+    'answer',
+    nodeId,
+    first === undefined ? waitReason('response') : stepWaitReason(first),
+    seen,
+    0,
+  );
 }
 
 function planAfterFailure(record: UpdateRecord): Step {
   const wentForward = record.tasks.some((task) => task.direction === 'forward' && task.phase === 'committed');
   const stuck = record.tasks.find((task) => task.phase === 'failed' && task.failure?.phase === 'rolling-back');
-  // A node that did not go back may still restart at any moment: no other one is taken out of service (P1).
+  // A node that failed to roll back may restart at any moment, so no other node is taken out of service (P1).
   if (stuck?.failure) {
     return { kind: 'finish', outcome: 'failed', operatorMust: stuck.failure.next };
   }
-  // An abort leaves what was updated, whatever a failure would have led to.
+  // An abort keeps the updated nodes as they are, regardless of `onFailure`.
   const byItself = record.options.onFailure === 'revert' && record.requested !== 'abort';
   const asked = record.requested === 'revert' || byItself;
   if (asked && wentForward && !record.revertBegun) return { kind: 'revert' };
@@ -73,7 +76,7 @@ function planAfterFailure(record: UpdateRecord): Step {
     return {
       kind: 'finish',
       outcome: 'failed',
-      operatorMust: `the way back stopped at ${stoppedAt}: see \`claudecluster updates show ${record.id}\`, mend that node, then start an update to the release that you want`,
+      operatorMust: `the revert stopped at ${stoppedAt}: see \`claudecluster updates show ${record.id}\`, repair that node, then start an update to the release that you want`,
     };
   }
   const rolledBack = record.tasks.some((task) => task.phase === 'rolled-back');
@@ -81,15 +84,15 @@ function planAfterFailure(record: UpdateRecord): Step {
 }
 
 function planForward(observation: Observation, record: UpdateRecord): Step {
-  if (record.requested === 'abort') return stopHere(observation, record, 'an operator asked for it');
+  if (record.requested === 'abort') return stopHere(observation, record, 'aborted by an operator');
   if (record.requested === 'revert' && !record.revertBegun) {
     const wentForward = record.tasks.some((task) => task.phase === 'committed');
-    return wentForward ? { kind: 'revert' } : stopHere(observation, record, 'an operator asked to revert');
+    return wentForward ? { kind: 'revert' } : stopHere(observation, record, 'an operator requested a revert');
   }
 
   const unstaged = record.tasks.filter((task) => task.phase === 'pending');
   const answers = (task: NodeTask): boolean => isThere(findNode(observation, task.nodeId));
-  // The way back needs no transfer: a node that does not answer keeps nobody else from going.
+  // A revert needs no transfer, so a node that does not respond does not delay the others.
   const due = record.revertBegun ? unstaged.filter(answers) : unstaged;
   if (due.length > 0) return planStaging(observation, record, due);
   if (record.options.rehearse && !record.rehearsed && !record.revertBegun) return planRehearsal(observation, record);
@@ -100,14 +103,14 @@ function planForward(observation: Observation, record: UpdateRecord): Step {
     return { kind: 'finish', outcome: record.revertBegun ? 'reverted' : 'committed', operatorMust: null };
   }
   if (record.requested === 'pause') {
-    return waitFor(observation, 'pause', null, anOperator, `paused, ${open.length} nodes to go`, 0);
+    return waitFor(observation, 'pause', null, waitReason('operator'), `paused, ${open.length} nodes to go`, 0);
   }
   const canary = planCanary(observation, record, open.length);
   if (canary !== null) return canary;
-  // The leader is the last one, wherever it stands in the list.
+  // The leader is updated last, regardless of its position in the list.
   const others = open.filter((task) => task.nodeId !== observation.self);
-  // On the way back a node that is not well comes first, for its quorum is what the others wait for; one that does not
-  // answer cannot be asked, and nobody waits for it.
+  // A revert takes an unhealthy node first, because the others need it for the quorum. Nodes that do not respond come
+  // after those that do.
   const reachable = others.filter(answers);
   const sick = reachable.find((task) => task.direction === 'back' && !isWell(observation, task.nodeId));
   const inTurn = record.revertBegun ? (reachable[0] ?? others[0]) : others[0];
@@ -115,13 +118,13 @@ function planForward(observation: Observation, record: UpdateRecord): Step {
   return next === undefined ? stopHere(observation, record, 'no node left') : planNext(observation, record, next);
 }
 
-/** A node that was committed and went back by itself, on probation, stops the walk there and then. */
+/** Detects a probation rollback of a committed node, which stops the update immediately. */
 function planFallen(observation: Observation, record: UpdateRecord): Step | null {
   if (record.revertBegun) return null;
   for (const task of record.tasks) {
     if (task.phase !== 'committed') continue;
     const node = findNode(observation, task.nodeId);
-    // With or without a memory of why: what it runs is what counts, and the record must tell the truth.
+    // The running release decides, whether or not the node recorded a reason.
     if (node?.health?.healthy !== true) continue;
     const failure = wentBack(record, task, node);
     if (failure !== null) return { kind: 'rolledBack', nodeId: task.nodeId, failure };
@@ -129,7 +132,7 @@ function planFallen(observation: Observation, record: UpdateRecord): Step | null
   return null;
 }
 
-/** While workers alone are in flight there may be more of them at once; a voter is always alone (P1). */
+/** Starts another worker if only workers are in flight. A voter is always updated alone (P1). */
 function planMoreWorkers(observation: Observation, record: UpdateRecord, active: NodeTask[]): Step | null {
   const { canary, maxUnavailableWorkers } = record.options;
   const calm = record.failure === null && record.requested === null && (!canary || record.canaryPassed);
@@ -141,7 +144,7 @@ function planMoreWorkers(observation: Observation, record: UpdateRecord, active:
   return step.kind === 'drain' ? step : null;
 }
 
-/** Nobody is out of service yet, so a node that does not answer is waited for as long as at any gate, and no longer. */
+/** Plans the rollback rehearsal. No node is out of service yet, so one that does not respond gets the gate timeout. */
 function planRehearsal(observation: Observation, record: UpdateRecord): Step {
   const staged = record.tasks.filter((task) => task.phase === 'staged');
   const nodes = staged.map(({ nodeId, address }) => ({ nodeId, address }));
@@ -150,24 +153,25 @@ function planRehearsal(observation: Observation, record: UpdateRecord): Step {
   const blamed = silent ?? staged[0];
   const { gateTimeoutMs } = record.options;
   if (blamed === undefined || waited(observation, 'first:rehearse:') < gateTimeoutMs) return step;
-  const last = record.waiting?.what === describeStep(step) ? record.waiting.seen : 'no answer';
+  const { waiting } = record;
+  const last = waiting !== null && waitCode(waiting) === 'step-rehearse' ? waiting.seen : 'no answer';
   const seen = silent === undefined ? last : `no answer: ${noAnswer(findNode(observation, silent.nodeId))}`;
-  const wanted = `the way back rehearsed within ${gateTimeoutMs} ms`;
-  const next = `see the log of ${blamed.nodeId}, mend what it names, then start the update again`;
+  const wanted = `a completed rollback rehearsal within ${gateTimeoutMs} ms`;
+  const next = `check the log of ${blamed.nodeId}, fix the cause, then start the update again`;
   return failStep(blamed, 'rehearsal', seen, wanted, next, []);
 }
 
-/** After the first node the walk stops, until an operator resumes it or the canary's time is over. */
+/** Pauses after the first node until an operator resumes the update or the canary period ends. */
 function planCanary(observation: Observation, record: UpdateRecord, toGo: number): Step | null {
   const { canary, canaryMs } = record.options;
   const first = record.tasks.find((task) => task.phase === 'committed');
   if (!canary || record.canaryPassed || record.revertBegun || first === undefined) return null;
   if (canaryMs > 0 && waited(observation, 'canary') >= canaryMs) return { kind: 'canaryPassed' };
   const seen = `the canary ${first.nodeId} is committed, ${toGo} nodes to go`;
-  return waitFor(observation, 'canary', first.nodeId, anOperator, seen, canaryMs);
+  return waitFor(observation, 'canary', first.nodeId, waitReason('operator'), seen, canaryMs);
 }
 
-/** Stops before anything is in flight: the task that would have come next carries the reason. */
+/** Stops the update while no node is in flight. The reason is recorded on the next task. */
 function stopHere(observation: Observation, record: UpdateRecord, why: string): Step {
   const open = record.tasks.find((task) => task.phase === 'pending' || task.phase === 'staged');
   if (open === undefined) {
@@ -181,7 +185,7 @@ function stopHere(observation: Observation, record: UpdateRecord, why: string): 
       kind: 'operator',
       phase: open.phase,
       seen: why,
-      wanted: 'the update to go on',
+      wanted: 'the update to continue',
       next: 'start a new update when you are ready',
       evidence: [`leader ${observation.self}, epoch ${observation.epoch}`],
     },

@@ -38,7 +38,7 @@ const node = (one: World, nodeId: string) =>
   one.nodes.find((each) => each.nodeId === nodeId) ?? createNode('?', 'voter', 'A');
 
 describe('preflight', () => {
-  it('plans followers that vote first, then workers, the leader last, whatever order they were seen in', () => {
+  it('orders follower voters first, then workers, then the leader, regardless of the observed order', () => {
     const plan = preflight(input());
     expect(plan.order.map((one) => one.nodeId)).toEqual(['n2', 'n3', 'w1', 'n1']);
     expect(plan.refusals).toEqual([]);
@@ -46,7 +46,7 @@ describe('preflight', () => {
     expect(plan.bestMs).toBeLessThan(plan.worstMs);
   });
 
-  it('orders by code points, not by the locale of whichever host leads', () => {
+  it("orders by code points, not by the leader's locale", () => {
     const plan = preflight(
       input((one) => one.nodes.push(createNode('n-1', 'voter', 'A'), createNode('n10', 'voter', 'A'))),
     );
@@ -62,7 +62,7 @@ describe('preflight', () => {
     const observation = { ...seen, peers, nodes };
     const refused = { code: 'etcd', nodeId: 'n2', seen: 'its next start would use etcd 3.6.4, and n2 runs 3.5.16' };
     expect(preflight({ ...input(), observation }).refusals).toMatchObject([refused]);
-    // It does not stop.
+    // This node does not restart.
     const options = { ...defaultOptions, only: ['n3'] };
     expect(preflight({ ...input(), observation, options }).refusals).toEqual([]);
   });
@@ -75,7 +75,7 @@ describe('preflight', () => {
     expect(plan.notes).toEqual([expect.stringContaining('n3: etcd 3.5.1 can damage its data')]);
   });
 
-  it('refuses more nodes than the store takes in one record, before anything begins', () => {
+  it('refuses more nodes than fit in one record in the store', () => {
     const wide = (count: number) =>
       preflight(
         input((one) =>
@@ -84,7 +84,7 @@ describe('preflight', () => {
       );
     expect(wide(1_000).refusals).toEqual([]);
     expect(wide(2_000).refusals).toMatchObject([{ code: 'limits', next: expect.stringContaining('--max') }]);
-    // A task as it is written in the end, with hashes and times as they are.
+    // A task in its final form, with realistic hashes and times.
     const hash = 'a'.repeat(64);
     const [task] = aRecord().tasks;
     const from = { buildHash: hash, version: '10.20.30-rc.1', gitCommit: 'b'.repeat(40) };
@@ -107,7 +107,7 @@ describe('preflight', () => {
     expect(preflight({ ...input(), observation }).refusals).toMatchObject([{ code: 'limits', nodeId: first.nodeId }]);
   });
 
-  it('refuses a way back to where a worker would have no way into the store (P11)', () => {
+  it('refuses a downgrade that would leave a worker without access to the store (P11)', () => {
     const seen = observe(world());
     const nodes = seen.nodes.map((one) => (one.nodeId === 'w1' ? { ...one, needsVoter: true } : one));
     const to = (max: number) => {
@@ -118,7 +118,7 @@ describe('preflight', () => {
     expect(to(1)).toMatchObject([{ code: 'protocol', nodeId: 'w1' }]);
   });
 
-  it('refuses a build that needs more of a node than it has, and names the release in between (P11)', () => {
+  it('refuses a release whose requirements a node does not meet, and names the intermediate release (P11)', () => {
     const version = { ...versionOf('B'), needs: { protocol: 2, through: '0.2.0' } };
     const plan = preflight(input(() => {}, { release: { version, sizeBytes: 1_000 } }));
     expect(plan.refusals.map(({ code, nodeId }) => `${nodeId}: ${code}`).toSorted()).toEqual(
@@ -127,7 +127,7 @@ describe('preflight', () => {
     expect(plan.refusals[0]?.next).toContain('update to 0.2.0 first');
   });
 
-  it('names a status that only a newer build knows, and does not take the node for one in service (P11)', () => {
+  it('refuses a node with a status that only a newer build knows, and names the status (P11)', () => {
     const { observation, ...rest } = input();
     const nodes = observation.nodes.map((each) =>
       each.nodeId === 'n2' ? { ...each, status: 'warming-up' as typeof each.status } : each,
@@ -151,7 +151,7 @@ describe('preflight', () => {
     );
   });
 
-  it('lets an update begin only where every voter can be taken away with the quorum standing (P1)', {
+  it('allows an update only if the quorum survives the restart of each voter (P1)', {
     timeout: propertyTimeoutMs,
   }, () => {
     fc.assert(
@@ -168,19 +168,19 @@ describe('preflight', () => {
     );
   });
 
-  it('counts what a node keeps free for its store, where the node tells: as its own refusal would', () => {
+  it('includes the disk reserve that a node reports, as staging does', () => {
     const kept = input();
     const health = kept.observation.nodes.find((one) => one.nodeId === 'n2')?.health;
     if (!health) throw new Error('n2 has no health');
     Object.assign(health, { diskFreeBytes: 51_199, diskReserveBytes: 50_000 });
     expect(preflight(kept).refusals).toMatchObject([
-      { code: 'disk', nodeId: 'n2', wanted: '51200 bytes, of which 50000 stay free (diskReserveBytes)' },
+      { code: 'disk', nodeId: 'n2', wanted: '51200 bytes, of which 50000 are reserved (diskReserveBytes)' },
     ]);
     health.diskFreeBytes = 51_200;
     expect(preflight(kept).refusals).toEqual([]);
   });
 
-  it('counts inodes, twice on an installed host, where the node tells of them', () => {
+  it('checks inodes if the node reports them, and counts them twice on an installed host', () => {
     const asked = input();
     Object.assign(asked.release, { inodes: 1_500 });
     const one = asked.observation.nodes.find(({ nodeId }) => nodeId === 'n2');
@@ -188,16 +188,16 @@ describe('preflight', () => {
     Object.assign(one.health, { diskFreeInodes: 1_799, diskReserveInodes: 300 });
     const [seen, next] = ['1799 inodes free', expect.stringContaining('df -i')];
     const short = (wanted: string) => [{ code: 'disk', nodeId: 'n2', seen, next, wanted }];
-    expect(preflight(asked).refusals).toEqual(short('1800 inodes, of which 300 stay free'));
+    expect(preflight(asked).refusals).toEqual(short('1800 inodes, of which 300 are reserved'));
     one.health.diskReserveInodes = 299;
     expect(preflight(asked).refusals).toEqual([]);
     one.host = { package: '1', helper: '1', guard: '1', contract: 1 };
     expect(preflight(asked).refusals.filter(({ code }) => code === 'disk')).toEqual(
-      short('3299 inodes, of which 299 stay free'),
+      short('3299 inodes, of which 299 are reserved'),
     );
   });
 
-  it('says nothing of a node that only some would have to be told about: those at the target need no room', () => {
+  it('requires no disk space on nodes that already have the target', () => {
     const full = (one: World): void => {
       node(one, 'n2').diskFreeBytes = 0;
     };
@@ -209,7 +209,7 @@ describe('preflight', () => {
     expect(preflight(input(there)).refusals).toEqual([]);
   });
 
-  it('refuses a node that could not end a failed trial, and says why (P3)', () => {
+  it('refuses a node that could not roll back, and gives the reason (P3)', () => {
     const seen = input();
     const nodes = seen.observation.nodes.map((one) =>
       one.nodeId === 'n2' && one.health ? { ...one, health: { ...one.health, wayBack: 'no service manager' } } : one,
@@ -288,8 +288,8 @@ describe("a plan's hash", () => {
   });
 
   it.each<[string, (one: World) => void]>([
-    ['a node that came', (one) => void one.nodes.push(createNode('w2', 'worker', 'A'))],
-    ['a node that went', (one) => void one.nodes.pop()],
+    ['an added node', (one) => void one.nodes.push(createNode('w2', 'worker', 'A'))],
+    ['a removed node', (one) => void one.nodes.pop()],
     [
       'another release on a node',
       (one) => {
@@ -297,7 +297,7 @@ describe("a plan's hash", () => {
       },
     ],
     [
-      'a node that is there already',
+      'a node that already runs the target',
       (one) => {
         node(one, 'n2').runs = 'B';
       },
@@ -309,7 +309,7 @@ describe("a plan's hash", () => {
       },
     ],
     [
-      'another leader, for the order is another',
+      'another leader, which changes the order',
       (one) => {
         one.self = 'n2';
       },
@@ -343,7 +343,7 @@ describe("a plan's hash", () => {
     expect(hashOf(undefined, { options: reversed })).toBe(hashOf());
   });
 
-  it('is asked for by its beginning; another one is refused, and seen and wanted show where they differ', () => {
+  it('matches by prefix, and a mismatch is refused with enough digits to show the difference', () => {
     const whole = hashOf();
     for (const planHash of [whole.slice(0, 8), whole.slice(0, 30), whole]) {
       expect(preflight(input(() => {}, { planHash })).refusals).toEqual([]);
@@ -354,7 +354,7 @@ describe("a plan's hash", () => {
     expect(refused?.seen).toBe(`plan ${whole.slice(0, 41)}`);
   });
 
-  it('is of the release that a node answers with, not of what its record last said', () => {
+  it("uses the release from a node's health check, not from its membership record", () => {
     const silent = input();
     const [first] = silent.observation.nodes;
     if (first !== undefined) first.release = releaseRef('Z');

@@ -1,16 +1,16 @@
-/** Phase 0: everything that can be known before a node is touched. Pure; a refusal says what to do (P8). */
+/** Phase 0: checks everything that can be known before a node is touched (P8). Pure. */
 import { createHash } from 'node:crypto';
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/releases.ts';
 import { updateProtocol } from './features.ts';
 import { lintTiming } from './lint.ts';
-import { refuseNeeds } from './needs.ts';
 import type { NodeObservation } from './observation.ts';
 import { quorumWithout } from './quorum.ts';
-import { type PreflightInput, refusal } from './refusal.ts';
+import type { PreflightInput } from './refusal.ts';
 import { noteCertificates, refuseCertificate } from './refuse-certificates.ts';
 import { noteClocks, refuseClock } from './refuse-clocks.ts';
 import {
+  refusal,
   refuseCluster,
   refuseLimits,
   refuseProtocol,
@@ -19,6 +19,7 @@ import {
   refuseUnspoken,
 } from './refuse-cluster.ts';
 import { noteEtcdVersions, refuseEtcdVersions } from './refuse-etcd.ts';
+import { refuseNeeds } from './refuse-needs.ts';
 import { refuseNode } from './refuse-node.ts';
 import { refusePackages } from './refuse-packages.ts';
 import type { UpdatePlan } from './update-plan.ts';
@@ -26,7 +27,7 @@ import type { UpdatePlan } from './update-plan.ts';
 /** Typical restart of a node and its Raft member, for the best case, ms. Measured by `npm run bench`. */
 const typicalRestartMs = 2_000;
 
-/** Why a node is left out that its own update will bring along later. */
+/** Marks a node that is skipped now and updated later as a straggler. */
 export const leftOffline = 'offline';
 
 const unknownVersion: VersionInfo = {
@@ -38,7 +39,7 @@ const unknownVersion: VersionInfo = {
   node: '',
 };
 
-/** What an update would do, and every reason why it may not begin. */
+/** Returns what an update would do, and every reason why it cannot begin. */
 export function preflight(input: PreflightInput): UpdatePlan {
   const { observation, options } = input;
   const invalid = 'invalid' in input.release;
@@ -61,7 +62,7 @@ export function preflight(input: PreflightInput): UpdatePlan {
     healthyVoters: all.healthyOthers,
     quorum: all.quorum,
     protocol: updateProtocol(observation.nodes, target),
-    leaderMoves: leaderTurn && all.voters > 2 ? [`from ${observation.self}, before its own turn`] : [],
+    leaderMoves: leaderTurn && all.voters > 2 ? [`from ${observation.self}, before it is updated`] : [],
     bytesAtMost: sizeBytes * toDo.length,
     bestMs: turns * (perNode + typicalRestartMs),
     worstMs: turns * (options.drainTimeoutMs + options.trialMs) + options.rollbackTimeoutMs,
@@ -89,10 +90,10 @@ export function preflight(input: PreflightInput): UpdatePlan {
     ...refuseLimits(input, toDo),
     ...lintTiming(options, observation.heartbeatMs),
   ];
-  // The edges let through what is long enough (base/build-hash.ts): its beginning names a plan.
+  // A prefix identifies a plan. Its minimum length is checked on input (base/build-hash.ts).
   if (input.planHash !== null && !plan.planHash.startsWith(input.planHash)) {
     const seen = `plan ${plan.planHash.slice(0, Math.max(12, input.planHash.length))}`;
-    const next = 'look at the new plan: --dry-run';
+    const next = 'review the new plan with --dry-run';
     plan.refusals.push(refusal('plan-changed', null, seen, `plan ${input.planHash}`, next));
   }
   if (toDo.length === 0 && order.some((one) => one.skip) && !invalid) {
@@ -100,8 +101,8 @@ export function preflight(input: PreflightInput): UpdatePlan {
       refusal(
         'already-at-target',
         null,
-        `${order.every((one) => one.left === '') ? 'every node' : 'every node that is asked for'} runs ${target.buildHash.slice(0, 12)}`,
-        'a node that does not',
+        `${order.every((one) => one.left === '') ? 'every node' : 'every selected node'} runs ${target.buildHash.slice(0, 12)}`,
+        'a node that runs another release',
         'nothing to do',
       ),
     );
@@ -109,7 +110,10 @@ export function preflight(input: PreflightInput): UpdatePlan {
   return plan;
 }
 
-/** The walk, and who is left out of it on purpose: by name, by number, or because it is offline. */
+/**
+ * Returns the update order, and marks the nodes excluded by name, by count or for being offline. The texts in `left`
+ * are part of the plan hash and must stay the same as in released builds.
+ */
 function leaveOut({ observation, options }: PreflightInput, target: string | null): UpdatePlan['order'] {
   let taken = 0;
   return walkOrder(observation.nodes, observation.self).map((node) => {
@@ -124,7 +128,9 @@ function leaveOut({ observation, options }: PreflightInput, target: string | nul
   });
 }
 
-/** The refusals of a plan as the one error that its asker gets: all of them in a line, the first one in full (P8). */
+/**
+ * Converts a plan's refusals into one error. The message lists all of them, and the details are the first one's (P8).
+ */
 export function refusedBy(plan: UpdatePlan): ClusterError {
   const lines = plan.refusals.map((one) => `${one.nodeId ?? 'cluster'}: ${one.code}: ${one.seen}`);
   const [first] = plan.refusals;

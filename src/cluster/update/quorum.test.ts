@@ -23,7 +23,7 @@ describe('quorum', () => {
     expect(view).toMatchObject({ voters: size, quorum, safe, healthyOthers: size - 1 });
   });
 
-  it('counts against the full membership: the dead do not make it smaller', () => {
+  it('is based on the full membership, including voters that are down', () => {
     const world = clusterOf(5);
     for (const node of world.nodes.slice(3)) node.raft.healthy = false;
     expect(quorumWithout(observe(world), 'n1')).toMatchObject({ voters: 5, quorum: 3, healthyOthers: 2, safe: false });
@@ -44,7 +44,7 @@ describe('quorum', () => {
     expect(quorumWithout(observe(world), null)).toMatchObject({ voters: 3, quorum: 2, healthyOthers: 3 });
   });
 
-  it('is never safe without more than half of all voters healthy beside the one that leaves', {
+  it('is safe only if more than half of all voters are healthy without the one that stops', {
     timeout: propertyTimeoutMs,
   }, () => {
     fc.assert(

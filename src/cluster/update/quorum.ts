@@ -1,28 +1,28 @@
-/** P1: the arithmetic of losing one voter. */
+/** Computes whether the quorum survives the loss of one voter (P1). */
 import type { NodeObservation, Observation } from './observation.ts';
 
-/** How many voters are a quorum of `voters`: of the full membership, whoever is there. */
+/** Returns the quorum size. `voters` is the full membership, including voters that are down. */
 export const quorumOf = (voters: number): number => Math.floor(voters / 2) + 1;
 
 export interface QuorumView {
   voters: number;
-  /** Voters that are healthy now, those named in `without` not counted. */
+  /** The number of healthy voters, without the one that would stop. */
   healthyOthers: number;
   /** floor(voters / 2) + 1, of the full membership. */
   quorum: number;
-  /** May every voter of `without` be down? */
+  /** Whether the quorum holds without that voter. */
   safe: boolean;
   /** Voters that do not count, and why: "n3: offline". */
   missing: string[];
 }
 
-/** What the arithmetic looks at. */
+/** The part of an observation that the quorum depends on. */
 export interface QuorumInput {
   peers: Observation['peers'];
   nodes: Pick<NodeObservation, 'nodeId' | 'status'>[];
 }
 
-/** Counts the voters that would carry the quorum if `nodeId` (null: nobody) were down. */
+/** Counts the healthy voters that remain if `nodeId` stops (P1). With null it counts all of them. */
 export function quorumWithout(observation: QuorumInput, nodeId: string | null): QuorumView {
   const voters = observation.peers.filter((peer) => peer.kind === 'voter');
   const missing: string[] = [];

@@ -1,4 +1,4 @@
-/** What the record becomes when a node failed: why it stops, and whether the build is to blame (P10). Pure. */
+/** Records the failure of a node, and whether the release is to blame (P10). Pure. */
 
 import { addDurations, type Change, changeTask, phaseChange, release, stopping } from './change.ts';
 import { describeFailure } from './describe.ts';
@@ -9,7 +9,7 @@ import { buildsFault, isTolerated } from './tolerance.ts';
 
 export function beginRollback(record: UpdateRecord, failure: Failure): Change {
   const told = changeTask(record, failure.nodeId, (task) => ({ ...task, failure }));
-  const change = phaseChange(stopping(told, failure), failure.nodeId, 'rolling-back', 'the switch was refused');
+  const change = phaseChange(stopping(told, failure), failure.nodeId, 'rolling-back', 'the activation was refused');
   const event: EventDraft = { kind: 'failure', nodeId: failure.nodeId, text: describeFailure(failure), failure };
   return { ...change, events: [event, ...change.events] };
 }
@@ -35,7 +35,7 @@ export function failedTask(record: UpdateRecord, nodeId: string, failure: Failur
   return { record: change.record, events, quarantine: atFault(stopped, nodeId, failure) };
 }
 
-/** Only the target is quarantined: a way back that fails says nothing against the build that it came from. */
+/** Returns the failure if it should quarantine the target (P10). A failed revert quarantines nothing. */
 export function atFault(record: UpdateRecord, nodeId: string, failure: Failure): Failure | null {
   const task = currentTask(record, nodeId);
   if (isTolerated(record, failure)) return null;

@@ -1,7 +1,4 @@
-/**
- * What the record becomes when a step is about to be done (`recordIntent`) and when it was done (`recordOutcome`).
- * Pure: the journal writes the results with compare-and-swap.
- */
+/** Computes the record before a step (`recordIntent`) and after it (`recordOutcome`). Pure. */
 
 import {
   addDurations,
@@ -17,32 +14,18 @@ import {
   withState,
 } from './change.ts';
 import { describeStep, nodeOf } from './describe.ts';
-import type { Failure } from './failure.ts';
 import type { Observation } from './observation.ts';
 import { currentTask, type NodeTask, type UpdateRecord } from './record.ts';
 import { beginRollback, failedTask, recordRolledBack } from './record-failure.ts';
 import type { TaskPhase } from './states.ts';
-import type { Step } from './step.ts';
+import type { StageResult, Step, StepOutcome } from './step.ts';
+import { stepWaitReason } from './waits.ts';
 
-/** What an executor saw. `retry`: nothing is decided, look again (a passing fault is not the end). */
-export type StepOutcome =
-  | { kind: 'ok'; ms: number }
-  | { kind: 'retry'; ms: number; seen: string }
-  | { kind: 'refused'; ms: number; failure: Failure }
-  | { kind: 'staged'; ms: number; results: StageResult[] };
-
-export interface StageResult {
-  nodeId: string;
-  ms: number;
-  bytesTransferred: number;
-  failure: Failure | null;
-}
-
-/** The step as intent, and with it whatever must be on record before anything is touched (P1, P5). */
+/** Records the step as the intent, together with everything that must be stored before it runs (P1, P5). */
 export function recordIntent(record: UpdateRecord, step: Step, observation: Observation): Change {
   let next: UpdateRecord = { ...record, intent: step, waiting: null };
   if (step.kind === 'drain') {
-    // The reservation is about voters: workers carry no quorum (P1).
+    // Only voters are reserved, because workers do not count towards the quorum (P1).
     if (currentTask(next, step.nodeId).role === 'voter') next = { ...next, reservation: step.nodeId };
     if (phaseOf(next, step.nodeId) === 'staged') next = withPhase(next, step.nodeId, 'draining');
   } else if (step.kind === 'activate') {
@@ -63,7 +46,7 @@ export function recordIntent(record: UpdateRecord, step: Step, observation: Obse
   return { record: next, events: [{ kind: 'step', nodeId: nodeOf(step), text, step }], quarantine: null };
 }
 
-/** The record after the step; `partDurations` are ms of waiting that ended with it, by part. */
+/** Returns the record after the step. `partDurations` has the waits that ended with the step, in ms by name. */
 export function recordOutcome(
   record: UpdateRecord,
   step: Step,
@@ -76,7 +59,7 @@ export function recordOutcome(
   if (outcome.kind === 'refused') {
     const { failure } = outcome;
     const phase = base.tasks.findLast((one) => one.nodeId === failure.nodeId)?.phase;
-    // A switch that was refused may have been done in part: the node is looked at until it is known to be back.
+    // A refused activation may be partly done, so the leader watches the node until it is known to be rolled back.
     if (phase === 'activating') return beginRollback(base, failure);
     const decides = phase === 'pending' || phase === 'staged' || phase === 'draining';
     return decides ? failedTask(base, failure.nodeId, failure) : lookAgain(base, step, failure.seen);
@@ -91,7 +74,7 @@ export function recordOutcome(
       const change = (task: NodeTask): NodeTask => ({ ...task, incarnationTrial: step.incarnation });
       const next = changeTask(addDurations(base, step.nodeId, partDurations), step.nodeId, change);
       if (phaseOf(base, step.nodeId) === 'trial') {
-        const text = `${step.nodeId}: restarted from outside, healthy again: its trial goes on`;
+        const text = `${step.nodeId}: healthy again after an external restart; the trial continues`;
         return {
           record: next,
           events: [{ kind: 'phase', nodeId: step.nodeId, text, phase: 'trial' }],
@@ -102,9 +85,9 @@ export function recordOutcome(
     }
     case 'commit': {
       const next = addDurations(base, step.nodeId, { commit: outcome.ms, ...partDurations });
-      // What was held against it on a way back that it did not go is no longer its failure; why the update stops, stays.
+      // If a rollback was requested but the node had committed, clear its failure. The update keeps its reason to stop.
       const proved = changeTask(release(next, step.nodeId), step.nodeId, (task) => ({ ...task, failure: null }));
-      return phaseChange(proved, step.nodeId, 'committed', 'proved itself: committed');
+      return phaseChange(proved, step.nodeId, 'committed', 'stable, committed');
     }
     case 'rolledBack':
       return recordRolledBack(base, step.nodeId, step.failure, partDurations);
@@ -125,7 +108,7 @@ export function recordOutcome(
   }
 }
 
-/** What a step of this kind leaves its node in. */
+/** The phase of a node after a step of each kind. */
 const leaves: Partial<Record<Step['kind'], TaskPhase>> = {
   trial: 'trial',
   commit: 'committed',
@@ -133,7 +116,7 @@ const leaves: Partial<Record<Step['kind'], TaskPhase>> = {
   failed: 'failed',
 };
 
-/** Our own write of it, whose answer was lost, may come after the record was read again: then it is done (P5). */
+/** Whether the outcome is already recorded. A write whose response was lost may land after the next read (P5). */
 function isThere(record: UpdateRecord, step: Step): boolean {
   const phase = leaves[step.kind];
   if (phase === undefined || !('nodeId' in step) || phaseOf(record, step.nodeId) !== phase) return false;
@@ -141,7 +124,7 @@ function isThere(record: UpdateRecord, step: Step): boolean {
 }
 
 function lookAgain(record: UpdateRecord, step: Step, seen: string): Change {
-  const waiting = { nodeId: nodeOf(step), what: describeStep(step), seen, waitedMs: 0, atMostMs: 0 };
+  const waiting = { nodeId: nodeOf(step), ...stepWaitReason(step), seen, waitedMs: 0, atMostMs: 0 };
   return same({ ...record, waiting });
 }
 
@@ -160,7 +143,7 @@ function recordStaged(record: UpdateRecord, results: StageResult[]): Change {
         timed,
         result.nodeId,
         'staged',
-        `staged and verified, ${result.bytesTransferred} bytes moved`,
+        `staged and verified, ${result.bytesTransferred} bytes transferred`,
       );
     } else {
       change = failedTask(all.record, result.nodeId, result.failure);
@@ -172,7 +155,7 @@ function recordStaged(record: UpdateRecord, results: StageResult[]): Change {
   return all;
 }
 
-/** Reverse order of the walk, under the same gates, from what each node's disk kept. */
+/** Adds tasks that revert the updated nodes in reverse order. They pass the same gates and use the releases on disk. */
 function beginRevert(record: UpdateRecord): Change {
   const updated = record.tasks.filter((task) => task.direction === 'forward' && task.phase === 'committed');
   const back: NodeTask[] = updated.toReversed().flatMap((task) =>

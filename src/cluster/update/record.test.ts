@@ -4,9 +4,9 @@ import { releaseRef } from '../../../test/scenarios/world.ts';
 import { describeStep, nodeOf } from './describe.ts';
 import type { Failure, FailureKind } from './failure.ts';
 import { currentTask, isEnded, type UpdateRecord } from './record.ts';
-import { recordIntent, recordOutcome, type StepOutcome } from './record-step.ts';
+import { recordIntent, recordOutcome } from './record-step.ts';
 import type { TaskPhase } from './states.ts';
-import type { Step } from './step.ts';
+import type { Step, StepOutcome } from './step.ts';
 
 const ok: StepOutcome = { kind: 'ok', ms: 7 };
 
@@ -17,13 +17,13 @@ const at = (nodeId: string) => ({ nodeId, address: `${nodeId}:7070` });
 const phaseOf = (one: UpdateRecord, nodeId: string): TaskPhase => currentTask(one, nodeId).phase;
 
 describe('the intent of a step', () => {
-  it('holds the place of a node before it is touched (P1)', () => {
+  it('reserves a voter before it is drained (P1)', () => {
     const { record: next } = recordIntent(record({ n2: 'staged' }), { kind: 'drain', ...at('n2') }, observation());
     expect(next).toMatchObject({ reservation: 'n2', intent: { kind: 'drain' } });
     expect(phaseOf(next, 'n2')).toBe('draining');
   });
 
-  it('keeps, before a switch, which process and which release ran', () => {
+  it('records the running process and release before an activation', () => {
     const { record: next } = recordIntent(
       record({ n2: 'draining' }),
       { kind: 'activate', ...at('n2'), release: 'B' },
@@ -36,7 +36,7 @@ describe('the intent of a step', () => {
     });
   });
 
-  it('asks again without moving anything', () => {
+  it('does not change the phase when the step is repeated', () => {
     const again = recordIntent(
       record({ n2: 'activating' }),
       { kind: 'activate', ...at('n2'), release: 'B' },
@@ -56,7 +56,7 @@ describe('the intent of a step', () => {
     expect(currentTask(next, 'n2')).toMatchObject({ phase: 'rolling-back', failure: { kind: 'health' } });
   });
 
-  it('is an event that says the step in words', () => {
+  it('adds an event that describes the step', () => {
     const step: Step = {
       kind: 'stage',
       nodes: [at('n2'), at('n3')],
@@ -71,17 +71,17 @@ describe('the intent of a step', () => {
 });
 
 describe('the outcome of a step', () => {
-  it('throws on a move that is none: that is a bug of ours, and must not reach a disk', () => {
+  it('throws on an illegal transition, so that it is never stored', () => {
     const commit: Step = { kind: 'commit', ...at('n2') };
     expect(() => recordOutcome(record({ n2: 'staged' }), commit, ok)).toThrow(
-      /illegal move of n2 .*: staged -> committed/,
+      /illegal transition of n2 .*: staged -> committed/,
     );
     const finish: Step = { kind: 'finish', outcome: 'committed', operatorMust: null };
-    expect(() => recordOutcome(record({}, { state: 'done' }), finish, ok)).toThrow(/illegal move of update/);
+    expect(() => recordOutcome(record({}, { state: 'done' }), finish, ok)).toThrow(/illegal transition of update/);
     expect(() => recordOutcome(record(), { kind: 'commit', ...at('n9') }, ok)).toThrow(/no task for n9/);
   });
 
-  it('that is on record already changes nothing: our own write came after all, whose answer was lost (P5)', () => {
+  it('changes nothing if a write whose response was lost has already recorded it (P5)', () => {
     const steps: [TaskPhase, Step][] = [
       ['trial', { kind: 'trial', ...at('n2'), incarnation: 'i2' }],
       ['committed', { kind: 'commit', ...at('n2') }],
@@ -108,7 +108,7 @@ describe('the outcome of a step', () => {
     expect(quarantine).toBeNull();
   });
 
-  it('decides nothing when a commit was refused: the truth is on the node', () => {
+  it('decides nothing when a commit was refused, because the state of the node decides', () => {
     const refused: StepOutcome = { kind: 'refused', ms: 1, failure: failure('unknown') };
     const { record: next } = recordOutcome(
       record({ n2: 'trial' }, { reservation: 'n2' }),
@@ -119,7 +119,7 @@ describe('the outcome of a step', () => {
     expect(next.state).toBe('running');
   });
 
-  it('keeps the place of a node whose switch was refused, until it is known to be back (P1)', () => {
+  it('keeps the reservation after a refused activation until the node is known to be rolled back (P1)', () => {
     const refused: StepOutcome = { kind: 'refused', ms: 1, failure: failure('activate') };
     const step: Step = { kind: 'activate', ...at('n2'), release: 'B' };
     const { record: next } = recordOutcome(record({ n2: 'activating' }, { reservation: 'n2' }), step, refused);
@@ -127,14 +127,14 @@ describe('the outcome of a step', () => {
     expect(phaseOf(next, 'n2')).toBe('rolling-back');
   });
 
-  it('frees the place with the commit, and adds the durations up', () => {
+  it('releases the reservation on commit and sums the durations', () => {
     const trial = record({ n2: 'trial' }, { reservation: 'n2' });
     const { record: next } = recordOutcome(trial, { kind: 'commit', ...at('n2') }, ok, { stability: 3_000 });
     expect(next.reservation).toBeNull();
     expect(currentTask(next, 'n2')).toMatchObject({ phase: 'committed', durations: { commit: 7, stability: 3_000 } });
   });
 
-  it('takes what was staged node by node: one that fails does not undo the others', () => {
+  it('records staging per node, so one failure does not undo the others', () => {
     const step: Step = {
       kind: 'stage',
       nodes: [at('n2'), at('n3'), at('n1')],
@@ -169,13 +169,13 @@ describe('the outcome of a step', () => {
     ['quorum', false],
     ['operator', false],
     ['unknown', false],
-  ])('quarantines the build for %s: %s (P10)', (kind, quarantined) => {
+  ])('quarantines the release for %s: %s (P10)', (kind, quarantined) => {
     const step: Step = { kind: 'rolledBack', nodeId: 'n2', failure: failure(kind) };
     const { quarantine } = recordOutcome(record({ n2: 'rolling-back' }, { state: 'stopping' }), step, ok);
     expect(quarantine !== null).toBe(quarantined);
   });
 
-  it('does not quarantine anything for a way back that failed', () => {
+  it('quarantines nothing when a revert fails', () => {
     const before = record({ n2: 'committed' }, { state: 'stopping' });
     const reverting = recordOutcome(before, { kind: 'revert' }, ok).record;
     const flying = {
@@ -188,7 +188,7 @@ describe('the outcome of a step', () => {
 });
 
 describe('a revert', () => {
-  it('goes back in reverse order, to what each node had, and drops what was still to come', () => {
+  it('returns nodes to their previous releases in reverse order, and drops tasks that have not begun', () => {
     const before = record({ n2: 'committed', n3: 'committed', n1: 'staged' }, { requested: 'revert' });
     const { record: next, events } = recordOutcome(before, { kind: 'revert' }, ok);
     expect(next.tasks.map((task) => [task.nodeId, task.direction, task.to, task.phase])).toEqual([
@@ -202,7 +202,7 @@ describe('a revert', () => {
   });
 });
 
-describe('the end', () => {
+describe('the end of an update', () => {
   it.each([
     ['committed', 'running', 'done'],
     ['rolled-back', 'stopping', 'aborted'],
@@ -217,7 +217,7 @@ describe('the end', () => {
     expect(events).toEqual([{ kind: 'ended', nodeId: null, text: `ended: ${outcome}`, outcome }]);
   });
 
-  it('says what an operator must do', () => {
+  it('reports the action required from an operator', () => {
     const step: Step = { kind: 'finish', outcome: 'failed', operatorMust: 'log in on n2' };
     const { record: next, events } = recordOutcome(record({}, { state: 'stopping' }), step, ok);
     expect(next.operatorMust).toBe('log in on n2');
@@ -225,7 +225,7 @@ describe('the end', () => {
   });
 });
 
-describe('words', () => {
+describe('identifying steps and updates', () => {
   it('names the node that a step is about', () => {
     expect(nodeOf({ kind: 'commit', ...at('n2') })).toBe('n2');
     expect(nodeOf({ kind: 'revert' })).toBeNull();

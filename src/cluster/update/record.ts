@@ -1,7 +1,4 @@
-/**
- * The record of an update: plain JSON that holds the whole state of it, so that the next leader can go on from it (P5).
- * record-step.ts says what becomes of it with a step, change.ts has the small parts of that.
- */
+/** The record of an update: its complete state as plain JSON, from which the next leader can continue (P5). */
 
 import type { NodeRole } from '../../ports/membership.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/releases.ts';
@@ -16,11 +13,11 @@ export interface UpdateRecord {
   id: string;
   state: UpdateState;
   target: VersionInfo;
-  /** straggler: begun by the leader itself, for a node that missed an update. */
+  /** The leader starts a 'straggler' update automatically for a node that missed an update. */
   kind: 'update' | 'straggler';
-  /** Nodes were left out on purpose: its end says nothing about what the cluster as a whole is to run. */
+  /** Whether nodes were excluded on purpose. Such an update does not change the cluster's release. */
   partial: boolean;
-  /** That every member and the target spoke when it began (features.ts). Absent: an older build began it, 1. */
+  /** The protocol that all nodes and the target supported at the start (features.ts). Absent (0.1.0) means 1. */
   protocol?: number;
   /** Hash of the plan that the record was made from. */
   planHash: string;
@@ -28,16 +25,16 @@ export interface UpdateRecord {
   startedBy: string;
   startedAt: string;
   endedAt: string;
-  /** The leader that acts, and its epoch. */
+  /** The leader that drives the update, and its epoch. */
   leader: string;
   epoch: number;
-  /** In the order of the walk. A revert appends its own. */
+  /** The tasks in update order. A revert appends its own. */
   tasks: NodeTask[];
-  /** The voter that is down, or may be, by our doing (P1). */
+  /** The voter that is, or may be, out of service for this update (P1). */
   reservation: string | null;
-  /** The step that is being done: written before it is done. */
+  /** The current step. It is written before it runs. */
   intent: Step | null;
-  /** What is waited for right now, for people. */
+  /** What the update is waiting for. */
   waiting: Waiting | null;
   /** Times that the leadership of the cluster was handed over or taken over. */
   leaderMoves: number;
@@ -46,28 +43,28 @@ export interface UpdateRecord {
   raftLeader: string | null;
   failure: Failure | null;
   outcome: Outcome | null;
-  /** Asked for by an operator, taken at the next safe point. */
+  /** An operator's request, which takes effect at the next safe point. */
   requested: 'pause' | 'abort' | 'revert' | null;
-  /** What an operator must do, when there is no automatic way on. */
+  /** The action required from an operator when the update cannot recover automatically. */
   operatorMust: string | null;
   /** Number of the last event written. */
   lastEvent: number;
-  /** The way back was rehearsed on every node. */
+  /** Whether the rollback was rehearsed on every node. */
   rehearsed: boolean;
-  /** An operator, or time, let the walk go on after the first node. */
+  /** Whether an operator or the end of the canary period allowed the update to continue after the first node. */
   canaryPassed: boolean;
-  /** The longest time without a write to the store, where a probe runs: told with the record, and never part of it. */
+  /** The longest gap between store writes, if a probe runs. It is reported with the record but never stored in it. */
   writeGap?: WriteGap;
-  /** A revert has begun: it is done once, and one that fails is not reverted again. */
+  /** Whether a revert has begun. It runs once, and a failed revert is not reverted. */
   revertBegun: boolean;
 }
 
-/** The longest time without a write to the store while the update ran, of all that voters' probes saw. */
+/** The longest gap between store writes that any voter's probe measured during the update. */
 export interface WriteGap {
   ms: number;
-  /** Whose probe saw it. */
+  /** The voter that measured it. */
   nodeId: string;
-  /** How many probed. */
+  /** The number of voters that ran a probe. */
   probes: number;
 }
 
@@ -75,15 +72,15 @@ export interface NodeTask {
   nodeId: string;
   address: string;
   role: NodeRole;
-  /** What ran before; `null` when the node was offline and never told. */
+  /** The previous release, or `null` if the node was offline and never reported one. */
   from: ReleaseRef | null;
-  /** buildHash that it is to run. */
+  /** The buildHash of the release to run. */
   to: string;
   direction: 'forward' | 'back';
   phase: TaskPhase;
   /** The incarnation that ran before the switch: "restarted" means that it changed. */
   incarnationBefore: string;
-  /** The incarnation seen healthy on trial: stability is about this one only (P4). */
+  /** The incarnation that was seen healthy on trial. Only this one can become stable (P4). */
   incarnationTrial: string;
   /** Milliseconds by the acting leader's clock, per part: stage, drain, activate, health, stability, commit, rollback. */
   durations: Record<string, number>;
@@ -91,7 +88,7 @@ export interface NodeTask {
   failure: Failure | null;
 }
 
-/** The task of a node that counts now: the way back comes after the way forward. */
+/** Returns the node's latest task. A revert task follows the forward task. */
 export function currentTask(record: UpdateRecord, nodeId: string): NodeTask {
   const task = record.tasks.findLast((one) => one.nodeId === nodeId);
   if (task === undefined) throw new Error(`update ${record.id} has no task for ${nodeId}`);

@@ -1,4 +1,4 @@
-/** One reason why an update may not begin (P8), and what such reasons are found in. */
+/** The input and the refusals of preflight (P8). */
 import type { VersionInfo } from '../../ports/releases.ts';
 import type { Observation } from './observation.ts';
 import type { UpdateOptions } from './options.ts';
@@ -43,29 +43,25 @@ export type RefusalCode =
   | 'no-way-back'
   | 'plan-changed';
 
-export function refusal(code: RefusalCode, nodeId: string | null, seen: string, wanted: string, next: string): Refusal {
-  return { code, nodeId, seen, wanted, next };
-}
-
-/** What preflight looks at, beside the observation. */
+/** Everything that preflight checks. */
 export interface PreflightInput {
   observation: Observation;
-  /** Nodes whose known-good release could not be looked at, and why. */
-  notLooked?: Record<string, string>;
+  /** The nodes whose known-good release could not be verified, with the reason. */
+  unverified?: Record<string, string>;
   options: UpdateOptions;
-  /** The target as the leader's own disk has it, verified just now; or why not. */
+  /** The target as just verified on the leader's disk, or the reason why it is invalid. */
   release: { version: VersionInfo; sizeBytes: number; inodes?: number } | { invalid: string; next: string };
-  /** The update that runs, if any. */
+  /** The running update, if any. */
   running: { id: string; startedBy: string; startedAt: string } | null;
   quarantine: { buildHash: string; why: string } | null;
-  /** The voter that an operator took out of service by hand: the cluster can spare one (P1). Default: none. */
+  /** The voter hold. Only one voter may be out of service at a time (P1). Default: none. */
   byHand?: { nodeId: string; seen: string; next: string } | null;
-  /** The step of new CAs that are on their way; null: none are. */
+  /** The step of the running CA rotation, or null. */
   cas?: string | null;
-  /** Who leads, when it is not us. */
+  /** The current leader, for the refusal if it is another node. */
   leader: string | null;
-  /** The plan that was agreed to; null: any will do. */
+  /** The hash of the approved plan, or null to accept any plan. */
   planHash: string | null;
-  /** What is unusual beside the cluster itself. Default: nothing. */
+  /** Additional warnings for the plan. Default: none. */
   notes?: string[];
 }

@@ -6,7 +6,7 @@ const dayMs = 86_400_000;
 const node = (leftMs: number, lifeMs = 30 * dayMs) =>
   ({ nodeId: 'n1', certificate: { leftMs, lifeMs } }) as NodeObservation;
 
-it('a certificate with less than seven days left is told, one with less than a day keeps the update from beginning', () => {
+it('preflight warns about a certificate that expires within seven days, and refuses one that expires within a day', () => {
   const said = (leftMs: number) => [noteCertificates([node(leftMs)]).length, refuseCertificate(node(leftMs)).length];
   expect([10, 6.9, 1.1, 0.9, -3].map((days) => said(days * dayMs))).toEqual([
     [0, 0],
@@ -20,7 +20,7 @@ it('a certificate with less than seven days left is told, one with less than a d
   ]);
 });
 
-it('one that lives for minutes is judged by its own life, and a build that says nothing of it by nothing', () => {
+it('preflight scales its limits for a short-lived certificate, and skips a node that reports none', () => {
   expect(refuseCertificate(node(60_000, 120_000))).toEqual([]);
   expect(noteCertificates([node(60_000, 120_000)])).toEqual([]);
   expect(refuseCertificate(node(2_000, 120_000))).toHaveLength(1);

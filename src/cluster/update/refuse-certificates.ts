@@ -1,14 +1,19 @@
-/** A node whose certificate ends soon: nothing renews it, and an update that outlives it could not be ended (P8). Pure. */
+/** Refuses an update if a node's certificate expires soon (P8). Pure. */
 import type { NodeObservation } from './observation.ts';
-import { type Refusal, refusal } from './refusal.ts';
+import type { Refusal } from './refusal.ts';
+import { refusal } from './refuse-cluster.ts';
 
 const dayMs = 86_400_000;
-/** Renewed after two thirds of its life at the latest: in a life of 30 days these are the last 7 and the last one. */
+/**
+ * Renewal is due after two thirds of the lifetime. Of 30 days, the last 7 cause a warning and the last one a refusal.
+ */
 const late = { warnMs: 7 * dayMs, warnPart: 7 / 30, refuseMs: dayMs, refusePart: 1 / 30 };
 
-const next = (nodeId: string): string => `claudecluster certs renew ${nodeId}; why it is not renewed says its log`;
+const next = (nodeId: string): string =>
+  `run \`claudecluster certs renew ${nodeId}\`; the node's log shows why it was not renewed`;
 const leftOf = (leftMs: number): string => `${Math.max(0, Math.round((leftMs / dayMs) * 10) / 10)} days left`;
 
+/** Refuses a node whose certificate is about to expire, because the update could not finish after that. */
 export function refuseCertificate({ nodeId, certificate }: NodeObservation): Refusal[] {
   if (certificate === undefined) return [];
   const { leftMs, lifeMs } = certificate;
@@ -16,7 +21,7 @@ export function refuseCertificate({ nodeId, certificate }: NodeObservation): Ref
   return [refusal('certificate', nodeId, `its certificate has ${leftOf(leftMs)}`, 'a day or more', next(nodeId))];
 }
 
-/** In words, for whoever looks at the plan. */
+/** Returns warnings about overdue certificate renewals. */
 export function noteCertificates(nodes: readonly NodeObservation[]): string[] {
   return nodes.flatMap((node) => {
     const { nodeId, certificate } = node;

@@ -5,7 +5,7 @@ import { noteClocks, refuseClock } from './refuse-clocks.ts';
 const node = (minutes?: number) =>
   ({ nodeId: 'n1', ...(minutes === undefined ? {} : { clockAheadMs: minutes * 60_000 }) }) as NodeObservation;
 
-it('a clock that differs is told; beyond an hour, where certificates fail, it keeps the update from beginning', () => {
+it('preflight warns about clock skew, and refuses more than an hour because certificates would fail', () => {
   const said = (minutes?: number) => [noteClocks([node(minutes)]).length, refuseClock(node(minutes)).length];
   expect([undefined, -5, 60, -180, 1_440].map(said)).toEqual([
     [0, 0],

@@ -1,11 +1,12 @@
-/** A node whose clock differs from the others'. It takes new certificates for ones of the future, or good ones for ended ones (P8). Pure. */
+/** Refuses an update if a node's clock is wrong (P8). Pure. */
 import type { NodeObservation } from './observation.ts';
-import { type Refusal, refusal } from './refusal.ts';
+import type { Refusal } from './refusal.ts';
+import { refusal } from './refuse-cluster.ts';
 
-/** Certificates begin an hour before they are issued: beyond that a node refuses to be called, ms. */
+/** Certificates are backdated by an hour. With more clock skew than this, a node rejects valid certificates, ms. */
 const refuseMs = 3_660_000;
 
-/** "3h 00m behind the other nodes". */
+/** Returns text such as "3 h 0 min behind the other nodes". */
 export function clockText(aheadMs: number): string {
   const minutes = Math.round(Math.abs(aheadMs) / 60_000);
   const hours = Math.floor(minutes / 60);
@@ -20,7 +21,7 @@ export function refuseClock({ nodeId, clockAheadMs = 0 }: NodeObservation): Refu
   return [refusal('clock', nodeId, `its clock is ${clockText(clockAheadMs)}`, 'less than an hour', next(nodeId))];
 }
 
-/** In words, for whoever looks at the plan. */
+/** Returns warnings about clock skew that is too small for a refusal. */
 export function noteClocks(nodes: readonly NodeObservation[]): string[] {
   return nodes.flatMap(({ nodeId, clockAheadMs = 0 }) => {
     if (clockAheadMs === 0 || Math.abs(clockAheadMs) >= refuseMs) return [];

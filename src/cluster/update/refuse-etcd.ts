@@ -1,11 +1,15 @@
-/** A voter whose etcd would not start again, or not as it should, after the stop that an update means (P1). Pure. */
+/** Checks the etcd versions of the voters (P1). Pure. */
 import { canLoseData, dataLossWarning, refuseNextStart } from '../voters/etcd-versions.ts';
 import { findNode } from './facts.ts';
 import type { Observation } from './observation.ts';
-import { type Refusal, refusal } from './refusal.ts';
+import type { Refusal } from './refusal.ts';
+import { refusal } from './refuse-cluster.ts';
 import type { UpdatePlan } from './update-plan.ts';
 
-/** @param toDo the nodes that stop */
+/**
+ * Refuses a voter whose etcd would not start correctly after the restart (P1).
+ * @param toDo the nodes that will restart
+ */
 export function refuseEtcdVersions(observation: Observation, toDo: UpdatePlan['order']): Refusal[] {
   return toDo.flatMap(({ nodeId }) => {
     const refused = refuseNextStart(nodeId, findNode(observation, nodeId)?.health?.nextEtcd, observation.peers);
@@ -13,6 +17,6 @@ export function refuseEtcdVersions(observation: Observation, toDo: UpdatePlan['o
   });
 }
 
-/** In words, for whoever looks at the plan. */
+/** Returns warnings about etcd versions that can lose data. */
 export const noteEtcdVersions = ({ peers }: Pick<Observation, 'peers'>): string[] =>
   peers.flatMap(({ nodeId, version = '' }) => (canLoseData(version) ? [`${nodeId}: ${dataLossWarning(version)}`] : []));

@@ -1,9 +1,10 @@
-/** Why an update may not begin, as far as one node tells (P8). Pure. */
+/** Refusals that concern one node (P8). Pure. */
 import type { NodeHealth } from '../../ports/agent.ts';
 import type { NodeObservation } from './observation.ts';
-import { type PreflightInput, type Refusal, refusal } from './refusal.ts';
+import type { PreflightInput, Refusal } from './refusal.ts';
+import { refusal } from './refuse-cluster.ts';
 
-/** A release needs this many times its size on a node's disk: the tree that arrives, and head room. */
+/** A release needs this multiple of its size in free disk space, which includes headroom. */
 const diskFactor = 1.2;
 
 export function refuseNode(node: NodeObservation, input: PreflightInput, sizeBytes: number): Refusal[] {
@@ -13,7 +14,7 @@ export function refuseNode(node: NodeObservation, input: PreflightInput, sizeByt
   return health === null ? [refuseSilent(node)] : refuseHealth(node, health, input, sizeBytes);
 }
 
-/** Not there, or not in service: nothing more can be said of it. */
+/** Refuses a node that is offline or out of service. No further check applies to it. */
 function refuseAbsent(node: NodeObservation, freshMs: number): Refusal | null {
   const { nodeId } = node;
   if (node.status === 'pending_approval') {
@@ -24,11 +25,17 @@ function refuseAbsent(node: NodeObservation, freshMs: number): Refusal | null {
     return refusal('node-offline', nodeId, 'offline', 'active', next);
   }
   if (node.status === 'draining') {
-    return refusal('node-draining', nodeId, 'draining', 'active', 'wait until it is back, or see why it drains');
+    return refusal(
+      'node-draining',
+      nodeId,
+      'draining',
+      'active',
+      'wait until it is active again, or find out why it is draining',
+    );
   }
   if (node.status !== 'active') {
     const seen = `status ${JSON.stringify(node.status)}, which this build does not know: written by a newer build`;
-    return refusal('node-draining', nodeId, seen, 'active', `see on ${nodeId} what it means: \`claudecluster status\``);
+    return refusal('node-draining', nodeId, seen, 'active', `run \`claudecluster status\` on ${nodeId} for details`);
   }
   if (node.lastSeenMsAgo === null || node.lastSeenMsAgo > freshMs) {
     const seen = node.lastSeenMsAgo === null ? 'no heartbeat seen' : `last heartbeat ${node.lastSeenMsAgo} ms ago`;
@@ -42,7 +49,7 @@ function refuseSilent({ nodeId, healthError }: NodeObservation): Refusal {
   return refusal('node-unhealthy', nodeId, seen, 'healthy', `see the log of ${nodeId}`);
 }
 
-/** What it says of itself speaks against it. */
+/** Returns the refusals that follow from the node's health report. */
 function refuseHealth(node: NodeObservation, health: NodeHealth, input: PreflightInput, sizeBytes: number): Refusal[] {
   const { nodeId } = node;
   const found: Refusal[] = [];
@@ -51,23 +58,25 @@ function refuseHealth(node: NodeObservation, health: NodeHealth, input: Prefligh
     found.push(refusal('node-unhealthy', nodeId, seen, 'healthy', `see the log of ${nodeId}`));
   }
   if (health.trial !== null) {
-    const next = `wait for its end, or \`claudecluster node rollback\` on ${nodeId}`;
+    const next = `wait for the trial to end, or run \`claudecluster node rollback\` on ${nodeId}`;
     found.push(refusal('node-on-trial', nodeId, `on trial for ${health.trial.updateId}`, 'no trial', next));
   }
   if (health.wayBack) {
-    const next = `mend it on ${nodeId} first: \`claudecluster node rehearse HASH\` tells more`;
-    found.push(refusal('no-way-back', nodeId, health.wayBack, 'a way back that works', next)); // P3
+    const next = `repair the rollback target on ${nodeId} first; \`claudecluster node rehearse HASH\` shows details`;
+    found.push(refusal('no-way-back', nodeId, health.wayBack, 'a working rollback target', next)); // P3
   }
-  const notLooked = input.notLooked?.[nodeId];
-  if (notLooked !== undefined) {
-    const next = `look by hand on ${nodeId}: \`claudecluster node verify\``;
-    const seen = `its known-good release could not be looked at: ${notLooked}`;
-    found.push(refusal('no-way-back', nodeId, seen, 'a look that is under an hour old', next)); // P7
+  const unverified = input.unverified?.[nodeId];
+  if (unverified !== undefined) {
+    const next = `run \`claudecluster node verify\` on ${nodeId}`;
+    const seen = `its known-good release could not be verified: ${unverified}`;
+    found.push(refusal('no-way-back', nodeId, seen, 'a verification within the last hour', next)); // P7
   }
   return [...found, ...refuseDisk(node, health, input, sizeBytes)];
 }
 
-/** What a node keeps for its store it refuses a release as well, later: here nothing has begun yet. */
+/**
+ * Checks disk space and inodes. Staging enforces the same reserve for the store, but only after the update has begun.
+ */
 function refuseDisk(
   { nodeId, host }: NodeObservation,
   health: NodeHealth,
@@ -81,16 +90,16 @@ function refuseDisk(
   const reserve = health.diskReserveBytes ?? 0;
   const needed = Math.ceil(sizeBytes * diskFactor) + reserve;
   if (health.diskFreeBytes < needed) {
-    const kept = reserve === 0 ? '' : `, of which ${reserve} stay free (diskReserveBytes)`;
-    const next = `make room on ${nodeId}; old releases go with a lower keepReleases`;
+    const kept = reserve === 0 ? '' : `, of which ${reserve} are reserved (diskReserveBytes)`;
+    const next = `free up disk space on ${nodeId}; lower keepReleases to remove old releases`;
     found.push(refusal('disk', nodeId, `${health.diskFreeBytes} bytes free`, `${needed} bytes${kept}`, next));
   }
   const { diskFreeInodes: free, diskReserveInodes: kept = 0 } = health;
-  // On an installed host the root helper copies the release before the fetched one goes.
+  // On an installed host the root helper copies the release before the fetched copy is removed.
   const wanted = inodes * (host === undefined ? 1 : 2) + kept;
   if (free !== undefined && free < wanted) {
-    const next = `remove files from the disk of ${nodeId} (\`df -i\` shows its inodes); old releases go with a lower keepReleases`;
-    found.push(refusal('disk', nodeId, `${free} inodes free`, `${wanted} inodes, of which ${kept} stay free`, next));
+    const next = `remove files from the disk of ${nodeId} (\`df -i\` shows its inodes); lower keepReleases to remove old releases`;
+    found.push(refusal('disk', nodeId, `${free} inodes free`, `${wanted} inodes, of which ${kept} are reserved`, next));
   }
   return found;
 }

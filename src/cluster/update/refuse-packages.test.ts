@@ -8,7 +8,7 @@ const host = (nodeId: string, contract: number, guard = '0.4.0') => ({
 });
 const target = (needs?: number) => ({ ...versionOf('B'), version: '0.5.0', ...(needs ? { host: needs } : {}) });
 
-it('refuses a release for each host whose package is too old for it, and names that host and the package to install', () => {
+it('preflight refuses each host whose package is too old for the release, and names the package to install', () => {
   const refusals = refusePackages([host('h1', 2), host('h2', 1), host('h3', 1, '0.3.9')], target(2));
   expect(refusals.map(({ nodeId }) => nodeId)).toEqual(['h2', 'h3']);
   expect(refusals[0]).toMatchObject({
@@ -19,7 +19,7 @@ it('refuses a release for each host whose package is too old for it, and names t
   expect(refusals[1]?.seen).toContain('guard of 0.3.9');
 });
 
-it('refuses one that knows of no hosts, where there are any', () => {
+it('preflight refuses a release without support for installed hosts if the cluster has any', () => {
   expect(refusePackages([host('h1', 1)], target())).toMatchObject([{ code: 'package', nodeId: 'h1' }]);
   expect(refusePackages([{ nodeId: 'n1' }], target())).toEqual([]);
 });

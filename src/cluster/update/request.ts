@@ -1,4 +1,4 @@
-/** What is asked of the updater, and what it answers. */
+/** The request for an update, and its result. */
 import type { AskedOptions } from './options.ts';
 import type { UpdateRecord } from './record.ts';
 import type { UpdatePlan } from './update-plan.ts';
@@ -8,10 +8,10 @@ export interface UpdateRequest {
   dryRun?: boolean;
   /** Release in the leader's store; default: what the leader's `dist` points to. */
   buildHash?: string;
-  /** Go only if the plan has this hash. */
+  /** Start only if the plan has this hash. */
   planHash?: string;
   options?: AskedOptions;
-  /** Who asks, for the record. */
+  /** The requester, who is named in the record. */
   by?: string;
   kind?: UpdateRecord['kind'];
 }

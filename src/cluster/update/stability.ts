@@ -1,4 +1,4 @@
-/** P4: what a node on trial must have shown before it is committed. */
+/** The conditions that a node on trial must meet before it is committed (P4). */
 import type { RaftPeer } from '../../ports/raft.ts';
 import { describePeers, lacksRaftMember } from './facts.ts';
 import type { FailureKind } from './failure.ts';
@@ -8,11 +8,10 @@ import type { UpdateOptions } from './options.ts';
 export type Stability = { stable: true } | { stable: false; kind: FailureKind; seen: string };
 
 /**
- * Is this node, on this incarnation, proved? A heartbeat counts only when the incarnation that answers now wrote it
- * after it answered healthy, so a heartbeat from before the restart proves nothing. Each one is a linearizable write
- * of the node through its own member.
+ * Checks whether this incarnation of the node is stable (P4). A heartbeat counts only if the current incarnation wrote
+ * it after it reported healthy. Each heartbeat is a linearizable write through the node's own etcd member.
  *
- * @param incarnation the incarnation on trial; '' accepts the one that answers
+ * @param incarnation the incarnation on trial; '' accepts the current one
  * @param buildHash the release that must be running
  */
 export function judgeStability(
@@ -26,11 +25,11 @@ export function judgeStability(
   const { health } = node;
   if (health === null) return no('stability', `no answer: ${node.healthError}`);
   if (incarnation !== '' && health.incarnation !== incarnation) {
-    return no('stability', `restarted: incarnation ${health.incarnation} in place of ${incarnation}`);
+    return no('stability', `restarted: incarnation ${health.incarnation} instead of ${incarnation}`);
   }
   if (health.release.buildHash !== buildHash) return no('stability', `runs ${health.release.buildHash.slice(0, 12)}`);
   if (!health.healthy) return no('health', health.reasons.join('; ') || 'unhealthy, no reason given');
-  if (node.status !== 'active') return no('join', `membership says ${node.status}`);
+  if (node.status !== 'active') return no('join', `its status is ${node.status}`);
   if (node.role === 'voter' && peer !== undefined) {
     if (!peer.healthy) return no('join', `its Raft member is not healthy: ${peer.reason}`);
     if (node.lag === null) return no('join', 'its Raft lag is unknown');
@@ -44,7 +43,7 @@ export function judgeStability(
   return { stable: true };
 }
 
-/** The same, and a voter without a member in the group is not caught up either. */
+/** Like `judgeStability`, but a voter must also have a member in the Raft group. */
 export function judgeNode(
   observation: Observation,
   node: NodeObservation,

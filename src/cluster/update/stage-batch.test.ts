@@ -5,12 +5,13 @@ import { newRecord } from './new-record.ts';
 import { defaultOptions } from './options.ts';
 import { plan } from './plan.ts';
 import { preflight } from './preflight.ts';
-import { recordOutcome, type StageResult } from './record-step.ts';
+import { recordOutcome } from './record-step.ts';
+import type { StageResult } from './step.ts';
 
-/** Writes of one transaction that etcd takes by default. */
+/** etcd's default limit of writes per transaction. */
 const mostWrites = 128;
 
-it('a build whose self-test fails on as many nodes as are staged at once is recorded in one transaction', () => {
+it('a self-test failure on all concurrently staged nodes is recorded in one transaction', () => {
   const workers = Array.from({ length: 70 }, (_, at) => createNode(`w${at}`, 'worker', 'A'));
   const leader = createNode('n1', 'voter', 'A');
   leader.staged = [...leader.staged, versionOf('B').buildHash];
@@ -32,6 +33,6 @@ it('a build whose self-test fails on as many nodes as are staged at once is reco
   });
   const { events, quarantine } = recordOutcome(record, step, { kind: 'staged', ms: 1, results });
   expect(quarantine?.kind).toBe('self-test');
-  // Beside the events: the record and the quarantine.
+  // The record and the quarantine are written in addition to the events.
   expect(events.length + 2).toBeLessThanOrEqual(mostWrites);
 });

@@ -7,7 +7,7 @@ const reachable = <S extends string>(table: Record<S, readonly S[]>, from: S, wi
   return seen;
 };
 
-describe('the states of a node in an update', () => {
+describe('the phases of a node in an update', () => {
   it('can all be reached, and each leads to an end', () => {
     const all = Object.keys(taskTransitions) as (keyof typeof taskTransitions)[];
     expect([...reachable(taskTransitions, 'pending')].sort()).toEqual(all.sort());
@@ -17,25 +17,25 @@ describe('the states of a node in an update', () => {
     }
   });
 
-  it('let nothing be committed that was not on trial, but for one that took its commit and was silent', () => {
+  it('allow a commit only from a trial, or from a rollback if the response to the commit was lost', () => {
     expect(reachable(taskTransitions, 'pending', ['trial', 'rolling-back']).has('committed')).toBe(false);
   });
 
-  it('never leave a trial but by commit or by going back', () => {
+  it('end a trial only with a commit or a rollback', () => {
     expect([...taskTransitions.trial].sort()).toEqual(['committed', 'rolled-back', 'rolling-back']);
   });
 
-  it('end where nothing is in flight any more', () => {
+  it('are never both final and in flight', () => {
     for (const phase of inFlightPhases) expect(taskTransitions[phase], phase).not.toEqual([]);
   });
 });
 
 describe('the states of an update', () => {
-  it('go no further from an end', () => {
+  it('have no transition out of a final state', () => {
     for (const state of endedStates) expect(updateTransitions[state]).toEqual([]);
   });
 
-  it('can revert once only', () => {
+  it('allow only one revert', () => {
     expect(reachable(updateTransitions, 'reverting').has('running')).toBe(false);
     expect(updateTransitions.reverting).not.toContain('reverting');
     expect([...updateTransitions.reverting].sort()).toEqual(['aborted', 'reverted']);

@@ -1,28 +1,25 @@
-/**
- * Where a node stands in an update and an update itself, and the legal moves of both. `change.ts` asserts them, and
- * `scripts/draw-states.js` draws docs/states.svg from them, so the picture cannot drift.
- */
+/** The phases of a node, the states of an update, and their legal transitions. */
 
-/** Where a node stands in an update. The legal moves are in `taskTransitions`. */
+/** The phase of a node in an update. `taskTransitions` has the legal transitions. */
 export type TaskPhase =
   | 'pending' // nothing done yet
   | 'staged' // the verified tree is on its disk
-  | 'draining' // it takes no new task; the reservation is held
-  | 'activating' // the switch was asked for
+  | 'draining' // it accepts no new tasks; the reservation is held
+  | 'activating' // the switch was requested
   | 'trial' // the new incarnation runs the new release
   | 'committed'
   | 'rolling-back'
   | 'rolled-back'
   | 'failed' // failed before anything was switched
-  | 'skipped'; // was there already
+  | 'skipped'; // already runs the target
 
 export type UpdateState =
-  | 'running' // going forward
-  | 'stopping' // a node failed: going back
-  | 'reverting' // walking updated nodes back
+  | 'running' // updating nodes
+  | 'stopping' // a node failed and is rolling back
+  | 'reverting' // returning updated nodes to their previous release
   | 'done' // every node committed
   | 'refused'
-  | 'aborted' // stopped; what was updated stays
+  | 'aborted' // stopped; updated nodes keep the new release
   | 'reverted';
 
 export type Outcome = 'committed' | 'refused' | 'rolled-back' | 'reverted' | 'failed';
@@ -33,8 +30,8 @@ export const taskTransitions: Record<TaskPhase, readonly TaskPhase[]> = {
   draining: ['activating', 'failed'],
   activating: ['trial', 'rolling-back', 'rolled-back', 'failed'],
   trial: ['committed', 'rolling-back', 'rolled-back'],
-  committed: ['rolled-back'], // on probation: it could not stay up, and went back by itself
-  'rolling-back': ['rolled-back', 'failed', 'committed'], // committed: it had taken the commit before it was silent
+  committed: ['rolled-back'], // a probation rollback
+  'rolling-back': ['rolled-back', 'failed', 'committed'], // committed: the response to its commit was lost
   'rolled-back': [],
   failed: [],
   skipped: [],
@@ -50,7 +47,7 @@ export const updateTransitions: Record<UpdateState, readonly UpdateState[]> = {
   reverted: [],
 };
 
-/** Phases in which the node may be down, or on a release that is not committed, by our doing. */
+/** Phases in which a node may be out of service for this update, or run an uncommitted release. */
 export const inFlightPhases: readonly TaskPhase[] = ['draining', 'activating', 'trial', 'rolling-back'];
 
 export const endedStates: readonly UpdateState[] = ['done', 'refused', 'aborted', 'reverted'];

@@ -1,13 +1,13 @@
-/** What to do next, as plain data: a step can be stored, printed, compared and replayed. steps.ts makes those that several rules make. */
+/** Steps are plain data, so they can be stored, printed, compared and replayed. */
 
 import type { Failure } from './failure.ts';
 import type { Outcome } from './states.ts';
 
-/** What to do next. Plain data; `execute.ts` has one executor for each kind, and the compiler checks that. */
+/** The next thing to do. `execute.ts` has one executor for each kind, and the compiler checks that. */
 export type Step =
   /**
-   * nodes: one, since nodes are staged side by side; older builds named several. attempt: 1 for the first source that it is
-   * sent to. patient: a node that does not answer is waited for.
+   * `nodes` has one entry, because nodes are staged concurrently; 0.1.0 listed several. `attempt` is 1 for the first
+   * source. With `patient`, the leader keeps retrying a node that does not respond.
    */
   | {
       kind: 'stage';
@@ -23,7 +23,7 @@ export type Step =
   | { kind: 'drain'; nodeId: string; address: string }
   | { kind: 'activate'; nodeId: string; address: string; release: string }
   | { kind: 'trial'; nodeId: string; incarnation: string }
-  /** done: the node is where it should be and has no trial to end, so there is only the record to write. */
+  /** With `done`, the node already runs the wanted release and has no trial, so only the record is written. */
   | { kind: 'commit'; nodeId: string; address: string; done?: true }
   | { kind: 'rollback'; nodeId: string; address: string; failure: Failure }
   | { kind: 'rolledBack'; nodeId: string; failure: Failure }
@@ -35,15 +35,28 @@ export type Step =
 
 export type StepKind = Step['kind'];
 
-/** What is waited for (Waiting.what) where nothing goes on by itself: a pause, or a canary. */
-export const anOperator = 'an operator to resume';
-
 export interface Waiting {
   nodeId: string | null;
-  /** In words: "n2 to become healthy on 1f3c…". */
+  /** The kind of wait. 0.1.0 and 0.4.0 do not write it, so read it with `waitCode`. */
+  code?: string;
+  /** A fixed text that released builds compare, such as "n2 to be healthy on 1f3c…". Show `describeWait` instead. */
   what: string;
-  /** What is seen now, in words. */
+  /** The current state, as text for people. */
   seen: string;
   waitedMs: number;
   atMostMs: number;
+}
+
+/** The result of an executor. `retry` decides nothing: the error may be transient, so the leader observes again. */
+export type StepOutcome =
+  | { kind: 'ok'; ms: number }
+  | { kind: 'retry'; ms: number; seen: string }
+  | { kind: 'refused'; ms: number; failure: Failure }
+  | { kind: 'staged'; ms: number; results: StageResult[] };
+
+export interface StageResult {
+  nodeId: string;
+  ms: number;
+  bytesTransferred: number;
+  failure: Failure | null;
 }

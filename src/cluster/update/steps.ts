@@ -1,20 +1,21 @@
-/** The steps that more than one rule of the planner makes. */
+/** Constructors for the steps that several planner rules return. */
 import { waited } from './facts.ts';
 import type { Failure, FailureKind } from './failure.ts';
 import type { Observation } from './observation.ts';
 import type { NodeTask } from './record.ts';
 import type { Step } from './step.ts';
+import type { WaitReason } from './waits.ts';
 
-/** Every wait says what for, what is seen, and how long it may last (0: until somebody acts). */
+/** Returns a wait with its reason, the current state and its time limit (0: no limit). */
 export function waitFor(
   observation: Observation,
   key: string,
   nodeId: string | null,
-  what: string,
+  { code, what }: WaitReason,
   seen: string,
   atMostMs: number,
 ): Step {
-  return { kind: 'await', key, waiting: { nodeId, what, seen, waitedMs: waited(observation, key), atMostMs } };
+  return { kind: 'await', key, waiting: { nodeId, code, what, seen, waitedMs: waited(observation, key), atMostMs } };
 }
 
 export function failureOf(
@@ -32,8 +33,8 @@ export function nextAfter(kind: FailureKind, nodeId: string): string {
   if (kind === 'operator') return 'start a new update when you are ready';
   const ours = kind === 'activate' || kind === 'unknown' || kind === 'quorum';
   return ours
-    ? `see the log of ${nodeId}, mend what it names, then start the update again`
-    : 'mend the build and update again with the new one';
+    ? `check the log of ${nodeId}, fix the cause, then start the update again`
+    : 'fix the build, then update to the fixed release';
 }
 
 export function rollBack(task: NodeTask, kind: FailureKind, seen: string, wanted: string, evidence: string[]): Step {

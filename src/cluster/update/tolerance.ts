@@ -1,17 +1,17 @@
-/** Workers that may fail before the update stops (`maxFailedWorkers`): among many one is always ill. Pure. */
+/** Workers that may fail before the update stops (`maxFailedWorkers`). Pure. */
 import type { Failure, FailureKind } from './failure.ts';
 import { currentTask, type UpdateRecord } from './record.ts';
 import type { TaskPhase } from './states.ts';
 
 const failedPhases: readonly TaskPhase[] = ['rolling-back', 'rolled-back', 'failed'];
 
-/** How many more workers may fail. */
+/** Returns how many more workers may fail (`maxFailedWorkers`). A large cluster usually has an unhealthy one. */
 export function spareWorkers(record: UpdateRecord): number {
   const most = record.options.maxFailedWorkers ?? 0;
   return most === 0 ? 0 : Math.max(0, most - notTaken(record).length);
 }
 
-/** Does the update go on in spite of it? Not for what an operator asked for, nor when it stops already. */
+/** Whether the update continues despite this failure. It never does after an operator's request or while stopping. */
 export function isTolerated(record: UpdateRecord, { nodeId, kind }: Pick<Failure, 'nodeId' | 'kind'>): boolean {
   const most = record.options.maxFailedWorkers ?? 0;
   if (most === 0 || record.state !== 'running' || kind === 'operator') return false;
@@ -20,13 +20,10 @@ export function isTolerated(record: UpdateRecord, { nodeId, kind }: Pick<Failure
   return notTaken(record).filter((one) => one !== nodeId).length < most;
 }
 
-/** Failures that speak against the build, and not against the network, the disk or the operator. */
+/** The kinds of failure that are blamed on the release, rather than on the network, the disk or the operator. */
 export const buildsFault: readonly FailureKind[] = ['self-test', 'start', 'health', 'join', 'stability'];
 
-/**
- * What was not held against the build while its update went on, and is when that ends otherwise than well (P10); null:
- * nothing.
- */
+/** Returns a tolerated worker failure that quarantines the release if the update does not commit (P10), or null. */
 export function heldBack(record: UpdateRecord): Failure | null {
   if ((record.options.maxFailedWorkers ?? 0) === 0) return null;
   const failed = record.tasks.find(
@@ -36,7 +33,7 @@ export function heldBack(record: UpdateRecord): Failure | null {
   return failed?.failure ?? null;
 }
 
-/** Workers that did not take the release, nodeIds. */
+/** Returns the nodeIds of the workers that failed to update. */
 export function notTaken(record: UpdateRecord): string[] {
   const failed = record.tasks.filter(
     ({ role, direction, phase }) => role === 'worker' && direction === 'forward' && failedPhases.includes(phase),

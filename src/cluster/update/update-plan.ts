@@ -2,12 +2,12 @@ import type { NodeRole } from '../../ports/membership.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/releases.ts';
 import type { Refusal } from './refusal.ts';
 
-/** What an update would do, for people: the answer to a dry run, with every reason why it may not begin (P8). */
+/** The result of a dry run: what an update would do, and every reason why it cannot begin (P8). */
 export interface UpdatePlan {
   target: VersionInfo;
-  /** SHA-256 over what matters of the plan: same cluster, same target, same options, same hash. */
+  /** SHA-256 of the plan. The same cluster, target and options give the same hash. */
   planHash: string;
-  /** skip: runs the target already. left: why it is left out on purpose; '' when it is not. */
+  /** `skip`: the node already runs the target. `left`: why it is excluded, or '' if it is not. */
   order: { nodeId: string; role: NodeRole; from: ReleaseRef | null; skip: boolean; left: string; address: string }[];
   voters: number;
   healthyVoters: number;
@@ -16,11 +16,13 @@ export interface UpdatePlan {
   protocol?: number;
   /** Raft leader moves that are expected. */
   leaderMoves: string[];
-  /** Upper bound, per node: the release's size; what its disk has already is not moved. */
+  /**
+   * Upper bound for the transfer: the release's size for each node. Files that a node already has are not transferred.
+   */
   bytesAtMost: number;
   bestMs: number;
   worstMs: number;
   refusals: Refusal[];
-  /** What is unusual but no reason to refuse. */
+  /** Warnings that do not prevent the update. */
   notes: string[];
 }

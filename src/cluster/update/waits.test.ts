@@ -1,35 +1,45 @@
 import { describe, expect, it } from 'vitest';
-import type { StepOutcome } from './record-step.ts';
-import type { Step } from './step.ts';
-import { noteAwait, noteStep, waitsAt } from './waits.ts';
+import type { Failure } from './failure.ts';
+import type { Step, StepOutcome } from './step.ts';
+import {
+  describeWait,
+  noteAwait,
+  noteStep,
+  stepWaitReason,
+  type WaitCode,
+  type WaitReason,
+  waitCode,
+  waitReason,
+  waitsAt,
+} from './waits.ts';
 
 const ok: StepOutcome = { kind: 'ok', ms: 1 };
 const drain: Step = { kind: 'drain', nodeId: 'n2', address: 'n2:1' };
 const commit: Step = { kind: 'commit', nodeId: 'n2', address: 'n2:1' };
 const move: Step = { kind: 'moveRaftLeader', from: 'n3', to: 'n2' };
 
-describe('the bookkeeping of waits', () => {
-  it('begins an await once and lets it grow', () => {
+describe('a wait timer', () => {
+  it('starts once and keeps running', () => {
     const since = new Map<string, number>();
     noteAwait(since, 'gate:n2', 100);
     noteAwait(since, 'gate:n2', 500);
     expect(waitsAt(since, 700)).toEqual({ 'gate:n2': 600 });
   });
 
-  it('is at least 1 for what began this very moment: 0 means that it did not', () => {
+  it('is at least 1 once started, because 0 means not started', () => {
     const since = new Map<string, number>();
     noteStep(since, drain, ok, 100);
     expect(waitsAt(since, 100)).toEqual({ 'first:drain:n2': 1, 'last:drain:n2': 1 });
   });
 
-  it('keeps when a step was first done, and when last', () => {
+  it('records when a step ran first and last', () => {
     const since = new Map<string, number>();
     noteStep(since, drain, { kind: 'retry', ms: 1, seen: 'no answer' }, 100);
     noteStep(since, drain, ok, 300);
     expect(waitsAt(since, 400)).toEqual({ 'first:drain:n2': 300, 'last:drain:n2': 100 });
   });
 
-  it("forgets a node's waits when its part ended, and no other node's", () => {
+  it("is cleared when its node's task ends, and not for other nodes", () => {
     const since = new Map<string, number>();
     noteAwait(since, 'stable:n2', 100);
     noteAwait(since, 'gate:n3', 100);
@@ -37,7 +47,7 @@ describe('the bookkeeping of waits', () => {
     expect(waitsAt(since, 400)).toEqual({ 'gate:n3': 300 });
   });
 
-  it('waits for the next answer from when the last one came, and not since the first command of all', () => {
+  it('for a response restarts with every completed command', () => {
     const since = new Map<string, number>();
     noteAwait(since, 'answer', 100);
     noteStep(since, drain, ok, 300);
@@ -45,18 +55,103 @@ describe('the bookkeeping of waits', () => {
     expect(waitsAt(since, 90_100).answer).toBe(100);
   });
 
-  it('forgets nothing when the end of its part was not taken', () => {
+  it('is kept if the step that would end the task must be retried', () => {
     const since = new Map<string, number>();
     noteAwait(since, 'stable:n2', 100);
     noteStep(since, commit, { kind: 'retry', ms: 1, seen: 'no answer' }, 300);
     expect(waitsAt(since, 400)['stable:n2']).toBe(300);
   });
 
-  it('gives a leader that has to move again later the whole time', () => {
+  it('gives a later leader move its full timeout', () => {
     const since = new Map<string, number>();
     noteStep(since, move, ok, 100);
     expect(waitsAt(since, 200)['first:moveRaftLeader:n2']).toBe(100);
     noteStep(since, drain, ok, 300);
     expect(waitsAt(since, 400)['first:moveRaftLeader:n2']).toBeUndefined();
+  });
+});
+
+describe('the reason for a wait', () => {
+  const n2 = { nodeId: 'n2', address: 'n2:1' };
+  const release = '0123456789abcdef';
+  const failure: Failure = {
+    nodeId: 'n2',
+    kind: 'start',
+    phase: 'trial',
+    seen: 'no answer: $1\nn3 to answer',
+    wanted: '',
+    next: '',
+    evidence: [],
+  };
+  /** The texts that 0.1.0 and 0.4.0 write and compare. Never change them. */
+  const released: Record<Exclude<WaitCode, 'unknown'>, [WaitReason, string]> = {
+    'step-rollback': [
+      stepWaitReason({ kind: 'rollback', ...n2, failure }),
+      'roll back n2: no answer: $1\nn3 to answer',
+    ],
+    'step-stage': [
+      stepWaitReason({ kind: 'stage', nodes: [n2], release, from: 'n1', attempt: 1, patient: true }),
+      'stage 0123456789ab on n2 from n1',
+    ],
+    'step-rehearse': [
+      stepWaitReason({ kind: 'rehearse', nodes: [n2, { ...n2, nodeId: 'n3' }], release }),
+      'rehearse the way back on n2, n3',
+    ],
+    'step-move-raft-leader': [
+      stepWaitReason({ kind: 'moveRaftLeader', from: 'n1', to: 'n2' }),
+      'move the Raft leader from n1 to n2',
+    ],
+    'step-drain': [stepWaitReason({ kind: 'drain', ...n2 }), 'drain n2'],
+    'step-activate': [stepWaitReason({ kind: 'activate', ...n2, release }), 'activate 0123456789ab on n2'],
+    'step-trial': [stepWaitReason({ kind: 'trial', nodeId: 'n2', incarnation: 'i' }), 'n2 is on trial'],
+    'step-commit': [stepWaitReason({ kind: 'commit', ...n2 }), 'commit n2'],
+    'step-record-revert': [stepWaitReason({ kind: 'commit', ...n2, done: true }), 'n2 went there by itself'],
+    'step-hand-over': [stepWaitReason({ kind: 'handOver', to: 'n2' }), 'hand the leadership over to n2'],
+    response: [waitReason('response'), 'an answer'],
+    operator: [waitReason('operator'), 'an operator to resume'],
+    staging: [waitReason('staging', 'B'), 'B to be staged'],
+    source: [waitReason('source', 'B'), 'a node that has B'],
+    reachable: [waitReason('reachable', 'n2'), 'n2 to answer'],
+    'other-trial': [waitReason('other-trial', 'n2'), 'n2 to end its other trial'],
+    'next-node-health': [waitReason('next-node-health', 'n2'), 'n2 to be healthy before its turn'],
+    'updated-node-health': [waitReason('updated-node-health', 'n2'), 'n2, updated before, to be healthy again'],
+    'raft-member': [waitReason('raft-member', 'n2'), 'the Raft member of n2'],
+    'raft-leader': [waitReason('raft-leader'), 'a Raft leader'],
+    quorum: [waitReason('quorum', 'n2'), 'the quorum to be safe without n2'],
+    'catch-up': [waitReason('catch-up', 'n2'), 'n2 to catch up'],
+    'next-leader': [waitReason('next-leader', 'n2'), 'a voter that can take over from n2'],
+    drain: [waitReason('drain', 'n2'), 'n2 to finish its tasks'],
+    health: [waitReason('health', 'n2', 'B'), 'n2 to be healthy on B'],
+    stability: [waitReason('stability', 'n2', 'B'), 'n2 to be stable on B'],
+    rollback: [waitReason('rollback', 'n2'), 'n2 to run its known-good release again'],
+  };
+
+  it.each(Object.entries(released))(
+    '%s keeps its released text, and is recognised without a code (P11)',
+    (code, [reason, what]) => {
+      expect(reason).toEqual({ code, what });
+      expect(waitCode({ what })).toBe(code);
+      expect(describeWait({ what })).toBe(describeWait(reason));
+    },
+  );
+
+  it('is decided by its code if it has one', () => {
+    expect(waitCode({ code: 'operator', what: 'a Raft leader' })).toBe('operator');
+  });
+
+  it('is unknown and shown unchanged if a newer build introduced it', () => {
+    const newer = { code: 'window', what: 'the maintenance window' };
+    expect(waitCode(newer)).toBe('unknown');
+    expect(describeWait(newer)).toBe('the maintenance window');
+  });
+
+  it('is not mistaken for a step because of the name of a node', () => {
+    expect(waitCode({ what: 'drain to answer' })).toBe('reachable');
+  });
+
+  it('is described in words that fit after "waiting for"', () => {
+    expect(describeWait(released['step-rehearse'][0])).toBe('the rollback rehearsal on n2, n3');
+    expect(describeWait(released['step-stage'][0])).toBe('n2 to fetch 0123456789ab from n1');
+    expect(describeWait(released['step-rollback'][0])).toBe(`n2 to start its rollback (${failure.seen})`);
   });
 });

@@ -17,7 +17,7 @@ const worker = (nodeId: string, part: Partial<Known> = {}): Known => ({
   ...part,
 });
 
-it('the voters, whoever is in flight, and a few of those that are not where the record has them (P12)', () => {
+it('the leader polls voters, nodes in flight, and a few nodes whose state contradicts the record (P12)', () => {
   const many = Array.from({ length: 1_000 }, (_, at) => worker(`w${at}`));
   const phases: Record<string, string> = { w0: 'trial', w1: 'draining', w2: 'staged' };
   const [task] = begun.tasks;

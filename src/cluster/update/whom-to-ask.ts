@@ -1,19 +1,20 @@
-/**
- * Whom a leader asks itself at each look while an update runs (P12): the voters, whoever is in flight, and those whose record
- * does not say what the update's does. Everybody else is known by the record of the membership. Pure.
- */
+/** Chooses the nodes that the leader polls during an update (P12). Pure. */
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { NodeTask, UpdateRecord } from './record.ts';
 import { inFlightPhases } from './states.ts';
 
 type Known = Pick<NodeInfo, 'nodeId' | 'role' | 'status' | 'release' | 'trial' | 'healthy'>;
 
-/** Of those that are not as they should be so many are asked at a time: a switch that fails may cut hundreds off. */
+/** Maximum number of suspect nodes per poll. A failed network switch may cut off hundreds. */
 const suspectsMost = 8;
 
-/** nodeIds. `underWay`: nodes with a command to answer are left alone, for a look that fails closes their connection. */
+/**
+ * Returns the nodeIds to poll during an update (P12): voters, nodes in flight, and nodes whose membership record
+ * contradicts the update's. Nodes in `underWay` are running a command and are skipped, because a failed health check
+ * would close their connection.
+ */
 export function whomToAsk(record: UpdateRecord, nodes: Known[], underWay: ReadonlySet<string>): Set<string> {
-  const tasks = new Map(record.tasks.map((task) => [task.nodeId, task])); // The last one of a node counts.
+  const tasks = new Map(record.tasks.map((task) => [task.nodeId, task])); // A node's latest task wins.
   const asked = new Set<string>();
   let suspects = 0;
   for (const node of nodes) {
@@ -28,7 +29,7 @@ export function whomToAsk(record: UpdateRecord, nodes: Known[], underWay: Readon
   return asked;
 }
 
-/** Committed, and runs something else, or is not well: it may have gone back by itself. */
+/** Whether a committed node is unhealthy or runs another release. It may have rolled back automatically. */
 function isElsewhere({ status, release, trial, healthy }: Known, { to }: NodeTask): boolean {
   if (status === 'offline' || healthy === false) return true;
   return trial === null && release !== null && release.buildHash !== to;
