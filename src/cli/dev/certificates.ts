@@ -1,4 +1,4 @@
-/** The throw-away certificate authority of a local cluster (P9 holds from the first day). */
+/** The disposable certificate authority of a local cluster, so that P9 also holds in development. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
@@ -7,13 +7,13 @@ import { hasTrust, writeIssuingKeys, writeTrust } from '../../grpc/issuing.ts';
 import { loadCa, writeCa, writeIdentity } from '../../grpc/pem-files.ts';
 import { type DevCluster, devPaths } from './layout.ts';
 
-/** Longer than anybody keeps a development cluster. */
+/** Longer than any development cluster lives. */
 const longDays = 3_650;
 const dayMs = 86_400_000;
 
 /**
- * CA in DIR/ca and etcd's own in DIR/ca/etcd, the operator's certificate in DIR/tls, each node's in its own data/tls, for etcd a voter's
- * only, and with it what it issues others with. Keys are 0600.
+ * Writes the CA to DIR/ca, etcd's CA to DIR/ca/etcd, the operator's certificate to DIR/tls, and each node's certificate
+ * to its data/tls. Only voters get an etcd certificate and the issuing keys. Keys have mode 0600.
  */
 export async function issueCertificates(cluster: DevCluster, dir: string): Promise<void> {
   const paths = devPaths(dir);
@@ -36,7 +36,10 @@ export async function issueCertificates(cluster: DevCluster, dir: string): Promi
   }
 }
 
-/** What builds up to 0.3.0 did not give their voters: with it they let nodes in, renew certificates, and get new CAs. */
+/**
+ * Adds the issuing keys to a cluster that 0.1.0 created. Voters need them to admit nodes, renew certificates and rotate
+ * CAs.
+ */
 export async function completeCertificates(cluster: DevCluster, dir: string): Promise<void> {
   const voters = cluster.nodes.filter(({ etcd }) => etcd !== null).map(({ base }) => nodePaths(base).data);
   const { ca } = devPaths(dir);
@@ -45,7 +48,7 @@ export async function completeCertificates(cluster: DevCluster, dir: string): Pr
   for (const data of voters) letIssue(data);
 }
 
-/** As on installed hosts, but that etcd's members know each other by the CA of its clients, and that nobody keeps the root. */
+/** As on installed hosts, except that etcd uses one CA for peers and clients, and the root key is discarded. */
 async function issuingOf(ca: Ca, etcdCa: Ca): Promise<(data: string) => void> {
   const root = await createCa(ca.clusterId);
   const [nodes, etcd] = await Promise.all([certifyCa(root, ca), certifyCa(root, etcdCa)]);

@@ -1,4 +1,6 @@
-/** Makes a local cluster's directory: certificates, configurations, the first release on every node. Starts nothing. */
+/**
+ * Creates the directory of a local cluster: certificates, configuration and each node's first release. Starts nothing.
+ */
 import { existsSync, mkdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
@@ -37,13 +39,16 @@ const markerSchema = z.looseObject({
   ),
 });
 
-/** The cluster that an earlier `dev up` made in `dir`; null when there is none. Throws ClusterError 'config' for a marker that is broken. */
+/**
+ * Reads the cluster that `dev up` created in `dir`, or returns null. Throws ClusterError 'config' if the marker is
+ * damaged.
+ */
 export function readDevCluster(dir: string): DevCluster | null {
   const { marker } = devPaths(dir);
   if (!existsSync(marker)) return null;
   try {
     const cluster = markerSchema.parse(JSON.parse(readFileSync(marker, 'utf8')));
-    // Where the nodes are follows from where the directory is now, not from where it was made.
+    // The directory may have moved, so node paths are derived from its current location.
     return { ...cluster, nodes: cluster.nodes.map((node) => ({ ...node, base: join(dir, node.nodeId) })) };
   } catch (cause) {
     throw new ClusterError(
@@ -51,7 +56,7 @@ export function readDevCluster(dir: string): DevCluster | null {
       `${marker} cannot be read`,
       {
         seen: (cause as Error).message.slice(0, 200),
-        next: `claudecluster dev down --purge --dir ${shellWord(dir)}, then dev up again`,
+        next: `claudecluster dev down --purge --dir ${shellWord(dir)}, then run dev up again`,
       },
       cause,
     );
@@ -63,26 +68,26 @@ export interface CreateRequest {
   voters: number;
   workers: number;
   heartbeatMs: number;
-  /** Of the nodes' certificates. Default: they outlive the cluster. */
+  /** Lifetime of node certificates. Default: they outlive the cluster. */
   certificateLifeMs?: number;
-  /** The `etcd` section of the voters' configuration. Default: each has a member of its own. */
+  /** The `etcd` section of the voters' configuration. Default: each voter runs its own etcd member. */
   etcd?: object;
-  /** A verified release directory, and its stamp. */
+  /** A verified release directory; `version` is its version.json. */
   release: string;
   version: VersionInfo;
 }
 
-/** What of other rooms is needed; given, so that a test can do without certificates and real trees. */
+/** Injected, so that tests need neither certificates nor real releases. */
 export interface CreateDeps {
   clock: Clock;
   execPath: string;
   /** Puts the release at `from` into `<base>/releases/<hash>`, verified. */
   importRelease(base: string, from: string): Promise<unknown>;
-  /** Makes the cluster's CA, a certificate for each node, and the operator's. */
+  /** Creates the cluster's CA and issues certificates for the nodes and the operator. */
   issueCertificates(cluster: DevCluster, dir: string): Promise<void>;
 }
 
-/** Makes the directory; the marker comes last, so that a half-made one is never taken for a cluster. */
+/** Creates the directory. The marker is written last, so an incomplete directory is never mistaken for a cluster. */
 export async function createDevCluster(deps: CreateDeps, request: CreateRequest): Promise<DevCluster> {
   const { dir, voters, workers, heartbeatMs, certificateLifeMs } = request;
   const paths = devPaths(dir);

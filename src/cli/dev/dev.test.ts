@@ -42,7 +42,7 @@ afterEach(() => {
 const layout = (dir = '/c') =>
   layOut(dir, { clusterId: 'dev-1', voters: 2, workers: 1, heartbeatMs: 1000, ports: [1, 2, 3, 4, 5, 6, 7] });
 
-describe('the layout', () => {
+describe('the layout of a local cluster', () => {
   it('gives every voter three ports and every worker one, all different', () => {
     expect(portsNeeded(2, 1)).toBe(7);
     expect(layout().nodes).toEqual([
@@ -64,7 +64,7 @@ describe('the layout', () => {
     ]);
   });
 
-  it('a worker is told where the voters are, and has no way into the store', () => {
+  it('gives a worker the addresses of the voters, and no access to the store', () => {
     const cluster = layout();
     const worker = cluster.nodes.find(({ role }) => role === 'worker');
     if (!worker) throw new Error('no worker');
@@ -73,7 +73,7 @@ describe('the layout', () => {
     expect(config).not.toHaveProperty('etcd');
   });
 
-  it('founds one group of the voters, and knows every node from the start', () => {
+  it('creates one Raft group of the voters, and registers every node from the start', () => {
     expect(bootstrapSchema.parse(bootstrapOf(layout()))).toEqual({
       clusterId: 'dev-1',
       kind: 'new',
@@ -85,7 +85,7 @@ describe('the layout', () => {
     });
   });
 
-  it('the wrapper survives any path, and an environment that names another configuration', () => {
+  it('has a wrapper script that works with any path and honours CLAUDECLUSTER_CONFIG', () => {
     const dir = join(temp(), 'it\'s $HOME; "x"');
     mkdirSync(dir);
     const script = join(dir, 'cc');
@@ -104,8 +104,8 @@ describe('the layout', () => {
   });
 });
 
-describe('ports', () => {
-  it('are free, different, and where outgoing connections do not take them', async () => {
+describe('the ports of a local cluster', () => {
+  it('are free, distinct, and outside the ephemeral range', async () => {
     const ports = await freePorts(12, systemClock);
     expect(new Set(ports).size).toBe(12);
     for (const port of ports) expect(port >= 20_000 && port < 32_000).toBe(true);
@@ -114,7 +114,7 @@ describe('ports', () => {
     server.close();
   });
 
-  it('that somebody holds are passed over', async () => {
+  it('skip a port that is in use', async () => {
     const clock = fakeClock();
     const held = createServer();
     await new Promise<void>((done) => held.listen({ host: '127.0.0.1', port: 20_001, exclusive: true }, done));
@@ -140,8 +140,8 @@ function creating(dir: string): { request: CreateRequest; create: () => ReturnTy
   return { request, create: () => createDevCluster(deps, request) };
 }
 
-describe('making a cluster', () => {
-  it('writes configurations that load, a release behind dist, and how to found the group', async () => {
+describe('creating a local cluster', () => {
+  it('writes valid configuration files, the dist link and the bootstrap file', async () => {
     const dir = temp();
     const cluster = await creating(dir).create();
     for (const node of cluster.nodes) {
@@ -161,7 +161,7 @@ describe('making a cluster', () => {
     expect(readDevCluster(dir)).toEqual(cluster);
   });
 
-  it('is known again after the directory was moved', async () => {
+  it('leaves a cluster that is recognised after its directory has moved', async () => {
     const dir = temp();
     await creating(dir).create();
     symlinkSync(dir, `${dir}-moved`);
@@ -169,14 +169,14 @@ describe('making a cluster', () => {
     expect(readDevCluster(`${dir}-moved`)?.nodes[0]?.base).toBe(join(`${dir}-moved`, 'n1'));
   });
 
-  it("somebody else's directory is refused, and left as it is", async () => {
+  it('refuses a directory with unrelated files, and leaves it unchanged', async () => {
     const dir = temp();
     writeFileSync(join(dir, 'thesis.txt'), 'x');
     await expect(creating(dir).create()).rejects.toMatchObject({ code: 'usage', detail: { seen: 'thesis.txt' } });
     expect(readFileSync(join(dir, 'thesis.txt'), 'utf8')).toBe('x');
   });
 
-  it('one that was cut off is no cluster, and is made anew', async () => {
+  it('starts over after an interrupted attempt', async () => {
     const dir = temp();
     const { create } = creating(dir);
     writeFileSync(join(dir, 'dev.making'), '');
@@ -185,14 +185,14 @@ describe('making a cluster', () => {
     expect((await create()).nodes).toHaveLength(3);
   });
 
-  it('a marker that cannot be read is an error that says how to get rid of it', () => {
+  it('reports an unreadable marker as a configuration error', () => {
     const dir = temp();
     writeFileSync(join(dir, 'dev.json'), '{"v":1');
     expect(() => readDevCluster(dir)).toThrow(expect.objectContaining({ code: 'config' }));
   });
 });
 
-describe('what is still missing', () => {
+describe('what dev up still waits for', () => {
   const cluster = layOut('/c', { clusterId: 'dev-1', voters: 3, workers: 0, heartbeatMs: 1, ports: [] });
 
   it('is nothing when every node is healthy', () => expect(missing(cluster, fakeStatus())).toBe(''));
@@ -202,12 +202,12 @@ describe('what is still missing', () => {
     const [, n2] = status.nodes;
     if (n2) Object.assign(n2, { healthy: false, reasons: ['etcd is starting'] });
     status.nodes.pop();
-    expect(missing(cluster, status)).toBe('n2 is active: etcd is starting; n3 is not known yet');
+    expect(missing(cluster, status)).toBe('n2 is active: etcd is starting; n3 is not registered yet');
   });
 });
 
-describe('logs', () => {
-  it('are followed from where they are, with the name of the node, and through a rotation', async () => {
+describe('the logs of a local cluster', () => {
+  it('are followed from their end, prefixed with the node, and across a rotation', async () => {
     const base = temp();
     const [node] = layOut('/c', { clusterId: 'd', voters: 1, workers: 0, heartbeatMs: 1, ports: [] }).nodes;
     if (!node) throw new Error('no node');
@@ -230,13 +230,13 @@ describe('logs', () => {
   });
 });
 
-describe('processes', () => {
-  it('nothing that only names the directory is taken for a node', () => {
+describe('the processes of a local cluster', () => {
+  it('do not include a process that only mentions the directory', () => {
     const [node] = layOut(process.cwd(), { clusterId: 'd', voters: 1, workers: 0, heartbeatMs: 1, ports: [] }).nodes;
     expect(node && processesOf(node)).toEqual([]);
   });
 
-  it('a directory has one name, whichever link leads to it, before and after it is made', () => {
+  it('are matched by a canonical path, even through a link to a directory that does not exist yet', () => {
     const dir = canonical(temp());
     symlinkSync(dir, `${dir}-link`);
     dirs.push(`${dir}-link`);
@@ -250,7 +250,7 @@ describe('dev up and down', () => {
     [['up', '--nodes', '9']],
     [['up', '--heartbeat', '5']],
     [['up', '--workers', '-1']],
-  ])('%j is a usage error, and makes nothing', async (argv) => {
+  ])('%j is a usage error, and creates nothing', async (argv) => {
     const dir = join(temp(), 'c');
     expect((await run(['dev', ...argv, '--dir', dir])).code).toBe(2);
     expect(existsSync(dir)).toBe(false);
@@ -272,28 +272,31 @@ describe('dev up and down', () => {
     [['rsync'], 'etcd is not installed', 'etcd-server'],
     [['etcd'], 'rsync is not installed', 'apt-get install rsync'],
     [[], 'etcd is not installed on this host; rsync is not installed', 'apt-get install rsync'],
-  ])('up on a host with only %j says at once what is missing and how to install it', async (programs, what, how) => {
-    const dir = join(temp(), 'c');
-    const { code, err } = await up(dir, hostWith(...programs));
-    expect([code, existsSync(dir)]).toEqual([5, false]);
-    expect(err()).toContain(what);
-    expect(err()).toContain(how);
-  });
+  ])(
+    'up on a host with only %j reports immediately what is missing and how to install it',
+    async (programs, what, how) => {
+      const dir = join(temp(), 'c');
+      const { code, err } = await up(dir, hostWith(...programs));
+      expect([code, existsSync(dir)]).toEqual([5, false]);
+      expect(err()).toContain(what);
+      expect(err()).toContain(how);
+    },
+  );
 
-  it('up that fails leaves no directory that was not there before', async () => {
+  it('a failed up removes the directories that it created', async () => {
     const top = temp();
     const build = temp();
     const { code } = await up(join(top, 'a', 'b'), hostWith('etcd', 'rsync'), '--release', build);
     expect([code, readdirSync(top)]).toEqual([3, []]);
   });
 
-  it('up that fails in an empty directory leaves it, and leaves it empty', async () => {
+  it('a failed up in an empty directory leaves it empty', async () => {
     const dir = temp();
     const { code } = await up(dir, hostWith('etcd', 'rsync'), '--release', temp());
     expect([code, readdirSync(dir)]).toEqual([3, []]);
   });
 
-  it('up that fails leaves what somebody put beside it meanwhile', async () => {
+  it('a failed up keeps files that were added to a parent directory meanwhile', async () => {
     const top = temp();
     const undo = takePlace(join(top, 'a', 'b'));
     writeFileSync(join(top, 'a', 'thesis.txt'), 'x');
@@ -311,26 +314,26 @@ describe('dev up and down', () => {
     vi.restoreAllMocks();
     expect(code).toBe(2);
     expect(err()).toContain('belongs to another user');
-    expect(err()).toContain('give another --dir, or run it as the owner');
+    expect(err()).toContain('choose another --dir, or run the command as the owner');
     expect(readdirSync(dir)).toEqual(['dev.json']);
   });
 
-  it('up refuses what is no directory', async () => {
+  it('up refuses a path that is not a directory', async () => {
     const file = join(temp(), 'c');
     writeFileSync(file, 'x');
     const { code, err } = await up(file, hostWith('etcd', 'rsync'));
     expect([code, readFileSync(file, 'utf8')]).toEqual([2, 'x']);
-    expect(err()).toContain('is no directory');
+    expect(err()).toContain('is not a directory');
   });
 
-  it('down where there is nothing is nothing to do', async () => {
+  it('down does nothing if there is no cluster', async () => {
     const dir = join(temp(), 'c');
     const { code, json } = await run(['dev', 'down', '--dir', dir, '--purge', '--json']);
     expect(code).toBe(0);
     expect(json()).toEqual([{ dir, nodes: 0, ended: [], purged: false }]);
   });
 
-  it('down --purge removes read-only releases too, also for who is not root', async () => {
+  it('down --purge removes read-only releases, even without root', async () => {
     const dir = join(temp(), 'c');
     const release = join(dir, 'n1', 'releases', 'a'.repeat(64));
     mkdirSync(join(release, 'proto'), { recursive: true });
@@ -342,7 +345,7 @@ describe('dev up and down', () => {
     expect(json()).toEqual([{ dir, nodes: 0, ended: [], purged: true }]);
   });
 
-  it.each(['dev.json', 'dev.making'])('a purge that is cut short leaves %s, and can be made again', async (mark) => {
+  it.each(['dev.json', 'dev.making'])('an interrupted purge keeps %s, and can be repeated', async (mark) => {
     const dir = temp();
     const others = ['a', 'n1', 'z'].map((name) => join(dir, name));
     for (const path of [...others, join(dir, mark)]) writeFileSync(path, '');
@@ -357,7 +360,7 @@ describe('dev up and down', () => {
     expect(existsSync(dir)).toBe(false);
   });
 
-  it('down --purge does not remove what is no cluster', async () => {
+  it('down --purge does not remove a directory that is not a cluster', async () => {
     const dir = temp();
     writeFileSync(join(dir, 'thesis.txt'), 'x');
     expect((await run(['dev', 'down', '--dir', dir, '--purge'])).code).toBe(2);

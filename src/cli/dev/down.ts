@@ -1,4 +1,4 @@
-/** `dev down`: stops a cluster on this machine, and removes it when that is asked for. */
+/** `dev down`: stops a local cluster, and optionally removes it. */
 import { existsSync, lstatSync } from 'node:fs';
 import { ClusterError } from '../../errors.ts';
 import type { Context } from '../../front/context.ts';
@@ -9,27 +9,27 @@ import { stopNodes } from './processes.ts';
 
 export interface Down {
   nodes: number;
-  /** What had no supervisor any more, or did not end when asked. */
+  /** Processes that were killed because they had no supervisor or did not stop on request. */
   ended: string[];
   purged: boolean;
 }
 
-/** Stops what runs in the directory; with `purge` removes it as well. Nothing there is nothing to do. */
+/** Stops the cluster in the directory, and with `purge` removes it. Does nothing if the directory does not exist. */
 export async function devDown(ctx: Context, dir: string, purge: boolean): Promise<Down> {
   const cluster = readDevClusterOrNull(dir, purge);
   const ended = cluster ? await stopNodes(cluster.nodes, ctx.clock) : [];
   const ours = cluster !== null || existsSync(devPaths(dir).making);
   if (purge && ours) await removeCluster(dir);
   if (purge && !ours && isFull(dir)) {
-    throw new ClusterError('usage', `${dir} is no local cluster: it is left as it is`, {
-      wanted: 'a directory that dev up made',
-      next: 'give --dir, or remove it by hand',
+    throw new ClusterError('usage', `${dir} is not a local cluster; nothing was removed`, {
+      wanted: 'a directory created by dev up',
+      next: 'choose another --dir, or remove the directory manually',
     });
   }
   return { nodes: cluster?.nodes.length ?? 0, ended, purged: purge && ours };
 }
 
-/** A marker that cannot be read must not stand in the way of removing everything. */
+/** An unreadable marker must not prevent a purge. */
 function readDevClusterOrNull(dir: string, purge: boolean): DevCluster | null {
   try {
     return readDevCluster(dir);

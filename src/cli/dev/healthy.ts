@@ -11,11 +11,14 @@ const pollMs = 200;
 export interface HealthyWait {
   dir: string;
   healthyWithinMs: number;
-  /** Ends the waiting. */
+  /** Cancels the wait. */
   signal: AbortSignal;
 }
 
-/** Throws ClusterError 'unavailable' when time is over, or when a supervisor of `started` has ended. */
+/**
+ * Waits until every node is healthy. Throws ClusterError 'unavailable' on timeout, or if a supervisor in `started`
+ * exits.
+ */
 export async function untilHealthy(
   ctx: Context,
   cluster: DevCluster,
@@ -24,17 +27,17 @@ export async function untilHealthy(
 ): Promise<void> {
   const session = await ctx.connect(devPaths(request.dir).config);
   const until = ctx.clock.nowMs() + request.healthyWithinMs;
-  let seen = 'no node answers yet';
+  let seen = 'no node is responding yet';
   try {
     for (;;) {
       if (request.signal.aborted)
         throw new ClusterError('unavailable', 'interrupted before every node was healthy', { seen });
       const ended = started.find((each) => each.ended !== null);
       if (ended) {
-        throw new ClusterError('unavailable', `the supervisor of ${ended.nodeId} ended`, {
+        throw new ClusterError('unavailable', `the supervisor of ${ended.nodeId} exited`, {
           nodeId: ended.nodeId,
           seen: ended.ended ?? '',
-          wanted: 'a supervisor that stays',
+          wanted: 'a running supervisor',
           next: 'see its log above',
         });
       }
@@ -48,7 +51,7 @@ export async function untilHealthy(
           {
             seen,
             wanted: `${cluster.nodes.length} healthy nodes and a leader`,
-            next: 'the ends of the logs are above; everything that was started is stopped again',
+            next: 'see the last log lines above; the nodes that this command started have been stopped',
           },
         );
       }
@@ -59,13 +62,13 @@ export async function untilHealthy(
   }
 }
 
-/** What is still missing, in words; '' when nothing is. */
+/** Describes why the cluster is not ready yet. Returns '' if it is ready. */
 export function missing(cluster: DevCluster, status: ClusterStatus): string {
   if (status.cluster.leader === null) return 'no leader yet';
   if (status.cluster.healthyVoters < status.cluster.voters) return `${status.cluster.healthyVoters} healthy voters`;
   const waiting = cluster.nodes.flatMap(({ nodeId }) => {
     const node = status.nodes.find((each) => each.nodeId === nodeId);
-    if (!node) return [`${nodeId} is not known yet`];
+    if (!node) return [`${nodeId} is not registered yet`];
     if (node.healthy && node.status === 'active') return [];
     return [`${nodeId} is ${node.status}${node.reasons.length > 0 ? `: ${node.reasons.join(', ')}` : ''}`];
   });

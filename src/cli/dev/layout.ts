@@ -1,4 +1,4 @@
-/** A local cluster as a plain value: who is where, and the text of every file that says so. */
+/** A local cluster as a plain value: its nodes, their addresses and paths, and the text of its configuration files. */
 import { join } from 'node:path';
 import { stringify } from 'yaml';
 import { quoted } from '../../base/shell.ts';
@@ -14,21 +14,21 @@ export interface DevNode {
   etcd: { client: string; peer: string } | null;
 }
 
-/** DIR/dev.json: what `dev up` made, so that it can be started and stopped again. */
+/** DIR/dev.json: describes what `dev up` created, so that the cluster can be stopped and started again. */
 export interface DevCluster {
   v: 1;
   clusterId: string;
   heartbeatMs: number;
-  /** Of the nodes' certificates. Absent: they outlive the cluster. */
+  /** Lifetime of node certificates. If absent, they outlive the cluster. */
   certificateLifeMs?: number | undefined;
   nodes: DevNode[];
 }
 
 export interface DevPaths {
   dir: string;
-  /** There when the cluster is complete. */
+  /** Exists once the cluster is complete. */
   marker: string;
-  /** There while it is being made. */
+  /** Written when creation begins. */
   making: string;
   config: string;
   ca: string;
@@ -48,12 +48,12 @@ export function devPaths(dir: string): DevPaths {
   };
 }
 
-/** Ports that a cluster of so many needs: gRPC for each, two more for each voter's etcd. */
+/** Counts the ports that a cluster needs: one per node for gRPC, and two more per voter for etcd. */
 export function portsNeeded(voters: number, workers: number): number {
   return voters * 3 + workers;
 }
 
-/** @param ports as many as portsNeeded says, all free and different */
+/** @param ports `portsNeeded` distinct free ports */
 export function layOut(
   dir: string,
   how: { clusterId: string; voters: number; workers: number; heartbeatMs: number; ports: number[] },
@@ -79,10 +79,10 @@ export function layOut(
 }
 
 /**
- * Of one node, relative to its own directory: the directory can be moved.
- * @param apart the `etcd` section of all voters, where they are to use an etcd that runs already
+ * Returns a node's config.yaml. Its paths are relative, so the directory can be moved.
+ * @param externalEtcd the `etcd` section for all voters, if they use an external etcd
  */
-export function nodeConfigText(cluster: DevCluster, node: DevNode, apart?: object): string {
+export function nodeConfigText(cluster: DevCluster, node: DevNode, externalEtcd?: object): string {
   const tls = nodeTls(node);
   const others = cluster.nodes.flatMap((each) => (each.etcd && each !== node ? [each.etcd.client] : []));
   const voters = cluster.nodes.flatMap((each) => (each.role === 'voter' ? [each.address] : []));
@@ -93,8 +93,8 @@ export function nodeConfigText(cluster: DevCluster, node: DevNode, apart?: objec
     heartbeatMs: cluster.heartbeatMs,
     ...(cluster.certificateLifeMs === undefined ? {} : { certificates: { lifeMs: cluster.certificateLifeMs } }),
     tls,
-    // A worker has no way into the store, and no certificate for it (ADR 19).
-    ...(node.etcd ? { etcd: apart ?? { ...node.etcd, others, tls: etcdTls(node) } } : { voters }),
+    // A worker has no access to the store, and no certificate for it (ADR 19).
+    ...(node.etcd ? { etcd: externalEtcd ?? { ...node.etcd, others, tls: etcdTls(node) } } : { voters }),
   });
 }
 
@@ -103,13 +103,13 @@ function nodeTls(node: DevNode): { ca: string; cert: string; key: string } {
   return { ca: join(dir, 'ca.pem'), cert: join(dir, `${node.nodeId}.pem`), key: join(dir, `${node.nodeId}.key`) };
 }
 
-/** From a CA of its own: an operator's or a viewer's certificate opens nothing at etcd (P9). */
+/** etcd has its own CA, so an operator's or a viewer's certificate gives no access to it (P9). */
 function etcdTls(node: DevNode): { ca: string; cert: string; key: string } {
   const dir = join('data', 'tls', 'etcd');
   return { ca: join(dir, 'ca.pem'), cert: join(dir, `${node.nodeId}.pem`), key: join(dir, `${node.nodeId}.key`) };
 }
 
-/** Of the people on this machine: the operator's certificate. */
+/** Returns the client's config.yaml, which uses the operator's certificate. */
 export function clientConfigText(cluster: DevCluster): string {
   return stringify({
     addresses: cluster.nodes.map(({ address }) => address),
@@ -126,7 +126,7 @@ export function bootstrapOf(cluster: DevCluster): Bootstrap {
   };
 }
 
-/** A shell wrapper around one bundle. Quoted for sh: a path may hold anything. */
+/** Returns a shell wrapper for one bundle. Paths are quoted, because they may contain any character. */
 export function wrapperText(node: string, bundle: string, config: string): string {
   return [
     '#!/bin/sh',

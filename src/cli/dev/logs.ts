@@ -1,4 +1,4 @@
-/** The logs of a local cluster's nodes: their ends for an error, and as they grow for a terminal. */
+/** Reads the node logs of a local cluster: the last lines after an error, or continuously for a terminal. */
 import { closeSync, existsSync, fstatSync, openSync, readdirSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { StringDecoder } from 'node:string_decoder';
@@ -45,7 +45,7 @@ export async function followLogs(
   for (;;) {
     for (const each of files) {
       const { bytes, end } = readFrom(each.file, each.at);
-      // A file that became shorter was put aside: the new one is read from its beginning.
+      // A file that shrank was rotated. Read the new one from its beginning.
       each.at = end < each.at ? 0 : each.at + bytes.length;
       const parts = (each.rest + each.decoder.write(bytes)).split('\n');
       each.rest = parts.pop() ?? '';
@@ -60,7 +60,7 @@ function endOf(file: string): number {
   return readFrom(file, 0, 0).end;
 }
 
-/** From `at` on (negative: that many bytes before the end), at most one chunk. An absent file is an empty one. */
+/** Reads at most one chunk from offset `at` (negative: from the end). A missing file counts as empty. */
 function readFrom(file: string, at: number, most = chunkBytes): { bytes: Buffer; text: string; end: number } {
   let fd: number;
   try {

@@ -1,4 +1,4 @@
-/** The directory of a local cluster: whose it is, and how it was before `dev up` touched it. */
+/** The directory of a local cluster: checks that `dev up` may use it, creates it and removes it. */
 import { existsSync, lstatSync, mkdirSync, readdirSync, rmdirSync, type Stats } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
@@ -9,31 +9,31 @@ import { removeTree } from '../../release/tree.ts';
 import { devPaths } from './layout.ts';
 import { canonical } from './processes.ts';
 
-/** Somebody's directory is not ours to fill. Throws ClusterError 'usage' that says whose it is, and what to do. */
+/** Throws ClusterError 'usage' if the directory belongs to another user or contains unrelated files. */
 export function refuseForeign(dir: string): void {
   const stat = statOf(dir);
   if (stat === null) return;
   if (!stat.isDirectory()) {
-    throw new ClusterError('usage', `${dir} is no directory`, {
+    throw new ClusterError('usage', `${dir} is not a directory`, {
       wanted: 'a new or empty directory',
-      next: 'give another --dir',
+      next: 'choose another --dir',
     });
   }
   const uid = process.getuid?.();
   if (uid !== undefined && stat.uid !== uid) {
     throw new ClusterError('usage', `${dir} belongs to another user`, {
-      seen: `owner ${stat.uid}, and this is user ${uid}`,
-      wanted: 'a directory of your own',
-      next: 'give another --dir, or run it as the owner',
+      seen: `owned by uid ${stat.uid}; running as uid ${uid}`,
+      wanted: 'a directory that you own',
+      next: 'choose another --dir, or run the command as the owner',
     });
   }
   const { marker, making } = devPaths(dir);
   const names = readdirSync(dir);
   if (names.length === 0 || existsSync(marker) || existsSync(making)) return;
-  throw new ClusterError('usage', `${dir} is not empty, and no local cluster`, {
+  throw new ClusterError('usage', `${dir} is not empty and is not a local cluster`, {
     seen: names.slice(0, 5).join(', '),
-    wanted: 'a new or empty directory, or one that dev up made',
-    next: 'give another --dir',
+    wanted: 'a new or empty directory, or one created by dev up',
+    next: 'choose another --dir',
   });
 }
 
@@ -44,16 +44,16 @@ function statOf(dir: string): Stats | null {
     if (errno(error) === 'ENOENT') return null;
     throw new ClusterError(
       'usage',
-      `${dir} cannot be looked at`,
-      { seen: errno(error), next: 'give another --dir' },
+      `cannot access ${dir}`,
+      { seen: errno(error), next: 'choose another --dir' },
       error,
     );
   }
 }
 
 /**
- * Makes the directory if it is not there; returns what takes that back, with all that was put into it since: nothing is
- * left that was not there before. Throws ClusterError 'usage' for somebody else's directory.
+ * Creates the directory if necessary. Returns an undo function that removes its contents and every directory created
+ * here. Throws ClusterError 'usage' if the directory may not be used.
  */
 export function takePlace(dir: string): () => Promise<void> {
   refuseForeign(dir);
@@ -61,17 +61,17 @@ export function takePlace(dir: string): () => Promise<void> {
   try {
     made = mkdirSync(dir, { recursive: true, mode: 0o700 });
   } catch (error) {
-    const next = 'give another --dir, in a place where you may write';
-    throw new ClusterError('usage', `${dir} cannot be made`, { seen: errno(error), next }, error);
+    const next = 'choose a --dir that you can write to';
+    throw new ClusterError('usage', `cannot create ${dir}`, { seen: errno(error), next }, error);
   }
   return async () => {
     await emptyCluster(dir);
-    // What was made on the way to it goes too, unless somebody put something there meanwhile.
+    // Also remove the parent directories that were created, unless they contain other files by now.
     for (let at = dir; made !== undefined && at.length >= made.length; at = dirname(at)) quietly(() => rmdirSync(at));
   };
 }
 
-/** Removes the directory. What says that it is ours goes last: a removal that was cut short can be made again. */
+/** Removes the directory. The markers are removed last, so an interrupted removal can be repeated. */
 export async function removeCluster(dir: string, remove = removeTree): Promise<void> {
   await removeParts(dir, remove);
   await remove(dir);

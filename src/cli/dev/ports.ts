@@ -3,18 +3,18 @@ import { createServer, type Server } from 'node:net';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 
-/** Below the range that Linux gives to outgoing connections (32768 on), so that none of them takes one meanwhile. */
+/** Below Linux's ephemeral range (from 32768), so that no outgoing connection takes a chosen port. */
 const from = 20_000;
 const below = 32_000;
 
-/** `count` different free ports. They are held together until all are found, then let go. Throws ClusterError 'unavailable'. */
+/** Finds `count` distinct free ports, keeping each bound until all are found. Throws ClusterError 'unavailable'. */
 export async function freePorts(count: number, clock: Clock): Promise<number[]> {
   const held = new Map<number, Server>();
   try {
     for (let tries = 0; held.size < count; tries++) {
       if (tries > 50 * count) {
-        throw new ClusterError('unavailable', `no ${count} free ports on 127.0.0.1`, {
-          seen: `${held.size} of ${from} to ${below - 1}`,
+        throw new ClusterError('unavailable', `cannot find ${count} free ports on 127.0.0.1`, {
+          seen: `found ${held.size} between ${from} and ${below - 1}`,
         });
       }
       const port = from + (Number.parseInt(clock.randomId(4), 16) % (below - from));

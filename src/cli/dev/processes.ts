@@ -1,4 +1,4 @@
-/** What of a local cluster runs, asked of the machine itself: sockets, and /proc. Never a pid that a file remembers. */
+/** Starts, finds and stops the processes of a local cluster. Uses sockets and /proc, never a pid file. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
 import { basename, dirname, join, sep } from 'node:path';
@@ -7,14 +7,14 @@ import { createSupervisorClient } from '../../host/managers/supervisor/manager.t
 import type { Clock } from '../../ports/clock.ts';
 import type { DevNode } from './layout.ts';
 
-/** The supervisor has to stop a daemon, which has 10 s, before it ends; then its group is killed. */
+/** The supervisor gives its daemon 10 s to stop. After this wait, the remaining processes are killed. */
 const stopWaitMs = 20_000;
 const killWaitMs = 3_000;
 
 export interface Supervised {
   nodeId: string;
   child: ChildProcess;
-  /** How it ended, once it did. */
+  /** How the process exited; null while it runs. */
   ended: string | null;
 }
 
@@ -23,8 +23,8 @@ function supervisorLog(node: DevNode): string {
 }
 
 /**
- * Starts the supervisor of one node, in a session of its own: it outlives this process and its terminal. It runs from
- * the known-good release, as everything that watches over a trial does (P3).
+ * Starts a node's supervisor in a new session, so that it outlives this process and its terminal. Like everything that
+ * watches a trial, it runs from the known-good release (P3).
  */
 export function startSupervisor(node: DevNode, execPath: string, env: Record<string, string | undefined>): Supervised {
   const paths = nodePaths(node.base);
@@ -48,7 +48,7 @@ export function startSupervisor(node: DevNode, execPath: string, env: Record<str
   }
 }
 
-/** Does a supervisor of this base answer? */
+/** Checks whether the node's supervisor responds. */
 export async function isSupervised(node: DevNode): Promise<boolean> {
   return createSupervisorClient(node.base, 2000)
     .status()
@@ -59,8 +59,8 @@ export async function isSupervised(node: DevNode): Promise<boolean> {
 }
 
 /**
- * Has every node stopped and waits until its processes are gone. What did not end in time, or has no supervisor any
- * more, is ended by what /proc says it is. Returns what had to be ended like that, in words.
+ * Stops every node and waits for its processes to exit. Processes that are late or have no supervisor are found in
+ * /proc and killed. Returns a description of each killed process.
  */
 export async function stopNodes(nodes: DevNode[], clock: Clock): Promise<string[]> {
   await Promise.all(
@@ -98,7 +98,7 @@ interface Found {
   argv: string[];
 }
 
-/** Supervisor, daemon and etcd of a node, by their command lines; nothing else that happens to name the directory. */
+/** Finds a node's supervisor, daemon and etcd by command line. Ignores processes that only mention the directory. */
 export function processesOf(node: DevNode): Found[] {
   const config = join(node.base, 'config.yaml');
   const data = join(nodePaths(node.base).data, 'etcd');
@@ -134,11 +134,11 @@ function signal(pid: number, name: NodeJS.Signals): void {
   try {
     process.kill(pid, name);
   } catch {
-    // It ended meanwhile.
+    // The process has already exited.
   }
 }
 
-/** The directory under one name, whichever link leads to it, whether or not it is there yet: command lines are compared with it. */
+/** Resolves links in a path that need not exist yet, so that it can be compared with command lines. */
 export function canonical(dir: string): string {
   try {
     return realpathSync(dir);

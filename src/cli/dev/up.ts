@@ -15,34 +15,31 @@ import { refuseForeign, takePlace } from './place.ts';
 import { isSupervised, startSupervisor, stopNodes } from './processes.ts';
 
 export interface UpRequest extends HealthyWait {
-  /** undefined: as it was made, or 3 and 0. */
+  /** Default: as in the existing cluster, or 3 voters and 0 workers. */
   voters?: number;
   workers?: number;
   heartbeatMs?: number;
   certificateLifeMs?: number;
-  /** The `etcd` section of the voters, when the cluster is made. */
+  /** The `etcd` section of the voters. Applies only to a new cluster. */
   etcd?: object;
-  /** Directory of the build that the nodes begin with. */
+  /** Directory of the nodes' initial build. */
   release?: string;
 }
 
 /**
- * Makes the cluster if there is none in the directory, starts it, and returns when every node is healthy. When that does
- * not happen in time, everything that was started is stopped, the ends of the logs are printed, and what this call made
- * is removed: no process and no directory is left that was not there before.
+ * Creates the cluster if necessary, starts it, and returns when every node is healthy. On failure it stops the nodes
+ * that it started, prints the last log lines, and removes what it created.
  */
 export async function devUp(ctx: Context, request: UpRequest): Promise<DevCluster> {
   refuseForeign(request.dir);
   const known = readDevCluster(request.dir);
   if (known) checkSame(known, request);
-  // Said before anything is made: without them every node would fail, a minute later, and say less.
+  // Check first: without these programs every node would fail a minute later, with a less helpful error.
   await findPrograms([{ name: 'etcd' }, { name: 'rsync' }], { path: ctx.env.PATH, cwd: ctx.cwd });
   if (known) {
     const unused = [request.release && '--release', request.etcd && '--etcd'].filter(Boolean);
     if (unused.length > 0) {
-      await ctx.stderr.write(
-        `the cluster in ${request.dir} is there already: ${unused.join(' and ')} changes nothing\n`,
-      );
+      await ctx.stderr.write(`the cluster in ${request.dir} already exists: ignoring ${unused.join(' and ')}\n`);
     }
     await completeCertificates(known, request.dir);
     return start(ctx, known, request);
@@ -69,7 +66,7 @@ async function start(ctx: Context, cluster: DevCluster, request: UpRequest): Pro
   } catch (thrown) {
     const error = asClusterError(thrown);
     const logs = logTails(cluster.nodes, 15);
-    // Only what this call started is taken down: the rest ran before, and is not ours to end.
+    // Stop only the nodes that this call started.
     const ours = cluster.nodes.filter((_, index) => !running[index]);
     await stopNodes(ours, ctx.clock);
     if (!request.signal.aborted) await ctx.stderr.write(`${logs}\n`);
@@ -100,14 +97,14 @@ async function make(ctx: Context, request: UpRequest): Promise<DevCluster> {
   return making.finally(release.done);
 }
 
-/** The build that this very command belongs to; from source there is none, so one is named or found in ./dist. */
+/** Defaults to the build of this command. When running from source, the default is ./dist. */
 async function releaseToStartWith(ctx: Context, given: string | undefined): ReturnType<Context['inspectRelease']> {
   const own = dirname(ctx.bundle);
   if (given === undefined && existsSync(join(own, 'version.json'))) return ctx.inspectRelease(own);
   const dir = resolve(ctx.cwd, given ?? 'dist');
   if (existsSync(dir)) return ctx.inspectRelease(dir);
-  throw new ClusterError('usage', 'there is no build for the nodes to begin with', {
-    seen: `${dir} is not there`,
+  throw new ClusterError('usage', 'no build found to start the nodes with', {
+    seen: `${dir} does not exist`,
     wanted: '--release DIR with index.js, guard.js and version.json',
     next: 'npm run build',
   });
@@ -122,14 +119,14 @@ function checkSame(known: DevCluster, request: UpRequest): void {
   ].find(([, wanted, made]) => wanted !== undefined && wanted !== made);
   if (!different) return;
   const [flag, wanted, made] = different;
-  throw new ClusterError('usage', `the cluster in ${request.dir} was made with another ${flag}`, {
-    seen: `made with ${made}${flag === '--heartbeat' ? ' ms' : ''}`,
+  throw new ClusterError('usage', `the cluster in ${request.dir} was created with a different ${flag}`, {
+    seen: `created with ${made}${flag === '--heartbeat' ? ' ms' : ''}`,
     wanted: `${wanted}`,
-    next: `leave ${flag} out to start it as it is, or claudecluster dev down --purge --dir ${shellWord(request.dir)} first`,
+    next: `omit ${flag} to start the existing cluster, or remove it first: claudecluster dev down --purge --dir ${shellWord(request.dir)}`,
   });
 }
 
-/** What this process was told about a cluster is not what the new one is to hear. */
+/** The new nodes must not inherit this process's CLAUDECLUSTER_CONFIG. */
 function withoutOwn(env: Context['env']): Context['env'] {
   const { CLAUDECLUSTER_CONFIG: _, ...rest } = env;
   return rest;

@@ -1,4 +1,6 @@
-/** What this host asks of the voters as its node, with that one's certificate: root's own file may be good for less. */
+/**
+ * Sends a request to the voters with this node's certificate, because root's certificate may have fewer permissions.
+ */
 import type { NodeConfig } from '../../daemon/config.ts';
 import { asClusterError, type ErrorCode } from '../../errors.ts';
 import { loadProto } from '../../grpc/proto.ts';
@@ -9,18 +11,18 @@ import { connectVoter } from '../../grpc/voter-client.ts';
 const answerMs = 30_000;
 
 export interface Question<T> {
-  /** host:port, asked one after the other. */
+  /** host:port of each voter, tried in order. */
   addresses: string[];
-  /** nodeIds of those who may answer there; undefined: this host's files are of a time before names, and any node will do. */
+  /** The nodeIds that may answer. Undefined if the configuration names none; then any node is accepted. */
   nodes: string[] | undefined;
   ask: object;
-  /** Throws for what is no answer to it: a voter of an older build does not know the question. */
+  /** Parses the answer and throws if it is invalid. A voter of an older build may not know the request. */
   read(answer: unknown): T;
-  /** What a voter says so another one would say as well: it is thrown. */
+  /** Errors that every voter would return. They are thrown without trying the next voter. */
   isFinal: readonly ErrorCode[];
 }
 
-/** The first answer; or why there is none, a reason for each voter. Throws ClusterError with a code of `isFinal`. */
+/** Returns the first answer, or the reason why each voter failed. Throws ClusterError with a code in `isFinal`. */
 export async function askAsNode<T>(
   { tls: files }: Pick<NodeConfig, 'tls'>,
   { addresses, nodes, ask, read, isFinal }: Question<T>,

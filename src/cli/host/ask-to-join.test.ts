@@ -1,4 +1,4 @@
-/** What a host says when it asks to join, to a real listener of a voter. */
+/** Tests a host's join request against a voter's real admission listener. */
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { auditInMemory } from '../../../test/support/audit.ts';
 import { tlsFor } from '../../../test/support/grpc-fixture.ts';
@@ -31,7 +31,7 @@ beforeAll(async () => {
   token = tokenText(fingerprint(readTrust(data).root), made);
   const [port = 0] = await freePorts(1, systemClock);
   at = `127.0.0.1:${port}`;
-  // As every released voter: without an etcd there is no vote.
+  // Like every released voter, this one refuses a new voter without etcd.
   const admit = async (request: JoinRequest): Promise<never> => {
     heard.push(request);
     if (request.etcd === undefined) throw new ClusterError('usage', 'a voter must say where its etcd is');
@@ -60,12 +60,12 @@ const asks = (etcd: JoinWishes['etcd']) =>
     untilNextTry: async () => undefined,
   });
 
-it('a host that joins tells which etcd it has', async () => {
+it('a joining host reports its etcd version', async () => {
   await expect(asks({ version: '3.4.23' })).rejects.toThrow('not now');
   expect(heard).toMatchObject([{ etcd: { peer: '10.0.0.9:2380', version: '3.4.23' } }]);
 });
 
-it('a host whose etcd cannot be used is no voter, and its own reason is told', async () => {
+it('a host with an unusable etcd cannot join as a voter, and reports why', async () => {
   await expect(asks(new ClusterError('operator-needed', 'etcd 3.5.1 can damage its data'))).rejects.toThrow(
     'etcd 3.5.1 can damage its data',
   );

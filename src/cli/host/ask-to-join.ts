@@ -1,6 +1,6 @@
 /**
- * The side of the host that joins. It says nothing of its token before it knows whom it speaks to: the root by the hash in the
- * token, the CA of the nodes by the root, and the voter by that CA.
+ * The client side of joining. The host authenticates the voter before it sends the token: the hash in the token
+ * verifies the root, the root verifies the node CA, and that CA verifies the voter.
  */
 import { request as httpsRequest, type RequestOptions } from 'node:https';
 import { hostAndPort } from '../../base/address.ts';
@@ -17,25 +17,28 @@ import { signedSchema } from '../../release/signed/envelope.ts';
 import type { HostEtcd, NodeAddresses } from './host-check.ts';
 import type { NodeFiles } from './node-files.ts';
 
-/** A voter hashes, signs and changes its Raft group meanwhile, ms. */
+/** Allows time for the voter to hash, sign and change its Raft group. */
 const timeoutMs = 30_000;
 const answerBytesMax = 1 << 20;
 
 export interface JoinWishes {
-  /** host:port where a voter lets nodes in. */
+  /** host:port of a voter's admission listener. */
   at: string;
   token: string;
   addresses: NodeAddresses;
   version: Pick<VersionInfo, 'protocol'>;
-  /** It is a worker, and is let in as nothing else. */
+  /** The host is already a worker, and may only be admitted as one. */
   isWorker: boolean;
-  /** What it would vote with, or why it cannot: then it may still become a worker, for only the token says as what it joins. */
+  /**
+   * The host's etcd, or why it is unusable. The token decides the role, so a host without etcd can still join as a
+   * worker.
+   */
   etcd: HostEtcd | ClusterError;
-  /** Called whenever an operator has still to approve this host; throws when nobody waits any more. */
+  /** Called between attempts while an operator's approval is pending. Throws to stop waiting. */
   untilNextTry(): Promise<void>;
 }
 
-/** Throws ClusterError 'usage', 'denied', 'refused' or 'unavailable'; then nothing was written anywhere. */
+/** Throws ClusterError 'usage', 'denied', 'refused' or 'unavailable'. In that case nothing was written. */
 export async function askToJoin(wishes: JoinWishes): Promise<NodeFiles> {
   const { at, token, addresses, version, isWorker, etcd: program, untilNextTry } = wishes;
   const { id, secret } = parseToken(token);
@@ -84,7 +87,10 @@ export async function askToJoin(wishes: JoinWishes): Promise<NodeFiles> {
   return role === 'worker' ? files : { ...files, voter: voterPart(answer, trust, { node, etcd, peer }) };
 }
 
-/** Whose token it is, by the voter at `at`. Throws ClusterError 'usage', 'denied' or 'unavailable'. */
+/**
+ * Fetches the cluster's CAs from `at` and verifies them against the token. Throws ClusterError 'usage', 'denied' or
+ * 'unavailable'.
+ */
 export async function trustAt(at: string, token: string): Promise<Trust> {
   const trust = trustSchema.parse(await ask(at, 'GET', '/v1/trust', { rejectUnauthorized: false }));
   checkTrust(trust, parseToken(token).root);
@@ -96,7 +102,7 @@ type Keys = Record<'node' | 'etcd' | 'peer', { keyPem: string }>;
 function voterPart(answer: JoinAnswer, { clusterId }: Trust, keys: Keys): NonNullable<NodeFiles['voter']> {
   const { certificates, group, issuing } = answer;
   if (!certificates.etcd || !certificates.peer || !group || !issuing) {
-    throw new ClusterError('internal', 'the voter left out what another voter needs');
+    throw new ClusterError('internal', 'the join response lacks data that a voter needs');
   }
   return {
     etcd: { certPem: certificates.etcd, keyPem: keys.etcd.keyPem },
@@ -112,11 +118,11 @@ function ask(at: string, method: string, path: string, tls: RequestOptions, body
   const silent = (cause: Error): ClusterError =>
     new ClusterError(
       'unavailable',
-      `nobody lets nodes in at ${at}`,
+      `no voter accepts join requests at ${at}`,
       {
         seen: cause.message,
-        wanted: 'a voter, while a token is good',
-        next: 'make a new token on a voter: claudecluster token create; see that its port is reachable from here',
+        wanted: 'a voter with a valid join token',
+        next: 'create a new token on a voter (claudecluster token create), and check that its port is reachable from this host',
       },
       cause,
     );
@@ -146,7 +152,7 @@ function ask(at: string, method: string, path: string, tls: RequestOptions, body
   });
 }
 
-/** What a voter said, in its own words; they are no more than words. */
+/** Converts the voter's error response. Only string fields are kept. */
 function errorFrom(value: unknown): ClusterError {
   const { code, message, ...rest } = (typeof value === 'object' && value !== null ? value : {}) as Record<
     string,
@@ -154,5 +160,5 @@ function errorFrom(value: unknown): ClusterError {
   >;
   const known = errorCodes.find((one): one is ErrorCode => one === code) ?? 'refused';
   const words = Object.entries(rest).flatMap(([name, text]) => (typeof text === 'string' ? [[name, text]] : []));
-  return new ClusterError(known, String(message ?? 'the voter refused'), Object.fromEntries(words));
+  return new ClusterError(known, String(message ?? 'the voter refused the request'), Object.fromEntries(words));
 }

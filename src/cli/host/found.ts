@@ -1,4 +1,6 @@
-/** A cluster of one voter, its certificates, and an offline root: for `claudecluster init` and `recover`. */
+/**
+ * Creates a single-voter cluster with its certificates and an offline root CA, for `claudecluster init` and `recover`.
+ */
 import { createPrivateKey, randomInt } from 'node:crypto';
 import { isIP } from 'node:net';
 import { hostAndPort } from '../../base/address.ts';
@@ -11,32 +13,32 @@ import type { KeyPair, NodeFiles } from './node-files.ts';
 
 export interface Founded {
   files: NodeFiles;
-  /** The root's key, which only the recovery key opens: PEM. */
+  /** The root CA's private key as PEM, encrypted with the recovery key. */
   sealedRoot: string;
-  /** For a safe place off the hosts. */
+  /** Must be stored safely, outside the cluster's hosts. */
   recoveryKey: string;
 }
 
 const dayMs = 86_400_000;
-/** As long as a node's last by default; it renews them itself. */
+/** Default lifetime of node certificates. Nodes renew them automatically. */
 const nodeLifeMs = 30 * dayMs;
-/** root's own file on the host, which nothing renews, days. */
+/** Lifetime of root's operator certificate, which is not renewed automatically. */
 const operatorDays = 3_650;
 
 export interface FoundWishes {
-  /** Of the node's certificates. Default: 30 days. */
+  /** Lifetime of the node's certificates. Default: 30 days. */
   lifeMs?: number | undefined;
-  /** The CA of nodes and people, where the certificates that they have are to stay good. Default: a new one. */
+  /** An existing CA for nodes and users, whose certificates must stay valid. Default: a new CA. */
   known?: Ca;
 }
 
-/** CAs of a cluster, and what is to be kept off its hosts. */
+/** The CAs of a cluster, and the secrets to store outside its hosts. */
 export interface Authorities extends Pick<Founded, 'sealedRoot' | 'recoveryKey'> {
   trust: Trust;
   cas: Record<Issuer, Ca>;
 }
 
-/** A root, and below it a CA for each use. Writes nothing. @param known as in `foundCluster` */
+/** Creates a root CA and an issuing CA for each purpose. Writes nothing. @param known as in `foundCluster` */
 export async function createAuthorities(clusterId: string, known?: Ca): Promise<Authorities> {
   const root = await createCa(clusterId);
   const made = await Promise.all(
@@ -62,14 +64,14 @@ export async function createAuthorities(clusterId: string, known?: Ca): Promise<
   return { trust, cas, sealedRoot: String(sealedRoot), recoveryKey };
 }
 
-/** What voters hold: it certifies everybody. */
+/** Returns the keys with which voters issue certificates. */
 export const issuingKeysOf = ({ cas }: Authorities): IssuingKeys => ({
   nodes: cas.nodes.keyPem,
   etcd: cas.etcd.keyPem,
   peers: cas.peers.keyPem,
 });
 
-/** Makes everything, and writes nothing. */
+/** Creates all keys and certificates in memory. Writes nothing. */
 export async function foundCluster(
   clusterId: string,
   addresses: NodeAddresses,
@@ -102,7 +104,7 @@ export async function foundCluster(
   return { files, sealedRoot, recoveryKey };
 }
 
-/** 160 bits in groups that a person can read aloud: neither 0 and O nor 1 and I. */
+/** Returns 160 random bits in groups that are easy to read aloud, without 0, O, 1 and I. */
 function newRecoveryKey(): string {
   const letters = 'ABCDEFGHJKLMNPQRSTUVWXYZ23456789';
   const group = (): string => Array.from({ length: 4 }, () => letters[randomInt(letters.length)]).join('');

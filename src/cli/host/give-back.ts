@@ -1,4 +1,4 @@
-/** A host that leaves gives its node's name, and its vote, back to the others. */
+/** `claudecluster leave`: asks the other voters to remove this host's node, which frees its name and its vote. */
 import { rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { parse, stringify } from 'yaml';
@@ -12,21 +12,21 @@ import type { HostPlaces } from '../../host/managers/systemd/places.ts';
 import { leaveAnswerSchema } from '../../members/leave-documents.ts';
 import { askAsNode } from './ask-as-node.ts';
 
-/** Of the configuration of a client. */
+/** The fields of a client configuration that say which nodes to contact. */
 interface Asked {
   addresses: string[];
   nodes?: string[];
   tls?: NodeConfig['tls'];
 }
 
-/** How the cluster is; null: it has taken this node out, and what this host has is good for nothing. Throws ClusterError. */
+/** Returns the cluster's status, or null if the cluster has already removed this node. Throws ClusterError. */
 export async function statusHere(ctx: Context, places: HostPlaces, config: NodeConfig): Promise<ClusterStatus | null> {
   const own = await ctx.connect(places.operatorConfig);
   try {
     return await own.control.status();
   } catch (thrown) {
     if (asClusterError(thrown).code !== 'denied') throw thrown;
-    // It may be root's file alone that was taken back: the others say whether the node is one of them.
+    // Perhaps only root's certificate was revoked. Ask the other nodes whether they still accept this node.
     if (!(await isTakenOut(ctx, places, config))) throw thrown;
     return null;
   } finally {
@@ -47,7 +47,10 @@ async function isTakenOut(ctx: Context, places: HostPlaces, { advertise, tls }: 
   }
 }
 
-/** False: the others have taken it out, as one that did not catch up, and only this host did not know. Throws ClusterError. */
+/**
+ * Returns false if the cluster had already removed the node, such as a learner that did not catch up. Throws
+ * ClusterError.
+ */
 export async function giveBack(
   ctx: Context,
   places: HostPlaces,
@@ -57,10 +60,14 @@ export async function giveBack(
   const { nodeId } = config;
   const voters = nodes.filter((one) => one.nodeId !== nodeId && one.role === 'voter' && one.status === 'active');
   if (voters.length === 0) {
-    throw new ClusterError('refused', `${nodeId} is the last voter: nobody would be left to know that it has left`, {
-      nodeId,
-      next: 'to end the cluster with it: apt purge claudecluster',
-    });
+    throw new ClusterError(
+      'refused',
+      `${nodeId} is the last voter and cannot leave: no other active voter can record its removal`,
+      {
+        nodeId,
+        next: 'to delete the cluster: apt purge claudecluster',
+      },
+    );
   }
   const whom = { addresses: voters.map(({ address }) => address), nodes: voters.map((one) => one.nodeId) };
   try {
@@ -76,7 +83,10 @@ export async function giveBack(
   }
 }
 
-/** A worker's root may only look. False: no voter knows the question, so they are of a build that made him an operator. */
+/**
+ * Root on a worker has read-only access, so the node makes the request. Returns false if no voter answers it: older
+ * builds do not know the request, but they gave root the operator role.
+ */
 async function leaveAsNode(config: NodeConfig, whom: { addresses: string[]; nodes: string[] }): Promise<boolean> {
   const read = (answer: unknown): boolean => leaveAnswerSchema.parse(answer).left;
   const said = await askAsNode(config, {
@@ -88,7 +98,7 @@ async function leaveAsNode(config: NodeConfig, whom: { addresses: string[]; node
   return 'answer' in said;
 }
 
-/** Has them answer, and not the node that leaves. */
+/** Opens a session with the given nodes instead of the node that leaves. */
 async function asking<T>(
   ctx: Context,
   { operatorConfig }: HostPlaces,

@@ -35,26 +35,26 @@ async function undo(places: HostPlaces, unit: string, status: () => Promise<stri
 }
 const silent = () => Promise.reject(new ClusterError('unavailable', 'no answer'));
 
-describe('a founding that was killed in the middle', () => {
-  it('is undone when nobody has joined it', async () => {
+describe('an interrupted init', () => {
+  it('is undone if no other node has joined', async () => {
     expect(await undo(halfFounded().places, 'disabled', silent)).toEqual({ refused: null, isUndone: true });
     expect(await undo(halfFounded().places, 'enabled', async () => ['n1'])).toEqual({ refused: null, isUndone: true });
   });
 
-  it('is a cluster like any other once somebody has', async () => {
+  it('is kept as a normal cluster once another node has joined', async () => {
     const { places, mark } = halfFounded();
     expect(await undo(places, 'enabled', async () => ['n1', 'n2'])).toEqual({ refused: null, isUndone: false });
     expect(existsSync(mark)).toBe(false);
   });
 
-  it('stays when nobody can say who has joined', async () => {
+  it('is kept if it is unknown whether other nodes have joined', async () => {
     const { places, mark } = halfFounded();
     expect(await undo(places, 'enabled', silent)).toEqual({ refused: 'operator-needed', isUndone: false });
     expect(existsSync(mark)).toBe(true);
   });
 });
 
-it('a founding that runs is left alone, and one that has ended leaves nothing to undo', async () => {
+it('a running init is left alone, and a finished init leaves nothing to undo', async () => {
   const { places, mark } = halfFounded();
   const ended = markFounding(places);
   expect(() => markFounding(places)).toThrow('another');

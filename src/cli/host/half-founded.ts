@@ -1,6 +1,6 @@
 /**
- * A founding leaves a mark from its first file to its end. Where one ended in between, for good (SIGKILL, a power cut), nobody has
- * seen its keys, and the next `init` or `join` removes what it made.
+ * Cleans up after an interrupted `init`. A marker file exists while `init` runs. If it was killed (SIGKILL, power
+ * loss), the operator never saw its keys, so the next `init` or `join` removes what it created.
  */
 import { existsSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -11,12 +11,15 @@ import { daemonUnit, type HostPlaces } from '../../host/managers/systemd/places.
 import { type Systemctl, showUnit } from '../../host/managers/systemd/systemctl.ts';
 import type { Clock } from '../../ports/clock.ts';
 
-/** For the first start of that node, ms: it may have been killed before it. */
+/** Allows time for the node's first start, because `init` may have been killed before it. */
 const answerMs = 60_000;
 
 const markOf = ({ operatorConfig }: HostPlaces): string => join(dirname(operatorConfig), 'founding');
 
-/** Returns what takes the mark away. Throws ClusterError 'refused' while another one founds, and errno errors. */
+/**
+ * Returns a function that removes the marker. Throws ClusterError 'refused' while another `init` runs, and errno
+ * errors.
+ */
 export function markFounding(places: HostPlaces): () => void {
   const lock = tryLock(markOf(places), 'init');
   if (lock.held) return () => void lock.release();
@@ -24,7 +27,9 @@ export function markFounding(places: HostPlaces): () => void {
 }
 
 const foundsNow = (): ClusterError =>
-  new ClusterError('refused', 'another `claudecluster init` runs on this host', { next: 'wait for its end' });
+  new ClusterError('refused', 'another `claudecluster init` is running on this host', {
+    next: 'wait for it to finish',
+  });
 
 export interface HalfFoundedDeps {
   places: HostPlaces;
@@ -33,20 +38,20 @@ export interface HalfFoundedDeps {
 }
 
 /**
- * Does nothing on any other host, nor where others have joined since: that is a cluster which somebody uses.
- * Throws ClusterError 'refused' while the founding still runs, and 'operator-needed' when nobody can say who has joined.
+ * Undoes an interrupted `init`, unless other nodes have joined since: that cluster is in use. Throws ClusterError
+ * 'refused' while `init` still runs, and 'operator-needed' if it is unknown whether other nodes have joined.
  */
 export async function undoHalfFounded(ctx: Context, { places, systemctl, unmake }: HalfFoundedDeps): Promise<void> {
   const mark = markOf(places);
   if (!existsSync(mark)) return;
   if (lockHolder(mark) !== null) throw foundsNow();
   const { UnitFileState: state } = await showUnit(systemctl, daemonUnit, ['UnitFileState']);
-  // Before it is enabled it has never run, and nobody can have joined.
+  // A unit that is not enabled has never run, so no node can have joined.
   if (state === 'enabled') {
     await systemctl(['start', '--no-block', daemonUnit]);
     if ((await nodesOf(ctx, places)) > 1) return rmSync(mark, { force: true });
   }
-  await ctx.stderr.write('an earlier founding ended in the middle, and nobody has its keys: removing what it made\n');
+  await ctx.stderr.write('an earlier init was interrupted before it printed its keys; removing its files\n');
   await unmake(places, ctx.clock);
 }
 
@@ -66,10 +71,10 @@ async function nodesOf(ctx: Context, { operatorConfig }: HostPlaces): Promise<nu
 const saysNothing = (thrown: unknown): ClusterError =>
   new ClusterError(
     'operator-needed',
-    'an earlier founding ended in the middle, and its node does not say whether others have joined it',
+    'an earlier init was interrupted, and its node is not responding: cannot check whether other nodes have joined',
     {
       seen: asClusterError(thrown).message,
-      next: 'see journalctl -u claudecluster, and try again; if nobody has: apt purge claudecluster, and install it again',
+      next: 'check journalctl -u claudecluster and try again; if no other node has joined, run apt purge claudecluster and reinstall',
     },
     thrown,
   );

@@ -5,7 +5,7 @@ import { tempDir } from '../../../test/support/temp.ts';
 import { hostPlaces } from '../../host/managers/systemd/places.ts';
 import { addressesOf, checkEtcd, checkHost, joinAddress, nodeIdOf } from './host-check.ts';
 
-it('hosts whose names begin alike are two nodes', () => {
+it('hostnames with the same first label give different node names', () => {
   expect(['db.east', 'db.west', 'Web1'].map(nodeIdOf)).toEqual(['db-east', 'db-west', 'web1']);
 });
 
@@ -19,12 +19,12 @@ describe('the addresses of a node', () => {
     expect(addressesOf({ advertise, node: 'n1' })).toMatchObject({ nodeId: 'n1', node, etcdPeer });
   });
 
-  it.each(['10.0.0.1; rm', 'a b', ''])('%j is none', (advertise) => {
-    expect(() => addressesOf({ advertise, node: 'n1' })).toThrow('neither an address nor a name');
+  it.each(['10.0.0.1; rm', 'a b', ''])('%j is not a valid address', (advertise) => {
+    expect(() => addressesOf({ advertise, node: 'n1' })).toThrow('is not a valid IP address or hostname');
   });
 
-  it('a name that no node can have is refused', () => {
-    expect(() => addressesOf({ advertise: 'a', node: 'N 1' })).toThrow('cannot be the name of a node');
+  it('an invalid node name is refused', () => {
+    expect(() => addressesOf({ advertise: 'a', node: 'N 1' })).toThrow('is not a valid node name');
   });
 
   it.each([
@@ -33,12 +33,12 @@ describe('the addresses of a node', () => {
     ['fd00::1', '[fd00::1]:7421'],
     ['[fd00::1]:99', '[fd00::1]:99'],
     ['n1', 'n1:7421'],
-  ])('joining %s is asked for at %s', (given, at) => {
+  ])('joining %s connects to %s', (given, at) => {
     expect(joinAddress(given)).toBe(at);
   });
 });
 
-it('a host without the package is told how to get it', async () => {
+it('the host check reports a missing package', async () => {
   if (process.getuid?.() !== 0) return;
   const checked = checkHost(hostPlaces('/nowhere'), async () => 'ActiveState=inactive\n');
   await expect(checked).rejects.toMatchObject({ code: 'operator-needed', message: expect.stringContaining('package') });
@@ -56,7 +56,7 @@ describe('the etcd of a new voter', () => {
     expect(await checkEtcd(path)).toMatchObject({ version: '3.5.16' });
   });
 
-  it('has to be there', async () => {
+  it('must be installed', async () => {
     await expect(checkEtcd(join(path, 'nothing'))).rejects.toMatchObject({ code: 'operator-needed' });
   });
 });

@@ -1,4 +1,4 @@
-/** May this host become a node? Said before anything is made. */
+/** Checks that this host can become a node, before anything is created. */
 import { existsSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { hostname } from 'node:os';
@@ -8,7 +8,7 @@ import { ClusterError } from '../../errors.ts';
 import type { HostPlaces } from '../../host/managers/systemd/places.ts';
 import { type Systemctl, showUnit } from '../../host/managers/systemd/systemctl.ts';
 
-/** Ports of an installed node: gRPC, joining, and those that etcd has everywhere. */
+/** Ports of an installed node: gRPC, admission, and etcd's standard ports. */
 const ports = { node: 7420, join: 7421, etcdClient: 2379, etcdPeer: 2380 };
 
 export interface HostWishes {
@@ -30,9 +30,9 @@ export interface NodeAddresses {
 export function addressesOf({ advertise, node }: HostWishes): NodeAddresses {
   const nodeId = node ?? nodeIdOf(hostname());
   if (!/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(nodeId)) {
-    throw new ClusterError('usage', `${JSON.stringify(nodeId)} cannot be the name of a node`, {
+    throw new ClusterError('usage', `${JSON.stringify(nodeId)} is not a valid node name`, {
       wanted: 'lower-case letters, digits and dashes',
-      next: 'give one: --node NAME',
+      next: 'choose a name with --node NAME',
     });
   }
   const host = hostOf(advertise);
@@ -41,22 +41,22 @@ export function addressesOf({ advertise, node }: HostWishes): NodeAddresses {
   return { nodeId, node: at(own), join: at(join), etcdClient: at(etcdClient), etcdPeer: at(etcdPeer) };
 }
 
-/** Of the whole name: `db.east` and `db.west` are two hosts, and one that took the other's name would take its place. */
+/** Uses the full hostname: if `db.east` and `db.west` had the same node name, one would replace the other. */
 export const nodeIdOf = (host: string): string => host.toLowerCase().replace(/[^a-z0-9-]/g, '-');
 
-/** An address or a name as it stands before a port. Throws ClusterError 'usage' for what is neither. */
+/** Formats an IP address or hostname for use before a port. Throws ClusterError 'usage' if it is neither. */
 export function hostOf(given: string): string {
   const bare = given.replace(/^\[|\]$/g, '');
   if (isIP(bare) === 6) return `[${bare}]`;
-  // What looks like an address and is none would be taken for a name that nobody knows.
+  // A malformed IP address must not pass as a hostname.
   const isName = /^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?$/.test(bare) && !/^[0-9.]+$/.test(bare);
   if (isIP(bare) === 4 || isName) return bare;
-  throw new ClusterError('usage', `${given} is neither an address nor a name`, {
+  throw new ClusterError('usage', `${given} is not a valid IP address or hostname`, {
     wanted: '10.0.0.1, fd00::1 or host1.example',
   });
 }
 
-/** Where joining is asked for at a host that somebody named: `HOST` or `HOST:PORT`. */
+/** Returns the admission address for `HOST` or `HOST:PORT`. */
 export function joinAddress(given: string): string {
   if (/:\d{1,5}$/.test(given) && (given.startsWith('[') || given.split(':').length === 2)) return given;
   return `${hostOf(given)}:${ports.join}`;
@@ -65,13 +65,15 @@ export function joinAddress(given: string): string {
 /** Throws ClusterError 'operator-needed'. */
 export function needRoot(): void {
   if (process.getuid?.() !== 0) {
-    throw new ClusterError('operator-needed', 'this makes the host a node, which only root may', { next: 'sudo …' });
+    throw new ClusterError('operator-needed', 'only root can set up this host as a node', {
+      next: 'run the command with sudo',
+    });
   }
 }
 
 /**
- * Throws ClusterError 'operator-needed' or 'refused': what is in the way, and what to do.
- * @param again it is a node, and may become one once more
+ * Throws ClusterError 'operator-needed' or 'refused' if the host cannot become a node.
+ * @param again the host is already a node, and may rejoin
  */
 export async function checkHost(places: HostPlaces, run: Systemctl, again = false): Promise<void> {
   needRoot();
@@ -80,27 +82,27 @@ export async function checkHost(places: HostPlaces, run: Systemctl, again = fals
     throw new ClusterError('operator-needed', 'the package is not installed on this host', { next });
   }
   if (!again && existsSync(places.nodeConfig)) {
-    throw new ClusterError('refused', 'this host is a node already', {
+    throw new ClusterError('refused', 'this host is already a node', {
       seen: places.nodeConfig,
-      next: '`claudecluster status`; to make a new node of it: claudecluster leave',
+      next: 'see `claudecluster status`; to set it up as a new node, first run: claudecluster leave',
     });
   }
   const { ActiveState: state } = await showUnit(run, 'etcd.service', ['ActiveState']);
   if (state === 'active' || state === 'activating') {
-    throw new ClusterError('refused', "Debian's own etcd runs on this host, and a node runs one of its own", {
+    throw new ClusterError('refused', "Debian's own etcd is running on this host and conflicts with the node's etcd", {
       seen: `etcd.service is ${state}`,
-      next: 'if nothing of yours needs it: systemctl mask --now etcd',
+      next: 'if you do not need it: systemctl mask --now etcd',
     });
   }
 }
 
 /** The etcd that a voter on this host would run. */
 export interface HostEtcd {
-  /** null: it does not say. */
+  /** null if etcd does not report its version. */
   version: string | null;
 }
 
-/** Throws ClusterError 'operator-needed': there is none that a new voter may use, and what to install. */
+/** Throws ClusterError 'operator-needed' if no etcd that a new voter may use is installed. */
 export async function checkEtcd(path = process.env.PATH): Promise<HostEtcd> {
   const found = await findProgram({ name: 'etcd' }, { path, cwd: '/' });
   if (found instanceof ClusterError) throw found;

@@ -12,13 +12,16 @@ import type { HostPlaces } from '../../host/managers/systemd/places.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { trustAt } from './ask-to-join.ts';
 
-/** What it is called and reached by; null: this host is no such worker. Throws ClusterError as `trustAt`. */
+/**
+ * Detects a worker that was offline while its certificate expired or the CAs were rotated. Returns its name and
+ * address, or null for any other host. Throws ClusterError as `trustAt` does.
+ */
 export async function endedWorker(
   places: HostPlaces,
   clock: Pick<Clock, 'wallIso'>,
   asked: { at: string; token: string },
 ): Promise<{ node: string; advertise: string } | null> {
-  // Only root can read it all, and nobody else may go on.
+  // Only root can read these files, and only root may join.
   if (process.getuid?.() !== 0 || !existsSync(places.nodeConfig)) return null;
   const { role, nodeId, advertise, tls, own } = loadNodeConfig(places.nodeConfig);
   if (role !== 'worker') return null;
@@ -27,7 +30,7 @@ export async function endedWorker(
   return { node: nodeId, advertise: hostAndPort(advertise).host };
 }
 
-/** Is it the same cluster, by another root? */
+/** Checks whether the token belongs to the same cluster but to a different root CA. */
 async function hasOtherCas(data: string, { at, token }: { at: string; token: string }): Promise<boolean> {
   const [own, now] = [readTrust(data), await trustAt(at, token)];
   return own.clusterId === now.clusterId && own.root !== now.root;

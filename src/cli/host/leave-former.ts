@@ -18,13 +18,16 @@ import { trustAt } from './ask-to-join.ts';
 import { needRoot } from './host-check.ts';
 import { putAside, stampOf } from './put-aside.ts';
 
-/** Where it is to be let in, and by what. */
+/** The admission address and the join token. */
 export interface Way {
   at: string;
   token: string;
 }
 
-/** What it was called and reached by. Throws ClusterError 'refused', 'trial-busy', or as `trustAt`; then nothing was changed. */
+/**
+ * Leaves the cluster as it was before a recovery, and returns the node's name and address. Throws ClusterError
+ * 'refused', 'trial-busy', or as `trustAt` does; in that case nothing was changed.
+ */
 export async function leaveFormer(
   ctx: Context,
   places: HostPlaces,
@@ -35,15 +38,15 @@ export async function leaveFormer(
   const known = asOwner(ownerNamed(daemonUser), () => readTrust(nodePaths(own).data));
   const there = await trustAt(at, token);
   if (known.clusterId !== there.clusterId || fingerprint(known.root) === fingerprint(there.root)) {
-    throw new ClusterError('refused', `${nodeId} does not belong to a former founding of that cluster`, {
+    throw new ClusterError('refused', `${nodeId} cannot rejoin: the token is not from a recovery of its cluster`, {
       nodeId,
-      seen: known.clusterId === there.clusterId ? 'it has the same root' : `${nodeId} is of ${known.clusterId}`,
-      wanted: `${there.clusterId}, founded anew by claudecluster recover`,
-      next: 'take this host out of its cluster first: claudecluster leave',
+      seen: known.clusterId === there.clusterId ? 'it has the same root CA' : `${nodeId} belongs to ${known.clusterId}`,
+      wanted: `a node that belonged to ${there.clusterId} before claudecluster recover`,
+      next: 'remove this host from its cluster first: claudecluster leave',
     });
   }
   if (existsSync(nodePaths(base).trial)) {
-    const next = 'wait for its end, or: claudecluster node rollback';
+    const next = 'wait for the trial to end, or run: claudecluster node rollback';
     throw new ClusterError('trial-busy', `${nodeId} is on trial`, { nodeId, next });
   }
   const operator = dirname(places.operatorConfig);
@@ -51,6 +54,6 @@ export async function leaveFormer(
   copyFileSync(places.nodeConfig, `${operator}/node-config.yaml`);
   const aside = await putAside(places, ctx.clock, 'former');
   renameSync(operator, kept);
-  await ctx.stderr.write(`what ${nodeId} had of the former cluster is in ${aside}, root's part in ${kept}\n`);
+  await ctx.stderr.write(`moved the previous data of ${nodeId} to ${aside}, and root's files to ${kept}\n`);
   return { nodeId, advertise: hostAndPort(advertise).host };
 }

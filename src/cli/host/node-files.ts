@@ -1,4 +1,7 @@
-/** The files that make a host a node: its configuration, which is root's, and keys and certificates, which are the daemon's. */
+/**
+ * Writes the files that make a host a node: the configuration (owned by root), and keys and certificates (owned by the
+ * daemon).
+ */
 import { chmodSync, existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { dirname, join } from 'node:path';
@@ -32,17 +35,17 @@ export interface NodeFiles {
   operator: KeyPair;
   /** gRPC addresses of voters. */
   voters: string[];
-  /** Who they are; undefined: the voter that let this host in did not say. */
+  /** The voters' nodeIds. Undefined if the admitting voter did not send them. */
   voterIds: string[] | undefined;
-  /** Where the cluster takes signed releases only. */
+  /** Set if the cluster accepts only signed releases. */
   trustedKeys?: Signed;
-  /** A voter's. */
+  /** Set only for a voter. */
   voter?: { etcd: KeyPair; peer: KeyPair; others: string[]; bootstrap: Bootstrap; issuing: IssuingKeys };
 }
 
 /**
- * Writes all of them; the node's configuration last, for it is what makes the host a node.
- * @param again it is one, and its configuration stays
+ * Writes all files. The node's configuration comes last, because it marks the host as a node.
+ * @param again the host is already a node, and keeps its configuration
  */
 export function writeNodeFiles(places: HostPlaces, owner: Owner, files: NodeFiles, again = false): void {
   const { data } = nodePaths(places.own);
@@ -53,7 +56,7 @@ export function writeNodeFiles(places: HostPlaces, owner: Owner, files: NodeFile
     if (voter !== undefined) writeVoterFiles(data, trust, voter);
   });
   const operator = dirname(places.operatorConfig);
-  // The daemon reads its configuration there, whatever umask root has.
+  // The daemon must be able to read its configuration, regardless of root's umask.
   mkdirSync(dirname(places.nodeConfig), { recursive: true });
   chmodSync(dirname(places.nodeConfig), 0o755);
   writePair(operator, trust.authorities.nodes, 'operator', files.operator);
@@ -62,7 +65,7 @@ export function writeNodeFiles(places: HostPlaces, owner: Owner, files: NodeFile
   const clientConfig = { addresses, nodes, tls: { ca: 'ca.pem', cert: 'operator.pem', key: 'operator.key' } };
   writeFileSync(places.operatorConfig, stringify(clientConfig), { mode: 0o600 });
   if (again) return;
-  // Keys that somebody brought by hand are at least as new.
+  // Keys that an operator installed manually are at least as new.
   if (files.trustedKeys !== undefined && trustedKeys(places.base) === null) {
     keepTrustedKeys(places.base, files.trustedKeys);
   }
@@ -70,7 +73,7 @@ export function writeNodeFiles(places: HostPlaces, owner: Owner, files: NodeFile
   chmodSync(places.nodeConfig, 0o644);
 }
 
-/** With the rights of the daemon. @param data its directory, or one from where they are moved there */
+/** Call this as the daemon's user. @param data the daemon's data directory, or a staging directory for it */
 export function writeVoterFiles(data: string, trust: Trust, voter: NonNullable<NodeFiles['voter']>): void {
   writePair(join(data, 'tls', 'etcd'), trust.authorities.etcd, 'etcd', voter.etcd);
   writePair(join(data, 'tls', 'peer'), trust.authorities.peers, 'peer', voter.peer);
@@ -85,19 +88,19 @@ function writePair(dir: string, ca: string, name: string, { certPem, keyPem }: K
   writeFileSync(join(dir, `${name}.key`), keyPem, { mode: 0o600 });
 }
 
-/** A name is listened for on all addresses, of both kinds where the host has both: which of them it means may change. */
+/** For a hostname, listens on all addresses (IPv4 and IPv6 where available), because its address may change. */
 export function listenAt(address: string): string {
   const { host, port } = hostAndPort(address);
   if (isIP(host) !== 0) return address;
   return existsSync('/proc/net/if_inet6') ? `[::]:${port}` : `0.0.0.0:${port}`;
 }
 
-/** Settings for every node of this host; what is wrong with them the daemon says, as of any configuration. */
+/** Reads the host's default node settings. The daemon validates them with the rest of its configuration. */
 function defaultsOf({ defaults }: HostPlaces): object {
   return parseSettings(readWrittenOrNull(defaults) ?? '{}', defaults);
 }
 
-/** What the operator has set for the certificates of nodes, ms; undefined: nothing. */
+/** Returns the configured lifetime of node certificates in ms, or undefined. */
 export function certificateLifeSet(places: HostPlaces): number | undefined {
   const { certificates } = defaultsOf(places) as { certificates?: { lifeMs?: unknown } | null };
   return typeof certificates?.lifeMs === 'number' ? certificates.lifeMs : undefined;

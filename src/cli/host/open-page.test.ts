@@ -40,7 +40,7 @@ async function listen(serve: RequestListener): Promise<string> {
   return `http://127.0.0.1:${await listenAt(server, '127.0.0.1:0', '')}`;
 }
 
-/** The page as the node of that certificate serves it. */
+/** Serves the page with the given certificate. */
 const pageOf = (tls: Tls): Promise<string> => {
   const asks = { ...fakeSession(), close: () => undefined };
   const page = createVoterPage({
@@ -50,7 +50,7 @@ const pageOf = (tls: Tls): Promise<string> => {
   return listen((asked, response) => void page.answer(asked, response));
 };
 
-/** @returns what was posted on the way there, too */
+/** @returns the proxy's address, and the paths that were posted to it */
 async function proxyTo(page: string): Promise<{ at: string; posted: string[] }> {
   const posted: string[] = [];
   const at = await listen((asked, response) => {
@@ -73,7 +73,7 @@ const logIn = async (at: string): Promise<string> => {
   return openPage(fakeWorld(fakeSession({ openSession })).ctx, config, at);
 };
 
-it('logs in to a voter, also through a proxy', async () => {
+it('ui --at logs in to a voter, directly or through a proxy', async () => {
   const page = await pageOf(await certify(ca, 'node', 'n2'));
   expect(await logIn(page)).toMatch(/\/login#[0-9a-f]{40}$/);
   const { at, posted } = await proxyTo(page);
@@ -81,7 +81,7 @@ it('logs in to a voter, also through a proxy', async () => {
   expect(posted).toEqual(['/session']);
 });
 
-it('sends no key to what does not prove that it is a voter', async () => {
+it('ui --at sends no key to a server that does not prove that it is a voter', async () => {
   const n1 = await certify(ca, 'node', 'n1');
   const strangers = {
     'no voter': await certify(ca, 'node', 'w1'),
@@ -96,7 +96,7 @@ it('sends no key to what does not prove that it is a voter', async () => {
   }
 });
 
-it('nor to a page that answers with the proof of another moment, or as 0.4.0 does', async () => {
+it('ui --at sends no key to a page that replays an old proof, or answers as 0.4.0 does', async () => {
   const page = await pageOf(await certify(ca, 'node', 'n1'));
   const old = await (await fetch(`${page}/session?challenge=${'0'.repeat(64)}`)).text();
   for (const said of [old, '<html>log in</html>']) {

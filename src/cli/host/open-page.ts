@@ -1,4 +1,6 @@
-/** Logs a person in to the page that a voter serves: with a certificate that lasts for eight hours, and may do no more than the page. */
+/**
+ * Logs a user in to a voter's page. The session certificate lasts eight hours and permits only what the page offers.
+ */
 import { randomBytes } from 'node:crypto';
 import { request } from 'node:http';
 import { request as requestSecurely } from 'node:https';
@@ -18,8 +20,8 @@ const answerMs = 10_000;
 const codeSchema = z.looseObject({ code: z.string().min(1) });
 
 /**
- * Returns the address that opens the page, once and within a minute. No key is made before what answers there has proved that it is the page
- * of a voter. Throws ClusterError 'usage', 'denied', 'unavailable'.
+ * Returns a login URL that is valid once, for one minute. The server must prove that it is a voter before a key is
+ * created. Throws ClusterError 'usage', 'denied' or 'unavailable'.
  */
 export async function openPage(ctx: Context, configFile: string, at: string): Promise<string> {
   const page = pageOf(at);
@@ -43,7 +45,7 @@ export async function openPage(ctx: Context, configFile: string, at: string): Pr
   }
 }
 
-/** Throws ClusterError 'denied' when that is not the page of one of these voters. */
+/** Throws ClusterError 'denied' unless one of these voters serves the page. */
 async function checkPage(page: URL, tls: Tls, voters: readonly string[]): Promise<void> {
   const challenge = randomBytes(32).toString('hex');
   const said = await ask(new URL(`/session?challenge=${challenge}`, page), tls);
@@ -52,11 +54,11 @@ async function checkPage(page: URL, tls: Tls, voters: readonly string[]): Promis
   } catch (cause) {
     throw new ClusterError(
       'denied',
-      `what answers at ${page.origin} did not prove that it is the page of a voter; nothing was sent to it`,
+      `the server at ${page.origin} did not prove that it is a voter; no session key was sent to it`,
       {
         seen: (cause as Error).message,
         wanted: 'the address in `http.listen` of a voter, or a proxy to it',
-        next: 'a voter of 0.4.0 cannot prove it: update it first, or use `claudecluster ui` without --at',
+        next: 'if the voter runs 0.4.0, update it first, or use `claudecluster ui` without --at',
       },
       cause,
     );
@@ -67,13 +69,13 @@ function pageOf(at: string): URL {
   const page = URL.canParse(at) ? new URL(at) : null;
   const isHere = page !== null && isLoopback(page.hostname.replace(/^\[|\]$/g, ''));
   if (page?.protocol === 'https:' || (page?.protocol === 'http:' && isHere)) return page;
-  throw new ClusterError('usage', `--at ${at}`, {
-    wanted: 'http:// and an address of this machine, or https://',
-    next: 'a voter of another host: ssh -L 7425:127.0.0.1:7425 HOST, then --at http://127.0.0.1:7425',
+  throw new ClusterError('usage', `invalid address: --at ${at}`, {
+    wanted: 'an https:// URL, or an http:// URL with a loopback address',
+    next: 'for a voter on another host: ssh -L 7425:127.0.0.1:7425 HOST, then --at http://127.0.0.1:7425',
   });
 }
 
-/** With the operator's own certificate, which a voter asks for that listens beyond its loopback; its own is of the cluster's CA. */
+/** Sends the operator's certificate, which a voter requires on non-loopback addresses. Also trusts the cluster's CA. */
 function ask(url: URL, { ca, cert, key }: Tls, body?: string): Promise<string> {
   const trust = url.protocol === 'https:' ? { ca: [...rootCertificates, ca], cert, key } : {};
   const open = url.protocol === 'https:' ? requestSecurely : request;
@@ -88,7 +90,7 @@ function ask(url: URL, { ca, cert, key }: Tls, body?: string): Promise<string> {
     asked.end(body);
   });
   return answer.catch((cause: unknown) => {
-    const next = 'see `http.listen` of that voter; from elsewhere: ssh -L 7425:127.0.0.1:7425 HOST';
-    throw new ClusterError('unavailable', `nothing answers at ${url.origin}`, { seen: String(cause), next }, cause);
+    const next = 'check `http.listen` on that voter; from another host: ssh -L 7425:127.0.0.1:7425 HOST';
+    throw new ClusterError('unavailable', `no response from ${url.origin}`, { seen: String(cause), next }, cause);
   });
 }

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { checkOwnAddress } from './own-address.ts';
 
-/** The warnings about what would be advertised; no name is looked up outside. */
+/** Returns the warnings for an advertised address. Makes no real DNS lookup. */
 async function checked(advertise: string, ...means: string[]): Promise<string[]> {
   const warnings: string[] = [];
   const meaning = async (): Promise<{ address: string }[]> => {
@@ -12,14 +12,14 @@ async function checked(advertise: string, ...means: string[]): Promise<string[]>
   return warnings;
 }
 
-it('an address of this host may be advertised, and a name that means one', async () => {
+it('a host may advertise its own address, or a name that resolves to it', async () => {
   expect(await checked('127.0.0.1')).toEqual([]);
   expect(await checked('host1.example', '203.0.113.7', '127.0.0.1')).toEqual([]);
 });
 
-// Of the networks that documentation may use, and those that mean all addresses.
+// Documentation networks and wildcard addresses.
 it.each(['203.0.113.7', '2001:db8::1', '[2001:db8::1]', '0.0.0.0', '::'])(
-  '%s is refused at once, with the addresses that this host has',
+  "advertising %s is refused, with a list of the host's addresses",
   async (advertise) => {
     await expect(checked(advertise)).rejects.toMatchObject({
       code: 'usage',
@@ -29,16 +29,16 @@ it.each(['203.0.113.7', '2001:db8::1', '[2001:db8::1]', '0.0.0.0', '::'])(
   },
 );
 
-it('a name that this host does not know is refused at once', async () => {
+it('advertising a name that does not resolve is refused', async () => {
   await expect(checked('host1.example')).rejects.toMatchObject({
     code: 'usage',
-    message: 'this host does not know the name host1.example',
+    message: 'cannot resolve host1.example on this host',
     detail: { seen: 'ENOTFOUND', next: expect.stringContaining('/etc/hosts') },
   });
 });
 
-it('a name that leads elsewhere, as to a NAT, gets a warning only', async () => {
+it('advertising a name that resolves elsewhere, as behind NAT, only causes a warning', async () => {
   expect(await checked('host1.example', '203.0.113.7')).toEqual([
-    expect.stringMatching(/^warning: host1.example means 203.0.113.7, and this host has /),
+    expect.stringMatching(/^warning: host1.example resolves to 203.0.113.7, but this host has /),
   ]);
 });

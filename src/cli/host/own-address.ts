@@ -1,4 +1,4 @@
-/** Which address is this host's: the one on its way to another host, and whether a given one is. */
+/** Detects and validates the address that this host advertises. */
 import { lookup } from 'node:dns/promises';
 import { connect, createServer, isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
@@ -9,14 +9,21 @@ import { hostOf } from './host-check.ts';
 
 const timeoutMs = 5_000;
 
-/** `to`: host:port that accepts connections. Throws ClusterError 'unavailable'. */
+/** Returns the local address of a connection to `to` (host:port). Throws ClusterError 'unavailable'. */
 export function ownAddress(to: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect(hostAndPort(to));
     const fail = (cause: Error): void => {
       socket.destroy();
-      const next = 'see that a token was made there, and that its port is reachable from here';
-      reject(new ClusterError('unavailable', `nobody lets nodes in at ${to}`, { seen: cause.message, next }, cause));
+      const next = 'check that a join token exists, and that the port is reachable from this host';
+      reject(
+        new ClusterError(
+          'unavailable',
+          `no voter accepts join requests at ${to}`,
+          { seen: cause.message, next },
+          cause,
+        ),
+      );
     };
     socket.setTimeout(timeoutMs, () => fail(new Error(`no connection within ${timeoutMs / 1_000} s`)));
     socket.once('error', fail);
@@ -29,8 +36,9 @@ export function ownAddress(to: string): Promise<string> {
 }
 
 /**
- * The daemon and etcd listen on an address that is given, and would fail minutes later. For a name they listen on all of them, so one
- * that leads elsewhere (to a NAT, say) gets a warning only. Throws ClusterError 'usage'.
+ * Refuses an IP address of another host, because the daemon and etcd would fail to bind it minutes later. For a
+ * hostname they listen on all addresses, so a name that resolves elsewhere (as behind NAT) only causes a warning.
+ * Throws ClusterError 'usage'.
  */
 export async function checkOwnAddress(
   advertise: string,
@@ -41,25 +49,25 @@ export async function checkOwnAddress(
   const here = Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
     addresses.flatMap(({ internal, address }) => (internal || /^fe80:/i.test(address) ? [] : [{ name, address }])),
   );
-  const seen = `this host has ${here.map(({ name, address }) => `${address} (${name})`).join(', ') || 'no address but its own loopback'}`;
+  const seen = `this host has ${here.map(({ name, address }) => `${address} (${name})`).join(', ') || 'only a loopback address'}`;
   if (isIP(host) !== 0) {
     if (await isHere(host)) return;
     const next = here.map(({ address }) => `--advertise ${address}`).join(', or ');
     throw new ClusterError('usage', `${host} is not an address of this host`, {
       seen,
-      wanted: 'an address that the other hosts reach this one by',
+      wanted: 'an address at which the other hosts can reach this host',
       ...(next && { next }),
     });
   }
   const found = await meaning(host).catch((cause: unknown) => {
-    const next = 'enter it in DNS or in /etc/hosts, on each host of the cluster; or give an address';
-    throw new ClusterError('usage', `this host does not know the name ${host}`, { seen: errno(cause), next }, cause);
+    const next = 'add the name to DNS or to /etc/hosts on every host of the cluster, or use an IP address';
+    throw new ClusterError('usage', `cannot resolve ${host} on this host`, { seen: errno(cause), next }, cause);
   });
   for (const { address } of found) if (await isHere(address)) return;
-  await warn(`warning: ${host} means ${found.map(({ address }) => address).join(', ')}, and ${seen}`);
+  await warn(`warning: ${host} resolves to ${found.map(({ address }) => address).join(', ')}, but ${seen}`);
 }
 
-/** Asked of the kernel, which knows more than a list of interfaces says. */
+/** Tries to bind the address, because the list of interfaces can be incomplete. */
 function isHere(address: string): Promise<boolean> {
   if (/^[0:.]+$/.test(address)) return Promise.resolve(false);
   return new Promise((resolve) => {

@@ -1,4 +1,4 @@
-/** A host stops being a node: its daemon ends, and what that wrote is kept under another name. */
+/** Decommissions this host's node: stops the daemon and archives its data under another name. */
 import { execFile } from 'node:child_process';
 import { renameSync, rmSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -8,10 +8,10 @@ import { daemonUnit, type HostPlaces } from '../../host/managers/systemd/places.
 import { showUnit, systemctl } from '../../host/managers/systemd/systemctl.ts';
 import type { Clock } from '../../ports/clock.ts';
 
-/** For a daemon that stops without its quorum, ms. */
+/** Allows time for a daemon that stops without a quorum. */
 const stopMs = 60_000;
 
-/** Its end and its restart are systemd's; without a quorum its farewells take their time. */
+/** Stops the daemon through systemd and waits for it. Without a quorum, its shutdown is slow. */
 export async function stopDaemon(clock: Pick<Clock, 'nowMs' | 'sleep'>): Promise<void> {
   const until = clock.nowMs() + stopMs;
   await systemctl(['stop', '--no-block', daemonUnit]);
@@ -19,31 +19,34 @@ export async function stopDaemon(clock: Pick<Clock, 'nowMs' | 'sleep'>): Promise
     const { ActiveState: state } = await showUnit(systemctl, daemonUnit, ['ActiveState']);
     if (state === 'inactive' || state === 'failed') return;
     if (clock.nowMs() >= until) {
-      throw new ClusterError('service-manager', `${daemonUnit} does not stop`, { seen: state, next: 'the same again' });
+      throw new ClusterError('service-manager', `${daemonUnit} did not stop in time`, {
+        seen: state,
+        next: 'run the command again',
+      });
     }
     await clock.sleep(200);
   }
 }
 
-/** Once more, after all. */
+/** Starts the daemon without waiting for it. */
 export async function startDaemon(): Promise<void> {
   await systemctl(['start', '--no-block', daemonUnit]);
 }
 
-/** This host was about to found a cluster, and is no node again. */
+/** Removes the files of an unfinished `init`, so that the host is no longer a node. */
 export async function unmake(places: HostPlaces, clock: Clock): Promise<void> {
   rmSync(await putAside(places, clock, 'unmade'), { recursive: true, force: true });
   rmSync(dirname(places.operatorConfig), { recursive: true, force: true });
 }
 
-/** Digits of the time: they only name things. */
+/** Returns a timestamp for use in file names. */
 export const stampOf = (clock: Pick<Clock, 'wallIso'>): string =>
   clock
     .wallIso()
     .replace(/[^0-9]/g, '')
     .slice(0, 14);
 
-/** @param why in the name. Returns where it is. */
+/** Stops the daemon, archives its data, and returns the archive's path. @param why becomes part of that path */
 export async function putAside(places: HostPlaces, clock: Clock, why: string): Promise<string> {
   await stopDaemon(clock);
   await systemctl(['disable', '--quiet', daemonUnit]);

@@ -1,6 +1,6 @@
 /**
- * This host is reached at another address: its node gets certificates for it from a voter, then the new configuration, and starts
- * anew. Each file is replaced whole and the keys stay, so whatever dies in between, the same command again ends it.
+ * Changes this node's address: gets certificates for it from a voter, writes the configuration, and restarts the
+ * daemon. Each file is replaced atomically and the keys do not change, so the command can be repeated after a crash.
  */
 import { existsSync } from 'node:fs';
 import { parse, parseDocument, stringify } from 'yaml';
@@ -29,7 +29,7 @@ import { listenAt } from './node-files.ts';
 import { checkOwnAddress } from './own-address.ts';
 import { untilPart } from './until-part.ts';
 
-/** For the node to stop, to start and to catch up, ms. */
+/** Allows time for the node to stop, start and catch up. */
 const startMs = 120_000;
 
 export interface ReadvertiseWishes {
@@ -40,36 +40,41 @@ export interface ReadvertiseWishes {
   via?: string | undefined;
 }
 
-/** As root. Throws ClusterError: what is in the way, and what to do. */
+/** Requires root. Throws ClusterError. */
 export async function readvertise(ctx: Context, { places, advertise, via }: ReadvertiseWishes): Promise<object> {
   const host = hostOf(advertise);
   await checkOwnAddress(advertise, (text) => ctx.stderr.write(`${text}\n`));
   if (process.getuid?.() !== 0) {
     const next = 'sudo claudecluster node readvertise ADDRESS';
-    throw new ClusterError('operator-needed', "this changes the node's configuration, which only root may", { next });
+    throw new ClusterError('operator-needed', "only root can change the node's configuration", { next });
   }
-  // The daemon reads its configuration, whatever umask root has.
+  // The daemon must be able to read its configuration, regardless of root's umask.
   process.umask(0o022);
   const config = loadNodeConfig(places.nodeConfig);
-  if (!isInstalled(config)) throw new ClusterError('refused', `${places.nodeConfig} is of no installed host`);
+  if (!isInstalled(config))
+    throw new ClusterError('refused', `${places.nodeConfig} does not belong to an installed host`);
   const { nodeId, own, base } = config;
   if (existsSync(nodePaths(base).trial)) {
-    const next = 'wait for its end, or: claudecluster node rollback';
+    const next = 'wait for the trial to end, or run: claudecluster node rollback';
     throw new ClusterError('trial-busy', `${nodeId} is on trial`, { nodeId, next });
   }
   const owner = ownerNamed(daemonUser);
-  // As long as it is held the daemon does not give back the place that a voter holds for this node (cluster/own-upkeep.ts).
+  // While this lock is held, the daemon does not release this node's voter hold (cluster/own-upkeep.ts).
   const lock = asOwner(owner, () => tryLock(nodePaths(own).verbLock, 'readvertise'));
   if (!lock.held) {
-    const seen = lock.by === null ? 'its holder cannot be read' : `${lock.by.what} (pid ${lock.by.pid})`;
-    throw new ClusterError('refused', `another command changes ${nodeId}`, { nodeId, seen, next: 'wait for its end' });
+    const seen = lock.by === null ? 'the lock holder is unknown' : `${lock.by.what} (pid ${lock.by.pid})`;
+    throw new ClusterError('refused', `another command is changing ${nodeId}`, {
+      nodeId,
+      seen,
+      next: 'wait for it to finish',
+    });
   }
   try {
     const address = moved(config.advertise, host);
     const answer = await askVoters(config, await requestFor(config, host, owner), votersToAsk(config, places, via));
     asOwner(owner, () => writeCertificates(config, answer.certificates));
     writeConfigurations(places, config, host, answer);
-    await ctx.stderr.write(`${nodeId} is certified for ${address}; starting ${daemonUnit} anew\n`);
+    await ctx.stderr.write(`${nodeId} has certificates for ${address}; restarting ${daemonUnit}\n`);
     await systemctl(['restart', '--no-block', daemonUnit]);
     await untilPart(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs, address });
     return { verb: 'readvertise', nodeId, address };
@@ -91,7 +96,7 @@ async function requestFor(config: NodeConfig, host: string, owner: Owner): Promi
 
 type Asked = Pick<Question<unknown>, 'addresses' | 'nodes'>;
 
-/** Whoever this host has heard of; a node that is no voter says so, and the next one is asked. */
+/** Lists every node that this host knows. A worker refuses the request, and the next node is tried. */
 function votersToAsk(
   { own, advertise, voters = [], voterIds = [] }: NodeConfig,
   places: HostPlaces,
@@ -115,14 +120,14 @@ async function askVoters(config: NodeConfig, ask: ReadvertiseRequest, whom: Aske
     isFinal,
   });
   if ('answer' in said) return said.answer;
-  throw new ClusterError('unavailable', 'no other voter certifies this host for its new address', {
+  throw new ClusterError('unavailable', 'no other voter issued certificates for the new address', {
     nodeId,
     seen: said.silent.join('; ') || 'this host knows no other node',
-    next: 'name one that is reachable from here: --via HOST:7420',
+    next: 'specify a voter that is reachable from this host: --via HOST:7420',
   });
 }
 
-/** The operator's own settings and comments stay; the node's configuration is written last. */
+/** Preserves the operator's settings and comments. The node's configuration is written last. */
 function writeConfigurations(places: HostPlaces, config: NodeConfig, host: string, answer: ReadvertiseAnswer): void {
   const operator = parse(readWritten(places.operatorConfig)) as object;
   const addresses = [...new Set([moved(config.advertise, host), ...answer.voters])];

@@ -52,17 +52,17 @@ export interface MakeDeps {
   etcd: ManagedEtcd;
   places: HostPlaces;
   owner: Owner;
-  /** Names what is put aside. */
+  /** Used in the names of archived directories. */
   id: string;
   /** Random, 8 hex digits. */
   foundingId: string;
-  /** What this host restores with. Throws ClusterError 'operator-needed' where etcd or its tool is missing. */
+  /** Finds the tool that restores snapshots. Throws ClusterError 'operator-needed' if etcd or the tool is missing. */
   tool(): Promise<SnapshotTool>;
-  /** For people. */
+  /** Prints a progress message. */
   say(text: string): Promise<void>;
 }
 
-/** What of data/ is another one afterwards. */
+/** The entries of data/ that a recovery replaces. */
 const changed = [
   'etcd',
   'tls/etcd',
@@ -74,15 +74,18 @@ const changed = [
   'etcd-others.json',
 ];
 const operatorDir = ({ operatorConfig }: HostPlaces): string => dirname(operatorConfig);
-/** Root's own: who reads it and `root.key` makes CAs that new hosts believe. It is there until it was shown. */
+/**
+ * Only root may read it: with `root.key` it can create CAs that new hosts trust. It is deleted once it has been
+ * printed.
+ */
 export const recoveryKeyFile = (places: HostPlaces): string => join(operatorDir(places), 'recovery.key');
 
 const snapshotOf = (data: string): string => join(recoveryDir(data), 'store.db');
 
 /**
- * Is this host none of the cluster's, but one that was made for its data? Then its CA for nodes is a new one, which nobody outside
- * knows. Between `switchOver` and `endRecovery`. Throws errno errors.
- * @param aside where the former data is
+ * Checks whether this host was set up only to restore the data and never belonged to the cluster. Its node CA is then
+ * new, and no other node trusts it. Call between `switchOver` and `endRecovery`. Throws errno errors.
+ * @param aside the directory with the previous data
  */
 export async function isNewHost({ config, owner }: MakeDeps, aside: string): Promise<boolean> {
   const { data } = nodePaths(config.own);
@@ -96,13 +99,16 @@ export async function isNewHost({ config, owner }: MakeDeps, aside: string): Pro
   });
 }
 
-/** What a try before this one left half goes. Throws ClusterError 'verify-failed', 'refused', 'operator-needed', 'disk'. */
+/**
+ * Prepares the new store, CAs and generation beside the current data. Discards the leftovers of an earlier attempt.
+ * Throws ClusterError 'verify-failed', 'refused', 'operator-needed' or 'disk'.
+ */
 export async function makeFresh(deps: MakeDeps, source: Source): Promise<void> {
   const { config, etcd, places, owner, foundingId } = deps;
   const { data } = nodePaths(config.own);
   const [recovery, fresh] = [recoveryDir(data), freshDir(data)];
   const snapshot = snapshotOf(data);
-  // What an operator names only he may be able to read.
+  // Open the file as root, because the daemon's user may not be able to read it.
   const chunks = source.kind === 'survivor' ? null : openSource(source);
   const { sealedRoot, recoveryKey } = await whileOwner(owner, async () => {
     rmSync(recovery, { recursive: true, force: true });
@@ -128,7 +134,7 @@ export async function makeFresh(deps: MakeDeps, source: Source): Promise<void> {
       known: cas.nodes,
       lifeMs: config.certificates.lifeMs,
     });
-    if (files.voter === undefined) throw new ClusterError('internal', 'a cluster was founded without a voter');
+    if (files.voter === undefined) throw new ClusterError('internal', 'the recovered cluster has no voter');
     writeVoterFiles(fresh, files.trust, files.voter);
     writeJsonAtomic(join(fresh, 'trust.json'), files.trust);
     writeJsonAtomic(join(fresh, 'etcd-others.json'), { v: 1, clients: [] });
@@ -141,7 +147,10 @@ export async function makeFresh(deps: MakeDeps, source: Source): Promise<void> {
   writeFileSync(join(rootDir, 'recovery.key'), `${recoveryKey}\n`, { mode: 0o600 });
 }
 
-/** Again after a crash: goes on. Returns where the former data is. Throws errno errors. */
+/**
+ * Switches to the prepared data; safe to repeat after a crash. Returns the path of the previous data. Throws errno
+ * errors.
+ */
 export async function switchOver({ config, places, owner, id }: MakeDeps): Promise<string> {
   const { data } = nodePaths(config.own);
   const aside = asideDir(data, id);
@@ -150,11 +159,12 @@ export async function switchOver({ config, places, owner, id }: MakeDeps): Promi
   const fresh = join(operator, 'fresh');
   swapIn({ place: operator, fresh, aside: join(operator, `before-${id}`) }, ['root.key', 'recovery.key']);
   rmSync(fresh, { recursive: true, force: true });
-  // A former voter could answer for the former cluster: this host's root asks its own node, and follows that to others.
+  // A former voter could answer for the old cluster, so root's client contacts only this node and follows its
+  // redirects.
   const client = parse(readWritten(places.operatorConfig)) as object;
   const own = { addresses: [config.advertise], nodes: [config.nodeId] };
   writeTextAtomic(places.operatorConfig, stringify({ ...client, ...own }), undefined, 0o600);
-  // The former members' stores are none of this cluster's.
+  // The former etcd members do not belong to the recovered cluster.
   const document = parseDocument(readWritten(places.nodeConfig));
   document.setIn(['etcd', 'others'], []);
   writeTextAtomic(places.nodeConfig, document.toString(), undefined, 0o644);
@@ -168,20 +178,23 @@ const databaseFile = 'etcd/member/snap/db';
 function ownDatabase(data: string): string {
   const file = join(data, databaseFile);
   if (existsSync(file)) return file;
-  const next = 'claudecluster recover --from-snapshot FILE; claudecluster backup list has those on this host';
-  throw new ClusterError('refused', 'this host has no store that survived', { seen: `no ${file}`, next });
+  const next = 'claudecluster recover --from-snapshot FILE; claudecluster backup list shows the snapshots on this host';
+  throw new ClusterError('refused', 'this host has no store to recover from', { seen: `${file} does not exist`, next });
 }
 
-/** The last writes before an outage may be in etcd's log alone. A log that cannot be read ends no recovery. */
+/**
+ * The last writes before an outage may exist only in etcd's write-ahead log. An unreadable log does not stop a
+ * recovery.
+ */
 async function onlyInLog({ config, say }: MakeDeps): Promise<LogEntry[]> {
   const { data } = nodePaths(config.own);
   try {
     const later = writesAfter(join(data, 'etcd/member/wal'), appliedIndexOf(ownDatabase(data)));
-    if (later.length > 0) await say(`taking over ${later.length} writes that only the log of etcd has`);
+    if (later.length > 0) await say(`replaying ${later.length} writes from etcd's write-ahead log`);
     return later;
   } catch (thrown) {
     await say(
-      `The log of etcd cannot be read: ${asClusterError(thrown).message}. The last writes before the outage may be lost: compare \`claudecluster status\` with what you know.`,
+      `Cannot read etcd's write-ahead log: ${asClusterError(thrown).message}. The last writes before the outage may be lost. Check that \`claudecluster status\` shows what you expect.`,
     );
     return [];
   }
@@ -206,7 +219,7 @@ async function writeChunks(file: string, chunks: AsyncIterable<Uint8Array>): Pro
     throw new ClusterError(
       'verify-failed',
       'the data cannot be copied',
-      { seen, next: 'see the disk, and the key' },
+      { seen, next: 'check the disk and the decryption key' },
       cause,
     );
   } finally {
@@ -217,14 +230,14 @@ async function writeChunks(file: string, chunks: AsyncIterable<Uint8Array>): Pro
 async function needWhole(snapshot: string, file: string): Promise<void> {
   const { broken } = await readSnapshot(snapshot);
   if (broken === '') return;
-  const next = 'take another one: claudecluster backup list';
-  throw new ClusterError('verify-failed', `${file} is no whole snapshot`, { seen: broken, next });
+  const next = 'choose another snapshot: claudecluster backup list';
+  throw new ClusterError('verify-failed', `${file} is not an intact snapshot`, { seen: broken, next });
 }
 
 function otherCluster(clusterId: string, source: Source): ClusterError {
   const what = source.kind === 'survivor' ? 'the store of this host' : source.file;
-  return new ClusterError('refused', `${what} is not of ${clusterId}`, {
+  return new ClusterError('refused', `${what} does not belong to cluster ${clusterId}`, {
     wanted: `a store of ${clusterId}, which this host belongs to`,
-    next: 'on a new host, first: claudecluster init --advertise ADDRESS --cluster ID, with the ID that the backup is of',
+    next: 'on a new host, first run claudecluster init --advertise ADDRESS --cluster ID, with the cluster ID of the backup',
   });
 }

@@ -12,9 +12,9 @@ import { stopDaemon } from './put-aside.ts';
 import { isNewHost, type MakeDeps, makeFresh, recoveryKeyFile, type Source, switchOver } from './recover-make.ts';
 import { untilPart } from './until-part.ts';
 
-/** For the first start of the new store on a slow host, ms. */
+/** Allows time for the first start of the new store on a slow host. */
 const startMs = 120_000;
-/** Of the token for the others, ms: somebody has to go to each. */
+/** Lifetime of the join token. An operator has to run a command on each other voter. */
 const tokenMs = 4 * 3_600_000;
 
 export interface Recovered {
@@ -22,11 +22,11 @@ export interface Recovered {
   nodeId: string;
   /** host:port. */
   address: string;
-  /** Where the former data is. */
+  /** The directory with the previous data. */
   aside: string;
-  /** The cluster's data came to a host that was none of its own: workers and operators' files do not know its CA. */
+  /** The data was restored on a host outside the cluster, so workers and client configurations do not trust its CA. */
   newHost: boolean;
-  /** Voters that have to join anew. */
+  /** Voters that must rejoin. */
   others: string[];
   token: string;
   recoveryKey: string;
@@ -34,7 +34,7 @@ export interface Recovered {
 
 export type RecoverDeps = Omit<MakeDeps, 'id' | 'foundingId' | 'say'>;
 
-/** @param begun what `recovery.json` says. Throws ClusterError. */
+/** Throws ClusterError. @param begun the contents of `recovery.json` */
 export async function recover(ctx: Context, deps: RecoverDeps, begun: Recovery, source: Source): Promise<Recovered> {
   const { config, owner } = deps;
   const { data, audit: dir, auditLock: lock } = nodePaths(config.own);
@@ -56,12 +56,12 @@ export async function recover(ctx: Context, deps: RecoverDeps, begun: Recovery, 
     }
     if (begun.phase === 'making') {
       const { tool, version } = await deps.tool();
-      await say(`making a new store from ${begun.from} with ${tool} ${version}`);
+      await say(`creating a new store from ${begun.from} with ${tool} ${version}`);
       await makeFresh(make, source);
       await note('switching');
     }
     const aside = await switchOver(make);
-    await say(`the former store, certificates and keys of etcd are in ${aside}`);
+    await say(`moved the previous store and etcd's certificates and keys to ${aside}`);
     if (begun.phase !== 'starting') await note('starting');
     await write('done');
   } catch (thrown) {
@@ -73,7 +73,7 @@ export async function recover(ctx: Context, deps: RecoverDeps, begun: Recovery, 
   return { ...(await start(ctx, deps)), aside, newHost: await isNewHost(make, aside) };
 }
 
-/** When everything was shown: what only this command still needs goes. */
+/** Removes the recovery's temporary files. Call this after the result has been printed. */
 export async function endRecover({ config, places, owner }: RecoverDeps): Promise<void> {
   rmSync(recoveryKeyFile(places), { force: true });
   await whileOwner(owner, async () => endRecovery(nodePaths(config.own).data));

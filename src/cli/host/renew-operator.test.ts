@@ -48,21 +48,24 @@ beforeAll(async () => {
   await expect(died).rejects.toThrow('power cut');
 });
 
-describe("root's file", () => {
-  it.each(['whole', 'interrupted'])('that was %s is good wherever its renewal dies', async (from) => {
-    const before = certIn(from);
-    for (let at = 1; ; at += 1) {
-      const dir = `${from}-${at}`;
-      cpSync(join(root, from), join(root, dir), { recursive: true });
-      let changes = 0;
-      const died = await renew(dir, () => {
-        changes += 1;
-        if (changes === at) throw new Error('power cut');
-      }).catch(({ message }: Error) => message);
-      const after = certIn(dir);
-      if (died === 'power cut') continue;
-      expect([changes > 9, after === before]).toEqual([true, false]);
-      return;
-    }
-  });
+describe("root's operator certificate", () => {
+  it.each(['whole', 'interrupted'])(
+    'stays usable if its renewal crashes at any step (initial state: %s)',
+    async (from) => {
+      const before = certIn(from);
+      for (let at = 1; ; at += 1) {
+        const dir = `${from}-${at}`;
+        cpSync(join(root, from), join(root, dir), { recursive: true });
+        let changes = 0;
+        const died = await renew(dir, () => {
+          changes += 1;
+          if (changes === at) throw new Error('power cut');
+        }).catch(({ message }: Error) => message);
+        const after = certIn(dir);
+        if (died === 'power cut') continue;
+        expect([changes > 9, after === before]).toEqual([true, false]);
+        return;
+      }
+    },
+  );
 });

@@ -1,4 +1,4 @@
-/** A person's or program's own file gets a new certificate, and trusts whom the cluster says: before the old one ends, or with new CAs. */
+/** Renews the certificate and trusted CAs of a client configuration, before it expires or during a CA rotation. */
 import { parseDocument } from 'yaml';
 import { createDisk, renameDurable, writeTextAtomic } from '../../base/files.ts';
 import { readWritten } from '../../base/written-text.ts';
@@ -14,8 +14,9 @@ import { lifeOf } from '../../grpc/validity.ts';
 const dayMs = 86_400_000;
 
 /**
- * In the place of the old ones, with a new key: an operator's for as long as the old one was good in all, anybody else's until the old
- * one ends. Returns whose it is and until when. Throws ClusterError 'usage' for a node's file, 'denied' for a session.
+ * Replaces the certificate and key in place. An operator's new certificate has the same lifetime as the old one; other
+ * roles keep their expiry date. Returns the identity and the expiry date. Throws ClusterError 'usage' for a node's
+ * configuration, and 'denied' for a page session.
  */
 export async function renewOperator(
   ctx: Context,
@@ -26,8 +27,9 @@ export async function renewOperator(
   const own = loadTls(tls);
   const { role, name } = own.identity;
   if (role === 'node') {
-    const next = 'for the node itself: claudecluster certs renew; for its root: --config FILE of an operator';
-    throw new ClusterError('usage', `${file} is of a node`, { next });
+    const next =
+      "for the node, run claudecluster certs renew; for an operator, pass that operator's file with --config FILE";
+    throw new ClusterError('usage', `${file} is a node's configuration`, { next });
   }
   const { issuedMs, endsMs } = lifeOf(own.cert);
   const days = Math.max(1, Math.round((endsMs - issuedMs) / dayMs));
@@ -45,8 +47,8 @@ export async function renewOperator(
     for (const [key, pem] of Object.entries(fresh)) document.setIn(['tls', key], pem);
     writeTextAtomic(file, document.toString(), disk, 0o600);
   } else {
-    // Two files cannot change at once: whoever reads takes the key that fits, so whatever dies in between, a pair is there.
-    writeTextAtomic(tls.key, own.key, disk, 0o600); // An earlier one may have died before its last line.
+    // Two files cannot change atomically. Readers pick the key that matches, so a valid pair survives any crash.
+    writeTextAtomic(tls.key, own.key, disk, 0o600); // An earlier renewal may have crashed before the rename.
     writeTextAtomic(tls.ca, ca, disk, 0o644);
     writeTextAtomic(nextKey(tls.key), keyPem, disk, 0o600);
     writeTextAtomic(tls.cert, certificate, disk, 0o644);

@@ -1,11 +1,11 @@
-/** Waits until this host's node takes part, and says each thing that it waits for once. */
+/** Waits until this host's node is healthy and active, and prints each new reason for waiting. */
 import type { NodeStatusView } from '../../cluster/control/status.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Context } from '../../front/context.ts';
 import { formatDuration } from '../../front/duration.ts';
 
 const lookMs = 500;
-/** So many in a row that do not find it among the nodes, after others that did. */
+/** A node that was registered counts as removed after it is missing from this many consecutive polls. */
 const goneLooks = 20;
 
 export interface PartWait {
@@ -13,11 +13,11 @@ export interface PartWait {
   config: string;
   nodeId: string;
   withinMs: number;
-  /** host:port by which the others know it then. Default: any. */
+  /** The host:port that the node must be registered with. Default: any. */
   address?: string;
 }
 
-/** Throws ClusterError 'unavailable' with what was missing last; the node goes on by itself. */
+/** Throws ClusterError 'unavailable' with the last reason for waiting. The node keeps trying in the background. */
 export async function untilPart(ctx: Context, { config, nodeId, withinMs, address }: PartWait): Promise<void> {
   const session = await ctx.connect(config);
   const until = ctx.clock.nowMs() + withinMs;
@@ -35,11 +35,11 @@ export async function untilPart(ctx: Context, { config, nodeId, withinMs, addres
       if (missing !== said) await ctx.stderr.write(`${nodeId}: ${missing}\n`);
       said = missing;
       if (signal.aborted || ctx.clock.nowMs() >= until) {
-        throw new ClusterError('unavailable', `${nodeId} does not take part yet`, {
+        throw new ClusterError('unavailable', `${nodeId} is not ready yet`, {
           nodeId,
           seen: missing,
           wanted: `a healthy node within ${formatDuration(withinMs)}`,
-          next: 'it goes on by itself: claudecluster status; journalctl -u claudecluster',
+          next: 'the node keeps trying; check claudecluster status and journalctl -u claudecluster',
         });
       }
       await ctx.clock.sleep(lookMs, signal);
@@ -49,17 +49,17 @@ export async function untilPart(ctx: Context, { config, nodeId, withinMs, addres
   }
 }
 
-/** A learner that gets no further is given up by the leader; without its name it can only begin anew. */
+/** The leader removes a learner that makes no progress. The host then has to join again. */
 function takenOut(nodeId: string): ClusterError {
-  return new ClusterError('refused', `the cluster has taken ${nodeId} out again`, {
+  return new ClusterError('refused', `${nodeId} was removed from the cluster`, {
     nodeId,
-    seen: 'it was on the list of nodes, and is not any more',
-    wanted: 'a learner that catches up within five minutes, and that nobody removes',
-    next: 'see whether ports 2380 and 7420 are open both ways; then here: claudecluster leave, and join anew',
+    seen: 'it is no longer in the list of nodes',
+    wanted: 'a learner that catches up within five minutes and is not removed by an operator',
+    next: 'check that ports 2380 and 7420 are open in both directions, then run claudecluster leave on this host and join again',
   });
 }
 
-/** `missing`: '' when nothing is. `isKnown`: is it on the list of nodes? null: nobody answers. */
+/** `missing` is '' if the node is ready. `isKnown` says whether it is registered, and is null if no node responds. */
 async function look(
   session: Awaited<ReturnType<Context['connect']>>,
   nodeId: string,
@@ -68,7 +68,7 @@ async function look(
   try {
     const status = await session.control.status();
     const node = status.nodes.find((one) => one.nodeId === nodeId);
-    if (node === undefined) return { missing: 'the cluster does not know it yet', isKnown: false };
+    if (node === undefined) return { missing: 'not registered yet', isKnown: false };
     return { missing: whatIsMissing(node, status.cluster.leader, address), isKnown: true };
   } catch (thrown) {
     return { missing: asClusterError(thrown).message, isKnown: null };
@@ -76,9 +76,9 @@ async function look(
 }
 
 function whatIsMissing(node: NodeStatusView, leader: string | null, address: string | undefined): string {
-  if (node.status === 'offline') return 'it is starting';
-  if (address !== undefined && node.address !== address) return `the others know it at ${node.address} still`;
-  if (!node.healthy) return node.reasons[0] ?? 'it is not healthy yet';
+  if (node.status === 'offline') return 'starting';
+  if (address !== undefined && node.address !== address) return `still registered at ${node.address}`;
+  if (!node.healthy) return node.reasons[0] ?? 'not healthy yet';
   if (leader === null) return 'the cluster has no leader yet';
-  return node.status === 'active' ? '' : `it is ${node.status}`;
+  return node.status === 'active' ? '' : `status is ${node.status}`;
 }
