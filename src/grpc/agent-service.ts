@@ -1,4 +1,4 @@
-/** AgentService: what a node does for the cluster. Every effect is handed in; here is only the wire. */
+/** The gRPC handlers of AgentService: tasks, health checks, drains and transfers. All effects are injected. */
 import { PassThrough, type Readable, Writable } from 'node:stream';
 import type { ServerDuplexStream, UntypedServiceImplementation } from '@grpc/grpc-js';
 import { errorLine } from '../base/error-line.ts';
@@ -26,7 +26,7 @@ import type {
 } from './proto.ts';
 import { checkHash, checkSafeInteger, checkText, checkUpdateId } from './request-checks.ts';
 
-/** The serving end of a transfer, as serveRelease of src/release/transfer.ts has it. */
+/** The server side of a transfer: serveRelease in src/release/transfer.ts. */
 type ServeRsync = (options: {
   direction: 'pull' | 'push';
   base: string;
@@ -44,9 +44,9 @@ export interface AgentDeps {
   health: () => Promise<NodeHealth> | NodeHealth;
   /** Begins or ends the drain; throws 'stale-epoch' for a former leader (P6). */
   drain: (request: DrainRequestMessage) => Promise<DrainReplyMessage> | DrainReplyMessage;
-  /** What people changed here last, so many at most. */
+  /** Returns at most `count` of the latest changes that users made on this node. */
   lastChanges: (count: number) => Promise<AuditLine[]>;
-  /** Before a node gets a release: throws ClusterError 'denied' for one that it needs not have (P9). */
+  /** Throws ClusterError 'denied' if the node has no need for this release (P9). */
   needFetchRight: (nodeId: string, hash: string) => Promise<void>;
   serveRsync: ServeRsync;
   /** After a push: verifies the tree that arrived and installs it (P7). */
@@ -55,7 +55,7 @@ export interface AgentDeps {
 }
 
 const changesMost = 200;
-/** One message on the wire, at most: below every receiver's limit. */
+/** Maximum size of one message, below every receiver's limit. */
 const maxChunkBytes = 256 * 1024;
 
 function wireStatus(status: TaskStatus): TaskStatusMessage {
@@ -73,7 +73,7 @@ function executeTask(deps: AgentDeps): unknown {
     checkText('argv', argv.join(' '), 1 << 20);
     if (callerOf(call).role === 'node') needUpdateVerb(call.request);
     const deliver = async (event: TaskEventInput): Promise<void> => {
-      if (!(await send(call, event))) throw new ClusterError('unavailable', 'the caller went away');
+      if (!(await send(call, event))) throw new ClusterError('unavailable', 'the caller disconnected');
     };
     const status = await deps.tasks.run(
       { argv, cwd, env, timeoutMs, stdin },
@@ -92,7 +92,7 @@ function healthCheck(deps: AgentDeps): unknown {
       incarnation: health.incarnation,
       buildHash: health.release.buildHash,
       appliedIndex: health.appliedIndex ?? 0,
-      // Who leads puts it into the update's record.
+      // Nodes get the full document, because the leader copies it into the update's record.
       json: caller.role === 'node' ? JSON.stringify(health) : documentFor(caller, health),
     };
   });
@@ -114,7 +114,7 @@ function listChanges(deps: AgentDeps): unknown {
 
 type TransferCall = ServerDuplexStream<TransferChunkMessage, TransferChunkMessage>;
 
-/** The caller's bytes as a stream, and its first message, which says what is wanted. */
+/** Splits a transfer into its opening message and a stream of the caller's bytes. */
 function receive(call: TransferCall): { input: PassThrough; opened: Promise<TransferChunkMessage> } {
   const input = new PassThrough();
   const opened = new Promise<TransferChunkMessage>((resolve, reject) => {
@@ -124,7 +124,7 @@ function receive(call: TransferCall): { input: PassThrough; opened: Promise<Tran
         first = false;
         resolve(message);
       } else if (message.data === undefined) {
-        input.destroy(new ClusterError('usage', 'after its first message a transfer holds data only'));
+        input.destroy(new ClusterError('usage', 'a transfer may contain only data after its first message'));
       } else if (!input.destroyed && !input.write(message.data)) {
         call.pause();
       }
@@ -132,11 +132,11 @@ function receive(call: TransferCall): { input: PassThrough; opened: Promise<Tran
     input.on('drain', () => call.resume());
     call.on('end', () => {
       input.end();
-      reject(new ClusterError('usage', 'a transfer begins with `open`'));
+      reject(new ClusterError('usage', 'a transfer must begin with `open`'));
     });
     call.once('cancelled', () => {
       input.destroy();
-      reject(new ClusterError('unavailable', 'the caller went away'));
+      reject(new ClusterError('unavailable', 'the caller disconnected'));
     });
   });
   return { input, opened };
@@ -148,7 +148,7 @@ function sendingStream(call: TransferCall): Writable {
       const all = async (): Promise<void> => {
         for (let at = 0; at < chunk.length; at += maxChunkBytes) {
           const sent = await send(call, { data: chunk.subarray(at, at + maxChunkBytes) });
-          if (!sent) throw new ClusterError('unavailable', 'the caller went away');
+          if (!sent) throw new ClusterError('unavailable', 'the caller disconnected');
         }
       };
       all().then(() => done(), done);
@@ -158,14 +158,17 @@ function sendingStream(call: TransferCall): Writable {
 
 function checkOpen(message: TransferChunkMessage): { direction: 'pull' | 'push'; hash: string; capabilities: string } {
   const { open } = message;
-  if (!open) throw new ClusterError('usage', 'a transfer begins with `open`');
+  if (!open) throw new ClusterError('usage', 'a transfer must begin with `open`');
   if (open.direction !== 'PULL' && open.direction !== 'PUSH') {
-    throw new ClusterError('usage', 'not a direction', { seen: String(open.direction), wanted: 'PULL or PUSH' });
+    throw new ClusterError('usage', 'invalid transfer direction', {
+      seen: String(open.direction),
+      wanted: 'PULL or PUSH',
+    });
   }
   checkHash(open.buildHash);
-  // The one part of the caller's argv that is taken: a few letters, or the serving rsync gets none of it.
+  // This is the only part of the caller's argv that reaches the serving rsync, so allow only letters.
   if (!/^[A-Za-z]{0,32}$/.test(open.rsyncCapabilities)) {
-    throw new ClusterError('usage', 'not rsync capabilities', {
+    throw new ClusterError('usage', 'invalid rsync capabilities', {
       seen: JSON.stringify(open.rsyncCapabilities.slice(0, 100)),
       wanted: 'at most 32 letters',
     });
@@ -181,14 +184,14 @@ async function serveTransfer(deps: AgentDeps, call: TransferCall): Promise<void>
   const signal = callerGone(call);
   const { input, opened } = receive(call);
   const output = sendingStream(call);
-  // Whoever uses the two streams sees their errors; without a listener they would end the process.
+  // The users of these streams handle their errors. Without a listener, an error would crash the process.
   input.on('error', () => {});
   output.on('error', () => {});
   const wanted = checkOpen(await opened);
   const caller = callerOf(call);
   if (wanted.direction === 'push' && caller.role === 'node') {
     const next = 'use the certificate of an operator or a deployer';
-    throw new ClusterError('denied', `${caller.name} is a node, and may not push: nodes fetch`, { next });
+    throw new ClusterError('denied', `node ${caller.name} may not push releases; nodes may only fetch them`, { next });
   }
   if (wanted.direction === 'pull' && caller.role === 'node') await deps.needFetchRight(caller.name, wanted.hash);
   let end: TransferEndMessage = await deps.serveRsync({ ...wanted, base: deps.base, input, output, signal });

@@ -1,4 +1,4 @@
-/** What of the calls to a real server goes into a node's audit, and what becomes of them when it cannot be written. */
+/** Tests which calls a real gRPC server audits, and what happens when the audit log is not writable. */
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { auditInMemory } from '../../test/support/audit.ts';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
@@ -53,7 +53,7 @@ async function as(role: Role, name: string) {
 const timeoutMs = 60_000;
 const written = (count: number) => expect.poll(() => events.length, { timeout: timeoutMs }).toBe(count);
 
-it('a change has a line before it is made and one that says how it ended: who, from where, what for', async () => {
+it('a change is audited before and after it runs, with the caller, address and purpose', async () => {
   const ann = await as('deployer', 'ann');
   await ann.unary(proto.cluster.GetStatus, {}, { timeoutMs });
   await ann.unary(proto.cluster.SetQuarantine, { buildHash: hash, quarantined: true, why: 'leaks' }, { timeoutMs });
@@ -72,14 +72,14 @@ it('a change has a line before it is made and one that says how it ended: who, f
   ]);
 });
 
-it('whoever is refused has a line, whatever he asked for', async () => {
+it('every denied call is audited', async () => {
   const tv = await as('viewer', 'tv');
   await expect(tv.unary(proto.cluster.SetQuarantine, { buildHash: hash }, { timeoutMs })).rejects.toThrow();
   await written(1);
   expect(events[0]).toMatchObject({ who: 'viewer/tv', method: 'SetQuarantine', outcome: 'denied' });
 });
 
-it("a command's words are written and how it ended; its environment, its input and its secrets are not", async () => {
+it("the audit log has a command's arguments and outcome, but not its environment, input or secrets", async () => {
   const pool = new GrpcClientPool({ tls: fixture.operator });
   closers.push(() => pool.closeAll());
   const task = {
@@ -93,7 +93,7 @@ it("a command's words are written and how it ended; its environment, its input a
   expect(JSON.stringify(events)).not.toContain('hunter');
 });
 
-it('without an audit nobody changes anything, but what stops or goes back, and orders of an update, are done', async () => {
+it("an unwritable audit log blocks changes, except stops, rollbacks and the leader's commands", async () => {
   full = true;
   const ann = await as('operator', 'ann');
   const steer = (action: string) => ann.unary(proto.cluster.ControlUpdate, { updateId: 'u-1', action }, { timeoutMs });
@@ -117,7 +117,7 @@ it('without an audit nobody changes anything, but what stops or goes back, and o
   await expect(back).resolves.toMatchObject({ exitCode: 0 });
 });
 
-it('every method is known to change something, or to change nothing', () => {
+it('every gRPC method is classified as audited or read-only', () => {
   const looks = /Health|ServerReflection|\/(Get|List|Watch|Plan|Check)[A-Z]\w+$|\/(Tunnel|Attach)$/;
   const unknown = [...methodRoles.keys()].filter((path) => !looks.test(path) && !changes.has(path));
   expect(unknown).toEqual([]);

@@ -16,7 +16,7 @@ import { fromStatus, toStatus } from './errors.ts';
 import { fingerprintOf, identityOfAltName } from './identity.ts';
 import { attachPath } from './node-rights.ts';
 
-/** What the last message of a task or a transfer says of its end. */
+/** The result in the last message of a task or transfer. */
 interface LastWords {
   status?: { exitCode?: number; signal?: string; spawnError?: string };
   end?: { exitCode?: number };
@@ -35,26 +35,31 @@ function callerOf(call: ServerInterceptingCallInterface, path: string): Caller {
   };
 }
 
-/** One call: its beginning, if it changes something, and its end. */
+/** Audits one call: its start, if it changes something, and its outcome. */
 function follow(audit: Audit, path: string, call: ServerInterceptingCallInterface) {
   const caller = callerOf(call, path);
   let heard = false;
-  /** What it changes; null: nothing, or not known yet. */
+  /** The call's change; null if it changes nothing or its first message has not arrived. */
   let begun: AuditEvent | null = null;
   let ended = false;
   let said = 'done';
 
-  // Who is not even heard has more than his share. A voter that hears no workers yet refuses nobody anything.
+  // A call that fails before its first message exceeded a quota. A voter that cannot accept workers yet is not refusing
+  // the caller.
   const isRefusal = (code: ErrorCode): boolean => code === 'denied' || (!heard && path !== attachPath);
   return {
-    /** Null: it may go on at once. Otherwise it waits, and is refused when that rejects. */
+    /**
+     * Returns null if the call may proceed immediately. Otherwise the call waits for the promise, and fails if it
+     * rejects.
+     */
     hear(message: unknown): Promise<void> | null {
       if (heard) return null;
       heard = true;
       const change = changeOf(path, message);
       if (change === null) return null;
       begun = { ...caller, what: change.what, outcome: 'begun', call: randomBytes(6).toString('hex') };
-      // Orders of an update are its leader's: nobody is there who could make room, and a node on trial waits for its commit.
+      // The leader's commands never wait for the audit log: no operator is present to free disk space, and a node on
+      // trial needs its commit.
       if (!caller.who.startsWith('node/') && change.goesBack !== true) return audit.write(begun);
       audit.note(begun);
       return null;
@@ -72,12 +77,12 @@ function follow(audit: Audit, path: string, call: ServerInterceptingCallInterfac
       if (begun !== null) audit.note({ ...begun, ...how });
       else if (error !== null && isRefusal(error.code)) audit.refusal({ ...caller, what: '', ...how });
     },
-    /** The caller went away, or its connection did. */
+    /** The caller cancelled or disconnected. */
     cancel(): void {
       if (begun !== null && !ended) audit.note({ ...begun, outcome: 'cancelled' });
       ended = true;
     },
-    /** Nothing can be written of a refusal for want of an audit. */
+    /** Skips the outcome of a call that was refused because the audit log is not writable. */
     forget(): void {
       ended = true;
     },
@@ -99,7 +104,7 @@ export function auditingInterceptor(audit: Audit): ServerInterceptor {
           },
         );
       })
-      // Comes at every end of a call, however it ended.
+      // Runs at the end of every call, regardless of its outcome.
       .withOnCancel(story.cancel)
       .build();
     const responder = new ResponderBuilder()

@@ -24,7 +24,7 @@ import {
 
 export interface Change {
   what: string;
-  /** It stops something, or goes back: it never waits for the audit. */
+  /** The call stops something or rolls back, so it never waits for the audit log. */
   goesBack?: boolean;
 }
 
@@ -41,7 +41,7 @@ function task({ argv }: TaskRequestMessage): Change | null {
 
 function members({ json }: DocumentMessage): Change | null {
   const parsed = parseAs(json, memberRequestSchema);
-  if ('problem' in parsed) return { what: 'not a change of who belongs to the cluster' };
+  if ('problem' in parsed) return { what: 'invalid membership request' };
   const asked = parsed.value;
   switch (asked.do) {
     case 'remove':
@@ -49,41 +49,41 @@ function members({ json }: DocumentMessage): Change | null {
     case 'revoke':
       return { what: `revoke ${asked.who}${and(asked.why)}` };
     case 'certify':
-      return { what: `a certificate for ${asked.role}/${asked.name}, ${asked.days} days` };
+      return { what: `issue a certificate for ${asked.role}/${asked.name}, ${asked.days} days` };
     case 'change-cas':
-      return { what: `new CAs: ${asked.step}` };
+      return { what: `CA rotation: ${asked.step}` };
     case 'list-tokens':
       return null;
     case 'revoke-token':
       return { what: `revoke token ${asked.id}` };
     case 'create-token':
-      return { what: `a token for ${asked.uses} ${asked.role}, ${asked.node ?? 'any name'}, ${asked.ttlMs} ms` };
+      return { what: `create a token for ${asked.uses} ${asked.role}, ${asked.node ?? 'any name'}, ${asked.ttlMs} ms` };
   }
 }
 
-/** Neither an address nor a secret: both may open something elsewhere. */
+/** Omits the address and the secret, because either may grant access to another system. */
 function notices({ json }: DocumentMessage): Change | null {
   const parsed = parseAs(json, noticeRequestSchema);
-  if ('problem' in parsed) return { what: 'not a change of who is told' };
+  if ('problem' in parsed) return { what: 'invalid notification request' };
   const wanted = parsed.value;
-  return wanted.do === 'list' ? null : { what: `notices: ${wanted.do} ${wanted.name}` };
+  return wanted.do === 'list' ? null : { what: `notifications: ${wanted.do} ${wanted.name}` };
 }
 
-/** Most of what a node asks is a question. */
+/** Most requests from nodes are queries, which change nothing. */
 function asked({ json }: DocumentMessage): Change | null {
   const moves = parseAs(json, readvertiseRequestSchema);
-  if ('value' in moves) return { what: `its address: ${moves.value.address}` };
-  if ('value' in parseAs(json, leaveRequestSchema)) return { what: 'it leaves the cluster' };
-  return 'value' in parseAs(json, renewRequestSchema) ? { what: 'its certificate, renewed' } : null;
+  if ('value' in moves) return { what: `change address to ${moves.value.address}` };
+  if ('value' in parseAs(json, leaveRequestSchema)) return { what: 'leave the cluster' };
+  return 'value' in parseAs(json, renewRequestSchema) ? { what: 'renew node certificate' } : null;
 }
 
-/** Those that change something. */
+/** The methods that can change something. */
 export const changes: ReadonlyMap<string, Describe> = new Map<string, Describe>([
   [`/${agentServiceName}/ExecuteTask`, task],
   [
     `/${agentServiceName}/Drain`,
     ({ draining, updateId, epoch }: DrainRequestMessage) => ({
-      what: `${draining ? 'drain' : 'end of the drain'}, update ${updateId || 'none'}, epoch ${epoch}`,
+      what: `${draining ? 'drain' : 'end drain'}, update ${updateId || 'none'}, epoch ${epoch}`,
     }),
   ],
   [
@@ -93,13 +93,13 @@ export const changes: ReadonlyMap<string, Describe> = new Map<string, Describe>(
   [
     `/${clusterServiceName}/StartUpdate`,
     ({ buildHash, optionsJson, by }: UpdateRequestMessage) => ({
-      what: `update to ${buildHash || 'what the leader runs'}, by ${by || 'nobody named'} ${optionsJson}`.trim(),
+      what: `update to ${buildHash || "the leader's release"}, by ${by || 'unknown'} ${optionsJson}`.trim(),
     }),
   ],
   [
     `/${clusterServiceName}/ControlUpdate`,
     ({ updateId, action, why }: ControlRequestMessage) => ({
-      what: `${action} ${updateId || 'the update that runs'}${and(why)}`,
+      what: `${action} ${updateId || 'the running update'}${and(why)}`,
       goesBack: action !== 'resume',
     }),
   ],
@@ -117,13 +117,13 @@ export const changes: ReadonlyMap<string, Describe> = new Map<string, Describe>(
     ({ json }: DocumentMessage) => {
       const parsed = parseAs(json, sessionRequestSchema);
       const renews = 'value' in parsed && parsed.value.renews;
-      return { what: renews ? 'his own certificate, renewed' : 'a session with the page, for eight hours' };
+      return { what: renews ? 'renew own certificate' : 'open a page session for eight hours' };
     },
   ],
   [`/${workerServiceName}/Ask`, asked],
 ]);
 
-/** What the first message of a call changes; null: nothing. */
+/** Describes the change that a call's first message requests, or returns null. */
 export function changeOf(path: string, message: unknown): Change | null {
   return changes.get(path)?.(message as never) ?? null;
 }

@@ -1,4 +1,7 @@
-/** Who may call what. A method that is not in the table is nobody's (P9). What of it a node may, its cluster says: node-rights.ts. */
+/**
+ * Which roles may call which methods. A method that is not in the table is denied (P9). node-rights.ts restricts nodes
+ * further.
+ */
 import type { PeerCertificate } from 'node:tls';
 import {
   ResponderBuilder,
@@ -52,7 +55,7 @@ export const methodRoles: ReadonlyMap<string, readonly Role[]> = new Map([
   ['/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo', everybody],
 ]);
 
-/** What a session with a voter's page may do of what its role may: its cookie is stolen more easily than a file. */
+/** A page session is limited to these methods, because a cookie is easier to steal than a file. */
 const pageMethods: ReadonlySet<string> = new Set([
   `/${agentServiceName}/HealthCheck`,
   `/${agentServiceName}/ListChanges`,
@@ -63,8 +66,8 @@ const pageMethods: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Returns who calls, when its role may call this method; throws ClusterError 'denied' otherwise.
- * @param subjectAltName of the authenticated peer certificate; undefined: there was none
+ * Returns the caller's identity if its role may call this method. Throws ClusterError 'denied' otherwise.
+ * @param subjectAltName from the authenticated peer certificate; undefined if there is none
  * @param path `/service/Method`
  */
 export function authorise(clusterId: string, subjectAltName: string | undefined, path: string): Identity {
@@ -76,7 +79,7 @@ export function authorise(clusterId: string, subjectAltName: string | undefined,
     });
   }
   if (caller.clusterId !== clusterId) {
-    throw new ClusterError('denied', `a certificate of cluster ${caller.clusterId} is not good here`, {
+    throw new ClusterError('denied', `a certificate of cluster ${caller.clusterId} is not valid for this cluster`, {
       seen: caller.clusterId,
       wanted: clusterId,
     });
@@ -89,16 +92,16 @@ export function authorise(clusterId: string, subjectAltName: string | undefined,
     });
   }
   if (caller.isPageSession && !pageMethods.has(path)) {
-    throw new ClusterError('denied', `a session with the page may not call ${path}`, {
+    throw new ClusterError('denied', `a page session may not call ${path}`, {
       seen: `a session of ${caller.role} ${caller.name}`,
-      wanted: 'the certificate that it was opened with',
-      next: 'use the command line with your own file: the page sees and steers updates',
+      wanted: 'the certificate that opened the session',
+      next: 'use the command line with your own configuration; the page can only watch and control updates',
     });
   }
   return caller;
 }
 
-/** The same before every handler: a denied call never reaches one, nor does a byte of its messages. */
+/** Authorises every call, so that no message of a denied call reaches a handler. */
 export function authorisingInterceptor(
   clusterId: string,
   logger: Pick<Logger, 'warn'>,

@@ -8,8 +8,8 @@ export const keyAlgorithm = { name: 'ECDSA', namedCurve: 'P-256' } as const;
 export const signingAlgorithm = { name: 'ECDSA', hash: 'SHA-256' } as const;
 
 /**
- * Loads the X.509 library on first use: it takes 0.2 s and some MB that a daemon has no need of.
- * Its container wants three functions of the metadata proposal on Reflect and refuses to load without them.
+ * Loads the X.509 library on first use, which saves the daemon 0.2 s and several MB. The library's dependency container
+ * needs three functions of the Reflect metadata proposal, so they are polyfilled here.
  */
 export async function loadX509(): Promise<X509> {
   const reflect = Reflect as unknown as Record<string, unknown>;
@@ -29,7 +29,7 @@ export async function loadX509(): Promise<X509> {
     };
   }
   const x509 = await import('@peculiar/x509');
-  // Node's types and a browser's describe the same thing in two ways.
+  // Node.js and the DOM declare different types for the same object.
   x509.cryptoProvider.set(webcrypto as Crypto);
   return x509;
 }
@@ -44,14 +44,14 @@ export async function newKeys(): Promise<{ keys: webcrypto.CryptoKeyPair; keyPem
   return { keys, keyPem: `-----BEGIN PRIVATE KEY-----\n${lines.join('\n')}\n-----END PRIVATE KEY-----\n` };
 }
 
-/** Both halves of a key. Throws ClusterError 'config' when it cannot be used. */
+/** Derives the key pair from a private key. Throws ClusterError 'config' if the key is unusable. */
 export async function pairOf(keyPem: string): Promise<webcrypto.CryptoKeyPair> {
   const privateKey = await importKey(keyPem);
   const spki = createPublicKey(keyPem).export({ type: 'spki', format: 'der' });
   return { privateKey, publicKey: await webcrypto.subtle.importKey('spki', spki, keyAlgorithm, true, ['verify']) };
 }
 
-/** To sign with. Throws ClusterError 'config'. */
+/** Imports a signing key. Throws ClusterError 'config'. */
 export async function importKey(pem: string): Promise<webcrypto.CryptoKey> {
   const body = pem.replace(/-----[^-]+-----/g, '').replace(/\s+/g, '');
   try {

@@ -15,17 +15,17 @@ export interface CertRequest {
   role: Role;
   /** nodeId, or a person's or program's name. */
   name: string;
-  /** Host names that it also answers for; localhost is always among them. */
+  /** Additional hostnames. localhost is always included. */
   dns?: readonly string[];
-  /** IP addresses that it also answers for; 127.0.0.1 and ::1 are always among them. */
+  /** Additional IP addresses. 127.0.0.1 and ::1 are always included. */
   ips?: readonly string[];
   /** Days of validity. */
   days: number;
-  /** Start of the validity; default: the machine's time. An hour is taken off for clocks that are behind. */
+  /** Start of the validity, backdated by up to an hour for slow clocks. Default: the system time. */
   now?: Date | undefined;
-  /** PEM of a request whose key is certified: the key itself never comes here. Default: a fresh key. */
+  /** A certificate request as PEM, so that the private key stays with its owner. Default: generate a key. */
   csr?: string;
-  /** Of a session with a voter's page: it may see and steer updates, whatever else its role may do. Default: no. */
+  /** Marks a page session, which may only watch and control updates, regardless of its role. Default: false. */
   forPage?: boolean;
 }
 
@@ -39,9 +39,9 @@ const dayMs = 86_400_000;
 const caDays = 3650;
 
 /**
- * A key and the request to have it certified: what a node that joins sends. The names in a certificate are the issuer's to
- * say, so the request has none.
- * @param known PEM of the key; default: a fresh one. Throws ClusterError 'config' when it cannot be used.
+ * Creates a certificate request and returns it with its key. It has no names, because the issuer chooses them. Throws
+ * ClusterError 'config' if `known` is unusable.
+ * @param known an existing key as PEM; by default a key is generated
  */
 export async function createRequest(known?: string): Promise<{ csr: string; keyPem: string }> {
   const x509 = await loadX509();
@@ -50,14 +50,14 @@ export async function createRequest(known?: string): Promise<{ csr: string; keyP
   return { csr: `${request.toString('pem')}\n`, keyPem };
 }
 
-/** The key in a request, which was signed with it. Throws ClusterError 'usage'. */
+/** Verifies a request's signature and returns its public key. Throws ClusterError 'usage'. */
 async function requestedKey(x509: X509, csr: string): Promise<webcrypto.CryptoKey> {
   try {
     const request = new x509.Pkcs10CertificateRequest(csr);
-    if (!(await request.verify())) throw new Error('its signature is not of its own key');
+    if (!(await request.verify())) throw new Error("the signature does not match the request's key");
     return await request.publicKey.export(keyAlgorithm, ['verify']);
   } catch (cause) {
-    throw new ClusterError('usage', 'not a certificate request', { seen: String(cause) }, cause);
+    throw new ClusterError('usage', 'invalid certificate request', { seen: String(cause) }, cause);
   }
 }
 
@@ -68,7 +68,7 @@ function daysFrom(now: Date, days: number): { notBefore: Date; notAfter: Date } 
 }
 
 /**
- * Makes a CA for one cluster, valid for ten years.
+ * Creates a CA for one cluster, valid for ten years.
  * @param clusterId a host name label; throws ClusterError 'usage' otherwise
  */
 export async function createCa(clusterId: string, now: Date = new Date()): Promise<Ca> {
@@ -90,8 +90,8 @@ export async function createCa(clusterId: string, now: Date = new Date()): Promi
 }
 
 /**
- * Issues a certificate, with a fresh key unless one is asked for, good as server and as client (etcd members need both).
- * Throws ClusterError 'usage' for a name or a number that cannot be used, 'config' for a CA that cannot sign.
+ * Issues a certificate for both server and client use (etcd members need both). Generates a key unless `csr` is given.
+ * Throws ClusterError 'usage' for an invalid name or lifetime, and 'config' if the CA cannot sign.
  */
 export async function issueCert(ca: Ca, request: CertRequest): Promise<Issued> {
   const identity: Identity = { clusterId: ca.clusterId, role: request.role, name: request.name };
@@ -129,8 +129,8 @@ export async function issueCert(ca: Ca, request: CertRequest): Promise<Issued> {
 }
 
 /**
- * The root's word that a CA is one of its cluster's: a certificate of the CA's own key. Who knows the root by its hash knows the
- * CA by this; what is trusted from then on is the CA's own certificate, and never one that another CA of the root issued.
+ * Cross-signs a CA's key with the root, so that a host that knows the root's hash can verify the CA. The host then
+ * trusts only that CA's own certificate, never certificates from the root's other CAs.
  */
 export async function certifyCa(root: Ca, ca: Ca, now: Date = new Date()): Promise<string> {
   const x509 = await loadX509();

@@ -4,9 +4,9 @@ interface Cancellable {
   cancel(): void;
 }
 
-/** The calls of one channel that have not ended. */
+/** Tracks the active calls of one channel. */
 export function callsUnderWay(): {
-  /** Has the call cancelled by the caller's signal and by cancelAll, until the returned function is called. */
+  /** Lets the signal or `cancelAll` cancel the call, until the returned function is called. */
   track: (call: Cancellable, signal: AbortSignal | undefined) => () => void;
   cancelAll: () => void;
 } {
@@ -28,8 +28,8 @@ export function callsUnderWay(): {
 }
 
 /**
- * A stream that may wait for its reader. Its error must not end the process meanwhile (the reader gets it all the same),
- * and the first read has to be asked for: until then grpc-js takes everything off the network that comes.
+ * Prepares a stream that may be read later. An early error must not crash the process (the reader still gets it). The
+ * first read enables back-pressure: until then grpc-js buffers everything that arrives.
  */
 export function held<Stream extends { on(event: 'error', listener: () => void): unknown; read(size: number): unknown }>(
   stream: Stream,

@@ -1,4 +1,4 @@
-/** What every handler shares: errors become statuses, streams wait for their readers. */
+/** Helpers for gRPC handlers: they convert errors to statuses and apply back-pressure to streams. */
 import type {
   handleServerStreamingCall,
   handleUnaryCall,
@@ -16,14 +16,14 @@ interface Authenticated {
   getAuthContext(): { sslPeerCertificate?: { subjectaltname?: string; fingerprint256?: string } };
 }
 
-/** Who calls: the interceptor has let nobody through without an identity. Throws ClusterError 'denied'. */
+/** Returns the caller's identity, which the interceptor has already checked. Throws ClusterError 'denied'. */
 export function callerOf(call: Authenticated): Identity {
   const caller = identityOfAltName(call.getAuthContext().sslPeerCertificate?.subjectaltname);
-  if (caller === null) throw new ClusterError('denied', 'the caller has no certificate of a cluster');
+  if (caller === null) throw new ClusterError('denied', 'the caller has no cluster certificate');
   return caller;
 }
 
-/** Logs what the node itself got wrong; what the caller got wrong is the caller's to read. */
+/** Logs internal errors as errors. Other failures are reported to the caller, and logged only at debug level. */
 function logFailure(logger: Logger, method: string, error: unknown): void {
   const ours = !(error instanceof ClusterError) || error.code === 'internal';
   const fields = { method, error: error instanceof Error ? (error.stack ?? error.message) : String(error) };
@@ -31,7 +31,7 @@ function logFailure(logger: Logger, method: string, error: unknown): void {
   else logger.debug({ method, code: error.code, error: error.message }, 'call refused');
 }
 
-/** A unary handler from an async function, which hears who calls, and the fingerprint of his certificate. */
+/** Wraps an async function as a unary handler, and passes it the caller's identity and certificate fingerprint. */
 export function unary<Request, Reply>(
   logger: Logger,
   handle: (request: Request, caller: Identity, fingerprint: string) => Promise<Reply> | Reply,
@@ -58,8 +58,8 @@ export interface Sender<Message> {
 }
 
 /**
- * Sends one message and resolves when the transport has taken it, which is the back-pressure; false: the caller is gone.
- * grpc-js never calls back for a message on a cancelled call, hence the second way out.
+ * Sends one message and waits until the transport accepts it. Returns false if the caller has disconnected. It also
+ * listens for cancellation, because grpc-js never calls back on a cancelled call.
  */
 export function send<Message>(call: Sender<Message>, message: Message): Promise<boolean> {
   if (call.cancelled) return Promise.resolve(false);
@@ -76,13 +76,13 @@ export function send<Message>(call: Sender<Message>, message: Message): Promise<
 /** An abort signal that follows the caller: it aborts when the call is cancelled, times out or loses its connection. */
 export function callerGone(call: Pick<Sender<unknown>, 'cancelled' | 'once'>): AbortSignal {
   const controller = new AbortController();
-  const abort = (): void => controller.abort(new ClusterError('unavailable', 'the caller went away'));
+  const abort = (): void => controller.abort(new ClusterError('unavailable', 'the caller disconnected'));
   if (call.cancelled) abort();
   else call.once('cancelled', abort);
   return controller.signal;
 }
 
-/** Ends a streaming call with an error; on a call that is gone it does nothing. */
+/** Ends a streaming call with an error, unless it was cancelled. */
 export function fail(
   call: { cancelled: boolean; emit(event: 'error', status: unknown): boolean },
   error: unknown,
@@ -90,7 +90,7 @@ export function fail(
   if (!call.cancelled) call.emit('error', toStatus(error));
 }
 
-/** A server-streaming handler from an async function that sends by itself. */
+/** Wraps an async function that sends its own messages as a server-streaming handler. */
 export function serverStream<Request, Reply>(
   logger: Logger,
   handle: (call: ServerWritableStream<Request, Reply>, signal: AbortSignal) => Promise<void>,

@@ -35,17 +35,20 @@ export interface Channel {
     method: MethodDefinition<Request, Reply>,
     limits: CallLimits,
   ): Promise<ClientDuplexStream<Request, Reply>>;
-  /** Fails every call under way with 'unavailable' and drops the connection. */
+  /** Fails every active call with 'unavailable' and closes the connection. */
   close(): void;
 }
 
-/** Opens no connection yet: the first call does. Who answers as somebody else is not spoken to. Throws ClusterError 'usage' for an address that is none. */
+/**
+ * Connects on the first call, and rejects a server with an unexpected identity. Throws ClusterError 'usage' for an
+ * invalid address.
+ */
 export function createChannel(address: string, tls: Tls, settings: ChannelSettings = {}): Channel {
   if (!isAddress(address)) {
-    throw new ClusterError('usage', 'not an address of a node', { seen: JSON.stringify(address), wanted: 'host:port' });
+    throw new ClusterError('usage', 'invalid node address', { seen: JSON.stringify(address), wanted: 'host:port' });
   }
   quietLibrary();
-  // The scheme is ours, so that no part of an address can be read as one.
+  // The explicit scheme prevents any part of the address from being parsed as one.
   const client = new Client(`dns:${address}`, channelCredentials(tls, settings.nodes), channelOptions(settings));
   const connectTimeoutMs = settings.connectTimeoutMs ?? defaultConnectTimeoutMs;
   const underWay = callsUnderWay();

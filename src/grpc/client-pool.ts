@@ -1,4 +1,4 @@
-/** Connections to the cluster's nodes by address; what the updater and `exec` call them through. */
+/** A pool of connections to the cluster's nodes, used by the updater and by `exec`. */
 import type { ClientReadableStream } from '@grpc/grpc-js';
 import { createTail } from '../base/tail.ts';
 import { ClusterError } from '../errors.ts';
@@ -16,11 +16,11 @@ export interface GrpcClientPoolOptions {
   tls: Tls;
   proto?: Proto;
   channel?: ChannelSettings;
-  /** Milliseconds for a call that names no time of its own, and over a task's timeout. Default 10,000. */
+  /** Timeout for calls without their own, and the margin added to a task's timeout. Default: 10,000 ms. */
   callTimeoutMs?: number;
 }
 
-/** Where a task's output goes as it comes; a promise holds the task back until it resolves. */
+/** Receives a task's output as it arrives. A returned promise pauses the task until it resolves. */
 export interface TaskOutput {
   onStdout: (chunk: Uint8Array) => void | Promise<void>;
   onStderr: (chunk: Uint8Array) => void | Promise<void>;
@@ -29,11 +29,11 @@ export interface TaskOutput {
 
 export interface NodeConnection extends AgentClient {
   /**
-   * As executeTask, with the output as it comes and binary-safe: for `exec`.
-   * When the signal aborts, the node ends the whole process group.
+   * Like executeTask, but streams binary-safe output, for `exec`. When the signal aborts, the node kills the whole
+   * process group.
    */
   executeTaskStream(task: Task, output: TaskOutput): Promise<Omit<TaskResult, 'stdout' | 'stderr'>>;
-  /** What people changed there last, so many at most. */
+  /** Returns at most `count` of the latest changes that users made on the node. */
   lastChanges(count: number): Promise<AuditLine[]>;
 }
 
@@ -47,7 +47,7 @@ function resultOf(
   address: string,
 ): Omit<TaskResult, 'stdout' | 'stderr'> {
   if (status === undefined) {
-    throw new ClusterError('unavailable', `${address}: the connection ended before the task's end was known`);
+    throw new ClusterError('unavailable', `${address}: the connection closed before the task reported its result`);
   }
   if (status.spawnError !== '') {
     throw new ClusterError('not-found', `${address} cannot start ${program}`, {
@@ -77,7 +77,7 @@ async function readEvents(
     }
     return status;
   } finally {
-    // Also when the consumer threw: the call, and with it the task, ends with its reader.
+    // Cancel the call and its task even if the consumer threw.
     call.cancel();
   }
 }
@@ -86,7 +86,7 @@ async function readEvents(
 export class GrpcClientPool implements ClientPool {
   readonly #options: GrpcClientPoolOptions;
   readonly #proto: Proto;
-  /** By address, and there by who must answer. */
+  /** Channels by address, then by expected nodeId. */
   readonly #channels = new Map<string, Map<string | undefined, Channel>>();
 
   constructor(options: GrpcClientPoolOptions) {
@@ -95,8 +95,9 @@ export class GrpcClientPool implements ClientPool {
   }
 
   /**
-   * A client for host:port. It outlives closeConnection: its next call dials anew. Throws 'usage' for no address.
-   * @param nodeId who must answer there; default: any node of the cluster
+   * Returns a client for host:port. After closeConnection, its next call reconnects. Throws ClusterError 'usage' for an
+   * invalid address.
+   * @param nodeId the node that must answer; by default any node of the cluster
    */
   getConnection(address: string, nodeId?: string): NodeConnection {
     const channel = (): Channel => this.#channel(address, nodeId);
@@ -120,7 +121,7 @@ export class GrpcClientPool implements ClientPool {
     };
   }
 
-  /** Fails what is under way to that address with 'unavailable' and drops the connection. */
+  /** Fails the active calls to this address with 'unavailable' and closes the connection. */
   closeConnection(address: string): void {
     for (const channel of this.#channels.get(address)?.values() ?? []) channel.close();
     this.#channels.delete(address);

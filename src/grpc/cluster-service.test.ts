@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { optionsOf, recordedBy } from './cluster-service.ts';
 import { checkHash, checkSafeInteger, checkUpdateId } from './request-checks.ts';
 
-describe('options from the wire', () => {
-  it('are taken when every name is known and every value is of its kind', () => {
+describe('update options in a gRPC request', () => {
+  it('are accepted if every name is known and every value has the right type', () => {
     expect(optionsOf('')).toEqual({});
     expect(optionsOf('{"heartbeats":5,"onFailure":"revert","acceptDowntime":true}')).toEqual({
       heartbeats: 5,
@@ -34,8 +34,8 @@ describe('options from the wire', () => {
   });
 });
 
-describe('who the record names', () => {
-  it('is the one the certificate names, unless a node passes it on', () => {
+describe('the user recorded for an action', () => {
+  it('comes from the certificate, unless a node forwards the request', () => {
     const ann = { clusterId: 'c1', role: 'operator', name: 'ann' } as const;
     const n1 = { clusterId: 'c1', role: 'node', name: 'n1' } as const;
     expect(recordedBy(ann, '')).toBe('operator/ann');
@@ -46,7 +46,7 @@ describe('who the record names', () => {
   });
 });
 
-describe('fields from the wire', () => {
+describe('gRPC request validation', () => {
   it.each(['', 'abc', 'A'.repeat(64), '../'.repeat(22), `${'a'.repeat(64)}\n`])('hash %j is refused', (hash) => {
     expect(() => checkHash(hash)).toThrow(expect.objectContaining({ code: 'usage' }));
   });

@@ -1,4 +1,4 @@
-/** ClusterService: the Control port on the wire. Documents cross as the JSON that they are. */
+/** The gRPC handlers of ClusterService, which exposes the Control port. Documents are sent as JSON. */
 import { Metadata, type UntypedServiceImplementation } from '@grpc/grpc-js';
 import type { z } from 'zod';
 import { checkHashBeginning } from '../base/build-hash.ts';
@@ -37,14 +37,14 @@ const maxWhyLength = 2000;
 const defaultListLimit = 20;
 const maxListLimit = 1000;
 
-/** @param caller who reads it; default: one who may read all of it */
+/** @param caller the reader; by default nothing is redacted */
 const document = (value: unknown, caller: Pick<Identity, 'role'> = { role: 'operator' }): DocumentMessage => ({
   json: documentFor(caller, value),
 });
 
 /**
- * Who the record will name. A node passes on what it was told; anybody else is named by the certificate,
- * so that nobody can act in another's name.
+ * Returns the name to record for an action. A node forwards the name that it received. Every other caller is named by
+ * its certificate, which prevents impersonation.
  */
 export function recordedBy(caller: Identity, by: string): string {
   checkText('by', by, maxByLength);
@@ -72,7 +72,7 @@ function startRequest(request: UpdateRequestMessage, caller: Identity): StartReq
 function actionOf(text: string): ControlAction {
   const action = actions.find((one) => one === text);
   if (action === undefined) {
-    throw new ClusterError('usage', 'not an action', {
+    throw new ClusterError('usage', 'invalid action', {
       seen: JSON.stringify(text.slice(0, 40)),
       wanted: actions.join(', '),
     });
@@ -82,24 +82,24 @@ function actionOf(text: string): ControlAction {
 
 /** Throws ClusterError 'usage'. */
 function changeOf<T>(json: string, schema: z.ZodType<T>, of: string): T {
-  const parsed = schema.safeParse(parseObject('the change', json, maxOptionsLength));
+  const parsed = schema.safeParse(parseObject('the request', json, maxOptionsLength));
   if (parsed.success) return parsed.data;
   const [issue] = parsed.error.issues;
-  throw new ClusterError('usage', `not a change of ${of}`, { seen: `${issue?.path.join('.')}: ${issue?.message}` });
+  throw new ClusterError('usage', `invalid ${of} request`, { seen: `${issue?.path.join('.')}: ${issue?.message}` });
 }
 
 function listLimit(limit: number): number {
   return limit === 0 ? defaultListLimit : Math.min(limit, maxListLimit);
 }
 
-/** Events as they come; a slow reader holds the iteration back, a reader that is gone ends it. */
+/** Streams events with back-pressure, until the update ends or the reader disconnects. */
 function watchUpdate(control: Control, logger: Logger, stopping: AbortSignal): unknown {
   return serverStream<WatchRequestMessage, UpdateEventMessage>(logger, async (call, signal) => {
     const { updateId, afterEvent } = call.request;
     checkUpdateId(updateId);
     checkSafeInteger('after_event', afterEvent);
     const caller = callerOf(call);
-    call.sendMetadata(new Metadata()); // tells the reader that it is being served, long before the next event may come
+    call.sendMetadata(new Metadata()); // Confirm the watch now, because the next event may be far off.
     const over = await withSignals([signal, stopping], async (until) => {
       for await (const event of control.watch(updateId, afterEvent, until)) {
         if (!(await send(call, { number: event.number, json: documentFor(caller, event) }))) return true;
@@ -108,9 +108,9 @@ function watchUpdate(control: Control, logger: Logger, stopping: AbortSignal): u
       return false;
     });
     if (over) return;
-    // The end of an update is an event; a stream that ends without it has only lost its source.
+    // An update always ends with an event. A stream that ends without it has lost its source.
     throw new ClusterError('unavailable', stopping.aborted ? 'this node is stopping' : 'the watch ended early', {
-      next: 'go on with another node',
+      next: 'continue with another node',
     });
   });
 }
@@ -118,7 +118,7 @@ function watchUpdate(control: Control, logger: Logger, stopping: AbortSignal): u
 /**
  * Handlers of ClusterService, for createGrpcServer.
  * @param stopping aborts when the server begins to stop
- * @param placeOf where tunnels may lead
+ * @param placeOf resolves the destinations of tunnels
  */
 export function createClusterService(
   control: Control,
@@ -169,22 +169,22 @@ export function createClusterService(
     }),
     Tunnel: tunnel(placeOf),
     ChangeMembers: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, caller) => {
-      const request = changeOf(json, memberRequestSchema, 'who belongs to the cluster');
+      const request = changeOf(json, memberRequestSchema, 'membership');
       return document(await control.changeMembers(request, recordedBy(caller, '')));
     }),
     ListNotices: unary<ListRequestMessage, DocumentMessage>(logger, async ({ limit }, caller) =>
       document(await control.listNotices(listLimit(limit)), caller),
     ),
     ChangeNotices: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, caller) => {
-      const request = changeOf(json, noticeRequestSchema, 'who is told of what');
+      const request = changeOf(json, noticeRequestSchema, 'notification');
       return document(await control.changeNotices(request, recordedBy(caller, '')));
     }),
     OpenSession: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, { role, name }, fingerprint) => {
-      const request = changeOf(json, sessionRequestSchema, 'a session');
+      const request = changeOf(json, sessionRequestSchema, 'session');
       return document(await control.openSession(request, { role, name, fingerprint }));
     }),
     CheckCertificate: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }) =>
-      document(await control.checkCertificate(changeOf(json, certificateCheckSchema, 'a certificate'))),
+      document(await control.checkCertificate(changeOf(json, certificateCheckSchema, 'certificate check'))),
     ),
   } as UntypedServiceImplementation;
 }

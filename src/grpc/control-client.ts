@@ -1,4 +1,4 @@
-/** The Control port from the other end of the wire: for CLI and MCP. */
+/** The gRPC client for the Control port, used by the CLI and the MCP server. */
 
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { linkSignals } from '../base/signals.ts';
@@ -31,19 +31,19 @@ import { createTurn, type Turn, type TurnOptions, worthAnother } from './turn.ts
 
 export interface ControlClientOptions extends TurnOptions {
   proto?: Proto;
-  /** Milliseconds for a question. Default 10,000. */
+  /** Timeout for one query. Default: 10,000 ms. */
   callTimeoutMs?: number;
   /** Milliseconds for preflight, which hashes a whole release. Default 120,000. */
   planTimeoutMs?: number;
 }
 
 export interface ControlClient extends Control {
-  /** As Control.watch; `onOpen` tells that the node has taken the watch, before any event came. */
+  /** Like Control.watch. `onOpen` is called when the node accepts the watch, before any event. */
   watch(updateId: string, after: number, signal: AbortSignal, onOpen?: () => void): AsyncIterable<UpdateEvent>;
   close(): void;
 }
 
-/** A watch lasts as long as an update; a node that hangs is noticed by keepalive. */
+/** A watch lasts as long as an update. Keepalive detects a node that hangs. */
 const watchTimeoutMs = 24 * 3_600_000;
 
 function updateRequest(request: StartRequest): UpdateRequestMessage {
@@ -55,7 +55,7 @@ function updateRequest(request: StartRequest): UpdateRequestMessage {
   };
 }
 
-/** Control over the wire. Throws ClusterError 'usage' for addresses that are none, 'config' for bad TLS. */
+/** Creates the client. Throws ClusterError 'usage' for invalid addresses, and 'config' for invalid TLS settings. */
 export function createControlClient(options: ControlClientOptions): ControlClient {
   const proto = options.proto ?? loadProto();
   const turn = createTurn(options);
@@ -70,8 +70,8 @@ export function createControlClient(options: ControlClientOptions): ControlClien
   ): Promise<T> => turn.ask({ method, request, read, timeoutMs });
 
   /**
-   * Asks once only: an answer that was lost does not mean that the update did not begin. A question without effect finds
-   * the node first.
+   * Never retries, because the update may have started even if the response was lost. A status query first finds a node
+   * that responds.
    */
   const start = async (request: StartRequest): Promise<UpdateRecord> => {
     await ask(proto.cluster.GetStatus, {}, readClusterStatus);
@@ -81,12 +81,15 @@ export function createControlClient(options: ControlClientOptions): ControlClien
     } catch (thrown) {
       const error = asClusterError(thrown);
       if (error.code !== 'unavailable') throw error;
-      const next = 'see with `claudecluster status` whether the update began, before it is started again';
+      const next = 'check with `claudecluster status` whether the update started before you try again';
       throw new ClusterError('unavailable', error.message, { ...error.detail, next }, error);
     }
   };
 
-  /** Once only: a token that was made and not heard of does no harm, a removal that was done is not to be refused. */
+  /**
+   * Never retries: a token whose response was lost is harmless, but a repeated removal would be refused although it
+   * succeeded.
+   */
   const change = async <Answer>(
     method: MethodDefinition<{ json: string }, DocumentMessage>,
     request: object,

@@ -1,9 +1,12 @@
-/** A list of revoked certificates in the form that etcd reads. Loaded only where one is made. */
+/** Creates certificate revocation lists (CRLs) for etcd. */
 
 import type { Ca } from './ca.ts';
 import { importKey, loadX509, signingAlgorithm } from './ca-keys.ts';
 
-/** The list of nobody, DER. Whoever reads it looks only for numbers; so a node need not load what could sign one. */
+/**
+ * A prebuilt empty CRL in DER. etcd reads only the serial numbers, so a node need not load the X.509 library to sign
+ * one.
+ */
 export const emptyCrl: Buffer = Buffer.from(
   'MIGYMEACAQEwCgYIKoZIzj0EAwIwIDEeMBwGA1UEAxMVY2xhdWRlY2x1c3RlciBDQSBub25lFw0yNjAxMDEwMDAwMDBaMAoGCCqGSM49BAMCA0gA' +
     'MEUCIGapjqFTRZ4+QoEq8xXhINaRdgdC5Lx6R4Ak7TAZXfp7AiEAh/b55hDuOQzD29siCt4lqKHXmI7bJN3tosDRmDvg9HY=',

@@ -2,13 +2,16 @@
 import { type ChannelOptions, type Client, connectivityState } from '@grpc/grpc-js';
 
 export interface ChannelSettings {
-  /** Milliseconds that a connection may take: a host that is off answers nothing at all. Default 3,000. */
+  /** Connection timeout, needed because a host that is off never responds. Default: 3,000 ms. */
   connectTimeoutMs?: number;
-  /** A peer that is silent for so long is pinged, ms, and has as long again to answer, but 3,000 at most. Default 5,000. */
+  /**
+   * An idle peer is pinged after this time, and must respond within the same time (at most 3,000 ms). Default: 5,000
+   * ms.
+   */
   keepaliveMs?: number;
-  /** Bytes of one message from the node. Default 16 MiB. */
+  /** Maximum size of one message from the node. Default: 16 MiB. */
   maxReceiveBytes?: number;
-  /** nodeIds of those who may answer there. Default: any node of the cluster. */
+  /** The nodeIds that may answer. Default: any node of the cluster. */
   nodes?: readonly string[] | undefined;
 }
 
@@ -16,7 +19,7 @@ export const defaultConnectTimeoutMs = 3000;
 
 export function channelOptions(settings: ChannelSettings): ChannelOptions {
   return {
-    // A node is away for a second while it restarts: dial often, not after gRPC's default of a second and more.
+    // A node restarts in about a second, so reconnect faster than gRPC's default backoff of a second or more.
     'grpc.initial_reconnect_backoff_ms': 50,
     'grpc.max_reconnect_backoff_ms': 1000,
     'grpc.dns_min_time_between_resolutions_ms': 1000,
@@ -24,25 +27,25 @@ export function channelOptions(settings: ChannelSettings): ChannelOptions {
     'grpc.keepalive_time_ms': settings.keepaliveMs ?? 5000,
     'grpc.keepalive_timeout_ms': Math.min(settings.keepaliveMs ?? 3000, 3000),
     'grpc.keepalive_permit_without_calls': 1,
-    // What a closed channel was connected by is nobody else's.
+    // Channels must not share connections, so that closing a channel closes its connection.
     'grpc.use_local_subchannel_pool': 1,
     'grpc.max_receive_message_length': settings.maxReceiveBytes ?? 16 * 1024 * 1024,
     'grpc.max_send_message_length': 4 * 1024 * 1024,
-    // A cluster's own traffic goes to the cluster's own hosts, whatever http_proxy says.
+    // Cluster traffic ignores http_proxy.
     'grpc.enable_http_proxy': 0,
     'grpc.service_config_disable_resolution': 1,
-    // TLS allows no IP address as a server's name, and who the server is its certificate says (checkNodeIdentity).
+    // TLS does not allow an IP address as server name. The certificate identifies the server (checkNodeIdentity).
     'grpc.ssl_target_name_override': 'node.claudecluster.internal',
     'grpc.enable_channelz': 0,
   };
 }
 
-/** grpc-js takes points in wall-clock time, and turns them into a timer of its own at once. */
+/** grpc-js expects a wall-clock deadline, which it immediately converts to a timer. */
 export const deadlineIn = (timeoutMs: number): number => Date.now() + timeoutMs;
 
 /**
- * Ends when the client is connected, has failed to, `timeoutMs` are over or the signal aborts.
- * False: still connecting; true: make the call, it will tell.
+ * Waits for a connection attempt. Returns true if it succeeded or failed (the call will report which), and false on
+ * timeout or abort.
  */
 export async function connected(client: Client, timeoutMs: number, signal: AbortSignal | undefined): Promise<boolean> {
   const channel = client.getChannel();

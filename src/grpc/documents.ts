@@ -1,6 +1,6 @@
 /**
- * Documents from the wire. Their shape is checked at the top level, as deep as a reader depends on it at once; fields of a
- * newer build pass through unread.
+ * Parses the JSON documents in gRPC responses. Only the fields that readers rely on immediately are validated. All
+ * others, including those of newer builds, pass through unchanged.
  */
 import { z } from 'zod';
 import type { ReleaseRow, UpdateSummary } from '../cluster/control/control-api.ts';
@@ -77,7 +77,7 @@ const releaseRows = z.array(
   z.looseObject({ buildHash: z.string(), onNodes: z.array(z.string()), committed: z.boolean() }),
 );
 
-/** JSON from `address` as a T. Throws ClusterError 'internal' that names the field that is not as expected. */
+/** Creates a parser for JSON from `address`. It throws ClusterError 'internal' with the name of the invalid field. */
 function reader<T>(schema: z.ZodType, what: string): (json: string, address: string) => T {
   return (json, address) => {
     let value: unknown;
@@ -96,7 +96,7 @@ function reader<T>(schema: z.ZodType, what: string): (json: string, address: str
     const issue = checked.error.issues[0];
     throw new ClusterError('internal', `${address} sent ${what} that cannot be read`, {
       seen: `${issue?.path.join('.') || '(top)'}: ${issue?.message ?? 'not as expected'}`,
-      next: 'its build and this one may not fit: compare `claudecluster version` on both',
+      next: 'the two builds may be incompatible: compare `claudecluster version` on both hosts',
     });
   };
 }
@@ -107,6 +107,6 @@ export const readUpdatePlan = reader<UpdatePlan>(updatePlan, 'a plan');
 export const readUpdateRecord = reader<UpdateRecord>(updateRecord, "an update's record");
 export const readUpdateEvent = reader<UpdateEvent>(updateEvent, 'an event');
 export const readUpdateSummaries = reader<UpdateSummary[]>(updateSummaries, 'a list of updates');
-export const readNotices = reader<Notice[]>(z.array(noticeSchema), 'a list of notices');
-export const readAuditLines = reader<AuditLine[]>(z.array(auditLineSchema), 'a part of its audit');
+export const readNotices = reader<Notice[]>(z.array(noticeSchema), 'a list of notifications');
+export const readAuditLines = reader<AuditLine[]>(z.array(auditLineSchema), 'an audit log excerpt');
 export const readReleaseRows = reader<ReleaseRow[]>(releaseRows, 'a list of releases');

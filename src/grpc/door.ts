@@ -1,6 +1,6 @@
 /**
- * Where callers come in: TLS of our own below the gRPC server, for that one counts neither handshakes nor connections. Who has
- * no certificate of our CA never gets past here (P9), and who has one takes no more than his role's share.
+ * The TLS listener below the gRPC server, which cannot limit handshakes or connections itself. It rejects clients
+ * without a certificate from the cluster's CA (P9), and applies each role's connection quota.
  */
 
 import { createServer, type PeerCertificate, type TLSSocket } from 'node:tls';
@@ -13,40 +13,43 @@ import { connectionShares, createTaken, type Shares } from './shares.ts';
 import { showRenewed, type Tls } from './tls.ts';
 
 export interface DoorLimits {
-  /** Handshakes under way. */
+  /** Limits on pending handshakes. */
   handshakes: NewcomersMost;
-  /** For one handshake, ms. */
+  /** Timeout for one handshake. */
   handshakeMs: number;
   connections: Shares;
 }
 
 export const defaultDoorLimits: DoorLimits = {
-  // A voter that dies sends its workers, hundreds of them, to the others at the same moment.
+  // When a voter fails, hundreds of its workers connect to the other voters at once.
   handshakes: { all: 2_048, each: 256 },
   handshakeMs: 10_000,
   connections: connectionShares,
 };
 
-/** A caller with one connection too many, or with a revoked certificate, is told so when it calls, and has it closed after this long, ms. */
+/**
+ * A connection that exceeds its quota or has a revoked certificate stays open this long, so that a call can return the
+ * reason.
+ */
 const toBeToldMs = 1_000;
 
 export interface Caller {
-  /** null: its certificate is of our CA, and names no role. */
+  /** null if the certificate is from the cluster's CA but names no role. */
   identity: Identity | null;
-  /** It has more connections than its share. */
+  /** The caller has exceeded its connection quota. */
   isOver: boolean;
 }
 
 export interface Door {
-  /** Who called from there; undefined: that connection has ended. @param peer address:port */
+  /** Returns the caller on a connection, or undefined if it has closed. @param peer address:port */
   callerAt(peer: string): Caller | undefined;
   /**
    * Returns the port. Throws ClusterError 'unavailable' when the address cannot be listened on.
    * @param address host:port; port 0 takes a free one
-   * @param take gets every connection that came in
+   * @param take receives every accepted connection
    */
   open(address: string, take: (socket: TLSSocket) => void): Promise<number>;
-  /** Lets nobody in any more. Connections stay as they are. */
+  /** Stops accepting connections. Established connections stay open. */
   close(): void;
 }
 
@@ -61,7 +64,7 @@ export function createDoor({ tls, revoked, warn, limits }: DoorDeps): Door {
   const newcomers = createNewcomers(limits.handshakes);
   const connections = createTaken(limits.connections);
   const callers = new Map<string, Caller>();
-  /** With what each has shown: a socket that is ending tells it no more. */
+  /** Keeps each socket's certificate, because a closing socket no longer returns it. */
   const open = new Map<TLSSocket, PeerCertificate>();
   const { ca, cert, key } = tls;
   const trust = { ca, cert, key, requestCert: true, rejectUnauthorized: true };
@@ -75,7 +78,7 @@ export function createDoor({ tls, revoked, warn, limits }: DoorDeps): Door {
     const peer = peerOf(socket);
     const shown = socket.getPeerCertificate();
     const identity = identityOfAltName(shown.subjectaltname);
-    // Who has no role is told so when he calls, and has no more than the least of them until then.
+    // A client without a role is denied when it calls. Until then it gets the smallest quota.
     const { role, name } = identity ?? { role: 'viewer', name: '' };
     const giveBack = connections.take({ role, name });
     callers.set(peer, { identity, isOver: giveBack === null });
@@ -87,28 +90,28 @@ export function createDoor({ tls, revoked, warn, limits }: DoorDeps): Door {
     });
     const isRevoked = revoked.refusal(shown) !== null;
     if (giveBack !== null && !isRevoked) return;
-    warn({ peer, role, name }, `a ${isRevoked ? 'revoked certificate' : 'connection too many'}: it is closed`);
+    warn({ peer, role, name }, `closing connection: ${isRevoked ? 'revoked certificate' : 'too many connections'}`);
     closeSoon(socket);
   };
 
-  // Whatever is under way there ends with it. Who has given his own place up hears the answer first.
+  // A revocation ends active calls too. The delay lets a caller that removed itself receive the response.
   revoked.onChange(() => {
     for (const [socket, shown] of open) if (revoked.refusal(shown) !== null) closeSoon(socket);
   });
   watchNewcomers(server, newcomers);
-  // A stranger. One who is late is still there.
+  // The handshake failed. After a timeout the socket would otherwise stay open.
   server.on('tlsClientError', (_error, socket) => void socket.destroy());
   return {
     callerAt: (peer) => callers.get(peer),
     async open(address, take) {
       server.on('secureConnection', (socket) => {
         newcomers.over(peerOf(socket));
-        socket.on('error', () => undefined); // It ends, and its calls with it.
+        socket.on('error', () => undefined); // The socket closes, which ends its calls.
         if (!server.listening) return void socket.destroy();
         register(socket);
         take(socket);
       });
-      return listenAt(server, address, 'end the program that has the port, or set another `listen`');
+      return listenAt(server, address, 'stop the program that uses the port, or change `listen`');
     },
     close() {
       server.close();

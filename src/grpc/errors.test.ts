@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { ClusterError, errorCodes } from '../errors.ts';
 import { errorTrailer, fromStatus, toStatus } from './errors.ts';
 
-describe('errors on the wire', () => {
+describe('errors sent over gRPC', () => {
   it('carry code, message and every detail, whatever characters they hold', () => {
     const text = fc.string({ unit: 'grapheme', maxLength: 200 });
     fc.assert(
@@ -24,21 +24,21 @@ describe('errors on the wire', () => {
     );
   });
 
-  it('say who can answer instead, as far as those are addresses', () => {
+  it('list the voters to try instead, and drop invalid entries', () => {
     const voters = ['n1:1', 'n2:1'];
     expect(fromStatus(toStatus(new ClusterError('unavailable', 'a worker', { voters })), 'w1:1').detail).toEqual({
       voters,
     });
   });
 
-  it('carry the last lines that a build wrote, apart from our words', () => {
+  it("carry a build's last log lines separately from the message", () => {
     const evidence = Array.from({ length: 30 }, (_, at) => `${at} ${'x'.repeat(400)}`);
     const back = fromStatus(toStatus(new ClusterError('self-test-failed', 'no', { evidence })), 'n1:1').detail;
     expect(back.evidence?.length).toBe(10);
     expect(back.evidence?.at(-1)).toMatch(/^29 x+…$/);
   });
 
-  it('never carry the cause, which may name what a caller has no business with', () => {
+  it('never carry the cause, which may reveal internal details', () => {
     const sent = toStatus(new ClusterError('disk', 'cannot write', {}, new Error('secret path')));
     expect(JSON.stringify(sent) + String(sent.metadata.get(errorTrailer)[0])).not.toContain('secret');
   });
@@ -82,7 +82,7 @@ describe('errors on the wire', () => {
     expect(fromStatus({ code: status.NOT_FOUND, details: 'x', metadata }, 'n1:1').code).toBe('not-found');
   });
 
-  it('keeps the words of a code that only a newer peer knows', () => {
+  it('keep the message of an unknown code from a newer peer', () => {
     const metadata = new Metadata();
     metadata.set(errorTrailer, Buffer.from(JSON.stringify({ code: 'from-the-future', message: 'm', next: 'do this' })));
     expect(fromStatus({ code: status.ABORTED, details: '', metadata }, 'n1:1').toJSON()).toEqual({

@@ -8,12 +8,12 @@ import { asClusterError, ClusterError, type ErrorCode, type ErrorDetail, errorCo
 /** Trailer with the error as JSON; the suffix makes it binary-safe. */
 export const errorTrailer = 'claudecluster-error-bin';
 
-/** Trailers must fit into HTTP/2's header limits (16 KiB at many ends); what is longer loses its tail. */
+/** Trailers must fit into HTTP/2's header limit (often 16 KiB), so longer texts are truncated. */
 const maxMessageBytes = 6 * 1024;
 const maxDetailBytes = 1024;
 const maxPlainMessageBytes = 1024;
 const maxVoters = 16;
-/** What a build wrote itself: the end says most. */
+/** Lines of a build's own output to keep. The last ones are the most useful. */
 const maxEvidence = 10;
 const leaderSchema = z.object({ nodeId: z.string().min(1), address: z.string().regex(addressPattern) });
 
@@ -87,7 +87,7 @@ function clipDetail(detail: ErrorDetail): ErrorDetail {
   };
 }
 
-/** Any thrown value as a gRPC status; the cause stays here, for it may name what a caller has no business with. */
+/** Converts any thrown value to a gRPC status. Omits the cause, which may reveal internal details. */
 export function toStatus(thrown: unknown): StatusObject {
   const error = asClusterError(thrown);
   const metadata = new Metadata();
@@ -120,7 +120,7 @@ function trailerOf(metadata: Metadata | undefined): ClusterError | null {
     }
     const leader = leaderSchema.safeParse(fields.leader);
     if (leader.success) detail.leader = leader.data;
-    // A newer peer may know codes that we do not: its words still reach the operator.
+    // A newer peer may send an unknown code. Its message still reaches the operator.
     return new ClusterError(code ?? 'internal', fields.message, detail);
   } catch {
     return null;
@@ -135,7 +135,7 @@ function codeWithoutTrailer(like: StatusLike): ErrorCode {
 }
 
 /**
- * What a call failed with, as a ClusterError.
+ * Converts a call's failure to a ClusterError.
  * @param like the ServiceError or status of grpc-js; anything else becomes 'internal'
  * @param peer host:port that was called, for the message
  */
@@ -147,12 +147,12 @@ export function fromStatus(like: unknown, peer: string): ClusterError {
   const code = codeWithoutTrailer(like);
   const name = status[like.code] ?? String(like.code);
   const detail: ErrorDetail = { seen: `${name}: ${like.details}` };
-  if (code === 'denied') detail.next = 'use a certificate of this cluster whose role may do this';
-  if (like.code === status.UNIMPLEMENTED) detail.next = `${peer} runs a build that does not know this call`;
+  if (code === 'denied') detail.next = 'use a certificate of this cluster with a role that permits this';
+  if (like.code === status.UNIMPLEMENTED) detail.next = `${peer} runs a build that does not support this call`;
   return new ClusterError(code, `${peer}: ${inWords(like, name)}`, detail, like);
 }
 
-/** What an operator recognises; the library's own words are in `seen`. */
+/** Summarises the failure for an operator. The library's original text goes into `seen`. */
 function inWords(like: StatusLike, name: string): string {
   if (like.code === status.DEADLINE_EXCEEDED) return 'did not answer in time';
   if (like.code === status.UNAVAILABLE && like.details.includes('ECONNREFUSED')) return 'refuses connections';
@@ -161,7 +161,7 @@ function inWords(like: StatusLike, name: string): string {
   return `the call failed (${name}: ${clip(like.details, 300)})`;
 }
 
-/** Did that node not know the call, because its build is older? */
+/** Checks whether the call failed because the node's build does not implement it. */
 export const isUnknownCall = ({ cause }: ClusterError): boolean =>
   isStatusLike(cause) && cause.code === status.UNIMPLEMENTED;
 

@@ -8,7 +8,7 @@ const record = {
   lastRollback: { why: 'it died', logTail: ['password=x'] },
 };
 
-it.each(['viewer', 'node'] as const)('a %s is told why, and reads nothing that a build wrote', (role) => {
+it.each(['viewer', 'node'] as const)('a %s sees the reason for a failure, but no log excerpts', (role) => {
   expect(JSON.parse(documentFor({ role: 'operator' }, record))).toEqual(record);
   const seen = documentFor({ role }, record);
   expect(seen).not.toContain('password');

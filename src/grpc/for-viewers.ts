@@ -1,6 +1,6 @@
 /**
- * What the last lines of a build's log hold nobody knows: paths, addresses, and what it should not have written. They are for who
- * may mend the build, and not for everybody who may look.
+ * Redacts log excerpts from documents. A build's log may contain paths, addresses or secrets, so only operators and
+ * deployers may read it.
  */
 import type { Identity, Role } from './identity.ts';
 
@@ -8,7 +8,10 @@ const hidden = ['evidence', 'logTail'];
 
 const mayRead: readonly Role[] = ['operator', 'deployer'];
 
-/** JSON of a document for this caller; what is hidden has the shape that it had. A voter reads the store itself, and a worker need not know. */
+/**
+ * Serialises a document for a caller; redacted fields keep their shape. Nodes get the redacted form too: voters read
+ * the store directly, and workers do not need the logs.
+ */
 export function documentFor({ role }: Pick<Identity, 'role'>, value: unknown): string {
   if (mayRead.includes(role)) return JSON.stringify(value ?? null);
   return JSON.stringify(value ?? null, (name, part: unknown) => {

@@ -15,13 +15,14 @@ interface CheckResponse {
 
 export interface HealthService {
   implementation: UntypedServiceImplementation;
-  /** Tells every watcher too. */
+  /** Also notifies every watcher. */
   setServing(serving: boolean): void;
 }
 
 /**
- * @param services full names that have a status, beside '' for the whole server; all of them share one
- * @param stopping aborts when the server begins to stop: watches end then, or it could not
+ * Creates the standard health service, for load balancers, probes and grpcurl.
+ * @param services full service names, in addition to '' for the whole server; all share one status
+ * @param stopping aborts when the server begins to stop, which ends the watches that would block it
  */
 export function createHealthService(services: readonly string[], logger: Logger, stopping: AbortSignal): HealthService {
   const known = new Set(['', ...services]);
@@ -35,7 +36,7 @@ export function createHealthService(services: readonly string[], logger: Logger,
   const check = unary<CheckRequest, CheckResponse>(logger, ({ service }) => {
     const status = statusOf(service);
     if (status === 'SERVICE_UNKNOWN') {
-      throw new ClusterError('not-found', 'no such service here', { seen: JSON.stringify(service.slice(0, 80)) });
+      throw new ClusterError('not-found', 'unknown service', { seen: JSON.stringify(service.slice(0, 80)) });
     }
     return { status };
   });

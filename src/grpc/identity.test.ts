@@ -18,8 +18,8 @@ afterEach(() => {
   rmSync(dir, { recursive: true, force: true });
 });
 
-describe('an identity', () => {
-  it('is read from the one URI of ours among other names', () => {
+describe("a certificate's identity", () => {
+  it('is read from the single claudecluster URI among its names', () => {
     expect(identityOfAltName('DNS:localhost, URI:claudecluster://c1/operator/ann.lee@x, IP Address:127.0.0.1')).toEqual(
       {
         clusterId: 'c1',
@@ -56,8 +56,8 @@ describe('an identity', () => {
   });
 });
 
-describe('a session with the page', () => {
-  it('sees and steers updates, and neither brings a release in nor begins an update', async () => {
+describe('a page session', () => {
+  it('may watch and control updates, but not push releases or start updates', async () => {
     const ca = await createCa('c1');
     const request = { role: 'deployer', name: 'ann', days: 1 } as const;
     const [session, own] = await Promise.all([issueCert(ca, { ...request, forPage: true }), issueCert(ca, request)]);
@@ -75,7 +75,7 @@ describe('a session with the page', () => {
     expect(refusedTo(own)).toEqual([]);
     expect(refusedTo(session)).toEqual([
       ...['Transfer', 'StartUpdate', 'SetQuarantine', 'OpenSession', 'CheckCertificate', 'Tunnel'],
-      // What programs ask that look at a node, and no page.
+      // These methods are for monitoring tools, not for the page.
       ...['Check', 'Watch', 'List', 'ServerReflectionInfo', 'ServerReflectionInfo'],
     ]);
   });
@@ -105,7 +105,7 @@ describe('the CA', () => {
     expect(loadTls(paths).identity).toEqual({ clusterId: 'c1', role: 'node', name: 'n1' });
   });
 
-  it('goes on issuing after it was written and read again', async () => {
+  it('can issue certificates after it is saved and loaded', async () => {
     await writeCa(dir, await createCa('c1'));
     expect(statSync(join(dir, 'ca.key')).mode & 0o777).toBe(0o600);
     const ca = await loadCa(dir);
@@ -113,7 +113,7 @@ describe('the CA', () => {
     expect(new X509Certificate(issued.certPem).verify(new X509Certificate(ca.certPem).publicKey)).toBe(true);
   });
 
-  it('has nothing to read where none was written', async () => {
+  it('fails to load from a directory without one', async () => {
     await expect(loadCa(join(dir, 'none'))).rejects.toMatchObject({ code: 'config' });
   });
 
@@ -132,7 +132,7 @@ describe('TLS files', () => {
     ca = await createCa('c1');
   });
 
-  it('are refused by name when they are missing, no PEM, of no role, or do not fit each other', async () => {
+  it('are refused if they are missing, not PEM, without a role, or mismatched', async () => {
     expect(() => loadTls({ ca: '/no/ca', cert: '/no/cert', key: '/no/key' })).toThrow(/\/no\/ca/);
     const one = await issueInto(join(dir, 'a'), ca, { role: 'node', name: 'n1', days: 1 });
     const two = await issueInto(join(dir, 'b'), ca, { role: 'node', name: 'n2', days: 1 });
@@ -162,7 +162,7 @@ describe('authorise', () => {
     }
   };
 
-  it('has a row for every method of the contract, so that none is forgotten, and denies what has none', () => {
+  it('has a rule for every gRPC method, and denies unknown methods', () => {
     const proto = loadProto();
     const services = [proto.agent, proto.cluster, proto.worker];
     const methods = services.flatMap((service) => Object.values(service)).map((one) => one.path);
@@ -190,7 +190,7 @@ describe('authorise', () => {
     const denied = [...methodRoles.keys()].filter((path) => !may('operator', path));
     const worker = '/claudecluster.v1.WorkerService';
     expect(denied).toEqual([`${agent}/Drain`, `${worker}/Attach`, `${worker}/Ask`]);
-    // These are for people to ask, and no node passes them on.
+    // Only users call these methods. Nodes never forward them.
     expect([...methodRoles.keys()].filter((path) => !may('node', path))).toEqual([
       `${agent}/ListChanges`,
       ...[

@@ -1,8 +1,10 @@
-/** Who a certificate speaks for: one URI in its subject alternative names, `claudecluster://<cluster>/<role>/<name>`. */
+/**
+ * The identity in a certificate: one URI in its subject alternative names, `claudecluster://<cluster>/<role>/<name>`.
+ */
 import { X509Certificate } from 'node:crypto';
 import { ClusterError } from '../errors.ts';
 
-/** deployer: brings releases in and updates to them; neither commands on nodes nor who belongs to the cluster. */
+/** A deployer may push releases and run updates, but may not run commands on nodes or change the membership. */
 export const roles = ['node', 'operator', 'deployer', 'viewer'] as const;
 export type Role = (typeof roles)[number];
 
@@ -11,14 +13,11 @@ export interface Identity {
   role: Role;
   /** nodeId for a node, otherwise a person's or a program's name. */
   name: string;
-  /** It is a session with a voter's page, which may see and steer updates and do nothing else (authorise.ts). */
+  /** A page session, which may only watch and control updates (authorise.ts). */
   isPageSession?: true;
 }
 
-/**
- * Marks such a certificate, beside the URI that says who it is of. Builds up to 0.4.0 do not look at it: a role of its own they would
- * refuse.
- */
+/** A second URI that marks a page session. Builds up to 0.4.0 ignore it, whereas they would refuse a new role. */
 export const pageSessionUri = 'claudecluster-session:page';
 
 /** A host name label: Go (etcd) refuses a certificate whose URI has another kind of host. */
@@ -26,18 +25,18 @@ const clusterIdPattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
 const namePattern = /^[A-Za-z0-9]([A-Za-z0-9._@-]{0,126}[A-Za-z0-9])?$/;
 const uriPattern = /^claudecluster:\/\/([^/]+)\/([^/]+)\/([^/]+)$/;
 
-/** The URI of an identity. Throws ClusterError 'usage' for a name that it could not be read back from. */
+/** Formats an identity as a URI. Throws ClusterError 'usage' if the result could not be parsed again. */
 export function identityUri(identity: Identity): string {
   const { clusterId, role, name } = identity;
   if (!clusterIdPattern.test(clusterId)) {
-    throw new ClusterError('usage', 'not a cluster id', {
+    throw new ClusterError('usage', 'invalid cluster ID', {
       seen: clusterId,
       wanted: 'lower-case letters, digits and dashes',
     });
   }
-  if (!roles.includes(role)) throw new ClusterError('usage', 'not a role', { seen: role, wanted: roles.join(', ') });
+  if (!roles.includes(role)) throw new ClusterError('usage', 'invalid role', { seen: role, wanted: roles.join(', ') });
   if (!namePattern.test(name)) {
-    throw new ClusterError('usage', 'not a name for a certificate', {
+    throw new ClusterError('usage', 'invalid certificate name', {
       seen: name,
       wanted: 'letters, digits and . _ @ - inside',
     });
@@ -53,18 +52,16 @@ function parseUri(uri: string): Identity | null {
   return { clusterId, role: known, name };
 }
 
-/** SHA-256 of a certificate that a peer has shown, 64 hex digits; '': it showed none. */
+/** Returns the SHA-256 of a peer's certificate as 64 hex digits, or '' if it presented none. */
 export const fingerprintOf = ({ fingerprint256 = '' }: { fingerprint256?: string } = {}): string =>
   fingerprint256.replaceAll(':', '').toLowerCase();
 
-/** Node quotes a name that holds a separator, so splitting outside of quotes cannot be tricked into a second entry. */
+/** Node.js quotes names that contain a separator. Splitting only outside quotes prevents injecting a second entry. */
 function entriesOf(subjectAltName: string): string[] {
   return subjectAltName.match(/(?:[^,"]|"(?:[^"\\]|\\.)*")+/g)?.map((entry) => entry.trim()) ?? [];
 }
 
-/**
- * The identity in a certificate's subjectAltName as Node prints it; null when there is none of ours, or more than one.
- */
+/** Parses a subjectAltName as Node.js prints it. Returns null unless it contains exactly one claudecluster identity. */
 export function identityOfAltName(subjectAltName: string | undefined): Identity | null {
   const entries = entriesOf(subjectAltName ?? '');
   const [own, ...others] = entries.filter((entry) => entry.startsWith('URI:claudecluster:'));
@@ -73,7 +70,7 @@ export function identityOfAltName(subjectAltName: string | undefined): Identity 
   return identity !== null && isPageSession ? { ...identity, isPageSession } : identity;
 }
 
-/** The identity in a PEM certificate. Throws ClusterError 'config' when it is no certificate of a cluster. */
+/** Reads the identity of a PEM certificate. Throws ClusterError 'config' if it is not a cluster certificate. */
 export function identityOfPem(pem: string | Buffer, file: string): Identity {
   let altName: string | undefined;
   try {

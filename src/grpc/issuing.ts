@@ -10,13 +10,13 @@ import { type Issuer, issuers, type Trust, trustSchema } from './trust.ts';
 export type IssuingKeys = Record<Issuer, string>;
 
 const trustFile = (data: string): string => join(data, 'trust.json');
-/** Whoever reads it issues certificates. */
+/** Anyone who can read this file can issue certificates. */
 export const issuingKeysFile = (data: string): string => join(data, 'issuing.json');
 
-/** false: of a cluster that was made before there was such a thing. */
+/** False for a cluster that was created without a root CA, as by 0.1.0. */
 export const hasTrust = (data: string): boolean => existsSync(trustFile(data));
 
-/** Does this node have the keys of the CAs that issue? */
+/** Checks whether this node has the keys of the issuing CAs. */
 export const canIssue = (data: string): boolean => hasTrust(data) && existsSync(issuingKeysFile(data));
 
 export function writeTrust(data: string, trust: Trust): void {
@@ -27,15 +27,15 @@ export function writeIssuingKeys(data: string, keys: IssuingKeys): void {
   writeJsonAtomic(issuingKeysFile(data), keys);
 }
 
-/** Throws ClusterError 'config' where the cluster is from before there was such a thing, or the file is damaged. */
+/** Throws ClusterError 'config' if the cluster has no root CA or the file is damaged. */
 export function readTrust(data: string): Trust {
-  return trustSchema.parse(readOr(trustFile(data), 'no token can be made and no node joins'));
+  return trustSchema.parse(readOr(trustFile(data), 'cannot create tokens or admit nodes'));
 }
 
 /** Throws ClusterError 'config'. */
 export function readIssuingCas(data: string): Record<Issuer, Ca> {
   const { clusterId, authorities } = readTrust(data);
-  const keys = readOr(issuingKeysFile(data), 'this node issues no certificate') as IssuingKeys;
+  const keys = readOr(issuingKeysFile(data), 'this node cannot issue certificates') as IssuingKeys;
   const caOf = (issuer: Issuer): Ca => ({ clusterId, certPem: authorities[issuer], keyPem: keys[issuer] });
   return Object.fromEntries(issuers.map((issuer) => [issuer, caOf(issuer)])) as Record<Issuer, Ca>;
 }
@@ -44,7 +44,7 @@ function readOr(file: string, what: string): unknown {
   try {
     return JSON.parse(readFileSync(file, 'utf8'));
   } catch (cause) {
-    const next = 'ask a voter that `claudecluster init` or `join` has set up';
+    const next = 'use a voter that was set up with `claudecluster init` or `join`';
     throw new ClusterError(
       'config',
       `${what}: ${file} cannot be read`,

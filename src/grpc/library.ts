@@ -1,8 +1,8 @@
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js';
 
 /**
- * grpc-js writes what goes wrong to stderr by itself; here it comes as an error to whoever called, and stderr belongs to
- * progress. GRPC_VERBOSITY brings it back for a search.
+ * Stops grpc-js from logging to stderr, which is reserved for progress. Callers still get the errors. Set
+ * GRPC_VERBOSITY to enable the logging for debugging.
  */
 export function quietLibrary(): void {
   if (process.env.GRPC_VERBOSITY === undefined) setLogVerbosity(logVerbosity.NONE);

@@ -14,13 +14,14 @@ import { createTaken, type Shares } from './shares.ts';
 
 const tooMuch = ({ role, name }: { role: string; name: string }, what: string): ClusterError =>
   new ClusterError('unavailable', `${role} ${name} has too many ${what} to this node`, {
-    wanted: `no more at once than a ${role} may have`,
-    next: 'end those that are not needed, or try again when they are over',
+    wanted: `no more concurrent ${what} than the limit for the ${role} role`,
+    next: `close unused ${what}, or try again later`,
   });
 
 /**
- * @param callerAt who is at that peer address; undefined: nobody any more
- * @param warn for refusals
+ * Limits concurrent calls by role. A refused call never reaches a handler.
+ * @param callerAt returns the caller at a peer address, or undefined if it has disconnected
+ * @param warn logs refusals
  */
 export function limitingInterceptor(
   shares: Shares,
@@ -33,7 +34,7 @@ export function limitingInterceptor(
     const gate = new ServerListenerBuilder()
       .withOnReceiveMetadata((metadata, next) => {
         const { identity = null, isOver = false } = callerAt(call.getPeer()) ?? {};
-        // Without an identity it was refused before, or its connection has just ended.
+        // A caller without an identity was already denied, or has just disconnected.
         if (identity === null) return next(metadata);
         if (!isOver) giveBack = calls.take(identity);
         if (giveBack !== null) return next(metadata);
@@ -41,7 +42,7 @@ export function limitingInterceptor(
         warn({ method: method.path, peer: call.getPeer(), error: refused.message }, 'call refused');
         call.sendStatus(toStatus(refused));
       })
-      // Comes at every end of a call, however it ended.
+      // Runs at the end of every call, regardless of its outcome.
       .withOnCancel(() => giveBack?.())
       .build();
     return new ServerInterceptingCall(call, new ResponderBuilder().withStart((next) => next(gate)).build());

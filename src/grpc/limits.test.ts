@@ -1,4 +1,4 @@
-/** What one caller may take of a node, and that the others are served meanwhile: a real server, and callers who mean harm. */
+/** Tests with a real gRPC server that abusive callers are limited while other callers are still served. */
 import { type ClientHttp2Session, connect as connectHttp2, constants } from 'node:http2';
 import { connect as connectTcp, type Socket } from 'node:net';
 import { connect as connectTls, type TLSSocket } from 'node:tls';
@@ -34,7 +34,7 @@ function nodeAt(address: string): Promise<unknown> {
   return pool.getConnection(address).healthCheck(5_000);
 }
 
-/** Writes, and resolves when the other side has ended it, with the bytes that came. */
+/** Writes to the socket, and resolves with the received bytes when the server closes it. */
 function say(socket: Socket, ...bytes: (string | Buffer)[]): Promise<Buffer> {
   const heard: Buffer[] = [];
   socket.on('data', (chunk: Buffer) => void heard.push(chunk));
@@ -43,8 +43,8 @@ function say(socket: Socket, ...bytes: (string | Buffer)[]): Promise<Buffer> {
   return new Promise((resolve) => socket.once('close', () => resolve(Buffer.concat(heard))));
 }
 
-describe('calls at once', () => {
-  it('of a viewer end at his share, which he is told; a node is served all the same, and he again when one has ended', async () => {
+describe('concurrent gRPC calls', () => {
+  it('of a viewer are refused above its quota until one ends, while nodes are still served', async () => {
     let waiting = 0;
     const shares = { ...callShares, viewer: { each: 3, all: 3 } };
     const { address } = await fixture.serve({
@@ -80,7 +80,7 @@ describe('calls at once', () => {
       .toBe(4);
   });
 
-  it('are given back at each end of a call: a viewer may make as many as he likes, one after the other', async () => {
+  it('release their quota when they end, so sequential calls are unlimited', async () => {
     const { address } = await fixture.serve({ limits: { calls: { ...callShares, viewer: { each: 1, all: 1 } } } });
     const viewer = createChannel(address, await tlsFor(fixture.ca, 'viewer', 'tv'));
     closers.push(viewer.close);
@@ -93,8 +93,8 @@ describe('calls at once', () => {
   });
 });
 
-describe('connections at once', () => {
-  it('of one name end at its share: it is told so when it calls, and the connection is closed', async () => {
+describe('concurrent gRPC connections', () => {
+  it("above a caller's quota get an error and are closed", async () => {
     const connections = { ...connectionShares, viewer: { each: 1, all: 9 } };
     const { address } = await fixture.serve({ limits: { connections } });
     const tls = await tlsFor(fixture.ca, 'viewer', 'tv');
@@ -111,11 +111,11 @@ describe('connections at once', () => {
       ALPNProtocols: ['h2'],
       checkServerIdentity: () => undefined,
     });
-    await say(idle); // It ends, though it asks for nothing.
+    await say(idle); // The server closes it even without a call.
     await expect(nodeAt(address)).resolves.toMatchObject({ healthy: true });
   });
 
-  it('that never end their handshake keep nobody out, and are ended themselves', async () => {
+  it('that never finish their handshake are closed and block no other caller', async () => {
     const { address } = await fixture.serve({ limits: { handshakes: { all: 40, each: 40 } } });
     const open = Array.from({ length: 200 }, () => connectTcp(hostAndPort(address)));
     closers.push(() => {
@@ -133,14 +133,14 @@ describe('connections at once', () => {
     await expect(nodeAt(address)).resolves.toMatchObject({ healthy: true });
   });
 
-  it('have their time for the handshake, and no more', async () => {
+  it('are closed after the handshake timeout', async () => {
     const { address } = await fixture.serve({ limits: { handshakeMs: 100 } });
     await expect(say(connectTcp(hostAndPort(address)))).resolves.toHaveLength(0);
   });
 });
 
-describe('a stranger', () => {
-  it('hears nothing but the alert of TLS, whatever he sends', async () => {
+describe('an unauthenticated client', () => {
+  it('receives at most a TLS alert, regardless of what it sends', async () => {
     const { address } = await fixture.serve();
     const hello = Buffer.from('160301004001000000', 'hex');
     const sent = ['PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', 'GET / HTTP/1.1\r\n\r\n', hello, Buffer.alloc(70_000, 0xff)];
@@ -154,7 +154,7 @@ describe('a stranger', () => {
     await expect(nodeAt(address)).resolves.toMatchObject({ healthy: true });
   });
 
-  it('is who has a certificate that has run out', async () => {
+  it('is rejected if its certificate has expired', async () => {
     const { address } = await fixture.serve();
     const yesterday = new Date(Date.now() - 2 * 86_400_000);
     const issued = await issueCert(fixture.ca, { role: 'operator', name: 'ann', days: 1, now: yesterday });
@@ -165,7 +165,7 @@ describe('a stranger', () => {
   });
 });
 
-describe('a certificate of our CA', () => {
+describe("a certificate from the cluster's CA", () => {
   const paths = [...methodRoles.keys()].filter((path) => !path.includes(workerServiceName));
 
   it.each([
@@ -199,7 +199,7 @@ describe('a caller with a certificate', () => {
     return session;
   }
 
-  it('who sends frames that are none disturbs nobody else', async () => {
+  it('does not affect other callers by sending invalid frames', async () => {
     const { address } = await fixture.serve();
     const tls = await tlsFor(fixture.ca, 'viewer', 'tv');
     const other = speak(address, tls);
@@ -217,7 +217,7 @@ describe('a caller with a certificate', () => {
     await expect(nodeAt(address)).resolves.toMatchObject({ healthy: true });
   });
 
-  it('who sends headers that are too large is served nothing', async () => {
+  it('is not served if its headers are too large', async () => {
     const { address } = await fixture.serve();
     const session = speak(address, await tlsFor(fixture.ca, 'viewer', 'tv'));
     const { path } = loadProto().agent.HealthCheck;

@@ -1,4 +1,4 @@
-/** Renewed certificates on real connections: both ends take them up, and nothing that is open ends. */
+/** Tests that clients and servers pick up renewed certificates without closing open connections. */
 import { connect } from 'node:tls';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
@@ -16,14 +16,14 @@ beforeAll(async () => {
 }, 120_000);
 afterAll(() => fixture.close());
 
-/** One that ended an hour ago. */
+/** A certificate that expired an hour ago. */
 async function ended(name: string) {
   const now = new Date(Date.now() - 7_200_000);
   const issued = await issueCert(fixture.ca, { role: 'node', name, days: 1 / 24, now });
   return tlsFromPem({ ca: fixture.ca.certPem, cert: issued.certPem, key: issued.keyPem });
 }
 
-it('a client shows its renewed certificate at its next connection, and is the same client', async () => {
+it('an existing client presents its renewed certificate on its next connection', async () => {
   const { address } = await fixture.serve();
   const tls = await ended('n2');
   const channel = createChannel(address, tls);
@@ -34,7 +34,7 @@ it('a client shows its renewed certificate at its next connection, and is the sa
   channel.close();
 });
 
-it('a server shows its renewed certificate from the next connection on, and ends none that is open', async () => {
+it('a server presents its renewed certificate on new connections, and keeps open ones', async () => {
   const tls = await tlsFor(fixture.ca, 'node', 'n1');
   const { address } = await fixture.serve({ tls });
   const channel = createChannel(address, await tlsFor(fixture.ca, 'node', 'n2'));
@@ -58,7 +58,7 @@ it('a server shows its renewed certificate from the next connection on, and ends
 });
 
 it.each([120_000, 30 * 86_400_000])(
-  'a life of %d ms is known from the certificate, and half of it passes first',
+  'a certificate with a lifetime of %d ms is renewed after at least half of it',
   async (lifeMs) => {
     const now = new Date(Math.floor(Date.now() / 1_000) * 1_000);
     const { certPem } = await issueCert(fixture.ca, { role: 'node', name: 'n1', days: lifeMs / 86_400_000, now });

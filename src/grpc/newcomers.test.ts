@@ -9,8 +9,8 @@ function room(most: NewcomersMost) {
   return { ended, newcomers, begin };
 }
 
-describe('connections that have not said who they are', () => {
-  it('give way to the next one, the oldest first', () => {
+describe('pending handshakes', () => {
+  it('are evicted oldest first at the limit', () => {
     const { ended, newcomers, begin } = room({ all: 2, each: 9 });
     for (const peer of ['a:1', 'b:1', 'c:1']) begin(peer);
     expect(ended).toEqual(['a:1']);
@@ -21,13 +21,13 @@ describe('connections that have not said who they are', () => {
     expect(ended).toEqual(['a:1', 'c:1']);
   });
 
-  it('of one address push out none of another one', () => {
+  it('from one address do not evict those from another', () => {
     const { ended, begin } = room({ all: 9, each: 2 });
     for (const peer of ['honest:1', 'x:1', 'x:2', 'x:3', 'x:4']) begin(peer);
     expect(ended).toEqual(['x:1', 'x:2']);
   });
 
-  it('all end when nobody is let in any more', () => {
+  it('are all closed when the listener closes', () => {
     const { ended, newcomers, begin } = room({ all: 9, each: 9 });
     for (const peer of ['a:1', 'b:1']) begin(peer);
     newcomers.endAll();
@@ -35,7 +35,7 @@ describe('connections that have not said who they are', () => {
   });
 });
 
-it('a connection that cannot be taken in ends nobody', () => {
+it('a failure to accept a connection does not crash the server', () => {
   const server = createServer();
   watchNewcomers(server, createNewcomers({ all: 1, each: 1 }));
   expect(() => server.emit('error', new Error('accept EMFILE'))).not.toThrow();

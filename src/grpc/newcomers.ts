@@ -1,26 +1,30 @@
 /**
- * Connections whose owner has not said yet who he is. When there are too many the oldest one has to go, and not the one that
- * comes: an honest caller is through in milliseconds, so who holds thousands open keeps nobody out (P9).
+ * Limits connections that have not authenticated yet. At the limit, the oldest one is closed instead of the new one. A
+ * legitimate client authenticates in milliseconds, so thousands of idle connections cannot lock it out (P9).
  */
 
 import type { Server, Socket } from 'node:net';
 
 export interface Newcomers {
-  /** `end` is called when the place is needed. @param peer of which there is one at a time @param host its address without a port */
+  /**
+   * Tracks a connection. `end` is called to evict it.
+   * @param peer identifies the connection
+   * @param host the peer's address without a port
+   */
   begin(peer: string, host: string, end: () => void): void;
-  /** It has said who it is, or it is gone. Harmless when it was over before. */
+  /** Stops tracking a connection that has authenticated or closed. Safe to call repeatedly. */
   over(peer: string): void;
   endAll(): void;
 }
 
 export interface NewcomersMost {
   all: number;
-  /** From one address: one host alone pushes out nobody but its own. */
+  /** The limit per address, so that a single host evicts only its own connections. */
   each: number;
 }
 
 export function createNewcomers(most: NewcomersMost): Newcomers {
-  // Both in the order of their coming.
+  // Both maps are in order of arrival.
   const all = new Map<string, { host: string; end: () => void }>();
   const byHost = new Map<string, Set<string>>();
   const over = (peer: string): void => {
@@ -54,13 +58,13 @@ export function createNewcomers(most: NewcomersMost): Newcomers {
   };
 }
 
-/** What a connection is called here. */
+/** Returns the key that identifies a connection. */
 export const peerOf = ({ remoteAddress, remotePort }: Pick<Socket, 'remoteAddress' | 'remotePort'>): string =>
   `${remoteAddress}:${remotePort}`;
 
 /**
- * Everybody who connects to `server` is a newcomer, until somebody says that it is over. Whom it cannot take in, for no descriptor is
- * left, ends nothing but his own connection.
+ * Tracks every connection to `server` until it authenticates or closes. If the process runs out of file descriptors,
+ * only the new connection fails.
  */
 export function watchNewcomers(server: Server, newcomers: Newcomers): void {
   server.on('error', () => undefined);

@@ -1,4 +1,4 @@
-/** A node's certificate at a node that serves everything, with real TLS: each call of the contract, and who is refused it. */
+/** Tests which gRPC methods each kind of node may call, with real TLS. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { steppedClock } from '../../test/support/stepped-clock.ts';
@@ -24,7 +24,7 @@ const cluster = {
   [keys.leader]: JSON.stringify({ node: 'n1', epoch: 3 }),
 };
 
-/** By the store: nobody was there yet when the members were last looked at. */
+/** Reads callers from the store, because the cached membership is empty. */
 function rightsBy(entries: Record<string, string>, olderBuilds = false): NodeRights {
   const { store } = memoryStore(entries);
   return {
@@ -37,7 +37,7 @@ function rightsBy(entries: Record<string, string>, olderBuilds = false): NodeRig
   };
 }
 
-/** What each call of the contract comes to for that node: 'yes', or the code of the refusal. */
+/** Returns the result of each gRPC method for this node: 'yes', or the code of the refusal. */
 async function allowed(nodeId: string, rights: NodeRights): Promise<Record<string, string>> {
   const outcomes = [...methodRoles]
     .filter(([path, roles]) => path.startsWith('/claudecluster') && roles.includes('node'))
@@ -62,38 +62,38 @@ const looks = {
 const reports = { Transfer: 'yes', Attach: 'yes', Ask: 'yes' };
 const ofPeople = { PlanUpdate: 'denied', StartUpdate: 'denied' };
 
-describe('by its certificate', () => {
-  it('the leader looks, fetches, and gives the orders of an update', async () => {
+describe('node permissions', () => {
+  it('the leader may read status, fetch releases and send update commands', async () => {
     const orders = { ExecuteTask: 'yes', Drain: 'yes' };
     expect(await allowed('n1', rightsBy(cluster))).toEqual({ ...looks, ...reports, ...ofPeople, ...orders });
   });
 
-  it('another voter gives none, in the words that end the part of a former leader (P6)', async () => {
+  it("another voter's update commands are refused like those of a former leader (P6)", async () => {
     const orders = { ExecuteTask: 'stale-epoch', Drain: 'stale-epoch' };
     expect(await allowed('n2', rightsBy(cluster))).toEqual({ ...looks, ...reports, ...ofPeople, ...orders });
   });
 
-  it('a worker reports itself, fetches releases and looks, and nothing else', async () => {
+  it('a worker may only report its state, fetch releases and read status', async () => {
     const orders = { ExecuteTask: 'denied', Drain: 'denied' };
     expect(await allowed('w1', rightsBy(cluster))).toEqual({ ...looks, ...reports, ...ofPeople, ...orders });
   });
 
-  it('a node that awaits approval makes itself known, and no more', async () => {
+  it('a node that awaits approval may only register', async () => {
     const { Attach, ...others } = await allowed('w2', rightsBy(cluster));
     expect([Attach, new Set(Object.values(others))]).toEqual(['yes', new Set(['denied'])]);
   });
 
-  it('a node that was taken out of the cluster is refused every call', async () => {
+  it('a removed node is refused every call', async () => {
     expect(new Set(Object.values(await allowed('n9', rightsBy(cluster))))).toEqual(new Set(['denied']));
   });
 
-  it('a voter of an older build passes on what an operator asked, where there may be such builds; a worker never', async () => {
+  it("only voters may forward an operator's request, and only where 0.1.0 may run", async () => {
     expect(await allowed('n2', rightsBy(cluster, true))).toMatchObject({ PlanUpdate: 'yes', StartUpdate: 'yes' });
     expect(await allowed('w1', rightsBy(cluster, true))).toMatchObject(ofPeople);
   });
 });
 
-describe('on the wire', () => {
+describe('node permissions over gRPC', () => {
   let fixture: Fixture;
   let channel: Channel;
   let pool: GrpcClientPool;
@@ -123,7 +123,7 @@ describe('on the wire', () => {
     await fixture.close();
   });
 
-  it("a worker's stolen key has nobody run, drain, update, steer, forget or let in anything", async () => {
+  it("a worker's stolen key cannot run commands, drain nodes, control updates or change the membership", async () => {
     const update = { buildHash: '', planHash: '', optionsJson: '', by: 'operator/ann' };
     const calls = [
       pool.getConnection(channel.address).executeTask({ argv: ['claudecluster', 'node', 'status'], timeoutMs: 5_000 }),
@@ -140,15 +140,15 @@ describe('on the wire', () => {
     expect(drained).toEqual([]);
   });
 
-  it('and pushes no release: nodes fetch', async () => {
+  it('a node may not push a release', async () => {
     const call = await channel.duplex(proto.agent.Transfer, limits);
     const ended = new Promise((done) => call.once('error', done));
     call.on('data', () => undefined);
     call.write({ open: { direction: 'PUSH', buildHash: 'a'.repeat(64), rsyncCapabilities: '' } });
-    expect(String(await ended)).toContain('w1 is a node, and may not push');
+    expect(String(await ended)).toContain('node w1 may not push');
   });
 
-  it('a release that its node needs not have is not served to a worker, and it may bring none', async () => {
+  it('a worker may neither fetch a release that it does not need nor push one', async () => {
     const sent: string[] = [];
     const { address } = await fixture.serve({
       rights: rightsBy(cluster),
@@ -175,7 +175,7 @@ describe('on the wire', () => {
     expect(sent).toEqual(['a'.repeat(64)]);
   });
 
-  it('the leader has a node run verbs of an update, and no other command', async () => {
+  it('the leader may run only the node commands of an update', async () => {
     const { address } = await served(rightsBy(cluster));
     const leader = new GrpcClientPool({ tls: fixture.node });
     const run = (...argv: string[]) => leader.getConnection(address, 'n1').executeTask({ argv, timeoutMs: 5_000 });
@@ -184,7 +184,7 @@ describe('on the wire', () => {
     leader.closeAll();
   });
 
-  it('one that was taken out hears whether the cluster was founded anew without it', async () => {
+  it('a removed node learns whether the cluster was recovered without it', async () => {
     const { address } = await served({ ...rightsBy({}), founding: () => '2-aaaaaaaa' });
     const former = new GrpcClientPool({ tls: fixture.node });
     const refusal = { code: 'denied', detail: { founding: '2-aaaaaaaa' } };
@@ -196,7 +196,7 @@ describe('on the wire', () => {
 describe('a node without a store', () => {
   const known: KnownNode = { role: 'voter', approved: true, leader: 'n1' };
 
-  it('asks who leads before each order, and goes by the last answer where no voter has one', async () => {
+  it('looks up the leader before each command, and uses the last answer if no voter responds', async () => {
     let answer: () => Promise<KnownNode> = async () => known;
     const rights = { callers: askingCallers(() => answer(), steppedClock()), olderBuilds: false };
     const order = () => checkNode('n1', '/claudecluster.v1.AgentService/ExecuteTask', rights);
@@ -209,7 +209,7 @@ describe('a node without a store', () => {
     await expect(order()).resolves.toBeUndefined();
   });
 
-  it('that has not read the members yet says how it is, and takes orders by the store', async () => {
+  it('answers health checks before its first membership read, and checks commands against the store', async () => {
     const { store } = memoryStore(cluster);
     const callers = seeingCallers({ store, membership: { member: () => null }, lastLeader: () => null });
     const { HealthCheck, ExecuteTask, Drain, ...others } = await allowed('n1', { callers, olderBuilds: false });
@@ -217,7 +217,7 @@ describe('a node without a store', () => {
     expect(new Set(Object.values(others))).toEqual(new Set(['unavailable', 'denied']));
   });
 
-  it('takes no order from one that nobody has ever vouched for, unless its voters may be too old to say', async () => {
+  it('refuses commands from an unverified caller, unless its voters may run 0.1.0', async () => {
     const nobody = () => Promise.reject(new ClusterError('unavailable', 'no voter answers'));
     const callers = askingCallers(nobody, steppedClock());
     const order = (olderBuilds: boolean) =>
@@ -226,7 +226,7 @@ describe('a node without a store', () => {
     await expect(order(true)).resolves.toBeUndefined();
   });
 
-  it('sees within two seconds that a member was taken out, and does not ask at each look', async () => {
+  it("detects a node's removal within two seconds, and caches lookups between health checks", async () => {
     const clock = steppedClock();
     let asked = 0;
     const callers = askingCallers(async () => {

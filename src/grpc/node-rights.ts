@@ -1,6 +1,6 @@
 /**
- * What a node's certificate is good for on another node (P9, ADR 27): to look, to fetch releases, to report itself and to ask for its
- * own sake; and orders of an update, from who leads alone. What the cluster says of the caller is asked at every call.
+ * What one node may do on another (P9, ADR 27): read status, fetch releases, report its state and make requests about
+ * itself. Only the leader may send update commands. The caller's membership is checked on every call.
  */
 import { ClusterError } from '../errors.ts';
 import type { KnownNode } from '../host/own-questions.ts';
@@ -10,23 +10,28 @@ import { agentServiceName, clusterServiceName, workerServiceName } from './proto
 export interface NodeRights {
   callers: Callers;
   /**
-   * There may be nodes of builds up to 0.3.0 in this cluster (none on installed hosts). They pass on to the leader what an operator
-   * asked of them, and as voters they cannot say who calls. Goes with those builds.
+   * The cluster may contain nodes of 0.1.0 (never on installed hosts). They forward operators' requests to the leader,
+   * and as voters they cannot look up callers. Remove this when support for 0.1.0 ends.
    */
   olderBuilds: boolean;
-  /** Of this node's cluster: one that was taken out, and is back with others that were, has to hear that it goes on without them. */
+  /**
+   * This cluster's generation. Removed voters that come back together must learn that it was recovered without them.
+   */
   founding?: (() => string | undefined) | undefined;
 }
 
-/** Of an update: what a node does to itself because another one says so. */
+/** The update commands, which only the leader may send. */
 const orders = [`/${agentServiceName}/ExecuteTask`, `/${agentServiceName}/Drain`];
-/** What nodes of older builds pass on. */
+/** The requests that nodes of 0.1.0 forward to the leader. */
 const passedOn = [`/${clusterServiceName}/PlanUpdate`, `/${clusterServiceName}/StartUpdate`];
 const healthPath = `/${agentServiceName}/HealthCheck`;
-/** By this a worker becomes known: one that awaits approval has to be seen. */
+/** A worker registers through this call, so it is allowed while approval is pending. */
 export const attachPath = `/${workerServiceName}/Attach`;
 
-/** Throws ClusterError 'denied'; 'stale-epoch' or 'no-leader' for orders of who led before; 'unavailable': nobody can say who calls. */
+/**
+ * Throws ClusterError 'denied'; 'stale-epoch' or 'no-leader' for commands from a former leader; or 'unavailable' if the
+ * caller's membership cannot be determined.
+ */
 export async function checkNode(nodeId: string, path: string, rights: NodeRights): Promise<void> {
   const { callers, olderBuilds } = rights;
   const refuse = (why: string, next: string): ClusterError =>
@@ -36,20 +41,22 @@ export async function checkNode(nodeId: string, path: string, rights: NodeRights
   const now = isOrder ? await callers.now(nodeId) : null;
   const known = isOrder ? now : await callers.member(nodeId);
   if (known === null) {
-    // How a node is that has not reached its cluster, and why, the others have to be told.
+    // A node that cannot reach its cluster must still be able to report its health and the reason.
     if (olderBuilds || path === healthPath) return;
-    throw new ClusterError('unavailable', `nobody can say now who ${nodeId} is`, { next: 'try again in a moment' });
+    throw new ClusterError('unavailable', `cannot check the membership of ${nodeId} right now`, {
+      next: 'try again in a moment',
+    });
   }
   if (path === attachPath && (known.role !== null || olderBuilds)) return;
   if (known.role === null) {
-    throw tellingFounding(refuse('it does not belong to the cluster', 'have it join with a new token'), rights);
+    throw tellingFounding(refuse('it does not belong to the cluster', 'join it again with a new token'), rights);
   }
   if (!known.approved) throw refuse('it awaits approval', `claudecluster nodes approve ${nodeId}`);
   if (known.role === 'worker' && passedOn.includes(path)) throw refuse('it is a worker', 'ask a voter');
   if (now !== null) needLeader(nodeId, path, now);
 }
 
-/** The refusal of a node that this cluster does not know any more: with what it has to hear all the same. */
+/** Adds the cluster's generation to a refusal, so that a removed node learns about a recovery. */
 export function tellingFounding({ code, message, detail }: ClusterError, rights: NodeRights): ClusterError {
   const founding = rights.founding?.();
   return new ClusterError(code, message, { ...detail, ...(founding === undefined ? {} : { founding }) });
@@ -57,9 +64,10 @@ export function tellingFounding({ code, message, detail }: ClusterError, rights:
 
 function needLeader(nodeId: string, path: string, { role, leader }: KnownNode): void {
   if (leader === nodeId) return;
-  const detail = { nodeId, seen: `${leader ?? 'nobody'} leads`, wanted: `${nodeId} to lead` };
-  const message = `${nodeId} may not call ${path}: it does not lead`;
+  const seen = leader === null ? 'there is no leader' : `${leader} is the leader`;
+  const detail = { nodeId, seen, wanted: `${nodeId} to be the leader` };
+  const message = `${nodeId} may not call ${path}: it is not the leader`;
   if (role === 'worker') throw new ClusterError('denied', message, detail);
-  // A voter led a moment ago, or is about to: its update is told in the words for that (P6).
+  // A voter was the leader a moment ago or is about to be, so use the codes that its updater handles (P6).
   throw new ClusterError(leader === null ? 'no-leader' : 'stale-epoch', message, detail);
 }

@@ -1,6 +1,6 @@
 /**
- * Before anybody brings a session's key to a page, the page proves that it belongs to a voter: it signs what its visitor has made up with
- * the key of its node's certificate. That holds through `ssh -L` and through a proxy, which has a certificate of its own or none.
+ * Before a client sends a session key to a page, the page proves that a voter serves it by signing the client's
+ * challenge with the node's key. This also works through `ssh -L` and through proxies, with or without TLS.
  */
 import { createPrivateKey, type KeyObject, sign, verify, X509Certificate } from 'node:crypto';
 import { z } from 'zod';
@@ -9,11 +9,11 @@ import { checkNodeIdentity, type Tls } from './tls.ts';
 import { caThatCertified } from './trust.ts';
 import { lifeOf } from './validity.ts';
 
-/** What the visitor makes up: 32 bytes, hexadecimal. */
+/** The client's challenge: 32 random bytes in hex. */
 export const challengePattern = /^[0-9a-f]{64}$/;
 
 const proofSchema = z.looseObject({
-  /** Of the node, PEM. */
+  /** The node's certificate as PEM. */
   certificate: z.string().max(16_384),
   /** base64 */
   signature: z.string().max(4_096),
@@ -25,7 +25,7 @@ const signed = (challenge: string): Buffer => Buffer.from(`claudecluster page of
 /** Ed25519 and Ed448 have a digest of their own. */
 const digestFor = (key: KeyObject): string | null => (key.asymmetricKeyType?.startsWith('ed') ? null : 'sha256');
 
-/** The answer to a challenge, as JSON. @param challenge that fits `challengePattern` */
+/** Answers a challenge with JSON. @param challenge must match `challengePattern` */
 export function provePage({ cert, key }: Pick<Tls, 'cert' | 'key'>, challenge: string): string {
   const own = createPrivateKey(key);
   const signature = sign(digestFor(own), signed(challenge), own).toString('base64');
@@ -34,7 +34,7 @@ export function provePage({ cert, key }: Pick<Tls, 'cert' | 'key'>, challenge: s
 
 export interface ProofCheck {
   challenge: string;
-  /** Of who asks: whom he trusts, and which cluster is his. */
+  /** The client's trusted CAs and cluster identity. */
   tls: Tls;
   /** nodeIds. */
   voters: readonly string[];
@@ -42,7 +42,7 @@ export interface ProofCheck {
   nowMs: number;
 }
 
-/** The certificate of the voter that has answered, PEM. Throws an Error that says why it is none. */
+/** Verifies a proof and returns the voter's certificate as PEM. Throws an Error with the reason if it is invalid. */
 export function provenVoter(answer: string, { challenge, tls, voters, nowMs }: ProofCheck): string {
   const parsed = parseAs(answer, proofSchema);
   if ('problem' in parsed) throw new Error('it gave no proof');
@@ -59,6 +59,6 @@ export function provenVoter(answer: string, { challenge, tls, voters, nowMs }: P
     shown.publicKey,
     Buffer.from(signature, 'base64'),
   );
-  if (!isIts) throw new Error('it does not have the key of the certificate that it shows');
+  if (!isIts) throw new Error('its signature does not match its certificate');
   return certificate;
 }

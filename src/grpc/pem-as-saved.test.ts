@@ -9,7 +9,7 @@ import { loadPems, loadTls } from './tls.ts';
 const root = tempDir('pem');
 afterAll(() => removeDir(root));
 
-it('certificates and keys are read as people save them, but not those that etcd reads itself', async () => {
+it('PEM files are accepted as editors save them, except those that etcd reads', async () => {
   const paths = await issueInto(join(root, 'tls'), await createCa('dev-1'), { role: 'node', name: 'n1', days: 10 });
   expect(loadPems(paths).cert.toString()).toContain('BEGIN CERTIFICATE');
   writeFileSync(paths.cert, `\ufeff${readFileSync(paths.cert, 'utf8')}`, 'utf16le');

@@ -1,4 +1,4 @@
-/** PEM files on disk: keys are for their owner only, from their first byte on. */
+/** Reads and writes PEM files. Key files are readable only by their owner from the moment they are created. */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -12,7 +12,7 @@ export interface TlsPaths {
   key: string;
 }
 
-/** Is this a PEM text, and no path to one? */
+/** Checks whether the text is PEM rather than a path. */
 export const isPem = (text: string): boolean => text.startsWith('-----BEGIN ');
 
 async function writeWhole(file: string, text: string, mode: number): Promise<void> {

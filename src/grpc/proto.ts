@@ -1,6 +1,6 @@
 /**
- * The wire contract: proto/claudecluster.proto loaded, with the types that `npm run proto` made of it. An `XMessage` is what
- * arrives, with every field; what may be sent is an `XInput`, of which an `XMessage` is one.
+ * Loads proto/claudecluster.proto, and exports the types that `npm run proto` generates from it. `XMessage` is a
+ * received message with every field set. `XInput` is a message to send; every `XMessage` is also an `XInput`.
  */
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -48,7 +48,7 @@ export const clusterServiceName = 'claudecluster.v1.ClusterService';
 export const workerServiceName = 'claudecluster.v1.WorkerService';
 
 function protoPath(): string {
-  // A release carries the contract beside its one bundled file, where CommonJS knows the directory.
+  // A release has the .proto file next to its CommonJS bundle.
   return typeof CLAUDECLUSTER_BUNDLED !== 'undefined'
     ? join(__dirname, 'proto', 'claudecluster.proto')
     : fileURLToPath(new URL('../../proto/claudecluster.proto', import.meta.url));
@@ -56,12 +56,13 @@ function protoPath(): string {
 
 function serviceOf<Service extends ServiceDefinition>(definition: PackageDefinition, name: string): Service {
   const found = definition[name];
-  if (found === undefined || 'format' in found) throw new ClusterError('internal', `the wire contract has no ${name}`);
+  if (found === undefined || 'format' in found)
+    throw new ClusterError('internal', `the gRPC definition has no ${name}`);
   return found as unknown as Service;
 }
 
 /**
- * Reads the wire contract from disk (about 10 ms; do it once per process and hand it on).
+ * Reads the gRPC definition from disk. This takes about 10 ms, so call it once per process.
  * Throws ClusterError 'internal' when the release is incomplete.
  */
 export function loadProto(): Proto {
@@ -77,12 +78,12 @@ export function loadProto(): Proto {
 function readDefinition(): PackageDefinition {
   const path = protoPath();
   try {
-    // scripts/proto-types.js says the same, so that the types are true.
+    // These options must match scripts/proto-types.js, or the generated types are wrong.
     return loadSync(path, { keepCase: false, longs: Number, enums: String, defaults: true, oneofs: true });
   } catch (cause) {
     throw new ClusterError(
       'internal',
-      `cannot load the wire contract ${path}`,
+      `cannot load the gRPC definition ${path}`,
       {
         seen: cause instanceof Error ? cause.message : String(cause),
         next: 'the release is incomplete: build it again',

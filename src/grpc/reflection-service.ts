@@ -11,8 +11,8 @@ type Response = ReturnType<Answerer['handleServerReflectionRequest']>;
 type Call = ServerDuplexStream<Request, Response>;
 
 /**
- * One answer per question, in order; a reader that does not read gets no more of them.
- * By events, for an iteration would destroy the whole call when its reading half ends.
+ * Answers requests in order, with back-pressure. Uses events, because async iteration would destroy the call when the
+ * client closes its half.
  */
 function answer(answerer: Answerer, call: Call): void {
   call.on('data', (request: Request) => {
@@ -32,7 +32,7 @@ function handlers(answerer: Answerer): UntypedServiceImplementation {
 /** Adds reflection over `served` to the server. @param versions definitions of the reflection service itself */
 export function addReflection(server: Server, versions: readonly PackageDefinition[], served: PackageDefinition): void {
   const all: PackageDefinition = Object.assign({}, served, ...versions);
-  // Left to itself it lists what the files describe, served here or not.
+  // By default the library lists every service in the files, even those that are not served.
   const services = Object.keys(all).filter((name) => !('format' in (all[name] ?? {})));
   const answerer = new ReflectionV1Implementation(all, { services });
   for (const version of versions) {

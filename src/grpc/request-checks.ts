@@ -1,4 +1,4 @@
-/** What comes over the wire is checked here before anything else sees it; every refusal says what was wanted. */
+/** Validates the fields of gRPC requests before they are used. Each error states what was expected. */
 import { isBuildHash } from '../base/build-hash.ts';
 import { ClusterError } from '../errors.ts';
 
@@ -21,10 +21,10 @@ export function checkHash(hash: string): void {
   }
 }
 
-/** An update's id, or '' where that stands for the present one; it becomes part of a key in the store. */
+/** Accepts an update ID, or '' for the current update. The ID becomes part of a store key. */
 export function checkUpdateId(id: string): void {
   if (!/^[A-Za-z0-9._-]{0,128}$/.test(id)) {
-    throw new ClusterError('usage', 'not the id of an update', {
+    throw new ClusterError('usage', 'invalid update ID', {
       seen: shown(id),
       wanted: 'letters, digits and . _ -, at most 128',
       next: 'see `claudecluster updates list`',
@@ -34,24 +34,24 @@ export function checkUpdateId(id: string): void {
 
 export function checkNodeId(id: string): void {
   if (!/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(id)) {
-    throw new ClusterError('usage', 'not the id of a node', {
+    throw new ClusterError('usage', 'invalid node ID', {
       seen: shown(id),
       wanted: 'lower-case letters, digits, dashes',
     });
   }
 }
 
-/** uint64 beyond 2^53 cannot be told apart in JavaScript: refused instead of rounded. */
+/** Refuses a uint64 above 2^53 instead of rounding it. */
 export function checkSafeInteger(what: string, value: number): void {
   if (!Number.isSafeInteger(value) || value < 0) {
-    throw new ClusterError('usage', `not a number for ${what}`, {
+    throw new ClusterError('usage', `invalid number for ${what}`, {
       seen: String(value),
       wanted: 'a whole number from 0 to 2^53 - 1',
     });
   }
 }
 
-/** JSON text of an object. @param what names it in the error */
+/** Parses a JSON object. @param what names it in errors */
 export function parseObject(what: string, json: string, maxLength: number): Record<string, unknown> {
   checkText(what, json, maxLength);
   let value: unknown;

@@ -40,7 +40,7 @@ const entry = {
 };
 const now = () => new Date(Date.now() + 1_000).toISOString();
 
-it('what runs on a connection ends when its certificate is revoked, and the next call is refused; others go on', async () => {
+it("a revocation ends the certificate's active calls and refuses new ones, without affecting other callers", async () => {
   const tls = await tlsFor(fixture.ca, 'operator', 'ann');
   const [ann, other] = [caller(tls), caller(fixture.operator)];
   await Promise.all([ann.look(), other.look()]);
@@ -56,7 +56,7 @@ it('what runs on a connection ends when its certificate is revoked, and the next
   await other.look();
 });
 
-it('a name means all that were issued to it until then: not a node of that name, and not a new one', async () => {
+it("revoking a user's name covers earlier certificates, but not later ones or a node of that name", async () => {
   const tls = await tlsFor(fixture.ca, 'operator', 'cid');
   const node = caller(await tlsFor(fixture.ca, 'node', 'cid'));
   revoked.learn([{ ...entry, name: 'cid', at: now() }]);
@@ -66,7 +66,7 @@ it('a name means all that were issued to it until then: not a node of that name,
   await caller(tls).look();
 });
 
-it('is known again after a start, before anybody was asked', async () => {
+it('revocations survive a restart without contacting the cluster', async () => {
   revoked.learn([{ ...entry, name: 'dan', at: now() }]);
   const again = createRevoked(join(fixture.base, 'revoked.json'), logger);
   const { address: other } = await fixture.serve({ revoked: again });
@@ -75,7 +75,7 @@ it('is known again after a start, before anybody was asked', async () => {
   await expect(channel.unary(proto.agent.HealthCheck, {}, { timeoutMs })).rejects.toMatchObject({ code: 'denied' });
 });
 
-it('a revoked node that was away hears with its refusal whether the cluster was founded anew without it', async () => {
+it('a revoked node learns from the refusal whether the cluster was recovered without it', async () => {
   const callers = { now: async () => null, member: async () => null };
   const rights = { callers, olderBuilds: false, founding: () => '2-aaaaaaaa' };
   const { address: refounded } = await fixture.serve({ revoked, rights });

@@ -1,4 +1,7 @@
-/** What a node knows of revoked certificates, also right after its start: they are refused at each call, and lose their connections. */
+/**
+ * A node's list of revoked certificates, persisted across restarts. Their calls are refused and their connections
+ * closed.
+ */
 import { X509Certificate } from 'node:crypto';
 import type { PeerCertificate } from 'node:tls';
 import { z } from 'zod';
@@ -13,19 +16,19 @@ import { caThatCertified } from './trust.ts';
 import { lifeBetween, lifeOf } from './validity.ts';
 
 export interface Revoked {
-  /** Why that certificate is good for nothing any more; null: it is good. */
+  /** Returns the error for a revoked certificate, or null. */
   refusal(certificate: PeerCertificate): ClusterError | null;
-  /** What the cluster said last. */
+  /** Returns the latest list from the cluster. */
   list(): readonly Revocation[];
-  /** What the cluster says now, all of it. Never throws. */
+  /** Replaces the list with the cluster's current one. Never throws. */
   learn(list: readonly Revocation[]): void;
-  /** Called when there are others than before. */
+  /** Calls the listener when the list changes. */
   onChange(listener: () => void): void;
 }
 
 /**
- * Why a node hears nobody who shows this certificate, whoever asks; null: it is valid.
- * @param tls of the node: whom it trusts now, and which cluster it belongs to
+ * Returns why this node would refuse a certificate, or null if it is valid.
+ * @param tls the node's trusted CAs and cluster identity
  */
 export function refusalOfPem(
   pem: string,
@@ -37,7 +40,7 @@ export function refusalOfPem(
     const { fromMs, endsMs } = lifeOf(pem);
     if (nowMs < fromMs || nowMs >= endsMs) return 'this certificate is not valid at this time';
     if (identityOfAltName(shown.subjectAltName)?.clusterId !== tls.identity.clusterId)
-      return 'this certificate is of another cluster';
+      return 'this certificate belongs to another cluster';
     return revoked.refusal(shown.toLegacyObject() as unknown as PeerCertificate)?.message ?? null;
   } catch (thrown) {
     return asClusterError(thrown).message;
@@ -46,7 +49,7 @@ export function refusalOfPem(
 
 const fileSchema = z.looseObject({ revoked: z.array(revocationSchema) });
 
-/** @param file where it is kept for the next start */
+/** @param file stores the list for the next start */
 export function createRevoked(file: string, logger: Pick<Logger, 'warn'>): Revoked {
   let revoked: readonly Revocation[] = read(file);
   const listeners: (() => void)[] = [];
@@ -61,7 +64,9 @@ export function createRevoked(file: string, logger: Pick<Logger, 'warn'>): Revok
       return new ClusterError('denied', `this certificate of ${role} ${name} was revoked`, {
         seen: [`on ${found.at}`, found.why].filter(Boolean).join(': '),
         next:
-          role === 'node' ? 'have it join anew, with a token' : 'ask for another one: claudecluster operator create',
+          role === 'node'
+            ? 'join the node again with a new token'
+            : 'ask an operator for a new certificate: claudecluster operator create',
       });
     },
     list: () => revoked,
@@ -72,7 +77,7 @@ export function createRevoked(file: string, logger: Pick<Logger, 'warn'>): Revok
       try {
         writeJsonAtomic(file, { v: 1, revoked });
       } catch (thrown) {
-        logger.warn({ error: asClusterError(thrown, 'disk').message }, 'revoked certificates are not kept on the disk');
+        logger.warn({ error: asClusterError(thrown, 'disk').message }, 'cannot save the list of revoked certificates');
       }
     },
     onChange: (listener) => void listeners.push(listener),
@@ -84,6 +89,6 @@ function read(file: string): Revocation[] {
     const parsed = parseAs(readTextOrNull(file) ?? '', fileSchema);
     return 'value' in parsed ? parsed.value.revoked : [];
   } catch {
-    return []; // The cluster says it again in a moment.
+    return []; // The cluster sends the list again shortly.
   }
 }

@@ -1,4 +1,4 @@
-/** A node's gRPC server: its services, health, reflection, and an end that does not wait for ever. */
+/** A node's gRPC server: its services, health checks, reflection, and a graceful shutdown with a time limit. */
 import {
   Server,
   ServerCredentials,
@@ -27,13 +27,13 @@ import type { Tls } from './tls.ts';
 import type { PlaceOf } from './tunnel-service.ts';
 
 interface GrpcServerLimits extends DoorLimits {
-  /** Bytes of one message from a caller. Default 4 MiB. */
+  /** Maximum size of one message from a caller. Default 4 MiB. */
   maxReceiveBytes: number;
-  /** Bytes of one message to a caller. Default 16 MiB. */
+  /** Maximum size of one message to a caller. Default 16 MiB. */
   maxSendBytes: number;
-  /** Calls at once on one connection. Default 256. */
+  /** Concurrent calls on one connection. Default 256. */
   maxStreams: number;
-  /** Calls at once, by role. */
+  /** Concurrent calls, by role. */
   calls: Shares;
 }
 
@@ -46,14 +46,14 @@ export interface GrpcServerDeps {
   /** Handlers of AgentService (createAgentService). */
   agent: UntypedServiceImplementation;
   control: Control;
-  /** Where tunnels may lead. */
+  /** Resolves the destinations of tunnels. */
   placeOf: PlaceOf;
   /** Handlers of WorkerService (createWorkerService): on voters. */
   workers?: UntypedServiceImplementation;
   rights: NodeRights;
-  /** Default: none is. */
+  /** Default: no certificate is revoked. */
   revoked?: Pick<Revoked, 'refusal' | 'onChange'>;
-  /** Of this node: gets what callers change, and every refusal. */
+  /** This node's audit log, which records every change and every refusal. */
   audit: Audit;
   logger: Logger;
   limits?: Partial<GrpcServerLimits>;
@@ -63,9 +63,9 @@ export interface GrpcServerDeps {
 export interface GrpcServer {
   /** host:port that it listens on. */
   address: string;
-  /** What grpc.health.v1 says; false until it is set. */
+  /** Sets the status that grpc.health.v1 reports. Initially false. */
   setServing(serving: boolean): void;
-  /** Takes no new call, lets the running ones finish for `graceMs` (default 2,000), then cuts them off. Never rejects. */
+  /** Refuses new calls, gives active calls `graceMs` (default 2,000) to finish, then cancels them. Never rejects. */
   stop(graceMs?: number): Promise<void>;
 }
 
@@ -127,7 +127,7 @@ export async function createGrpcServer(deps: GrpcServerDeps): Promise<GrpcServer
   const { [workerServiceName]: _, ...served } = proto.definition;
   const all = Object.assign({}, deps.workers ? proto.definition : served, standard.health);
   addReflection(server, standard.reflection, all);
-  // What comes through the door has shown its certificate already: gRPC takes it as it is.
+  // The listener has already completed mutual TLS, so gRPC needs no credentials of its own.
   const { injectConnection } = server.createConnectionInjector(ServerCredentials.createInsecure());
   const port = await door.open(deps.listen, injectConnection);
   let stopped: Promise<void> | null = null;

@@ -1,16 +1,19 @@
-/** What callers may have at once on one node, each role its own share: nobody uses up what another role needs, least of all a node's. */
+/**
+ * Per-role quotas for concurrent connections and calls on one node, so that no role can starve another, especially
+ * nodes.
+ */
 import type { Identity, Role } from './identity.ts';
 
 export interface Share {
-  /** Of one name. */
+  /** The limit per name. */
   each: number;
-  /** Of all names with that role. */
+  /** The limit for the whole role. */
   all: number;
 }
 
 export type Shares = Record<Role, Share>;
 
-/** There are as many nodes as the cluster let in, so they have no common limit. */
+/** Admission already limits the number of nodes, so their role has no total limit. */
 const boundless = Number.POSITIVE_INFINITY;
 
 export const connectionShares: Shares = {
@@ -27,9 +30,9 @@ export const callShares: Shares = {
   node: { each: 512, all: boundless },
 };
 
-/** What of a role's share is taken. */
+/** Tracks the use of quotas. */
 export interface Taken {
-  /** Returns what gives it back, harmless when called again; null: there is no more. */
+  /** Takes one slot and returns an idempotent release function, or null if the quota is exhausted. */
   take(caller: Pick<Identity, 'role' | 'name'>): (() => void) | null;
 }
 

@@ -1,4 +1,4 @@
-/** Mutual TLS for both ends: who is trusted, and how a peer's certificate becomes an identity (P9). */
+/** Mutual TLS for clients and servers: loads certificates and checks a peer's identity (P9). */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { createSecureContext, type PeerCertificate, type Server } from 'node:tls';
@@ -10,7 +10,10 @@ import { ClusterError } from '../errors.ts';
 import { type Identity, identityOfAltName, identityOfPem } from './identity.ts';
 import { isPem } from './pem-files.ts';
 
-/** Certificates as PEM, and who we are by them. Both ends read them at each connection: a renewal is written into the same object. */
+/**
+ * PEM certificates and their identity. They are read for each new connection, so a renewal updates this object in
+ * place.
+ */
 export interface Tls extends LivePem {
   identity: Identity;
 }
@@ -33,7 +36,7 @@ function readPem(file: string, what: string): Buffer {
   throw new ClusterError('config', `${what} is not PEM: ${file}`, { seen, next: 'copy the whole file again' });
 }
 
-/** PEM texts as Tls. Throws ClusterError 'config' when they do not fit each other or name no role. */
+/** Builds a Tls from PEM texts. Throws ClusterError 'config' if they do not match or name no role. */
 export function tlsFromPem(
   pem: { ca: string | Buffer; cert: string | Buffer; key: string | Buffer },
   where = 'tls',
@@ -44,7 +47,7 @@ export function tlsFromPem(
     key: Buffer.from(pem.key),
     identity: identityOfPem(pem.cert, where),
   };
-  // Said here, where the file is known, and not at the first connection.
+  // Report a mismatch now, while the file is known, instead of at the first connection.
   try {
     createSecureContext({ ca: tls.ca, cert: tls.cert, key: tls.key });
   } catch (cause) {
@@ -64,7 +67,7 @@ interface PemPaths {
   key: string;
 }
 
-/** For an end that asks for no role, as etcd does: whatever it takes will do. Throws ClusterError 'config'. */
+/** Loads PEM files without requiring a role, for etcd. Throws ClusterError 'config'. */
 export function loadPems(paths: PemPaths): Omit<Tls, 'identity'> {
   const pem = readPems(paths);
   for (const file of pathsOnly(paths)) {
@@ -81,7 +84,7 @@ export function loadPems(paths: PemPaths): Omit<Tls, 'identity'> {
   }
 }
 
-/** Those that are files; the others stand in the configuration itself. */
+/** Returns the entries that are paths rather than inline PEM. */
 const pathsOnly = ({ ca, cert, key }: PemPaths): string[] => [ca, cert, key].filter((path) => !isPem(path));
 
 function readPems(paths: PemPaths): Omit<Tls, 'identity'> {
@@ -89,10 +92,10 @@ function readPems(paths: PemPaths): Omit<Tls, 'identity'> {
   return { ca, cert, key: renewedKey(paths.key, cert) ?? readPem(paths.key, 'the key') };
 }
 
-/** Where a new key lies until the certificate for it is in its place. */
+/** Returns the path that holds a new key until its certificate is installed. */
 export const nextKey = (file: string): string => `${file}.next`;
 
-/** null: the renewal of this pair is over, or has not got to the certificate. */
+/** Returns the key of an interrupted renewal; null if the renewal finished or has not replaced the certificate yet. */
 function renewedKey(file: string, cert: Buffer): Buffer | null {
   const next = isPem(file) ? null : readTextOrNull(nextKey(file));
   if (next === null || !new X509Certificate(cert).checkPrivateKey(createPrivateKey(next))) return null;
@@ -106,9 +109,9 @@ export function loadTls(paths: PemPaths): Tls {
 }
 
 /**
- * Why this server certificate is not one of our cluster's nodes, or not that of a node that is wanted; undefined when it is.
- * It takes the place of the host name check: a node is what its certificate says, at whatever address it is dialled.
- * @param nodes nodeIds of those who may answer; undefined: any node will do
+ * Returns an error unless the server's certificate belongs to an expected node of this cluster. This replaces the
+ * hostname check: the certificate identifies a node, regardless of its address.
+ * @param nodes the nodeIds that may answer; undefined accepts any node
  */
 export function checkNodeIdentity(
   clusterId: string,
@@ -122,11 +125,11 @@ export function checkNodeIdentity(
   if (peer.role !== 'node')
     return new Error(`the server's certificate is for ${peer.role} ${peer.name}, not for a node`);
   if (nodes !== undefined && !nodes.includes(peer.name))
-    return new Error(`${peer.name} answers there, not ${nodes.join(' or ')}`);
+    return new Error(`the server is ${peer.name}, not ${nodes.join(' or ')}`);
   return undefined;
 }
 
-/** Client end. @param nodes as in checkNodeIdentity */
+/** Creates client credentials. @param nodes as in checkNodeIdentity */
 export function channelCredentials(tls: Tls, nodes?: readonly string[]): ChannelCredentials {
   const { clusterId } = tls.identity;
   return liveCredentials(tls, {
@@ -135,7 +138,7 @@ export function channelCredentials(tls: Tls, nodes?: readonly string[]): Channel
   });
 }
 
-/** Server end, for a server that was made with what `tls` had then: what it has now is shown from the next connection on. */
+/** Makes a running server use the current contents of `tls` for each new connection. */
 export function showRenewed(server: Server, tls: Tls): void {
   let shown = { ca: tls.ca, cert: tls.cert };
   // Before the server's own listener, which begins the handshake.

@@ -23,13 +23,13 @@ export interface TransferRequest {
 }
 
 export interface TransferPipe {
-  /** What goes to the node's rsync. Its `end` is the end of the node's input. */
+  /** Input for the node's rsync. Ending this stream closes rsync's input. */
   input: Writable;
-  /** What comes from the node's rsync. Read it, or the transfer stands still. */
+  /** Output of the node's rsync. The transfer stalls unless it is read. */
   output: Readable;
   /**
-   * How the node's side ended. Rejects with ClusterError: 'transfer-failed' when the channel broke or the signal
-   * aborted, and what the node refused with otherwise.
+   * The result on the node. Rejects with ClusterError 'transfer-failed' if the channel broke or the signal aborted, and
+   * otherwise with the node's error.
    */
   end: Promise<TransferEndMessage>;
 }
@@ -71,12 +71,12 @@ function inputOf(call: Call): Writable {
       done(error);
     },
   });
-  // The end promise tells why; a pipe into a call that is over is not an uncaught exception.
+  // `end` reports the failure. Writing to a finished call must not cause an uncaught exception.
   input.on('error', () => {});
   return input;
 }
 
-/** A broken channel says nothing against the build, so it has a code of its own. */
+/** A broken channel is not the release's fault, so it has its own code. */
 function transferError(error: unknown, address: string): ClusterError {
   const known = fromStatus(error, address);
   if (known.code !== 'unavailable') return known;

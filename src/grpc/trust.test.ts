@@ -16,14 +16,14 @@ beforeAll(async () => {
   };
 });
 
-describe('what a cluster is trusted by', () => {
-  it('holds for who knows the root', () => {
+describe("a cluster's chain of trust", () => {
+  it("is accepted with the root's fingerprint", () => {
     expect(() => checkTrust(trust, fingerprint(root.certPem))).not.toThrow();
   });
 
-  it('is refused with another root, and with a CA that the root does not know', async () => {
+  it('is refused with another root, or with a CA that the root did not sign', async () => {
     const other = await createCa('c1');
-    expect(() => checkTrust(trust, fingerprint(other.certPem))).toThrow('not the cluster of the token');
+    expect(() => checkTrust(trust, fingerprint(other.certPem))).toThrow('the token does not match this cluster');
     const authorities = { ...trust.authorities, nodes: other.certPem };
     expect(() => checkTrust({ ...trust, authorities }, fingerprint(root.certPem))).toThrow('the CA for nodes');
     const certified = { ...trust.certified, nodes: await certifyCa(other, other) };
@@ -32,12 +32,12 @@ describe('what a cluster is trusted by', () => {
     );
   });
 
-  it('is refused where it is none', () => {
-    expect(() => checkTrust({ ...trust, root: 'no certificate' }, 'a')).toThrow('no certificate');
+  it('is refused if it is malformed', () => {
+    expect(() => checkTrust({ ...trust, root: 'no certificate' }, 'a')).toThrow('cannot be parsed');
   });
 });
 
-it('a request is certified with its own key, which never leaves who made it', async () => {
+it("a certificate is issued for the request's key, which stays with its owner", async () => {
   const { csr, keyPem } = await createRequest();
   const issued = await issueCert(root, { role: 'node', name: 'n1', days: 1, csr });
   expect(issued.keyPem).toBe('');
@@ -48,9 +48,9 @@ it('a request is certified with its own key, which never leaves who made it', as
   });
 });
 
-it('of old and new CAs in one file, the one that certified it is found: what is sealed for it, voters can open', async () => {
+it('the issuing CA is found among old and new CAs, so voters can decrypt data encrypted for it', async () => {
   const [old, fresh, other] = await Promise.all([createCa('c1'), createCa('c1'), createCa('c1')]);
   const { certPem } = await issueCert(fresh, { role: 'operator', name: 'ada', days: 1 });
   expect(caThatCertified(certPem, old.certPem + fresh.certPem).trim()).toBe(fresh.certPem.trim());
-  expect(() => caThatCertified(certPem, old.certPem + other.certPem)).toThrow('none of the CAs');
+  expect(() => caThatCertified(certPem, old.certPem + other.certPem)).toThrow('none of the trusted CAs');
 });

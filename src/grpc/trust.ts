@@ -16,50 +16,52 @@ export const trustSchema = z.looseObject({
   clusterId: z.string().min(1),
   /** The root's certificate. */
   root: pem,
-  /** Each CA's own certificate: what is trusted. */
+  /** Each CA's self-signed certificate. These are the trust anchors. */
   authorities: perIssuer,
-  /** The root's word for each of them. */
+  /** Each CA's key, cross-signed by the root. */
   certified: perIssuer,
 });
 export type Trust = z.infer<typeof trustSchema>;
 
-/** SHA-256 of the certificate's DER, 64 hex digits. Throws ClusterError 'denied' for what is none. */
+/**
+ * Returns the SHA-256 of the certificate's DER as 64 hex digits. Throws ClusterError 'denied' for an invalid
+ * certificate.
+ */
 export function fingerprint(certificate: string): string {
   return createHash('sha256').update(parse(certificate).raw).digest('hex');
 }
 
-/**
- * Is this the trust of the cluster whose root has that fingerprint? Throws ClusterError 'denied', which says what does not hold.
- */
+/** Verifies the CAs against the root's fingerprint. Throws ClusterError 'denied' with the check that failed. */
 export function checkTrust(trust: Trust, rootFingerprint: string): void {
   const refuse = (what: string, detail: { seen?: string; wanted?: string } = {}): ClusterError =>
     new ClusterError('denied', what, {
       ...detail,
-      next: 'somebody else may answer at that address, or the token is of another cluster: compare both on a voter',
+      next: 'another server may be answering at that address, or the token belongs to another cluster; check both on a voter',
     });
   const seen = fingerprint(trust.root);
-  if (seen !== rootFingerprint) throw refuse('this is not the cluster of the token', { seen, wanted: rootFingerprint });
+  if (seen !== rootFingerprint)
+    throw refuse("the token does not match this cluster's root CA", { seen, wanted: rootFingerprint });
   const root = parse(trust.root);
   for (const issuer of issuers) {
     const [own, certified] = [parse(trust.authorities[issuer]), parse(trust.certified[issuer])];
     const sameKey = own.publicKey.equals(certified.publicKey);
     if (!certified.verify(root.publicKey) || !own.verify(own.publicKey) || !sameKey) {
-      throw refuse(`the root does not know the CA for ${issuer}`);
+      throw refuse(`the root CA did not sign the CA for ${issuer}`);
     }
   }
 }
 
 /**
- * Which of the CAs that a file trusts certified it: since new ones came, there may be old ones beside it.
- * @param bundle PEM texts one behind the other
- * Throws ClusterError 'config' when none of them did.
+ * Finds the CA that issued a certificate; a CA rotation puts several in one bundle. Throws ClusterError 'config' if
+ * none did.
+ * @param bundle concatenated PEM certificates
  */
 export function caThatCertified(certificate: string, bundle: string): string {
   const trusted = bundle.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
   const own = parse(certificate);
   const found = trusted.find((one) => own.verify(parse(one).publicKey));
   if (found !== undefined) return found;
-  throw new ClusterError('config', 'none of the CAs in this file certified it', {
+  throw new ClusterError('config', 'none of the trusted CAs issued this certificate', {
     next: 'claudecluster operator renew',
   });
 }
@@ -68,6 +70,6 @@ function parse(certificate: string): X509Certificate {
   try {
     return new X509Certificate(certificate);
   } catch (cause) {
-    throw new ClusterError('denied', 'what was shown is no certificate', {}, cause);
+    throw new ClusterError('denied', 'the certificate cannot be parsed', {}, cause);
   }
 }

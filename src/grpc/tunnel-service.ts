@@ -1,4 +1,4 @@
-/** A voter's end of a tunnel: bytes between a client and the gRPC port of another member, which no one reads here. */
+/** The voter's side of a tunnel: forwards encrypted bytes between a client and another node's gRPC port. */
 import { connect, type Socket } from 'node:net';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
 import { hostAndPort } from '../base/address.ts';
@@ -7,7 +7,7 @@ import { fail, send } from './calls.ts';
 import type { TunnelChunkMessage } from './proto.ts';
 import { checkNodeId } from './request-checks.ts';
 
-/** gRPC address of a member; null: it is none. Throws ClusterError 'unavailable'. */
+/** Returns a node's gRPC address, or null if the node is unknown. Throws ClusterError 'unavailable'. */
 export type PlaceOf = (nodeId: string) => Promise<string | null>;
 
 type Call = ServerDuplexStream<TunnelChunkMessage, TunnelChunkMessage>;
@@ -27,20 +27,20 @@ export function tunnel(placeOf: PlaceOf): (call: Call) => void {
   };
 }
 
-/** To members only, and by name: no caller says where the bytes go. */
+/** Connects only to cluster nodes, by name. The caller cannot choose an address. */
 async function open(placeOf: PlaceOf, nodeId: string): Promise<Socket> {
   checkNodeId(nodeId);
   const address = await placeOf(nodeId);
   if (address === null) {
     throw new ClusterError('not-found', `there is no node ${nodeId}`, {
-      next: '`claudecluster status` has their names',
+      next: 'list the nodes with `claudecluster status`',
     });
   }
   const socket = connect(hostAndPort(address));
   return new Promise((resolve, reject) => {
     const away = (seen: string): void => {
       socket.destroy();
-      reject(new ClusterError('unavailable', `${nodeId} cannot be reached from here, either`, { nodeId, seen }));
+      reject(new ClusterError('unavailable', `the voter cannot reach ${nodeId}`, { nodeId, seen }));
     };
     socket.setTimeout(connectTimeoutMs, () => away(`no connection within ${connectTimeoutMs} ms`));
     socket.once('error', ({ message }) => away(message));
@@ -52,7 +52,7 @@ async function open(placeOf: PlaceOf, nodeId: string): Promise<Socket> {
   });
 }
 
-/** Each side waits for the other's reader, and ends with it. */
+/** Pipes both directions with back-pressure. When one side closes, so does the other. */
 function join(call: Call, socket: Socket): void {
   call.on('data', ({ data }: TunnelChunkMessage) => {
     if (data === undefined || socket.write(data)) return;

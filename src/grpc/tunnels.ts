@@ -1,6 +1,6 @@
 /**
- * A client's end of tunnels through a voter that it reaches, to members that it does not: for each of these an address on this
- * host. Whoever connects there speaks to that member itself, with a certificate of his own or not at all.
+ * The client's side of tunnels through a voter to nodes that the client cannot reach. Each node gets a local address.
+ * TLS runs end to end, so a process that connects to it still needs its own certificate.
  */
 import { createServer, type Server, type Socket } from 'node:net';
 import type { ClientDuplexStream } from '@grpc/grpc-js';
@@ -8,18 +8,18 @@ import type { Channel } from './channel.ts';
 import { fromStatus } from './errors.ts';
 import type { Proto, TunnelChunkMessage } from './proto.ts';
 
-/** A whole update may be watched through one, ms. */
+/** Long enough to watch a whole update. */
 const lifeMs = 24 * 3_600_000;
 
 export interface Tunnels {
-  /** host:port on this host that leads to that node. Throws errno errors when none can be had. */
+  /** Returns a local host:port that leads to the node. Throws errno errors if no port can be opened. */
   to(nodeId: string): Promise<string>;
   close(): void;
 }
 
 /**
- * @param through the voter that passes the bytes on; closed with the tunnels
- * @param warn hears why a tunnel ended that should not have: who connects sees no more than a broken connection
+ * @param through the channel to the forwarding voter; closed with the tunnels
+ * @param warn reports why a tunnel failed, because its user sees only a broken connection
  */
 export function createTunnels(through: Channel, proto: Proto, warn: (text: string) => void): Tunnels {
   const tell = (thrown: unknown): void => {

@@ -1,4 +1,4 @@
-/** A client on its way to the leader, with real TLS: it goes there itself, and nobody else may answer as the leader. */
+/** Tests with real TLS that a client follows redirects, and accepts only the named node as the leader. */
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { record as aRecord } from '../../test/scenarios/a-record.ts';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
@@ -20,7 +20,7 @@ afterEach(async () => {
 const cluster = { id: 'c1', leader: 'n1', epoch: 1, raftLeader: 'n1', term: 1, voters: 2, healthyVoters: 2, quorum: 2 };
 const status: Control['status'] = async () => ({ cluster, nodes: [], update: null, release: null });
 
-/** n2, which answers that n1 leads, and whoever answers at the address that it names. */
+/** Starts n2, which redirects to the leader n1, and a server at the address of that redirect. */
 async function led(by: string) {
   const asked: StartRequest[] = [];
   const start = async (request: StartRequest) => {
@@ -42,23 +42,23 @@ async function led(by: string) {
   return { client, asked };
 }
 
-it('a client goes to the leader that a voter names, with its own certificate', async () => {
+it("a client follows a voter's redirect to the leader, with its own certificate", async () => {
   const { client, asked } = await led('n1');
   await expect(client.start({ by: '' })).resolves.toMatchObject({ state: 'running' });
   expect(asked).toEqual([{ options: {}, by: 'operator/ann' }]);
 });
 
-it('a client speaks to nobody who answers in the place of that leader', async () => {
+it("a client rejects another node at the leader's address", async () => {
   const { client, asked } = await led('w2');
-  await expect(client.start({ by: '' })).rejects.toThrow(/w2 answers there, not n1/);
+  await expect(client.start({ by: '' })).rejects.toThrow(/the server is w2, not n1/);
   await expect(client.plan({ by: '' })).rejects.toMatchObject({
-    message: 'no leader of the cluster answers',
-    detail: { seen: expect.stringContaining('w2 answers there, not n1') },
+    message: 'cannot reach the leader of the cluster',
+    detail: { seen: expect.stringContaining('the server is w2, not n1') },
   });
   expect(asked).toEqual([]);
 });
 
-it('a client that a worker sends to its voters hears nobody else there, whatever its own file says', async () => {
+it('a client that a worker redirects accepts only the named voters, regardless of its configuration', async () => {
   const asVoter = async (name: string) =>
     fixture.serve({ tls: await tlsFor(fixture.ca, 'node', name), control: { status } });
   const [n4, w5] = [await asVoter('n4'), await asVoter('w5')];
@@ -72,11 +72,11 @@ it('a client that a worker sends to its voters hears nobody else there, whatever
   };
   await expect(sentTo(n4.address)).resolves.toMatchObject({ cluster });
   await expect(sentTo(w5.address)).rejects.toMatchObject({
-    detail: { seen: expect.stringContaining('w5 answers there, not n4') },
+    detail: { seen: expect.stringContaining('the server is w5, not n4') },
   });
 });
 
-it('a voter that knows who does not respond is heard before those that do not', async () => {
+it("a client prefers a voter's report of a lost quorum to connection errors", async () => {
   const silentVoters = ['n2', 'n3'];
   const status: Control['status'] = async () => {
     throw new ClusterError('unavailable', 'quorum lost: 1 of 3 voters responds', { silentVoters });

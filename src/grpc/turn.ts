@@ -1,7 +1,6 @@
 /**
- * Questions to whichever node answers: the addresses in turn, beginning with the one that worked last. A worker answers with
- * the addresses of voters, and those are asked then; a voter names the leader for what only that one can do, and nobody else
- * may answer as the leader.
+ * A client that fails over between nodes, starting with the address that worked last. It follows redirects from a
+ * worker to the voters, and from a voter to the leader. Only the named node may answer as the leader.
  */
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { isAddress } from '../base/address.ts';
@@ -19,11 +18,11 @@ export interface TurnOptions {
   tls: Tls;
   logger?: Logger;
   channel?: ChannelSettings;
-  /** Where that node is reached from here. Default: at its own address. */
+  /** Returns the address at which this client can reach a node. Default: the node's own address. */
   reach?: (node: { nodeId: string; address: string }) => Promise<string>;
 }
 
-/** A question with what makes a value of its answer. */
+/** A request and the parser for its response. */
 export interface Question<Request, T> {
   method: MethodDefinition<Request, DocumentMessage>;
   request: Request;
@@ -36,50 +35,50 @@ export interface Question<Request, T> {
 export interface Turn {
   /** The node that is asked first. */
   first: () => Channel;
-  /** This node did not answer: another one is asked first from now on, one that the error names if it does. */
+  /** Reports a failed node. The next request starts with another one, preferably one that the error names. */
   failed: (channel: Channel, error: ClusterError) => void;
-  /** Asks one node after the other until one answers: not for what would change something twice. */
+  /** Tries each node until one answers. Use it only for requests that are safe to repeat. */
   ask: <Request, T>(question: Question<Request, T>) => Promise<T>;
-  /** Asks the first node, and on from there only whom a node names as the leader: that one has done nothing yet. */
+  /** Tries the first node and follows only redirects to the leader. A node that redirects has changed nothing. */
   askLeader: <Request, T>(question: Question<Request, T>) => Promise<T>;
   close: () => void;
 }
 
-/** Nobody answered: one error that names every address and what it said. */
+/** Combines the failures of all addresses into one error. */
 function nobody(errors: { address: string; error: ClusterError }[]): ClusterError {
   const [only] = errors;
   if (errors.length === 1 && only !== undefined) return only.error;
-  // A voter that runs knows more than the silence of the others says.
+  // A running voter's report of a lost quorum is more useful than the connection errors.
   const lostQuorum = errors.find(({ error }) => error.detail.silentVoters !== undefined);
   if (lostQuorum !== undefined) return lostQuorum.error;
   const knowsLeader = errors.some(({ error }) => namesLeader(error));
-  return new ClusterError('unavailable', `no ${knowsLeader ? 'leader' : 'node'} of the cluster answers`, {
+  return new ClusterError('unavailable', `cannot reach ${knowsLeader ? 'the leader' : 'any node'} of the cluster`, {
     seen: errors
       .map(({ address, error }) => (error.message.includes(address) ? error.message : `${address}: ${error.message}`))
       .join('; '),
-    wanted: knowsLeader ? 'an answer of the leader' : 'one node that answers',
-    next: 'see whether the daemons run, and whether the addresses in the configuration are theirs',
+    wanted: knowsLeader ? 'a response from the leader' : 'a response from any node',
+    next: 'check that the daemons are running and that the configured addresses are correct',
   });
 }
 
-/** Is another node worth asking? */
+/** Checks whether another node might succeed after this error. */
 export function worthAnother(error: ClusterError): boolean {
   return error.code === 'unavailable' || namesLeader(error);
 }
 
 const namesLeader = ({ code, detail }: ClusterError): boolean => code === 'not-leader' && detail.leader !== undefined;
 
-/** So often the leadership may move while its holder is looked for. */
+/** Maximum number of attempts while the leadership keeps moving. */
 const movesMost = 4;
 
-/** Opens nothing yet. Throws ClusterError 'usage' for addresses that are none. */
+/** Connects on the first request. Throws ClusterError 'usage' for invalid addresses. */
 export function createTurn(options: TurnOptions): Turn {
   const channels = [...new Set(options.addresses)].map((one) => createChannel(one, options.tls, options.channel));
-  if (channels.length === 0) throw new ClusterError('usage', 'no address of a node to ask');
+  if (channels.length === 0) throw new ClusterError('usage', 'no node address is configured');
   const leaders = new Map<string, Channel>();
   let at = 0;
   const add = (channel: Channel): number => channels.push(channel) - 1;
-  /** Whom the error names is asked next. */
+  /** Tries the voters that the error names next. */
   const learn = ({ detail }: ClusterError): void => {
     const settings = { ...options.channel, nodes: detail.voterIds ?? options.channel?.nodes };
     const [first] = (detail.voters ?? []).filter(isAddress).map((address) => {
@@ -121,7 +120,7 @@ export function createTurn(options: TurnOptions): Turn {
         return await askOne(channel, question);
       } catch (thrown) {
         const error = asClusterError(thrown);
-        // Beside an older build there may be one that knows the call.
+        // Another node may run a newer build that supports the call.
         if (!worthAnother(error) && !isUnknownCall(error)) throw error;
         options.logger?.debug({ address: channel.address, error: error.message }, 'asking another node');
         errors.push({ address: channel.address, error });

@@ -1,7 +1,7 @@
-/** How long a certificate is good, and when it is to be renewed. Pure: whoever asks brings the time. */
+/** Computes a certificate's validity period and renewal time. Pure: the caller supplies the time. */
 import { X509Certificate } from 'node:crypto';
 
-/** What is taken off its beginning, for clocks that are behind, ms; of a short life no more than the life itself. */
+/** Certificates are backdated by this much for slow clocks, but never by more than their lifetime. */
 const backdatedMs = 3_600_000;
 
 export function validity(now: Date, lifeMs: number): { notBefore: Date; notAfter: Date } {
@@ -11,7 +11,7 @@ export function validity(now: Date, lifeMs: number): { notBefore: Date; notAfter
 
 /** Wall-clock ms. */
 export interface Life {
-  /** Before that it is good for nothing. */
+  /** The certificate is not valid before this time. */
   fromMs: number;
   issuedMs: number;
   endsMs: number;
@@ -22,7 +22,7 @@ export function lifeOf(pem: string | Buffer): Life {
   return lifeBetween(validFrom, validTo);
 }
 
-/** The same, of the two times as Node prints them. */
+/** Like `lifeOf`, for the two dates as Node.js prints them. */
 export function lifeBetween(validFrom: string, validTo: string): Life {
   const [fromMs, endsMs] = [Date.parse(validFrom), Date.parse(validTo)];
   const wholeMs = endsMs - fromMs;
@@ -30,8 +30,8 @@ export function lifeBetween(validFrom: string, validTo: string): Life {
 }
 
 /**
- * Between 50 and 66 % of its life: a cluster's certificates are as old as each other, and are not renewed at one moment.
- * @param lot 0 to 1
+ * Returns a time between 50 and 66 % of the lifetime, so that certificates issued together are not renewed together.
+ * @param lot a random number from 0 to 1
  */
 export function renewalMs({ issuedMs, endsMs }: Omit<Life, 'fromMs'>, lot: number): number {
   return issuedMs + (0.5 + 0.16 * lot) * (endsMs - issuedMs);

@@ -1,4 +1,4 @@
-/** The worker's end of WorkerService: one connection to one voter, for its reports and its questions. */
+/** The worker's side of WorkerService: a connection to one voter, for reports and queries. */
 import { type ClientDuplexStream, type StatusObject, status as statusCodes } from '@grpc/grpc-js';
 import { parseAs } from '../base/parse-as.ts';
 import { ClusterError } from '../errors.ts';
@@ -13,7 +13,7 @@ import type { Tls } from './tls.ts';
 
 type Call = ClientDuplexStream<DocumentMessage, DocumentMessage>;
 
-/** Opens nothing yet. Throws ClusterError 'usage' for an address that is none. */
+/** Connects on the first call. Throws ClusterError 'usage' for an invalid address. */
 export function connectVoter(proto: Proto, address: string, tls: Tls, settings: ChannelSettings): VoterConnection {
   const channel = createChannel(address, tls, settings);
   return {
@@ -33,7 +33,7 @@ export function connectVoter(proto: Proto, address: string, tls: Tls, settings: 
   };
 }
 
-/** The stream, when the voter's headers say that it has taken it. Throws ClusterError with why it did not. */
+/** Resolves when the voter's headers confirm the stream. Throws ClusterError if the voter does not accept it. */
 function taken(call: Call, address: string, timeoutMs: number): Promise<VoterStream> {
   const ended = new AbortController();
   call.once('status', (status: StatusObject) => {
@@ -44,7 +44,9 @@ function taken(call: Call, address: string, timeoutMs: number): Promise<VoterStr
   call.on('data', ({ json }: DocumentMessage) => {
     const parsed = parseAs(json, replySchema);
     const problem = 'problem' in parsed ? parsed.problem : '';
-    waiting.shift()?.('value' in parsed ? parsed.value : new ClusterError('internal', `${address} says: ${problem}`));
+    waiting.shift()?.(
+      'value' in parsed ? parsed.value : new ClusterError('internal', `${address} sent an invalid reply: ${problem}`),
+    );
   });
   ended.signal.addEventListener('abort', () => {
     for (const tell of waiting.splice(0)) tell(ended.signal.reason);
@@ -64,7 +66,7 @@ function taken(call: Call, address: string, timeoutMs: number): Promise<VoterStr
   return new Promise((resolve, reject) => {
     const late = setTimeout(() => {
       call.cancel();
-      reject(new ClusterError('unavailable', `${address} has not taken the stream within ${timeoutMs} ms`));
+      reject(new ClusterError('unavailable', `${address} did not accept the stream within ${timeoutMs} ms`));
     }, timeoutMs);
     call.once('metadata', () => {
       clearTimeout(late);

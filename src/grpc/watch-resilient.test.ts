@@ -49,7 +49,7 @@ async function watchAll(from: WatchSource, options: Partial<WatchOptions> = {}):
 const lost = new ClusterError('unavailable', 'gone');
 
 describe('watchResilient', () => {
-  it('goes on from the last number, on the update that it began with, and says when it lost and found a node', async () => {
+  it('resumes the same update after the last event, and reports disconnects and reconnects', async () => {
     const told: string[] = [];
     const from = source([[event(1), event(2), lost], [lost], [event(2), event(3), event(4, 'ended')]]);
     const seen = await watchAll(from, { onLost: () => told.push('lost'), onFound: () => told.push('found') });
@@ -62,7 +62,7 @@ describe('watchResilient', () => {
     ]);
   });
 
-  it('counts a node that takes the watch as found, though no event comes', async () => {
+  it('counts an accepted watch as reconnected, even without an event', async () => {
     let turn = 0;
     const from: WatchSource = {
       async *watch(_id, _after, _signal, onOpen) {
@@ -75,11 +75,11 @@ describe('watchResilient', () => {
     expect(await watchAll(from, { patienceMs: 3000 })).toEqual([1]);
   });
 
-  it('takes a stream that ends before the update did for a loss', async () => {
+  it('treats a stream that ends before the update as a disconnect', async () => {
     expect(await watchAll(source([[event(1)], [event(2, 'ended')]]))).toEqual([1, 2]);
   });
 
-  it('gives up when no node answered for the time given, and says how to go on', async () => {
+  it('fails if no node responds in time, and explains how to resume', async () => {
     await expect(watchAll(source([[event(1), lost]]), { patienceMs: 5000 })).rejects.toMatchObject({
       code: 'unavailable',
       message: expect.stringContaining('5 s'),
@@ -87,13 +87,13 @@ describe('watchResilient', () => {
     });
   });
 
-  it('does not try again what was refused', async () => {
+  it('does not retry after a refusal', async () => {
     const from = source([[new ClusterError('not-found', 'no such update')]]);
     await expect(watchAll(from)).rejects.toMatchObject({ code: 'not-found' });
     expect(from.asked).toHaveLength(1);
   });
 
-  it('ends quietly when it is told to', async () => {
+  it('ends without an error when aborted', async () => {
     const stop = new AbortController();
     const from: WatchSource = {
       async *watch() {

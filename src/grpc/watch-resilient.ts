@@ -1,9 +1,9 @@
-/** Watching an update to its end, through the loss of any node: what CLI and MCP show progress from. */
+/** Watches an update to its end, and reconnects when a node fails. The CLI and the MCP server show progress from it. */
 import type { UpdateEvent } from '../cluster/update/event.ts';
 import { asClusterError, ClusterError, isPassing } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 
-/** Control's watch; a client of the wire also says when a node has taken the watch. */
+/** Control's watch. A gRPC client also reports when a node has accepted it. */
 export interface WatchSource {
   watch(updateId: string, after: number, signal: AbortSignal, onOpen?: () => void): AsyncIterable<UpdateEvent>;
 }
@@ -12,11 +12,11 @@ export interface WatchOptions {
   clock: Clock;
   /** Number of the last event already seen. Default 0: from the beginning. */
   after?: number;
-  /** Milliseconds without any node that answers before the watch is given up. Default 60,000. */
+  /** The watch fails if no node responds for this long. Default: 60,000 ms. */
   patienceMs?: number;
-  /** The node that was watched is gone; the update goes on. Called once per loss. */
+  /** Called once each time the connection is lost. The update continues. */
   onLost?: (error: ClusterError) => void;
-  /** Another node, or the same one again, has taken the watch. */
+  /** Called when a node has accepted the watch again. */
   onFound?: () => void;
 }
 
@@ -25,7 +25,7 @@ const longestPauseMs = 1000;
 
 /**
  * Yields every event after `after` once and in order, and ends after the event of kind 'ended' or when `signal` aborts.
- * Throws ClusterError 'unavailable' when no node answered for `patienceMs`; what a node refuses is thrown at once.
+ * Throws ClusterError 'unavailable' when no node answered for `patienceMs`; a refusal is thrown immediately.
  * @param updateId '' is the running or last update; the first event decides which, for all that follow
  */
 export async function* watchResilient(
@@ -62,7 +62,7 @@ export async function* watchResilient(
       lost = asClusterError(thrown);
     }
     if (signal.aborted) return;
-    if (!isPassing(lost.code)) throw lost; // another node, or the same one a moment later, would say no as well
+    if (!isPassing(lost.code)) throw lost; // A retry would get the same error from any node.
     if (lostAtMs === null) {
       lostAtMs = clock.nowMs();
       options.onLost?.(lost);
@@ -76,7 +76,7 @@ export async function* watchResilient(
 function givenUp(lost: ClusterError, id: string, patienceMs: number): ClusterError {
   return new ClusterError(
     'unavailable',
-    `no node answered for ${Math.round(patienceMs / 1000)} s; the update goes on without being watched`,
+    `no node answered for ${Math.round(patienceMs / 1000)} s; stopped watching, but the update continues`,
     { seen: lost.message, next: `claudecluster updates watch ${id}`.trim() },
     lost,
   );

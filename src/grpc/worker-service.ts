@@ -1,4 +1,4 @@
-/** WorkerService: a voter hears its workers. Who speaks is in the certificate, whatever a report says (P9). */
+/** The gRPC handlers of WorkerService, on voters. The certificate identifies the worker, never its report (P9). */
 import { Metadata, type ServerDuplexStream, type UntypedServiceImplementation } from '@grpc/grpc-js';
 import { parseAs } from '../base/parse-as.ts';
 import { ClusterError } from '../errors.ts';
@@ -18,20 +18,20 @@ import { attachPath, checkNode, type NodeRights } from './node-rights.ts';
 import type { DocumentMessage } from './proto.ts';
 import { checkNodeId, checkText } from './request-checks.ts';
 
-/** Of one report, in UTF-16 units: it becomes a value in the store. */
+/** In UTF-16 units. Limited because a report becomes a value in the store. */
 const maxReportLength = 8 * 1024;
 const maxQuestionLength = 4 * 1024;
 
 export interface WorkerServiceDeps {
   attached: Attached;
-  /** @param nodeId who asks */
+  /** @param nodeId the caller */
   answers(nodeId: string): OwnQuestions;
   rights: NodeRights;
-  /** A node is at another address. Throws ClusterError. */
+  /** Changes a node's address. Throws ClusterError. */
   readvertise(nodeId: string, request: ReadvertiseRequest): Promise<ReadvertiseAnswer>;
-  /** A node belongs to the cluster no longer. Throws ClusterError. */
+  /** Removes a node at its own request. Throws ClusterError. */
   leave(nodeId: string): Promise<LeaveAnswer>;
-  /** A node that issues no certificates needs a new one. Throws ClusterError. */
+  /** Renews the certificate of a node that cannot issue its own. Throws ClusterError. */
   renew(nodeId: string, request: RenewRequest): Promise<RenewAnswer>;
   logger: Logger;
 }
@@ -42,7 +42,7 @@ type Call = ServerDuplexStream<DocumentMessage, DocumentMessage>;
 function readReport(json: string, caller: string): NodeRecord {
   checkText('a report', json, maxReportLength);
   const parsed = parseAs(json, nodeRecordSchema);
-  if ('problem' in parsed) throw new ClusterError('usage', 'not a report of a node', { seen: parsed.problem });
+  if ('problem' in parsed) throw new ClusterError('usage', 'invalid node report', { seen: parsed.problem });
   if (parsed.value.nodeId === caller) return parsed.value;
   throw new ClusterError('denied', `${caller} may not report as ${parsed.value.nodeId}`, {
     seen: parsed.value.nodeId,
@@ -51,18 +51,21 @@ function readReport(json: string, caller: string): NodeRecord {
   });
 }
 
-/** One answer per report, in order; by events, for an iteration would destroy the call when the worker ends its half. */
+/**
+ * Answers reports in order. Uses events, because async iteration would destroy the call when the worker closes its
+ * half.
+ */
 function hear(call: Call, worker: string, attachment: Attachment, { rights, logger }: WorkerServiceDeps): void {
   let over = false;
   const end = (thrown: unknown): void => {
     if (over) return;
     over = true;
-    logger.debug({ worker, error: String(thrown) }, 'the stream of a worker ends');
+    logger.debug({ worker, error: String(thrown) }, 'worker stream closed');
     void attachment.close(false);
     fail(call, thrown);
   };
   const answer = async ({ json }: DocumentMessage): Promise<void> => {
-    await checkNode(worker, attachPath, rights); // It may have been taken out of the cluster since its stream began.
+    await checkNode(worker, attachPath, rights); // The worker may have been removed since its stream began.
     const reply = await attachment.report(readReport(json, worker));
     if (await send(call, { json: JSON.stringify(reply) })) call.resume();
   };
@@ -87,14 +90,14 @@ export function createWorkerService(deps: WorkerServiceDeps): UntypedServiceImpl
         const { name } = callerOf(call);
         checkNodeId(name);
         const attachment = attached.attach(name);
-        call.sendMetadata(new Metadata()); // The worker may send: this voter knows the call, and keeps workers.
+        call.sendMetadata(new Metadata()); // Confirms that this voter accepts the stream.
         hear(call, name, attachment, deps);
       } catch (thrown) {
         fail(call, thrown);
       }
     },
     Ask: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, { name }) => {
-      checkText('a question', json, maxQuestionLength);
+      checkText('a query', json, maxQuestionLength);
       const moves = parseAs(json, readvertiseRequestSchema);
       if ('value' in moves) return { json: JSON.stringify(await deps.readvertise(name, moves.value)) };
       if ('value' in parseAs(json, leaveRequestSchema)) return { json: JSON.stringify(await deps.leave(name)) };

@@ -12,7 +12,7 @@ const from = (csr: string) => ({
 });
 const as = { role: 'voter', leaseId: 'ab' } as const;
 
-it('lets nobody in before an operator has said so, and then that host alone', async () => {
+it('a host is admitted only after an operator approves its key', async () => {
   const { store, held } = memoryStore();
   expect(await isApproved(store, from('key 1'), as)).toBe(false);
   expect(await isApproved(store, from('key 1'), as)).toBe(false);
@@ -20,11 +20,11 @@ it('lets nobody in before an operator has said so, and then that host alone', as
   await expect(isApproved(store, from('key 2'), as)).rejects.toMatchObject({ code: 'refused' });
   await approveMember(store, 'n4');
   expect(await isApproved(store, from('key 1'), as)).toBe(true);
-  // Whoever else has the token does not come in by what was said of another one.
+  // The approval does not cover another host with the same token.
   await expect(isApproved(store, from('key 2'), as)).rejects.toMatchObject({ code: 'refused' });
 });
 
-it('is not had by the name of a member that is away', async () => {
+it('a joining host cannot reuse the approval of an offline node with the same name', async () => {
   const { store } = memoryStore({ [keys.member('n4')]: JSON.stringify({ nodeId: 'n4', approved: true }) });
   await expect(isApproved(store, from('key 1'), as)).rejects.toMatchObject({ code: 'refused' });
 });

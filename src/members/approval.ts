@@ -15,8 +15,9 @@ import type { MemberRecord } from './records.ts';
 const wishSchema = z.looseObject({ approved: z.boolean(), asks: z.string().optional() });
 
 /**
- * Has an operator approved this very host? If nobody has asked under its name yet, it is written down, on the token's lease: a
- * wish that nobody hears goes with it. Throws ClusterError 'refused' when the name is another one's, or 'unavailable'.
+ * Checks whether an operator has approved this host's key. The first request for a name is recorded on the token's
+ * lease, so an unapproved request expires with the token. Throws ClusterError 'refused' if the name is taken, or
+ * 'unavailable'.
  */
 export async function isApproved(
   store: Store,
@@ -35,11 +36,11 @@ export async function isApproved(
     }
     const known = parseAs(kv.value, wishSchema);
     if ('value' in known && known.value.asks === asks) return known.value.approved;
-    throw new ClusterError('refused', `another host is or wants to be ${nodeId}`, {
+    throw new ClusterError('refused', `another host uses or has requested the name ${nodeId}`, {
       nodeId,
-      seen: 'a wish with another key, perhaps of an earlier try of this host',
-      wanted: 'a name that is free',
-      next: `if it is gone: claudecluster nodes remove ${nodeId}; or join under another name: --node NAME`,
+      seen: 'a join request with a different key, possibly from an earlier attempt on this host',
+      wanted: 'an unused node name',
+      next: `if that host is gone: claudecluster nodes remove ${nodeId}; or join under another name: --node NAME`,
     });
   }
 }

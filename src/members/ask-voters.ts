@@ -2,33 +2,33 @@
 import { asClusterError, ClusterError } from '../errors.ts';
 import { type OwnQuestions, questionsThrough } from '../host/own-questions.ts';
 
-/** Longer than a voter goes on looking for an answer, ms; a node that commands a stop waits a little longer still. */
+/** Longer than a voter tries to find an answer. A node that orders a stop waits slightly longer than this. */
 const answerMs = 12_000;
 
-/** One way to one voter; whoever gets it closes it. */
+/** A connection to one voter. The caller must close it. */
 export interface Asked {
   address: string;
-  /** JSON text there and back (host/own-questions.ts). Throws ClusterError. */
+  /** Sends and returns JSON text (host/own-questions.ts). Throws ClusterError. */
   ask(json: string, timeoutMs: number): Promise<string>;
   close(): void;
 }
 
 export interface AskVotersDeps {
-  /** Those to ask, in this order. */
+  /** The voters to try, in order. */
   addresses(): string[];
   dial(address: string): Asked;
-  /** A connection that is open already is asked first, and stays open. */
+  /** An existing connection, which is tried first and stays open. */
   warm?(): Asked | null;
-  /** Another way, where no voter knows the question; without one no answer is a no (P1). */
+  /** A fallback for when no voter answers the query. Without it, a missing answer counts as a refusal (P1). */
   otherwise?(): OwnQuestions | null;
 }
 
 type Voters = Pick<AskVotersDeps, 'addresses' | 'dial' | 'warm'>;
 
 export interface Exchange {
-  /** The first answer that will do; null: there was none. @param willDo default: any will */
+  /** Returns the first acceptable answer, or null. @param willDo by default every answer is acceptable */
   ask(json: string, willDo?: (answer: string) => boolean): Promise<string | null>;
-  /** Why those who were asked last have not answered. */
+  /** Describes why each voter failed to answer the last query. */
   silent(): string;
 }
 
@@ -42,7 +42,7 @@ export function exchangeWithVoters(deps: Voters): Exchange {
       try {
         const said = await voter.ask(json, answerMs);
         if (willDo(said)) return said;
-        silent.push(`${voter.address} does not know how`);
+        silent.push(`${voter.address} does not support this request`);
       } catch (thrown) {
         silent.push(asClusterError(thrown).message);
       }
@@ -63,10 +63,10 @@ export function exchangeWithVoters(deps: Voters): Exchange {
 export function askVoters(deps: AskVotersDeps): OwnQuestions {
   const voters = exchangeWithVoters(deps);
   const nobody = (): never => {
-    throw new ClusterError('unavailable', 'no voter answers this node', {
+    throw new ClusterError('unavailable', 'this node cannot reach any voter', {
       seen: voters.silent() || 'no voter is known',
-      wanted: 'an answer of one voter',
-      next: 'see whether the voters run, and whether `voters` in config.yaml names them',
+      wanted: 'a response from a voter',
+      next: 'check that the voters are running and are listed under `voters` in config.yaml',
     });
   };
   const refusing: OwnQuestions = {

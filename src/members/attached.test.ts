@@ -33,7 +33,7 @@ const reportOf = (nodeId: string, seq: number, change: Partial<NodeRecord> = {})
   ...change,
 });
 
-/** What voters share: a store, and the look at its records that each of them takes. */
+/** The store and the membership view that the voters share. */
 function group() {
   const writes: string[] = [];
   const meanwhile: { write: (() => void) | null } = { write: null };
@@ -98,7 +98,7 @@ function voter(nodeId: string, { memory, clock, nodes }: ReturnType<typeof group
   };
 }
 
-it('an idle worker is written once, and again when something in it changed', async () => {
+it("an idle worker's record is written once, and again only when it changes", async () => {
   const { record, writes, ...rest } = group();
   const w1 = voter('n1', { record, writes, ...rest }).attach('w1');
   expect(await w1.report(reportOf('w1', 1))).toMatchObject({ recorded: 1, news: { voters: ['n1:1'], holders: [] } });
@@ -112,10 +112,10 @@ it('an idle worker is written once, and again when something in it changed', asy
 });
 
 it.each([
-  ['on trial, for three recorded heartbeats are its proof (P4)', { trial: 'x' }, 2],
+  ['on trial, because a commit requires three recorded heartbeats (P4)', { trial: 'x' }, 2],
   ['that drains', { status: 'draining' as const }, 2],
   ['in a cluster whose leader may be of an older build (P11)', {}, 1],
-])('every heartbeat is written of a worker %s', async (_, change, protocol) => {
+])('every heartbeat is written for a worker %s', async (_, change, protocol) => {
   const all = group();
   const w1 = voter('n1', all, protocol).attach('w1');
   for (const seq of [1, 2, 3]) {
@@ -124,7 +124,7 @@ it.each([
   }
 });
 
-it('who is let in follows from the files of the voter, and a worker stays one whatever it says', async () => {
+it('a worker cannot approve itself or report itself as a voter', async () => {
   const all = group();
   const n1 = voter('n1', all);
   await n1.attach('w1').report(reportOf('w1', 1, { role: 'voter' }));
@@ -135,7 +135,7 @@ it('who is let in follows from the files of the voter, and a worker stays one wh
   expect(all.record('w1')?.role).toBe('worker');
 });
 
-it('the newest attachment wins: the voter that had the worker before writes nothing over it, and ends its stream', async () => {
+it("a worker's newest stream wins: its previous voter overwrites nothing and closes its stream", async () => {
   const all = group();
   const [n1, n2] = [voter('n1', all), voter('n2', all)];
   const before = n1.attach('w1');
@@ -152,7 +152,7 @@ it('the newest attachment wins: the voter that had the worker before writes noth
   expect(all.record('w1')?.seq).toBe(3);
 });
 
-it('a report that is still under way on an old stream replaces nothing that its voter hears on the new one', async () => {
+it('a pending report on an old stream does not replace one from the new stream', async () => {
   const all = group();
   const n1 = voter('n1', all);
   const before = n1.attach('w1');
@@ -165,7 +165,7 @@ it('a report that is still under way on an old stream replaces nothing that its 
   expect(all.record('w1')?.incarnation).toBe('i2');
 });
 
-it('a record that a late write of this voter has replaced is written again, and one of another voter ends the stream', async () => {
+it("a voter repairs a worker record after its own late write, and closes the stream after another voter's write", async () => {
   const all = group();
   const n1 = voter('n1', all);
   const w1 = n1.attach('w1');
@@ -187,7 +187,7 @@ const heard = async (clock: SteppedClock, ms: number, report: () => Promise<unkn
   }
 };
 
-it('a worker that stops is gone at once; one whose stream broke, after its lease, unless it is back', async () => {
+it('a worker goes offline immediately when it stops, or after its lease if its stream stays broken', async () => {
   const all = group();
   const [n1, n2] = [voter('n1', all), voter('n2', all)];
   const [w1, w2, w3] = ['w1', 'w2', 'w3'].map((name) => n1.attach(name));
@@ -203,7 +203,7 @@ it('a worker that stops is gone at once; one whose stream broke, after its lease
   expect([all.record('w2'), all.record('w3')?.via]).toEqual([null, 'n2']);
 });
 
-it('a worker that says nothing for longer than its lease is silent: its stream ends, and its record goes', async () => {
+it('a worker that does not report within its lease loses its stream and its record', async () => {
   const all = group();
   const w1 = voter('n1', all).attach('w1');
   await w1.report(reportOf('w1', 1));
@@ -213,7 +213,7 @@ it('a worker that says nothing for longer than its lease is silent: its stream e
   expect([w1.ended.aborted, all.record('w1')]).toEqual([true, null]);
 });
 
-it('a voter without a lease keeps no worker, for it could not say that one is there', async () => {
+it('a voter without a lease drops its workers', async () => {
   const all = group();
   const n1 = voter('n1', all);
   const w1 = n1.attach('w1');
@@ -226,7 +226,7 @@ it('a voter without a lease keeps no worker, for it could not say that one is th
   expect(w1.ended.reason).toMatchObject({ code: 'unavailable', message: 'n1 has no lease in the store' });
 });
 
-it('a new lease has all of them written again, many at once, and none that another voter has', async () => {
+it('a voter with a new lease rewrites its worker records in batches, except those of another voter', async () => {
   const all = group();
   const [n1, n2] = [voter('n1', all), voter('n2', all)];
   const names = Array.from({ length: 250 }, (_, index) => `w${String(index).padStart(3, '0')}`);
@@ -241,7 +241,7 @@ it('a new lease has all of them written again, many at once, and none that anoth
   expect(streams.filter((stream) => stream.ended.aborted)).toEqual([streams[7]]);
 });
 
-it('a worker that goes elsewhere while all are written again costs the others nothing', async () => {
+it('a worker that changes voters during a batch rewrite does not affect the other workers', async () => {
   const all = group();
   const n1 = voter('n1', all);
   for (const name of ['w1', 'w2', 'w3']) await n1.attach(name).report(reportOf(name, 1));
@@ -252,7 +252,7 @@ it('a worker that goes elsewhere while all are written again costs the others no
   expect(all.record('w2')?.via).toBe('n2');
 });
 
-it('a worker that stops while all are written again does not come back', async () => {
+it('a batch rewrite does not restore the record of a worker that stops meanwhile', async () => {
   const all = group();
   const n1 = voter('n1', all);
   const [w1, w2] = ['w1', 'w2'].map((name) => n1.attach(name));
@@ -263,7 +263,7 @@ it('a worker that stops while all are written again does not come back', async (
   expect([all.record('w1'), all.record('w2')?.leaseId]).toEqual([null, 'n1-b']);
 });
 
-it('a voter that stops sends its workers away first, and waits until another one has them', async () => {
+it('a stopping voter disconnects its workers and waits until they reach another voter', async () => {
   const all = group();
   for (const name of ['n1', 'n2']) all.alive(name);
   const [n1, n2] = [voter('n1', all), voter('n2', all)];

@@ -13,39 +13,44 @@ import { type SettleDeps, settleSeen, writeAgain } from './settle-records.ts';
 import { createWorkerRecord } from './worker-record.ts';
 import { createWorkerStreams, type Heard, type StreamsDeps } from './worker-streams.ts';
 
-/** Between two looks at who is silent, ms. */
+/** Interval between checks for workers that have stopped reporting. */
 const lookMs = 250;
-/** A stream without a report ends after so long, ms. */
+/** A stream is closed if its first report does not arrive within this time. */
 const firstReportMs = 5_000;
 
 export interface AttachedDeps extends StreamsDeps, SettleDeps {
   store: Store;
   membership: Pick<LiveMembership, 'onChange' | 'lastView' | 'getAllNodes'>;
   onLease(listener: () => void): () => void;
-  /** Was this node named when the cluster was founded, by this voter's own files? */
+  /** Whether this voter's bootstrap file lists the node as an initial node of the cluster. */
   isNamed(nodeId: string): boolean;
   /** The protocol that all members speak. */
   protocol(): number;
-  /** The same value as long as nothing in it changed. */
+  /** Returns the same object until its content changes. */
   news(): News;
 }
 
 /** One stream of one worker. */
 export interface Attachment {
-  /** Records it, where the store must have it. Throws ClusterError: then the stream is over. */
+  /** Writes the report to the store if necessary. Throws ClusterError, which ends the stream. */
   report(record: NodeRecord): Promise<Reply>;
   /** Aborts, with a ClusterError as its reason, when this voter ends the stream. */
   ended: AbortSignal;
-  /** The stream is over; `goodbye`: the worker stops, and is gone at once. Never rejects. */
+  /**
+   * Call when the stream has ended. With `goodbye` the worker is shutting down, and its record is removed at once.
+   * Never rejects.
+   */
   close(goodbye: boolean): Promise<void>;
 }
 
 export interface Attached {
-  /** Throws ClusterError 'unavailable' when this voter keeps no worker now. */
+  /** Throws ClusterError 'unavailable' if this voter cannot accept workers now. */
   attach(nodeId: string): Attachment;
-  /** Looks after them until `signal` aborts. Never rejects. */
+  /** Monitors the streams until `signal` aborts. Never rejects. */
   run(signal: AbortSignal): Promise<void>;
-  /** Before this voter gives its lease back: sends them to other voters, and waits up to `ms` until those have them. */
+  /**
+   * Sends the workers to other voters, and waits up to `ms` for them to move. Call before revoking this voter's lease.
+   */
   sendAway(ms: number): Promise<void>;
 }
 
@@ -81,7 +86,7 @@ export function createAttached(deps: AttachedDeps): Attached {
           if (streams.get(nodeId) !== one) return;
           one.leftMs = clock.nowMs();
           if (!goodbye) return;
-          streams.end(one, streams.away(`has heard that ${nodeId} stops`));
+          streams.end(one, streams.away(`closed the stream because ${nodeId} is stopping`));
           await streams.remove(one);
         },
       };
@@ -114,7 +119,7 @@ async function recordReport(deps: AttachedDeps, one: Heard, given: NodeRecord, l
   one.silentMs = Math.max(given.leaseMs, 3 * given.heartbeatMs);
   if (one.record.last() === null) {
     const { address, protocol, release, needsVoter = false } = given;
-    // Who is approved follows from this voter's own files, never from the worker's word.
+    // Approval comes from this voter's files, never from the worker's report.
     const approved = deps.isNamed(one.nodeId);
     await registerMember(store, {
       nodeId: one.nodeId,
@@ -126,7 +131,8 @@ async function recordReport(deps: AttachedDeps, one: Heard, given: NodeRecord, l
       needsVoter,
     });
   }
-  // P4: three recorded heartbeats are its proof. Up to protocol 1 a leader takes a number that stands still for silence.
+  // A commit requires three recorded heartbeats (P4). With protocol 1, a leader considers a node offline if its
+  // sequence number does not grow.
   const always = given.trial !== null || given.status !== 'active' || deps.protocol() < 2;
   await one.record.keep(given, lease, always);
 }

@@ -4,7 +4,7 @@ import { auditHeads } from './audit-heads.ts';
 
 const head = (seq: number, letter = 'a') => ({ seq, hash: letter.repeat(64) });
 
-it('what the cluster has seen of an audit only grows: a chain that begins anew, or says another thing, changes nothing', async () => {
+it('stored audit heads are append-only: a restarted or conflicting chain changes nothing', async () => {
   const { store } = memoryStore();
   for (const seq of [3, 7]) await auditHeads(store, 'w1', head(seq));
   for (const other of [null, head(1, 'b'), head(7, 'b')]) {

@@ -1,6 +1,6 @@
 /**
- * What the cluster has seen of a node's audit: the last lines that it told of. They only grow, so who rewrites the files on a host
- * has to answer for every one of them (host/audit/check.ts).
+ * Stores the hashes of the latest lines of each node's audit log. Entries are only appended, so a log that was
+ * rewritten on its host no longer matches them (host/audit/check.ts).
  */
 import { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
@@ -8,13 +8,13 @@ import { keys } from '../base/store-keys.ts';
 import { type AuditHead, auditHeadSchema } from '../host/audit/line.ts';
 import type { Store } from '../ports/store.ts';
 
-/** Who would hide something has to push out as many, each with a line of its own. */
+/** To hide a change, an attacker would have to displace this many entries, each with a new audit line. */
 const headsMost = 32;
 
 /**
- * Keeps `head` where it is newer than what is there. Returns all of them, oldest first.
- * @param nodeId whose, by its certificate
- * Throws ClusterError 'unavailable'.
+ * Stores `head` if it is newer than the stored heads, and returns all of them, oldest first. Throws ClusterError
+ * 'unavailable'.
+ * @param nodeId the node, as identified by its certificate
  */
 export async function auditHeads(
   store: Pick<Store, 'get' | 'txn'>,
@@ -27,7 +27,7 @@ export async function auditHeads(
   const known = 'value' in parsed ? parsed.value : [];
   if (head === null || head.seq <= (known.at(-1)?.seq ?? 0)) return known;
   const heads = [...known, head].slice(-headsMost);
-  // Nobody else writes here but this node, by another voter: what is lost to that one is told again with the next line.
+  // Only the same node can race with this write, through another voter. It reports again with its next line.
   const written = await store.txn(
     [{ key, modRevision: found?.modRevision ?? 0 }],
     [{ put: key, value: JSON.stringify(heads) }],

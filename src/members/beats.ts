@@ -9,20 +9,22 @@ export interface BeatsOptions {
   logger: Logger;
   nodeId: string;
   heartbeatMs: number;
-  /** Has the sign of that number recorded. Throws ClusterError when it may not have been. */
+  /** Records the heartbeat with this sequence number. Throws ClusterError if it may not have been recorded. */
   beat(seq: number): Promise<void>;
 }
 
 export interface Beats {
   start(): void;
-  /** Something changed: now. Resolves when a sign that began after this was recorded, or when stopped. */
+  /**
+   * Requests an immediate heartbeat. Resolves when one that began after this call is recorded, or when the loop stops.
+   */
   touch(): Promise<void>;
-  /** Recorded signs of this incarnation, and ms since the last one (null: none yet). */
+  /** Returns the number of recorded heartbeats of this incarnation, and the ms since the last one (null: none yet). */
   written(): { seq: number; lastMsAgo: number | null };
   stop(): Promise<void>;
 }
 
-/** Longest pause after a sign that was not recorded, ms. */
+/** Maximum delay before a failed heartbeat is retried. */
 const retryMs = 250;
 
 export function createBeats(options: BeatsOptions): Beats {
@@ -35,7 +37,7 @@ export function createBeats(options: BeatsOptions): Beats {
 
   const beat = async (): Promise<void> => {
     const asks = asked.soFar();
-    // One that failed is not counted: three heartbeats are three that were recorded (P4).
+    // Failed heartbeats do not count, because a commit requires three recorded ones (P4).
     const seq = written.seq + 1;
     await options.beat(seq);
     written = { seq, atMs: clock.nowMs() };
@@ -69,11 +71,11 @@ export function createBeats(options: BeatsOptions): Beats {
 interface TurnDeps {
   beat(): Promise<void>;
   stopping: AbortSignal;
-  /** What ends the pause after this turn. */
+  /** Returns the signal that interrupts the next pause. */
   newWake(): AbortSignal;
 }
 
-/** One heartbeat after another until the stop; a failure is tried again soon, and told once. */
+/** Sends heartbeats until stopped. A failure is retried soon and logged once. */
 async function takeTurns({ clock, logger, nodeId, heartbeatMs }: BeatsOptions, deps: TurnDeps): Promise<void> {
   const { stopping } = deps;
   let failing = false;
@@ -93,7 +95,7 @@ async function takeTurns({ clock, logger, nodeId, heartbeatMs }: BeatsOptions, d
       nextMs = clock.nowMs() + Math.min(retryMs, heartbeatMs);
     }
     await withSignals([wake, stopping], (signal) => clock.sleep(nextMs - clock.nowMs(), signal));
-    // A heartbeat out of turn starts the interval anew, so that heartbeats do not bunch up.
+    // An extra heartbeat restarts the interval, so that heartbeats do not bunch up.
     if (wake.aborted) nextMs = clock.nowMs();
   }
 }
@@ -101,13 +103,13 @@ async function takeTurns({ clock, logger, nodeId, heartbeatMs }: BeatsOptions, d
 interface Asked {
   /** Resolves when a heartbeat that began after this was written, or at the stop. */
   ask(): Promise<void>;
-  /** How many have asked until now. */
+  /** Returns the number of requests so far. */
   soFar(): number;
-  /** A heartbeat that began after the first `asks` of them was written. */
+  /** Resolves the first `asks` requests, after a heartbeat that began later has been written. */
   answer(asks: number): void;
 }
 
-/** Who asked for a heartbeat out of turn. */
+/** Tracks the callers that wait for an extra heartbeat. */
 function createAsked(): Asked {
   let asked = 0;
   let waiting: { asked: number; done: () => void }[] = [];

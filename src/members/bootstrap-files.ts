@@ -1,8 +1,8 @@
 /**
  * The two files that say which cluster this node is part of:
  *
- * data/bootstrap.json which one to found or join; written by `dev up` and `claudecluster bootstrap`.
- * data/cluster.json   which one this node belongs to; fsynced before etcd runs for the first time.
+ * data/bootstrap.json the cluster to create or join; written by `dev up` and `claudecluster bootstrap`.
+ * data/cluster.json   the cluster that this node belongs to; fsynced before etcd runs for the first time.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,11 +12,11 @@ import { parseAs } from '../base/parse-as.ts';
 
 export const bootstrapSchema = z.looseObject({
   clusterId: z.string().min(1),
-  /** Every first voter: nodeId and the host:port of its member for the other members. */
+  /** The initial voters: nodeId and etcd peer address (host:port). */
   initialCluster: z.array(z.object({ name: z.string().min(1), peer: z.string().min(1) })).min(1),
-  /** join: this node's member was added to a group that runs (`etcdctl member add`). */
+  /** `join`: this node's etcd member was added to a running Raft group (`etcdctl member add`). */
   kind: z.enum(['new', 'join']).default('new'),
-  /** nodeIds that belong to the cluster from the start, workers too; the voters always do. */
+  /** The nodeIds of the initial nodes, including workers. The initial voters are implied. */
   nodes: z.array(z.string()).default([]),
 });
 
@@ -24,16 +24,18 @@ export type Bootstrap = z.infer<typeof bootstrapSchema>;
 
 export const clusterFileSchema = z.looseObject({
   clusterId: z.string().min(1),
-  /** Name of this node's member; null: it runs none. */
+  /** The name of this node's etcd member, or null if it runs none. */
   member: z.string().nullable(),
-  /** founding: etcd may have run, but has not served yet · member: it has; its data is part of the cluster's memory. */
+  /**
+   * `founding`: etcd may have run, but has not served yet. `member`: it has served, and the cluster relies on its data.
+   */
   state: z.enum(['founding', 'member']),
 });
 
 export type ClusterFile = z.infer<typeof clusterFileSchema>;
 
 export interface BootstrapPaths {
-  /** data/. */
+  /** The node's data directory. */
   data: string;
   bootstrap: string;
   cluster: string;
@@ -50,7 +52,7 @@ export function bootstrapPaths(data: string): BootstrapPaths {
   };
 }
 
-/** The cluster that this node belongs to, as far as its disk knows. */
+/** Reads the ID of this node's cluster from disk. */
 export function knownClusterId(paths: BootstrapPaths): string | null {
   const cluster = readJson(paths.cluster, clusterFileSchema);
   if (cluster !== null && cluster !== 'unreadable') return cluster.clusterId;
@@ -59,8 +61,8 @@ export function knownClusterId(paths: BootstrapPaths): string | null {
 }
 
 /**
- * Was this node named when the cluster was founded, by the files of this host? Then it needs nobody's approval. The file of one
- * that joined later says what its group was, and approves nobody.
+ * Checks whether this host's bootstrap file lists the node as an initial node, which needs no approval. The bootstrap
+ * file of a host that joined later approves no node.
  */
 export function isNamed(paths: BootstrapPaths, nodeId: string): boolean {
   const bootstrap = readJson(paths.bootstrap, bootstrapSchema);
@@ -68,7 +70,7 @@ export function isNamed(paths: BootstrapPaths, nodeId: string): boolean {
   return bootstrap.nodes.includes(nodeId) || bootstrap.initialCluster.some((one) => one.name === nodeId);
 }
 
-/** null: there is none; 'unreadable': a file is there and makes no sense. */
+/** Returns null if the file is missing, and 'unreadable' if it is invalid. */
 export function readJson<T>(file: string, schema: z.ZodType<T>): T | 'unreadable' | null {
   let text: string;
   try {
@@ -80,12 +82,12 @@ export function readJson<T>(file: string, schema: z.ZodType<T>): T | 'unreadable
   return 'value' in parsed ? parsed.value : 'unreadable';
 }
 
-/** Has this member a write-ahead log? etcd makes one before it speaks to anybody. */
+/** Checks for a write-ahead log. etcd creates one before it contacts any peer. */
 export function hasWal(etcdDir: string): boolean {
   try {
     return readdirSync(join(etcdDir, 'member', 'wal')).some((name) => name.endsWith('.wal'));
   } catch (error) {
-    // A directory that is there and cannot be read is data all the same: etcd says what is wrong with it.
+    // An unreadable directory still counts as data. etcd will report the problem.
     return errno(error) !== 'ENOENT';
   }
 }

@@ -27,15 +27,15 @@ const facts = (change: Partial<StartFacts>): StartFacts => ({
 const member = { clusterId: 'c1', member: 'n1', state: 'member' } as const;
 const founding = { ...member, state: 'founding' } as const;
 
-describe('planning the start of a member', () => {
+describe('planning the start of an etcd member', () => {
   it.each([
-    ['a fresh node with a bootstrap file founds', facts({}), 'new'],
-    ['a founding that was cut off before etcd had a log is done again', facts({ cluster: founding }), 'new'],
+    ['a fresh node with a bootstrap file creates the cluster', facts({}), 'new'],
+    ['a first start that ended before etcd had a log is repeated', facts({ cluster: founding }), 'new'],
     ['data is run as it is', facts({ cluster: member, hasData: true }), 'existing'],
-    ['data of a founding that never served is run', facts({ cluster: founding, hasData: true }), 'existing'],
+    ['data of a member that never served is run', facts({ cluster: founding, hasData: true }), 'existing'],
     ['data without a bootstrap file is run', facts({ cluster: member, hasData: true, bootstrap: null }), 'existing'],
     ['an added member joins', facts({ bootstrap: { ...bootstrap, kind: 'join' } }), 'join'],
-    ['a member whose data is gone never founds again', facts({ cluster: member }), 'wait'],
+    ['a member whose data is gone never creates a new cluster', facts({ cluster: member }), 'wait'],
     ['a node without any file waits', facts({ bootstrap: null }), 'wait'],
     ['data of an unknown cluster waits', facts({ bootstrap: null, hasData: true }), 'wait'],
     ['two cluster ids wait', facts({ cluster: { ...member, clusterId: 'c2' }, hasData: true }), 'wait'],
@@ -46,7 +46,7 @@ describe('planning the start of a member', () => {
     ['a damaged bootstrap file waits', facts({ bootstrap: 'unreadable' }), 'wait'],
     ['a half recovered store waits', facts({ cluster: member, hasData: true, recovering: true }), 'wait'],
     [
-      'one whose cluster was founded anew without it waits',
+      'a voter whose cluster was recovered without it waits',
       facts({ cluster: member, hasData: true, stoodDown: { founding: '2', nodeId: 'n2', address: 'h2:7420' } }),
       'wait',
     ],
@@ -57,7 +57,7 @@ describe('planning the start of a member', () => {
   });
 });
 
-describe('a start on a real disk', () => {
+describe('starting an etcd member on a real disk', () => {
   let dir: string;
   beforeEach(() => {
     dir = mkdtempSync(join(tmpdir(), 'claudecluster-bootstrap-'));
@@ -70,7 +70,7 @@ describe('a start on a real disk', () => {
     writeFileSync(join(dir, 'etcd/member/wal/0-0.wal'), '');
   };
 
-  it('has cluster.json on the disk before etcd may run for the first time', () => {
+  it('writes cluster.json before etcd runs for the first time', () => {
     writeBootstrap();
     expect(prepare().kind).toBe('new');
     expect(JSON.parse(readFileSync(join(dir, 'cluster.json'), 'utf8'))).toEqual(founding);
@@ -86,14 +86,14 @@ describe('a start on a real disk', () => {
     expect(existsSync(join(dir, 'etcd'))).toBe(false);
   });
 
-  it('takes a member that has served as one even before its log is looked at', () => {
+  it('remembers that a member has served, regardless of its write-ahead log', () => {
     writeBootstrap();
     prepare();
     confirmMember(bootstrapPaths(dir), 'n1');
     expect(prepare().kind).toBe('wait');
   });
 
-  it('compares the cluster id with the store, once written by the first', async () => {
+  it('compares the cluster ID with the one that the first node wrote to the store', async () => {
     const held = new Map<string, string>();
     const store = {
       get: async (key: string) => {

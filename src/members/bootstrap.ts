@@ -38,8 +38,8 @@ export function readStartFacts(paths: BootstrapPaths, nodeId: string, peer: stri
 }
 
 /**
- * Plans the start and makes it safe to carry out: when etcd is to run for the first time, cluster.json is on the disk
- * before this returns, so that no later start can found a second cluster.
+ * Plans etcd's start. Before the first start it writes cluster.json durably, so that no later start can create a second
+ * cluster.
  */
 export function prepareEtcdStart(paths: BootstrapPaths, nodeId: string, peer: string): EtcdStart {
   const facts = readStartFacts(paths, nodeId, peer);
@@ -63,9 +63,9 @@ export function confirmMember(paths: BootstrapPaths, nodeId: string): void {
 const storedClusterSchema = z.looseObject({ clusterId: z.string() });
 
 /**
- * Compares our cluster with the one that the store belongs to; the first node of all writes it, once, in a transaction.
- * A node without a cluster yet (a worker's first start) takes the store's and keeps it. Returns the cluster's id.
- * Throws ClusterError 'operator-needed' when they differ: such a node must not serve.
+ * Checks that this node and the store belong to the same cluster, and returns its ID. The first node writes the ID to
+ * the store, in a transaction. A node without an ID (a worker's first start) adopts the store's. Throws ClusterError
+ * 'operator-needed' if they differ; the node must not serve then.
  */
 export async function checkClusterId(store: Store, clock: Clock, paths: BootstrapPaths): Promise<string> {
   const own = knownClusterId(paths);
@@ -75,7 +75,7 @@ export async function checkClusterId(store: Store, clock: Clock, paths: Bootstra
   }
   const stored = await store.get(keys.cluster);
   if (stored === null) {
-    throw new ClusterError('operator-needed', 'neither this node nor the store knows which cluster this is', {
+    throw new ClusterError('operator-needed', 'neither this node nor the store has a cluster ID', {
       next: 'start a node that has data/bootstrap.json first',
     });
   }

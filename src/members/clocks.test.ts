@@ -11,16 +11,16 @@ const three = ['n1', 'n2', 'n3'].map(voter);
 it.each<[what: string, records: NodeRecord[], seen: Record<string, number>, apart: Record<string, number>]>([
   ['a voter that is behind', three, { n1: -3 * hour, n2: 0, n3: -900 }, { n1: -3 * hour + 900 }],
   ['the observer, when it is the wrong one', three, { n1: 0, n2: hour, n3: hour }, { n1: -hour }],
-  ['nobody for the time that a heartbeat takes', three, { n1: -61_000, n2: 0, n3: 0 }, {}],
+  ['no node within the tolerance', three, { n1: -61_000, n2: 0, n3: 0 }, {}],
   ['the one that is behind, of two', three.slice(1), { n2: 0, n3: -hour }, { n3: -hour }],
-  ['nobody in a cluster that does not tell', three, {}, {}],
+  ['no node if none sends its time', three, {}, {}],
   ['a worker, through its voter', [...three, worker('w1', 'n2', hour)], { n1: 0, n2: 0, n3: 0 }, { w1: hour }],
   ['the voter and not its worker', [...three, worker('w1', 'n2')], { n1: 0, n2: hour, n3: 0 }, { n2: hour }],
-])('names %s', (_, records, seen, apart) => {
+])('clock skew is reported for %s', (_, records, seen, apart) => {
   expect(Object.fromEntries(clocksApart(records, new Map(Object.entries(seen))))).toEqual(apart);
 });
 
-it('a worker reports whole minutes, and nothing of a small difference: its record changes rarely', () => {
+it('a worker reports clock skew in whole minutes and omits small differences', () => {
   expect([59_000, undefined, 125_000, -hour - 7].map(reportedClock)).toEqual([
     {},
     {},

@@ -3,18 +3,18 @@ import { hostAndPort } from '../base/address.ts';
 import type { Bootstrap, ClusterFile } from './bootstrap-files.ts';
 import type { StoodDown } from './founding.ts';
 
-/** What is on the disk; 'unreadable' when a file is there and makes no sense. */
+/** The state on disk. 'unreadable' means that a file exists but is invalid. */
 export interface StartFacts {
   nodeId: string;
-  /** host:port of our member for the other members, from the configuration. */
+  /** The configured peer address (host:port) of this node's etcd member. */
   peer: string;
   bootstrap: Bootstrap | 'unreadable' | null;
   cluster: ClusterFile | 'unreadable' | null;
-  /** The member has a write-ahead log. etcd makes one before it speaks to anybody. */
+  /** The member has a write-ahead log. etcd creates one before it contacts any peer. */
   hasData: boolean;
-  /** The cluster was founded anew without this node. */
+  /** The cluster was recovered without this node. */
   stoodDown: StoodDown | null;
-  /** `claudecluster recover` was begun here, and has not ended. */
+  /** `claudecluster recover` was started on this host and has not finished. */
   recovering: boolean;
 }
 
@@ -27,51 +27,54 @@ export type EtcdStart =
 export const wait = (reason: string, next: string): EtcdStart => ({ kind: 'wait', reason, next });
 
 export const goesOnElsewhere = ({ nodeId, address }: StoodDown): string =>
-  `this cluster was founded anew without this node, and goes on at ${nodeId} (${address})`;
+  `this cluster was recovered without this node and now runs on ${nodeId} (${address})`;
 
 export function howToFollow({ address }: StoodDown): string {
   const { host } = hostAndPort(address);
-  return `there: claudecluster token create --role voter; here, with that token: claudecluster join ${host} --anew --token-file -`;
+  return `on ${host}, run: claudecluster token create --role voter; then on this host, with that token: claudecluster join ${host} --rejoin --token-file -`;
 }
 
 /** Decides from what is on the disk. Pure. */
 export function planEtcdStart(facts: StartFacts): EtcdStart {
   const { nodeId, bootstrap, cluster, hasData, stoodDown } = facts;
   if (facts.recovering) {
-    return wait(
-      'the recovery of this cluster was begun here, and has not ended',
-      'claudecluster recover, which goes on',
-    );
+    return wait('a recovery was started on this host and has not finished', 'run claudecluster recover to resume it');
   }
   if (stoodDown !== null) return wait(goesOnElsewhere(stoodDown), howToFollow(stoodDown));
   if (cluster === 'unreadable') {
-    return wait('data/cluster.json cannot be read', 'restore data/cluster.json; do not delete it while data is there');
+    return wait(
+      'data/cluster.json cannot be read',
+      'restore data/cluster.json; do not delete it while etcd data exists',
+    );
   }
   if (bootstrap === 'unreadable') return wait('data/bootstrap.json cannot be read', 'write data/bootstrap.json again');
   if (cluster !== null && bootstrap !== null && cluster.clusterId !== bootstrap.clusterId) {
     return wait(
-      `this node belongs to cluster ${cluster.clusterId}, and data/bootstrap.json names ${bootstrap.clusterId}`,
+      `this node belongs to cluster ${cluster.clusterId}, but data/bootstrap.json names ${bootstrap.clusterId}`,
       'remove the bootstrap.json that does not belong here',
     );
   }
   if (cluster?.member && cluster.member !== nodeId) {
     return wait(
-      `the data here belongs to member ${cluster.member}, and the configuration says ${nodeId}`,
-      'set nodeId back, or use an empty base directory for the new node',
+      `the etcd data belongs to member ${cluster.member}, but the configured nodeId is ${nodeId}`,
+      'restore the previous nodeId, or use an empty base directory for the new node',
     );
   }
   const clusterId = cluster?.clusterId ?? bootstrap?.clusterId;
   if (clusterId === undefined) {
     return hasData
       ? wait('etcd has data here, but no file says which cluster it belongs to', 'restore data/cluster.json')
-      : wait('this node belongs to no cluster yet', 'run `claudecluster bootstrap` or `claudecluster dev up` once');
+      : wait(
+          'this node does not belong to a cluster yet',
+          'run `claudecluster bootstrap` or `claudecluster dev up` once',
+        );
   }
   if (hasData) return { kind: 'existing', clusterId };
   if (cluster?.state === 'member') {
-    // The member may have voted and acknowledged writes that it no longer knows of: it must not come back under its name.
+    // The member may have lost votes and acknowledged writes, so it must not return under the same identity.
     return wait(
-      `the etcd data of ${nodeId} is gone, and it was a member of cluster ${clusterId}`,
-      `restore data/etcd, or remove member ${nodeId} from the group, add it anew, remove data/cluster.json and write data/bootstrap.json with kind join`,
+      `the etcd data of ${nodeId} is gone, but it was a member of cluster ${clusterId}`,
+      `restore data/etcd, or remove member ${nodeId} from the Raft group, add it again, remove data/cluster.json and write data/bootstrap.json with kind join`,
     );
   }
   return firstStart(facts, clusterId);
@@ -79,7 +82,7 @@ export function planEtcdStart(facts: StartFacts): EtcdStart {
 
 function firstStart({ nodeId, peer, bootstrap }: StartFacts, clusterId: string): EtcdStart {
   if (bootstrap === null || bootstrap === 'unreadable') {
-    return wait(`${nodeId} was about to join cluster ${clusterId}, and bootstrap.json is gone`, 'write it again');
+    return wait(`${nodeId} was about to join cluster ${clusterId}, but bootstrap.json is missing`, 'write it again');
   }
   const own = bootstrap.initialCluster.find((one) => one.name === nodeId);
   if (!own) {
@@ -88,7 +91,7 @@ function firstStart({ nodeId, peer, bootstrap }: StartFacts, clusterId: string):
   }
   if (own.peer !== peer) {
     return wait(
-      `data/bootstrap.json has ${nodeId} at ${own.peer}, the configuration at ${peer}`,
+      `data/bootstrap.json has ${nodeId} at ${own.peer}, but the configuration has ${peer}`,
       'make etcd.peer and bootstrap.json agree',
     );
   }

@@ -24,7 +24,7 @@ const schema = z.looseObject({
   voters: z.array(z.object({ nodeId: z.string(), address: z.string().refine(isAddress) })),
 });
 
-/** Nobody where the file cannot be read. Never throws. */
+/** Returns an empty list if the file is unreadable. Never throws. */
 export function readFellows(data: string): Fellow[] {
   try {
     const parsed = parseAs(readTextOrNull(fileOf(data)) ?? '', schema);
@@ -34,7 +34,7 @@ export function readFellows(data: string): Fellow[] {
   }
 }
 
-/** Written only when something is new; alone, what was known is worth more than nothing. Throws errno errors. */
+/** Saves the other voters if they changed. An empty list never replaces a known one. Throws errno errors. */
 export function keepFellows(data: string, nodes: readonly NodeInfo[], nodeId: string): void {
   const voters = nodes
     .filter((one) => one.role === 'voter' && one.nodeId !== nodeId && isAddress(one.address))
@@ -43,10 +43,10 @@ export function keepFellows(data: string, nodes: readonly NodeInfo[], nodeId: st
   writeJsonAtomic(fileOf(data), { v: 1, voters });
 }
 
-/** The founding that a voter says it belongs to. Throws ClusterError: it has no answer, or says it in `founding` of its refusal. */
+/** Asks a voter for its generation. Throws ClusterError; a refusal may carry the generation in `detail.founding`. */
 export type AskFounding = (fellow: Fellow) => Promise<string | undefined>;
 
-/** Asks all of them at once. null: none knows of a later founding than `own`. Never rejects. */
+/** Asks all voters concurrently. Returns null if none has a later generation than `own`. Never rejects. */
 export async function findLater(own: string, fellows: readonly Fellow[], ask: AskFounding): Promise<StoodDown | null> {
   const said = await Promise.all(
     fellows.map(async (one) => {
@@ -63,19 +63,19 @@ export async function findLater(own: string, fellows: readonly Fellow[], ask: As
 export interface WatchFellowsDeps {
   clock: Clock;
   logger: Logger;
-  /** Between two rounds, ms. */
+  /** Interval between rounds. */
   everyMs: number;
-  /** Which founding this node belongs to; null: it has not reached a store yet, and nobody can be later. */
+  /** This node's generation, or null if it has never reached a store and has nothing to compare. */
   own(): string | null;
-  /** Those to ask: at first all, then who is not seen in the store. */
+  /** The voters to ask: all at first, later only those that the store does not show as online. */
   fellows(): readonly Fellow[];
   ask: AskFounding;
 }
 
 export interface FellowWatch {
-  /** Resolves with a later founding, once; null when `signal` aborts. Never rejects. */
+  /** Resolves when a later generation is found, or with null when `signal` aborts. Never rejects. */
   run(signal: AbortSignal): Promise<StoodDown | null>;
-  /** Resolves after the first round: true when there is none that is later. */
+  /** Resolves after the first round, with true if no later generation was found. */
   first: Promise<boolean>;
 }
 
@@ -92,7 +92,10 @@ export function watchFellows({ clock, logger, everyMs, own, fellows, ask }: Watc
         const later = present === null ? null : await findLater(present, fellows(), ask);
         tell(later === null);
         if (later !== null) {
-          logger.error({ ...later, own: present }, 'this cluster was founded anew without this node: it stands down');
+          logger.error(
+            { ...later, own: present },
+            'this cluster was recovered without this node; the node is excluded and stops serving',
+          );
           return later;
         }
         await clock.sleep(everyMs, signal);

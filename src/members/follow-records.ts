@@ -14,16 +14,20 @@ export interface FollowDeps<T extends { nodeId: string }> {
   schema: z.ZodType<T>;
 }
 
-/** By nodeId; null: a record is there, and makes no sense. */
+/** Records by nodeId. null stands for an invalid record. */
 export type Records<T> = ReadonlyMap<string, T | null>;
 
 export interface FollowedRecords<T> {
-  /** What to ask the store, for `take`. */
+  /** Returns the store query whose result `take` expects. */
   question(): { prefix: string; since: number };
-  /** The records with what has changed in them. One call at a time. Throws ClusterError 'unavailable'. */
+  /** Applies the changes and returns all records. Calls must not overlap. Throws ClusterError 'unavailable'. */
   take(news: Changes): Promise<Records<T>>;
 }
 
+/**
+ * Follows the records below one prefix incrementally, so the cost grows with the changes and not with the cluster
+ * (P12). If the store counts fewer records than are known, some were deleted, and all are read again.
+ */
 export function followRecords<T extends { nodeId: string }>(deps: FollowDeps<T>): FollowedRecords<T> {
   const { store, logger, prefix, schema } = deps;
   let known: Records<T> = new Map();
@@ -56,7 +60,7 @@ export function followRecords<T extends { nodeId: string }>(deps: FollowDeps<T>)
     question: () => ({ prefix, since }),
     async take(news) {
       const merged = merge(known, news);
-      // A store that was put back from a copy counts from an earlier revision.
+      // A store that was restored from a backup continues from an earlier revision.
       const whole = merged.size === news.count && news.revision >= since;
       const all = whole ? news : await store.changes(prefix, 0);
       known = whole ? merged : merge(new Map(), all);

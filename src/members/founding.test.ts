@@ -14,8 +14,8 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(data, { recursive: true, force: true }));
 
-describe('a founding', () => {
-  it('is later than the one before it, and of two beside each other always the same one goes on', () => {
+describe('a cluster generation', () => {
+  it('supersedes the previous one, and concurrent recoveries have a fixed order', () => {
     const second = foundingAfter('1', 'aaaaaaaa');
     expect([second, isLater(second, '1'), isLater('1', second)]).toEqual(['2-aaaaaaaa', true, false]);
     expect(isLater(foundingAfter('9-ffffffff', '00000000'), '9-ffffffff')).toBe(true);
@@ -26,7 +26,7 @@ describe('a founding', () => {
     ]);
   });
 
-  it('is known after the first look into the store, and told of only when it is not the first', () => {
+  it('is known after the first read of the store, and reported only after a recovery', () => {
     expect([readFounding(data), laterFounding(data)]).toEqual([null, undefined]);
     noteFounding(data, '1');
     expect([readFounding(data), laterFounding(data)]).toEqual(['1', undefined]);
@@ -35,13 +35,13 @@ describe('a founding', () => {
   });
 });
 
-describe('asking the other voters', () => {
+describe('asking the other voters for their generation', () => {
   const fellows = [
     { nodeId: 'n2', address: 'h2:7420' },
     { nodeId: 'n3', address: 'h3:7420' },
   ];
 
-  it('finds one that belongs to a later founding, also where it refuses a node that was taken out', async () => {
+  it('finds a later generation, even in the refusal of a removed node', async () => {
     const later = { nodeId: 'n3', address: 'h3:7420', founding: '2-aaaaaaaa' };
     expect(await findLater('1', fellows, async ({ nodeId }) => (nodeId === 'n3' ? '2-aaaaaaaa' : undefined))).toEqual(
       later,
@@ -52,14 +52,14 @@ describe('asking the other voters', () => {
     expect(await findLater('1', fellows, refusing)).toEqual(later);
   });
 
-  it('finds none among those that are away, of the same founding, or talk nonsense', async () => {
+  it('ignores voters that are offline, have the same generation, or send an invalid one', async () => {
     const away = async (): Promise<never> => Promise.reject(new Error('away'));
     expect(await findLater('1', fellows, away)).toBeNull();
     expect(await findLater('2-aaaaaaaa', fellows, async () => '2-aaaaaaaa')).toBeNull();
     expect(await findLater('1', fellows, async () => 'the 7th')).toBeNull();
   });
 
-  it('asks whom it saw last: the other voters, and none that is gone because nobody is seen', () => {
+  it('uses the last known voters, and keeps them when the membership is empty', () => {
     const node = (nodeId: string, role: string) => ({ nodeId, role, address: `${nodeId}:7420` }) as NodeInfo;
     keepFellows(data, [node('n1', 'voter'), node('n2', 'voter'), node('w1', 'worker')], 'n1');
     keepFellows(data, [node('n1', 'voter')], 'n1');
@@ -67,7 +67,7 @@ describe('asking the other voters', () => {
   });
 });
 
-describe('a cluster is founded anew', () => {
+describe('a cluster may be recovered', () => {
   const lost: RecoverFacts = {
     nodeId: 'n1',
     onTrial: false,
@@ -89,18 +89,18 @@ describe('a cluster is founded anew', () => {
   ])('%s', (_, change) => expect(may(change)).not.toThrow());
 
   it.each<[string, Partial<RecoverFacts>, string]>([
-    ['while the quorum is there', { serving: ['h2:2379'], members: 3 }, 'the quorum is there'],
+    ['while it has a quorum', { serving: ['h2:2379'], members: 3 }, 'still has a quorum'],
     [
-      'from a backup while the quorum is there',
+      'from a backup while it has a quorum',
       { from: 'snapshot', serving: ['h1:2379'], members: 3 },
-      'the quorum is there',
+      'still has a quorum',
     ],
     ['with a build on trial', { onTrial: true }, 'on trial'],
-    ['where another one has more', { others: [{ address: 'h2:2379', index: 101 }] }, 'has more of the data'],
+    ['if another voter has newer data', { others: [{ address: 'h2:2379', index: 101 }] }, 'has newer data'],
     [
       'a second time, elsewhere',
       { later: { founding: '2-aaaaaaaa', nodeId: 'n2', address: 'h2:7420' } },
-      'founded anew already',
+      'has already been recovered',
     ],
   ])('and not %s', (_, change, why) => expect(may(change)).toThrow(why));
 });

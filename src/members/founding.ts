@@ -10,16 +10,16 @@ import { z } from 'zod';
 import { readTextOrNull, writeJsonAtomic } from '../base/files.ts';
 import { parseAs } from '../base/parse-as.ts';
 
-/** Of a cluster that was never founded anew; also of one whose store says nothing of it. */
+/** The generation of a cluster that was never recovered, or whose store records none. */
 export const firstFounding = '1';
 
-/** `2-a1b2c3d4`: the number, and whose it is. */
+/** For example `2-a1b2c3d4`: a number and the ID of the recovery. */
 const founding = z.string().regex(/^[1-9]\d{0,5}(-[0-9a-f]{8})?$/);
 const foundingSchema = z.looseObject({ founding });
 
 const stoodDownSchema = z.looseObject({
   founding,
-  /** Who said so: a voter of the cluster that goes on, and its gRPC address. */
+  /** The voter of the recovered cluster that reported it, and its gRPC address. */
   nodeId: z.string().min(1),
   address: z.string().min(1),
 });
@@ -27,10 +27,10 @@ export type StoodDown = Pick<z.infer<typeof stoodDownSchema>, 'founding' | 'node
 
 const numberOf = (one: string): number => Number.parseInt(one, 10);
 
-/** @param id 8 hex digits: two that were founded beside each other are told apart by it */
+/** @param id 8 hex digits that distinguish concurrent recoveries */
 export const foundingAfter = (present: string, id: string): string => `${numberOf(present) + 1}-${id}`;
 
-/** Does `one` go on where both are heard? Of two with one number always the same one does. */
+/** Checks whether generation `one` supersedes `other`. The ID breaks a tie. */
 export function isLater(one: string, other: string): boolean {
   const [first, second] = [numberOf(one), numberOf(other)];
   return first === second ? one > other : first > second;
@@ -44,18 +44,20 @@ export function readFounding(data: string): string | null {
   return 'value' in parsed ? parsed.value.founding : null;
 }
 
-/** What a node says of it to others: nothing, where the cluster was never founded anew. Throws errno errors. */
+/**
+ * Returns the generation to report to other nodes; undefined if the cluster was never recovered. Throws errno errors.
+ */
 export function laterFounding(data: string): string | undefined {
   const own = readFounding(data);
   return own === null || own === firstFounding ? undefined : own;
 }
 
-/** Written only when it is new. Throws errno errors. */
+/** Saves the generation if it changed. Throws errno errors. */
 export function noteFounding(data: string, said: string): void {
   if (readFounding(data) !== said) writeJsonAtomic(join(data, 'founding.json'), { v: 1, founding: said });
 }
 
-/** null: this node knows of no later one. Throws errno errors. */
+/** Returns null if this node knows of no later generation. Throws errno errors. */
 export function readStoodDown(data: string): StoodDown | null {
   const parsed = parseAs(readTextOrNull(join(data, 'stood-down.json')) ?? '', stoodDownSchema);
   return 'value' in parsed ? parsed.value : null;

@@ -71,7 +71,7 @@ describe('heartbeat', () => {
     expect(written.at(-1)?.record.status).toBe('draining');
   });
 
-  it('takes a new lease at once when its own is lost, and tells', async () => {
+  it('replaces a lost lease immediately and notifies its listeners', async () => {
     const { written, leases, heartbeat } = setup(3_600_000);
     let told = 0;
     heartbeat.onLease(() => {
@@ -84,7 +84,7 @@ describe('heartbeat', () => {
     expect(told).toBeGreaterThanOrEqual(2);
   });
 
-  it('takes a new lease when the store says that it has ended, and goes on after a failure', async () => {
+  it('replaces a lease that the store reports as expired, and continues after a failure', async () => {
     const { written, fault, heartbeat } = setup(20);
     await expect.poll(() => written.length).toBeGreaterThan(0);
     fault.put = new ClusterError('not-found', 'the lease is gone');

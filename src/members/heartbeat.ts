@@ -8,7 +8,7 @@ import { type Beats, createBeats } from './beats.ts';
 import { createNodeLease, type NodeLease } from './node-lease.ts';
 import type { NodeRecord } from './records.ts';
 
-/** What the daemon says of itself; the rest of the record is kept here. */
+/** The fields that the daemon supplies. The heartbeat fills in the rest of the record. */
 export type HeartbeatFields = Pick<
   NodeRecord,
   | 'address'
@@ -25,7 +25,9 @@ export type HeartbeatFields = Pick<
 >;
 
 export interface HeartbeatOptions {
-  /** For a voter: a store with its own member only, so that each heartbeat is a linearizable write of its own (P4). */
+  /**
+   * On a voter this must use only its own etcd member, so that each heartbeat is a linearizable write through it (P4).
+   */
   store: Store;
   clock: Clock;
   logger: Logger;
@@ -33,20 +35,20 @@ export interface HeartbeatOptions {
   /** Random id of this start of the daemon. */
   incarnation: string;
   heartbeatMs: number;
-  /** So long after its last sign of life a node may count as there. */
+  /** How long after its last heartbeat a node may still count as online. */
   leaseMs: number;
-  /** What is asked of the store for it, ms. Default `leaseMs`. */
+  /** The TTL to request from the store. Default: `leaseMs`. */
   leaseTtlMs?: number;
-  /** Asked at every heartbeat. */
+  /** Called for every heartbeat. */
   describe(): HeartbeatFields;
 }
 
 export interface Heartbeat extends Beats {
   /** The lease while it is certainly alive; null otherwise. */
   lease(): Lease | null;
-  /** Called when a lease was granted or lost. Returns what unsubscribes. */
+  /** Calls the listener when a lease is granted or lost. Returns an unsubscribe function. */
   onLease(listener: () => void): () => void;
-  /** `revoke`: the record, and the leadership if it is ours, go at once (a graceful stop). */
+  /** With `revoke` (a graceful stop), the node's record and its leadership are removed immediately. */
   stop(options?: { revoke?: boolean }): Promise<void>;
 }
 
@@ -85,14 +87,14 @@ export function createHeartbeat(options: HeartbeatOptions): Heartbeat {
   };
 }
 
-/** A node's own record on its own lease. Throws ClusterError. */
+/** Writes a node's record on its own lease. Throws ClusterError. */
 export async function putOnLease(store: Store, lease: NodeLease, record: NodeRecord): Promise<void> {
   try {
     const { id } = await lease.ensure();
     await store.put(keys.node(record.nodeId), JSON.stringify({ ...record, leaseId: id }), id);
   } catch (thrown) {
     const error = asClusterError(thrown);
-    // The server ended the lease before we knew: take another one.
+    // The lease expired unnoticed. The next heartbeat gets a new one.
     if (error.code === 'not-found') lease.forget();
     throw error;
   }

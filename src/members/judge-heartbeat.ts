@@ -2,25 +2,25 @@
 import type { NodeInfo } from '../ports/membership.ts';
 import type { MemberRecord, NodeRecord } from './records.ts';
 
-/** When this observer last saw the node's heartbeat change, by its own clock: no other host's clock is asked. */
+/** When this observer last saw the node's heartbeat change. Uses only the observer's clock. */
 export interface Sighting {
   incarnation: string;
   seq: number;
-  /** Of a worker that a voter hears: its own last change, or that voter's last heartbeat since. */
+  /** For an attached worker: the later of its own last change and its voter's last heartbeat. */
   atMs: number;
-  /** Its clock minus this observer's, ms, when it was read. */
+  /** The node's clock minus the observer's, at the time of reading. */
   clockMs?: number | undefined;
 }
 
-/** What is known of one node. */
+/** Everything that the observer knows about one node. */
 export interface KnownOf {
   nodeId: string;
   member: MemberRecord | undefined;
   record: NodeRecord | undefined;
-  /** Of the voter that hears it; null: that one's record is gone; undefined: the node writes itself. */
+  /** The record of the worker's voter. null if it is gone; undefined if the node writes its own record. */
   voter: NodeRecord | null | undefined;
   sighting: Sighting | undefined;
-  /** As `clocksApart` has it. */
+  /** The result of `clocksApart` for this node. */
   clockAheadMs?: number | undefined;
 }
 
@@ -28,9 +28,9 @@ export interface KnownOf {
 export function joinNode(of: KnownOf, nowMs: number): NodeInfo {
   const { nodeId, member, record, voter, sighting, clockAheadMs } = of;
   const lastSeenMsAgo = sighting ? nowMs - sighting.atMs : null;
-  // Whose heartbeats are counted: the worker's own record changes only when something in it does.
+  // An attached worker's record is written only when it changes, so its voter's heartbeats count instead.
   const beats = voter === undefined ? record : voter;
-  // The lease may live on while heartbeats are not written (a full store, a hung daemon): that is not being there.
+  // A lease can outlive the heartbeats (a full store, a hung daemon). Such a node is offline.
   const staleMs = beats ? Math.max(beats.leaseMs, 3 * beats.heartbeatMs) : 0;
   const live = record && beats && lastSeenMsAgo !== null && lastSeenMsAgo <= staleMs ? record : null;
   const known = record ?? member;

@@ -24,7 +24,7 @@ afterEach(() => {
 const record = (seq: number) => ({ nodeId: 'w1', seq }) as NodeRecord;
 const unavailable = (why: string) => new ClusterError('unavailable', why);
 
-/** What each voter does with a worker, by its address; `told` is what it heard, in order. */
+/** Fake voters by address. `told` lists what they received, in order. */
 type Voter = 'hears' | 'refuses' | 'hangs';
 
 function setup(voters: Record<string, Voter>, options: { direct?: boolean; configured?: string[] } = {}) {
@@ -99,7 +99,7 @@ function setup(voters: Record<string, Voter>, options: { direct?: boolean; confi
 
 const heardBy = (told: string[]): string | undefined => told.findLast((one) => one.includes(' heard '))?.split(' ')[0];
 
-it('a worker is with one voter, and with another one at once when its stream ends', async () => {
+it('a worker connects to one voter, and to another as soon as its stream ends', async () => {
   const { link, clock, told, lose, ways } = setup({ 'n1:1': 'hears', 'n2:1': 'hears', 'n3:1': 'hears' });
   await link.report(record(1));
   const first = heardBy(told) ?? '';
@@ -112,7 +112,7 @@ it('a worker is with one voter, and with another one at once when its stream end
   expect(heardBy(told)).not.toBe(first);
 });
 
-it('after a round in vain it waits, longer each time, and goes on for ever', async () => {
+it('a worker that reaches no voter retries indefinitely with backoff', async () => {
   const { link, clock, told, voters } = setup({ 'n1:1': 'refuses', 'n2:1': 'refuses' });
   await expect(link.report(record(1))).rejects.toMatchObject({
     code: 'unavailable',
@@ -129,7 +129,7 @@ it('after a round in vain it waits, longer each time, and goes on for ever', asy
   expect(heardBy(told)).toBe('n2:1');
 });
 
-it('a voter that takes a report and says nothing is left within the lease', async () => {
+it('a worker leaves a voter that does not acknowledge a report within the lease', async () => {
   const { link, clock, told, voters } = setup({ 'n1:1': 'hangs' });
   const hanging = expect(link.report(record(1))).rejects.toMatchObject({ code: 'unavailable' });
   await clock.pass(5_000);
@@ -140,17 +140,17 @@ it('a voter that takes a report and says nothing is left within the lease', asyn
   expect(told.at(-1)).toBe('n1:1 heard 1');
 });
 
-it('streams that are ended as soon as they are taken are no reason to dial without a pause', async () => {
+it('a worker backs off when its streams close immediately', async () => {
   const { link, clock, told, lose } = setup({ 'n1:1': 'hears' });
   for (let round = 0; round < 20; round += 1) {
     await link.report(record(round)).catch(() => undefined);
-    lose('n1:1'); // Another daemon of the same name has come.
+    lose('n1:1'); // Another daemon of the same name has connected.
     await clock.pass(10);
   }
   expect(told.filter((one) => one.startsWith('dial')).length).toBeLessThan(5);
 });
 
-it('it speaks to the store itself only while no voter takes its stream, and lets go of it when one has its record', async () => {
+it('a worker uses the store directly only until a voter accepts its stream and records its report', async () => {
   const { link, clock, told, voters } = setup({ 'n1:1': 'refuses' }, { direct: true });
   await clock.pass(0);
   await link.report(record(1));
@@ -162,7 +162,7 @@ it('it speaks to the store itself only while no voter takes its stream, and lets
   expect(said).toEqual(['store opened', 'store heard 1', 'n1:1 heard 2', 'store closed']);
 });
 
-it('with a voter that hears it the way into the store is never opened', async () => {
+it('a worker that is connected to a voter never connects to the store', async () => {
   const { link, clock, told } = setup({ 'n1:1': 'hears' }, { direct: true });
   await link.report(record(1));
   await clock.pass(60_000);
@@ -171,7 +171,7 @@ it('with a voter that hears it the way into the store is never opened', async ()
   expect(told).toEqual(['dial n1:1', 'n1:1 heard 1', 'goodbye n1:1']);
 });
 
-it('its questions go to the voter that hears it, then to the others; no answer is a no (P1)', async () => {
+it('a worker queries its own voter first, then the others; no answer counts as a refusal (P1)', async () => {
   const { link, told, voters, state } = setup({ 'n1:1': 'hears', 'n2:1': 'hears' });
   await link.report(record(1));
   const first = heardBy(told) ?? '';
@@ -191,7 +191,7 @@ it('its questions go to the voter that hears it, then to the others; no answer i
   });
 });
 
-it('where the voters are is learned from them and kept; a file that cannot be read is as good as none', async () => {
+it('a worker saves the addresses that voters send, and ignores an unreadable voters.json', async () => {
   const { link, state, base, clock } = setup({ 'n1:1': 'hears' });
   const file = join(base, 'data', 'voters.json');
   state.news = { voters: ['n3:1', 'n1:1'], voterIds: ['n3', 'n1'], holders: [], update: { id: 'u-1', target: 'a' } };

@@ -13,46 +13,46 @@ import type { NodeRecord } from './records.ts';
 import type { VoterBook } from './voter-book.ts';
 import { createVoterWay, type VoterWayDeps } from './voter-way.ts';
 
-/** After a round in which no voter took the stream: the first pause, and the longest, ms. Up to half of it is left out by lot. */
+/** Initial and maximum backoff in ms after no voter accepted the stream. Jitter shortens it by up to half. */
 const pauses = { first: 200, most: 2_000 };
-/** The same while the way into the store is open, ms: nothing is missing meanwhile. */
+/** The backoff in ms while the direct connection to the store is in use, so there is no hurry. */
 const calmPauses = { first: 4_000, most: 60_000 };
 
-/** The way of older builds: the node's own lease and record in the store. */
+/** The fallback for voters of 0.1.0: the worker holds its own lease and writes its record to the store. */
 export interface DirectWay {
   report(record: NodeRecord): Promise<Reply>;
   questions: OwnQuestions;
-  /** Gives the lease back. Never rejects. */
+  /** Revokes the lease. Never rejects. */
   close(): Promise<void>;
 }
 
 export interface LinkDeps extends Omit<VoterWayDeps, 'onTaken'> {
   book: VoterBook;
-  /** Opened only when no voter takes the stream; null: the configuration has no such way. */
+  /** Opened only if no voter accepts the stream. null if the configuration gives no access to the store. */
   direct: (() => DirectWay) | null;
-  /** There is a way, or another one: a report is wanted at once. */
+  /** Called after each new connection, which needs a report immediately. */
   onWay(): void;
 }
 
 export interface Link {
-  /** Keeps a way open until `signal` aborts. Never rejects. */
+  /** Maintains a connection until `signal` aborts. Never rejects. */
   run(signal: AbortSignal): Promise<void>;
-  /** Resolves when the cluster has it. Throws ClusterError 'unavailable' as long as there is no way. */
+  /** Resolves when the report is recorded. Throws ClusterError 'unavailable' while there is no connection. */
   report(record: NodeRecord): Promise<void>;
   questions: OwnQuestions;
-  /** For what is no question of a verb's. */
+  /** For requests other than the queries of node commands. */
   voters: Exchange;
-  /** What a voter said last; null: nothing yet. */
+  /** The latest cluster state from a voter, or null if none has arrived. */
   news(): News | null;
-  /** Called with all that is new. */
+  /** Calls the listener whenever the cluster state changes. */
   onNews(listener: (news: News) => void): void;
-  /** By how much the clock here is ahead of that of the voter that answered last, ms; undefined: it does not say. */
+  /** How far this node's clock is ahead of its voter's; undefined if the voter does not report its time. */
   clockAheadMs(): number | undefined;
-  /** The last report was the last. Never rejects. */
+  /** Closes the link gracefully after the last report. Never rejects. */
   goodbye(): Promise<void>;
 }
 
-/** Closed until all voters were asked once: before that nothing can be said. */
+/** Holds reports back until a voter has accepted the stream or all voters have been tried once. */
 function createGate(): { opened: Promise<void>; open(): void } {
   let open = (): void => undefined;
   const opened = new Promise<void>((done) => {
@@ -62,15 +62,15 @@ function createGate(): { opened: Promise<void>; open(): void } {
 }
 
 interface Fallback {
-  /** null: it is not open. */
+  /** Returns null unless the connection is open. */
   way(): DirectWay | null;
-  /** True: it was opened just now. Never throws. */
+  /** Returns true if this call opened the connection. Never throws. */
   open(why: string): boolean;
   /** Never rejects. */
   close(): Promise<void>;
 }
 
-/** The way into the store, for as long as no voter takes the stream. */
+/** Manages the direct connection to the store while no voter accepts the stream. */
 function createFallback({ direct, logger }: Pick<LinkDeps, 'direct' | 'logger'>): Fallback {
   let way: DirectWay | null = null;
   let told = '';
@@ -80,13 +80,16 @@ function createFallback({ direct, logger }: Pick<LinkDeps, 'direct' | 'logger'>)
       if (way !== null || direct === null) return false;
       try {
         way = direct();
-        logger.info({ seen }, 'no voter takes our stream: speaking to the store ourselves');
+        logger.info({ seen }, 'no voter accepts the stream; connecting to the store directly');
         return true;
       } catch (thrown) {
-        // Somebody has taken its certificate away, maybe: voters are asked on.
+        // The etcd certificate may have been removed. Keep trying the voters.
         const { message } = asClusterError(thrown);
         if (message !== told)
-          logger.warn({ seen, error: message }, 'no voter takes our stream, and no way into the store');
+          logger.warn(
+            { seen, error: message },
+            'no voter accepts the stream, and the direct connection to the store failed',
+          );
         told = message;
         return false;
       }
@@ -123,7 +126,7 @@ export function createLink(deps: LinkDeps): Link {
     known = news;
     book.learn(news.voters, news.voterIds);
     for (const listener of listeners) listener(news);
-    hinted.abort(); // Somebody runs another build now: it may be a voter that takes the stream.
+    hinted.abort(); // A voter may have been updated to a build that accepts the stream.
   };
   const pause = async (failed: number, signal: AbortSignal): Promise<void> => {
     const { first, most } = store.way() === null ? pauses : calmPauses;
@@ -155,11 +158,11 @@ export function createLink(deps: LinkDeps): Link {
       const direct = way.voter() === null ? store.way() : null;
       if (direct !== null) return hear(await direct.report(record));
       if (way.voter() === null) {
-        const next = 'see whether the voters run, and whether `voters` in config.yaml names them';
-        throw new ClusterError('unavailable', 'no voter hears this node', { seen: way.problem(), next });
+        const next = 'check that the voters are running and are listed under `voters` in config.yaml';
+        throw new ClusterError('unavailable', 'this node is not connected to a voter', { seen: way.problem(), next });
       }
       hear(await way.report(record));
-      // Only now: until this voter had our record, the one on our own lease spoke for us.
+      // The worker's own lease had to keep it online until the voter had written its record.
       void store.close();
     },
     questions: askVoters({ ...toAsk, otherwise: () => store.way()?.questions ?? null }),

@@ -1,4 +1,4 @@
-/** May this host found its cluster anew? Decided from what was seen; pure. */
+/** Decides from observed facts whether this host may recover its cluster. Pure. */
 import { ClusterError } from '../errors.ts';
 import type { StoodDown } from './founding.ts';
 
@@ -6,44 +6,44 @@ export interface RecoverFacts {
   nodeId: string;
   /** A release is on trial on this host. */
   onTrial: boolean;
-  /** The operator wants it all the same. */
+  /** The operator passed --despite-trial. */
   despiteTrial: boolean;
-  /** Who takes reads that need a quorum: host:port each. */
+  /** host:port of each etcd member that serves quorum reads. */
   serving: readonly string[];
-  /** Members of the group that serves; null: none does. */
+  /** The size of the Raft group that serves, or null if none does. */
   members: number | null;
-  /** Of this host's own member, as far as it got in the group's log; null: it does not answer. */
+  /** The Raft index of this host's etcd member, or null if it does not respond. */
   ownIndex: number | null;
   /** Other members that run, without a quorum. */
   others: readonly { address: string; index: number }[];
-  /** A voter that belongs to a later founding of the same cluster. */
+  /** A voter of a later generation of the same cluster. */
   later: StoodDown | null;
   from: 'snapshot' | 'survivor';
 }
 
-/** Throws ClusterError 'refused' or 'trial-busy': what speaks against it, and what to do instead. */
+/** Throws ClusterError 'refused' or 'trial-busy' if a recovery is unsafe or unnecessary. */
 export function refuseRecovery(facts: RecoverFacts): void {
   const { nodeId, later, serving, members, from, ownIndex, others } = facts;
   const refuse = (message: string, seen: string, next: string): ClusterError =>
     new ClusterError('refused', message, { nodeId, seen, next });
   if (later !== null) {
-    const next = `make a token there, then here: claudecluster join ${later.address.replace(/:\d+$/, '')} --anew --token-file -`;
-    throw refuse('this cluster was founded anew already', `it goes on at ${later.nodeId} (${later.address})`, next);
+    const next = `create a token on that node, then run on this host: claudecluster join ${later.address.replace(/:\d+$/, '')} --rejoin --token-file -`;
+    throw refuse('this cluster has already been recovered', `it now runs on ${later.nodeId} (${later.address})`, next);
   }
-  // Who is alone takes nothing from anybody: a host that was founded to take a backup in, say.
+  // A single member has no other voters to exclude. It may be a host that was initialised to restore a backup.
   if (serving.length > 0 && !(from === 'snapshot' && members === 1)) {
     const next =
-      'claudecluster status; bring back or remove the voters that are away: claudecluster nodes remove NODE --dead';
-    throw refuse('the quorum is there', `${serving.join(', ')} takes reads that need it`, next);
+      'check claudecluster status, then restart the offline voters or remove them: claudecluster nodes remove NODE --dead';
+    throw refuse('the cluster still has a quorum', `${serving.join(', ')} can serve quorum reads`, next);
   }
   if (facts.onTrial && !facts.despiteTrial) {
-    const next = 'claudecluster node rollback; or found it with the build on trial: --despite-trial';
+    const next = 'run claudecluster node rollback, or pass --despite-trial to recover with the release on trial';
     throw new ClusterError('trial-busy', `${nodeId} is on trial`, { nodeId, next });
   }
   const [ahead] = others.filter(({ index }) => index > (ownIndex ?? 0)).toSorted((a, b) => b.index - a.index);
   if (from === 'survivor' && ownIndex !== null && ahead !== undefined) {
     const next = 'recover on that host; or, if its data must not be used, stop claudecluster.service there first';
-    const seen = `${ahead.address} is at ${ahead.index}, this host at ${ownIndex}`;
-    throw refuse('another voter survived, and has more of the data', seen, next);
+    const seen = `${ahead.address} is at Raft index ${ahead.index}, this host at ${ownIndex}`;
+    throw refuse('another surviving voter has newer data', seen, next);
   }
 }

@@ -18,15 +18,17 @@ export const memberRequestSchema = z.discriminatedUnion('do', [
       .max(7 * 86_400_000),
   }),
   z.looseObject({ do: z.literal('list-tokens') }),
-  z.looseObject({ do: z.literal('revoke-token'), id: z.string().regex(/^[0-9a-f]{12}$/, "a token's id") }),
+  z.looseObject({ do: z.literal('revoke-token'), id: z.string().regex(/^[0-9a-f]{12}$/, 'a token ID') }),
   z.looseObject({
     do: z.literal('certify'),
     name: z.string().regex(/^[A-Za-z0-9]([A-Za-z0-9._@-]{0,62}[A-Za-z0-9])?$/, 'letters, digits and . _ @ - inside'),
     role: z.enum(['operator', 'deployer', 'viewer']),
     days: z.int().min(1).max(3_650),
-    /** PEM; the key stays with who asks. */
+    /** As PEM. The key stays with the caller. */
     csr: z.string().max(8_192),
-    /** Fingerprint of the certificate that this one takes the place of: who revokes that one revokes both. 0.4.0 does not look at it. */
+    /**
+     * Fingerprint of the certificate that this one replaces. Revoking that one revokes both. 0.4.0 ignores this field.
+     */
     renews: z
       .string()
       .regex(/^[0-9a-f]{64}$/, 'a fingerprint')
@@ -35,8 +37,8 @@ export const memberRequestSchema = z.discriminatedUnion('do', [
   z.looseObject({
     do: z.literal('revoke'),
     /**
-     * A name, or a certificate's fingerprint, with or without colons. `node/NAME` or `person/NAME` means that one only; 0.4.0 refuses
-     * the slash, so it never takes one for the other.
+     * A name, or a certificate's fingerprint with or without colons. `node/NAME` and `person/NAME` disambiguate a name.
+     * 0.4.0 refuses the slash, so it cannot revoke the wrong one.
      */
     who: z
       .string()
@@ -46,7 +48,7 @@ export const memberRequestSchema = z.discriminatedUnion('do', [
   z.looseObject({
     do: z.literal('change-cas'),
     step: z.enum(caSteps),
-    /** With the first step: the new CAs (grpc/trust.ts), and their keys, sealed for the voters. */
+    /** For the first step: the new CAs (grpc/trust.ts), and their keys, encrypted for the voters. */
     trust: z.looseObject({}).optional(),
     issuing: z.string().max(8_192).optional(),
   }),
@@ -55,20 +57,20 @@ export const memberRequestSchema = z.discriminatedUnion('do', [
 export type MemberRequest = z.infer<typeof memberRequestSchema>;
 
 export interface MemberAnswer {
-  /** Of a token: what a person carries to the other host. */
+  /** For `create-token`: the text to copy to the new host. */
   token?: string;
   tokens?: TokenView[];
-  /** Of a certificate: PEM, and that of the CA that its bearer trusts. */
+  /** For `certify`: the certificate and the CAs to trust, as PEM. */
   certificate?: string;
   ca?: string;
-  /** Of a revocation: what it means, and until when it is kept. */
+  /** For `revoke`: the stored revocation. */
   revoked?: Revocation;
-  /** So many certificates of people that it ends were noted when they were issued. */
+  /** How many recorded user certificates the revocation covers. */
   noted?: number;
-  /** This voter has looked whether a node and a person share the name. 0.4.0 does not. */
+  /** The voter checked whether a node and a user share the name. 0.4.0 does not check. */
   unambiguous?: true;
-  /** Of new CAs: how far the cluster is. */
+  /** For `change-cas`: the progress of the rotation. */
   cas?: CaProgress;
-  /** Of a removal: it was a voter, or a worker. */
+  /** For `remove`: the role of the removed node. */
   removed?: 'voter' | 'worker';
 }

@@ -61,9 +61,9 @@ function setup() {
       revision += 1;
       held.delete(key);
     },
-    /** How many records each question since the last call brought. */
+    /** Returns the number of records in each query result since the last call. */
     brought: () => asked.splice(0),
-    /** The store as it was before anything, with what is put from now on. */
+    /** Resets the store to its initial state. */
     restore: () => {
       held.clear();
       revision = 0;
@@ -89,7 +89,7 @@ describe('membership', () => {
     expect((await membership.getAllNodes())[0]).toMatchObject({ lastSeenMsAgo: 0, incarnation: 'i2' });
   });
 
-  it('has a node without a live record offline, with what is known of it', async () => {
+  it('shows a node without a live record as offline, with its last known details', async () => {
     const { membership, put, remove, pass } = setup();
     put(keys.member('n1'), member('n1'));
     put(keys.node('n1'), record('n1'));
@@ -101,7 +101,7 @@ describe('membership', () => {
     ]);
   });
 
-  it('has a node offline whose record stands still though its lease lives', async () => {
+  it('shows a node as offline if its heartbeats stop while its lease lives', async () => {
     const { membership, put, pass } = setup();
     put(keys.member('n1'), member('n1'));
     put(keys.node('n1'), record('n1'));
@@ -110,7 +110,7 @@ describe('membership', () => {
     expect((await membership.getAllNodes())[0]).toMatchObject({ status: 'offline' });
   });
 
-  it('shows draining, and a newcomer nobody approved as pending', async () => {
+  it('shows a draining node as draining, and an unapproved node as pending', async () => {
     const { membership, put } = setup();
     put(keys.member('n1'), member('n1'));
     put(keys.node('n1'), record('n1', { status: 'draining' }));
@@ -124,7 +124,7 @@ describe('membership', () => {
     ]);
   });
 
-  it('keeps a node with a damaged record in sight as offline, and complains once', async () => {
+  it('shows a node with a damaged record as offline, and warns once', async () => {
     const { membership, put, warned } = setup();
     put(keys.member('n1'), '{"half":');
     put(keys.node('n1'), record('n1'));
@@ -141,14 +141,14 @@ describe('membership', () => {
     expect(warned).toHaveLength(3);
   });
 
-  it('reads records of newer builds: unknown fields are no problem', async () => {
+  it('accepts unknown fields in records of newer builds', async () => {
     const { membership, put } = setup();
     put(keys.member('n1'), { ...member('n1'), zone: 'b' });
     put(keys.node('n1'), { ...record('n1'), load: 0.5 });
     expect((await membership.getAllNodes())[0]).toMatchObject({ status: 'active' });
   });
 
-  it('sees a node whose record has words of a newer build: in no service that is known, and as careful as a voter (P11)', async () => {
+  it('treats an unknown status as not active, and an unknown role as voter (P11)', async () => {
     const { membership, put, warned } = setup();
     const newer = { ...record('n1'), role: 'witness', status: 'warming-up', mood: 'good' };
     put(keys.member('n1'), { ...member('n1'), role: 'witness' });
@@ -157,7 +157,7 @@ describe('membership', () => {
     expect(warned).toEqual([]);
   });
 
-  it('reads what changed, and everything again when something is gone (P12)', async () => {
+  it('reads only changes, and everything again after a deletion (P12)', async () => {
     const { membership, put, remove, brought } = setup();
     for (const name of ['n1', 'n2', 'n3']) {
       put(keys.member(name), member(name));
@@ -179,7 +179,7 @@ describe('membership', () => {
     expect(brought()).toEqual([0, 1, 3]);
   });
 
-  it('believes a store that was put back from a copy, whose revisions are lower', async () => {
+  it('follows a store that was restored from a backup with lower revisions', async () => {
     const { membership, put, restore } = setup();
     put(keys.node('n1'), record('n1'));
     put(keys.member('n1'), member('n1'));
@@ -189,7 +189,7 @@ describe('membership', () => {
     expect(await membership.getAllNodes()).toMatchObject([{ nodeId: 'n1', address: 'n1:2' }]);
   });
 
-  it('has a worker that a voter hears as fresh as that voter, and offline when its voter is silent or gone', async () => {
+  it("counts a voter's heartbeats for its workers, which go offline with it", async () => {
     const { membership, put, remove, pass } = setup();
     const worker = async () => (await membership.getAllNodes()).find((node) => node.nodeId === 'w1');
     for (const name of ['n1', 'w1']) put(keys.member(name), member(name));
@@ -208,7 +208,7 @@ describe('membership', () => {
   });
 });
 
-it('a voter whose clock is hours behind is named, by what its own heartbeat says; builds that do not say it are not', async () => {
+it("reports a voter's clock skew from its heartbeat, unless its build sends no time", async () => {
   const { membership, put } = setup();
   const wall = (aheadMs: number): { wall: string } => ({ wall: new Date(Date.now() + aheadMs).toISOString() });
   const records = [record('n1', wall(-3 * 3_600_000)), record('n2', wall(0)), record('n3', wall(0)), record('n4')];

@@ -22,11 +22,11 @@ export interface MembershipOptions {
 export interface LiveMembership extends Membership {
   /** Begins to follow the records. Without it `getAllNodes` works, but knows freshness only from its own calls. */
   start(): void;
-  /** The last view, when the store cannot be read; `ageMs` null: there was none yet. */
+  /** Returns the cached view, for when the store cannot be read. `ageMs` is null before the first read. */
   lastView(): { nodes: NodeInfo[]; ageMs: number | null };
-  /** Who that node is, by the last view: without asking, for it is asked at every call. null: there was no view yet. */
+  /** Looks a node up in the cached view, because every RPC needs this. Returns null before the first read. */
   member(nodeId: string): Omit<KnownNode, 'leader'> | null;
-  /** Called after the view was read anew. Returns what unsubscribes. */
+  /** Calls the listener after each read. Returns an unsubscribe function. */
   onChange(listener: () => void): () => void;
   stop(): Promise<void>;
 }
@@ -57,7 +57,7 @@ export function createMembership(options: MembershipOptions): LiveMembership {
         if (watches.length === 1) watches.push(await store.watch(keys.members, hint));
         await refresh();
       } catch (thrown) {
-        logger.debug({ error: asClusterError(thrown).message }, 'membership not read');
+        logger.debug({ error: asClusterError(thrown).message }, 'cannot read the membership');
       }
       await withSignals([wake.signal, stopping.signal], (signal) => clock.sleep(heartbeatMs, signal));
     }

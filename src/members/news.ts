@@ -1,11 +1,13 @@
-/** What a voter tells its workers of the cluster beside each acknowledgement, and how a node picks from it whom it could copy from. */
+/**
+ * The cluster state that a voter sends to its workers with acknowledgements, including the nodes to copy releases from.
+ */
 import { z } from 'zod';
 import type { NodeInfo } from '../ports/membership.ts';
 import type { Holder } from '../trial/holders-file.ts';
 import { caSteps } from './ca-steps.ts';
 import { revocationSchema } from './revocations.ts';
 
-/** Of one release so many are enough: what is kept does not grow with the cluster (P12). */
+/** Holders to keep per release, so that the list does not grow with the cluster (P12). */
 const perRelease = 3;
 
 const holder = z.object({ nodeId: z.string(), address: z.string(), release: z.string() });
@@ -13,31 +15,34 @@ const holder = z.object({ nodeId: z.string(), address: z.string(), release: z.st
 export const newsSchema = z.object({
   /** gRPC addresses of all voters. */
   voters: z.array(z.string()).default([]),
-  /** Their nodeIds: nobody else may answer at those addresses. Absent: a voter of a build up to 0.3.0 does not say. */
+  /** The voters' nodeIds, if known. No other node may answer at those addresses. */
   voterIds: z.array(z.string()).min(1).optional(),
-  /** The update that runs and the buildHash that it brings; null: none. Absent: the voter does not know now. */
+  /** The running update and its target buildHash; null if there is none. Absent if the voter does not know. */
   update: z.object({ id: z.string(), target: z.string() }).nullable().optional(),
-  /** Certificates that were taken back. Absent: an older build does not say. */
+  /** Revoked certificates. Absent if the sender does not report them. */
   revoked: z.array(revocationSchema).optional(),
-  /** New CAs: what to trust in this step, and whose certificate to have from `reissue` on. Absent: the cluster has those of its founding. */
+  /**
+   * CA rotation: the CAs to trust in this step, and the issuer to use from `reissue` on. Absent before the first
+   * rotation.
+   */
   cas: z.object({ id: z.string(), step: z.enum(caSteps), trusted: z.string(), issuer: z.string() }).optional(),
-  /** Who runs what, a few of each release. */
+  /** A few of the nodes that run each release. */
   holders: z.array(holder).default([]),
 });
 export type News = z.infer<typeof newsSchema>;
 
-/** What a voter answers to a report. */
+/** A voter's reply to a report. */
 export const replySchema = z.object({
-  /** Number of the report that the cluster has, and of all before it. */
+  /** Sequence number of the recorded report. It also acknowledges all earlier reports. */
   recorded: z.int().nonnegative(),
-  /** The voter's wall clock, ISO 8601. Absent: an older build does not say. */
+  /** The voter's wall clock, ISO 8601. Older builds omit it. */
   wall: z.string().optional(),
-  /** Only when something in it is new to this worker. */
+  /** Sent only if it changed since the last reply to this worker. */
   news: newsSchema.optional(),
 });
 export type Reply = z.infer<typeof replySchema>;
 
-/** All voters, those first that are there. */
+/** Lists all voters, online voters first. */
 export function votersOf(nodes: readonly NodeInfo[]): Pick<News, 'voters' | 'voterIds'> {
   const voters = nodes.filter((one) => one.role === 'voter' && one.status !== 'pending_approval' && one.address !== '');
   const isAway = (one: NodeInfo): number => (one.status === 'offline' ? 1 : 0);
@@ -45,7 +50,9 @@ export function votersOf(nodes: readonly NodeInfo[]): Pick<News, 'voters' | 'vot
   return voters.length === 0 ? { voters: [] } : { voters: inTurn, voterIds: voters.map((one) => one.nodeId) };
 }
 
-/** Who runs which release for good; one more of each than a node keeps, for it may be among them. */
+/**
+ * Lists nodes that run each committed release. Includes one extra per release, because the recipient may be among them.
+ */
 export function holdersOf(nodes: readonly NodeInfo[]): Holder[] {
   const able = nodes.filter((one) => one.status !== 'offline' && one.trial === null && one.release !== null);
   return fewOfEach(
@@ -54,7 +61,7 @@ export function holdersOf(nodes: readonly NodeInfo[]): Holder[] {
   );
 }
 
-/** As `nodeId` keeps them: itself left out. */
+/** Returns the holders that `nodeId` keeps, which exclude the node itself. */
 export function othersOf(holders: readonly Holder[], nodeId: string): Holder[] {
   return fewOfEach(
     holders.filter((one) => one.nodeId !== nodeId),

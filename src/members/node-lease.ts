@@ -6,24 +6,24 @@ export interface NodeLeaseOptions {
   store: Store;
   logger: Logger;
   nodeId: string;
-  /** Asked of the store, ms; it counts whole seconds. */
+  /** The TTL to request. It is rounded up to whole seconds. */
   ttlMs: number;
-  /** A loss after this is nobody's news. */
+  /** After this signal aborts, a lost lease is not reported. */
   stopping: AbortSignal;
-  /** Called after the listeners, when a lease is lost: another one is wanted. */
+  /** Called after the listeners when the lease is lost and a new one is needed. */
   onLost(): void;
 }
 
 export interface NodeLease {
   /** The lease while it is certainly alive; null otherwise. */
   live(): Lease | null;
-  /** The live one, or a new one. Throws ClusterError 'unavailable'. */
+  /** Returns the live lease, or gets a new one. Throws ClusterError 'unavailable'. */
   ensure(): Promise<Lease>;
-  /** The store ended it before we knew: the next `ensure` takes another one. */
+  /** Discards a lease that expired unnoticed, so that the next `ensure` gets a new one. */
   forget(): void;
-  /** Called when a lease was granted or lost. Returns what unsubscribes. */
+  /** Calls the listener when a lease is granted or lost. Returns an unsubscribe function. */
   onChange(listener: () => void): () => void;
-  /** Every key on it goes now. Never rejects. */
+  /** Revokes the lease, which deletes all its keys. Never rejects. */
   revoke(): Promise<void>;
 }
 
@@ -46,7 +46,7 @@ export function createNodeLease(options: NodeLeaseOptions): NodeLease {
       lease = granted;
       granted.lost.addEventListener('abort', () => {
         if (lease !== granted || stopping.aborted) return;
-        logger.warn({ nodeId, leaseId: granted.id }, 'our lease is lost: the store was not reached for too long');
+        logger.warn({ nodeId, leaseId: granted.id }, 'lease lost: the store was unreachable for too long');
         tell();
         options.onLost();
       });

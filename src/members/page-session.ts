@@ -4,10 +4,11 @@
  */
 import { z } from 'zod';
 
+/** Requests a certificate for the caller: a short-lived page session, or a replacement with the same expiry date. */
 export const sessionRequestSchema = z.looseObject({
-  /** PEM of a certificate request; the key stays with who asks. */
+  /** A certificate request as PEM. The key stays with the caller. */
   csr: z.string().min(1).max(8_192),
-  /** In the place of the certificate that this is asked with. */
+  /** Replaces the caller's current certificate. */
   renews: z.boolean().default(false),
 });
 export type SessionRequest = z.input<typeof sessionRequestSchema>;
@@ -15,14 +16,14 @@ export type SessionRequest = z.input<typeof sessionRequestSchema>;
 export interface SessionAnswer {
   /** PEM. */
   certificate: string;
-  /** With one that was renewed: whom its bearer trusts, PEM. */
+  /** After a renewal: the CAs to trust, as PEM. */
   ca?: string;
 }
 
-/** Who opens it, as his certificate says. */
+/** The caller, as identified by its certificate. */
 export interface Opener {
   role: string;
   name: string;
-  /** SHA-256 of that certificate, 64 hex digits: with it the session ends. */
+  /** SHA-256 of that certificate, 64 hex digits. The session is valid only as long as that certificate. */
   fingerprint: string;
 }

@@ -1,16 +1,16 @@
-/** Which etcd member is a node's: by its name, or by the address that the node's record has of it. */
+/** Finds a node's etcd member, by name or by the peer address in the node's record. */
 import { keys } from '../base/store-keys.ts';
 import type { RaftMember } from '../ports/raft-admin.ts';
 import type { Store } from '../ports/store.ts';
 
-/** host:port of a member among the others: what a node's record has as `peer`. */
+/** Returns a member's peer address (host:port), as stored in the `peer` field of a node's record. */
 export const peerAddressOf = (member: Pick<RaftMember, 'peerUrls'>): string =>
   (member.peerUrls[0] ?? '').replace(/^https?:\/\//, '');
 
 /** etcd learns a member's name when the member first starts. */
 export const hasNeverStarted = ({ name }: Pick<RaftMember, 'name'>): boolean => name === '';
 
-/** `peer` of a member record; undefined: it has none, as a worker's, or it makes no sense. */
+/** Returns `peer` of a member record; undefined if the record has none (a worker) or is invalid. */
 export function peerOfRecord(text: string): string | undefined {
   try {
     const { peer } = JSON.parse(text) as { peer?: unknown };
@@ -21,8 +21,8 @@ export function peerOfRecord(text: string): string | undefined {
 }
 
 /**
- * The etcd member of a node. One that never started is found by its peer address, or by its member id, which is all that people see
- * of it. A member that has a name belongs to the node of that name only. Throws ClusterError 'unavailable'.
+ * Finds a node's etcd member. A member that never started has no name, so it is matched by its peer address or by its
+ * member ID, which is all that operators see. A named member matches only by name. Throws ClusterError 'unavailable'.
  */
 export async function memberOf(
   store: Pick<Store, 'get'>,

@@ -17,7 +17,7 @@ export interface View {
 
 export interface RecordReader {
   read(): Promise<View>;
-  /** Every node of a view, its heartbeat judged now. */
+  /** Returns every node of a view, with its status as of now. */
   nodesOf(view: View): NodeInfo[];
 }
 
@@ -29,10 +29,10 @@ export function createRecordReader(deps: { store: Store; clock: Clock; logger: L
   const records = followRecords({ ...deps, prefix: keys.nodes, schema: nodeRecordSchema });
   const sightings = new Map<string, Sighting>();
 
-  /** A worker is as fresh as the voter that hears it: between changes that voter's heartbeat speaks for both. */
+  /** Between changes of its record, a worker counts as seen at each heartbeat of its voter. */
   const sight = (live: Records<NodeRecord>, atMs: number): void => {
     const records = [...live.values()].filter((one) => one !== null);
-    // Voters first: what is seen of them now counts for their workers.
+    // Process voters first, because their workers depend on them.
     const wall = clock.wallIso();
     for (const { nodeId, incarnation, seq, via, ...record } of records.sort(
       (one, two) => +isHeard(one) - +isHeard(two),
@@ -67,7 +67,7 @@ export function createRecordReader(deps: { store: Store; clock: Clock; logger: L
       const ids = [...new Set([...view.members.keys(), ...present])].sort();
       return ids.map((nodeId) => {
         const record = view.records.get(nodeId) ?? undefined;
-        // A member whose own record is damaged still belongs to the cluster: it must not vanish from the quorum's sight.
+        // A node with a damaged member record still belongs to the cluster, and must still count for the quorum.
         const known = view.members.get(nodeId);
         const member = known === null ? damagedMember(nodeId, record) : known;
         const voter = record?.via === undefined ? undefined : (view.records.get(record.via) ?? null);

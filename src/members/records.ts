@@ -1,21 +1,22 @@
 /**
- * What nodes write about themselves. Loose on purpose: old and new builds read each other's records during an update, so
- * an unknown field is kept, a missing one has a default, and a word that this build does not know hides no node (P11).
+ * The records that nodes write about themselves. The schemas are loose, because old and new builds read each other's
+ * records during an update: unknown fields are kept, missing fields have defaults, and an unknown value never hides a
+ * node (P11).
  */
 import { z } from 'zod';
 import type { NodeRole } from '../ports/membership.ts';
 
 const releaseRef = z.looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() });
 const protocol = z.looseObject({ min: z.int(), max: z.int() });
-/** A role that this build does not know counts as the one that is handled with more care: one at a time, with a reservation. */
+/** An unknown role counts as voter. That is the safer choice: voters are updated one at a time, with a reservation. */
 const role = z.string().transform((said): NodeRole => (said === 'worker' ? 'worker' : 'voter'));
-/** A word of a newer build stays as it is: whatever it says, it is not `active`, and preflight names it. */
+/** An unknown status is kept. It is not `active`, so preflight reports it. */
 const status = z
   .string()
   .min(1)
   .transform((said) => said as 'active' | 'draining');
 
-/** /claudecluster/nodes/<id>: lives as long as the node does. */
+/** /claudecluster/nodes/<id>: exists while the node is online. */
 export const nodeRecordSchema = z.looseObject({
   nodeId: z.string().min(1),
   address: z.string(),
@@ -27,42 +28,42 @@ export const nodeRecordSchema = z.looseObject({
   release: releaseRef.nullable(),
   /** buildHash on trial. */
   trial: z.string().nullable().default(null),
-  /** What it thinks of itself. Older builds say nothing of it. */
+  /** The node's own health assessment. Older builds omit it. */
   healthy: z.boolean().optional(),
-  /** nodeId of the voter that hears this worker and keeps its record, on a lease of its own. Absent: the node writes itself. */
+  /** The voter that keeps this worker's record on the voter's lease. Absent if the node writes its own record. */
   via: z.string().optional(),
-  /** Its configuration has no way into the store: a build that knows no other cannot run there. */
+  /** The node's configuration gives no access to the store, so 0.1.0 cannot run there. */
   needsVoter: z.boolean().optional(),
-  /** A release on its disk is not whole; what, its own answer says. Older builds say nothing of it. */
+  /** A release on the node's disk is damaged; its health check has the details. Older builds omit it. */
   damaged: z.boolean().optional(),
-  /** Of an installed host: versions of its package. */
+  /** On an installed host: the versions of its package. */
   host: z.looseObject({ package: z.string(), helper: z.string(), guard: z.string(), contract: z.int() }).optional(),
-  /** Of its certificate: when it ends, ISO 8601, and how long it is good in all, ms. Older builds say nothing of it. */
+  /** The certificate's expiry date (ISO 8601) and total lifetime. Older builds omit it. */
   certificate: z.looseObject({ until: z.string(), lifeMs: z.number(), cas: z.string().optional() }).optional(),
-  /** Its wall clock when it wrote this, ISO 8601. Absent: a voter wrote it for a worker, or an older build did. */
+  /** The node's wall clock at the time of writing, ISO 8601. Absent for attached workers and older builds. */
   wall: z.string().optional(),
-  /** Of a worker: by how much its clock is ahead of its voter's. Absent: under a minute, or an older build. */
+  /** How far a worker's clock is ahead of its voter's. Absent below one minute, and for older builds. */
   clockAheadMs: z.number().optional(),
   protocol,
-  /** Hex; leadership can be handed over onto it. */
+  /** In hex. A hand-over attaches the leadership to this lease. */
   leaseId: z.string(),
   heartbeatMs: z.int().positive(),
   leaseMs: z.int().positive().default(5_000),
-  /** Of its Raft member, hex; null: it runs none, or does not know yet. */
+  /** The ID of the node's etcd member, in hex. null if it runs none or does not know the ID yet. */
   memberId: z.string().nullable().default(null),
 });
 export type NodeRecord = z.infer<typeof nodeRecordSchema>;
 
-/** /claudecluster/members/<id>: stays. */
+/** /claudecluster/members/<id>: persists while the node is offline. */
 export const memberRecordSchema = z.looseObject({
   nodeId: z.string().min(1),
   address: z.string(),
   role,
   approved: z.boolean(),
   protocol,
-  /** What it ran when it last started. */
+  /** The release of the node's last start. */
   release: releaseRef.nullable().default(null),
-  /** As in its live record: what a node that is away needs is known too. */
+  /** Copied from the live record, so that it is also known for an offline node. */
   needsVoter: z.boolean().optional(),
 });
 export type MemberRecord = z.infer<typeof memberRecordSchema>;

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import type { Store } from '../ports/store.ts';
 import { approveMember } from './registration.ts';
 
-it('an approval leaves all that the node wrote of itself, also what only a newer build understands (P11)', async () => {
+it('approving a node preserves its record, including values from a newer build (P11)', async () => {
   const asked = {
     nodeId: 'w1',
     address: 'w1:1',

@@ -5,8 +5,8 @@ import type { Store } from '../ports/store.ts';
 import { type MemberRecord, memberRecordSchema } from './records.ts';
 
 /**
- * Writes that the node belongs to the cluster. A node that the cluster does not know yet is approved only when it was
- * named at the cluster's founding (`approved`); what an operator decided later stays. Throws ClusterError.
+ * Writes the node's member record. A new node is approved only if it is an initial node of the cluster (`approved`). An
+ * existing approval is kept. Throws ClusterError.
  */
 export async function registerMember(store: Store, member: MemberRecord): Promise<MemberRecord> {
   const key = keys.member(member.nodeId);
@@ -21,7 +21,7 @@ export async function registerMember(store: Store, member: MemberRecord): Promis
   }
 }
 
-/** The node is reached somewhere else from now on. False: no such node. Throws ClusterError 'unavailable'. */
+/** Changes a node's address. Returns false if the node is unknown. Throws ClusterError 'unavailable'. */
 export async function moveMember(
   store: Store,
   nodeId: string,
@@ -36,7 +36,7 @@ export async function moveMember(
   }
 }
 
-/** An operator lets a node in. False: no such node. Throws ClusterError. */
+/** Records an operator's approval. Returns false if the node is unknown. Throws ClusterError. */
 export async function approveMember(store: Store, nodeId: string): Promise<boolean> {
   const key = keys.member(nodeId);
   for (;;) {
@@ -45,7 +45,7 @@ export async function approveMember(store: Store, nodeId: string): Promise<boole
     const parsed = parseAs(kv.value, memberRecordSchema);
     if ('problem' in parsed) return false;
     if (parsed.value.approved) return true;
-    // As the node wrote it, with all that only its own build understands (P11).
+    // Use the raw record, to preserve values that only the node's own build understands (P11).
     const value = JSON.stringify({ ...(JSON.parse(kv.value) as MemberRecord), approved: true });
     if (await store.txn([{ key, modRevision: kv.modRevision }], [{ put: key, value }])) return true;
   }

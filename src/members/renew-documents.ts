@@ -1,11 +1,10 @@
 /** What a node that issues no certificates asks of a voter before its own ends, with that certificate, and what it hears. */
 import { z } from 'zod';
-
-const pem = z.string().min(1).max(8_192);
+import { pem } from './join-documents.ts';
 
 export const renewRequestSchema = z.looseObject({
   ask: z.literal('certify'),
-  /** A certificate request for the key that it has. */
+  /** A certificate request for the node's existing key. */
   request: pem,
 });
 export type RenewRequest = z.infer<typeof renewRequestSchema>;

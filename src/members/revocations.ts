@@ -1,16 +1,16 @@
-/** Certificates that were taken back before their end: what stands in the store of each, and whom it means. Pure. */
+/** The store's record of a revocation, and which certificates it covers. Pure. */
 import { z } from 'zod';
 
 export const revocationSchema = z.looseObject({
-  /** SHA-256 of the one certificate, 64 hex digits; '': all of that name that were issued until `at`. */
+  /** SHA-256 of one certificate, 64 hex digits. '' covers every certificate for `name` issued up to `at`. */
   fingerprint: z.string().default(''),
   name: z.string().default(''),
-  /** The name is a node's, or that of a person or program. */
+  /** Whether `name` is a node, as opposed to a user or program. */
   ofNode: z.boolean().default(false),
   at: z.string(),
-  /** Nothing that it means is good any longer than that anyway. */
+  /** The time by which every covered certificate has expired. */
   until: z.string(),
-  /** Serial numbers, hexadecimal, of what a node that voted has shown at etcd. Absent: it was none, or an older build revoked it. */
+  /** Hex serial numbers of a voter's etcd certificates. Absent for other callers, or if an older build revoked it. */
   etcd: z
     .array(z.string().regex(/^[0-9A-F]+$/))
     .optional()
@@ -20,10 +20,12 @@ export const revocationSchema = z.looseObject({
 });
 export type Revocation = z.infer<typeof revocationSchema>;
 
-/** What root's own file on that host names him: good for ten years, and of most of them nobody took notes. */
+/**
+ * The name in root's certificate on a host. These certificates last ten years, and most are not recorded in the store.
+ */
 export const rootAt = (nodeId: string): string => `root@${nodeId}`;
 
-/** What a caller has shown. */
+/** The certificate that a caller presented. */
 export interface Shown {
   fingerprint: string;
   role: string;
@@ -32,7 +34,7 @@ export interface Shown {
   issuedMs: number;
 }
 
-/** What speaks against it; undefined: nothing. */
+/** Finds the revocation that covers the certificate, if any. */
 export function revocationOf(revoked: readonly Revocation[], shown: Shown): Revocation | undefined {
   return revoked.find(({ fingerprint, name, ofNode, at }) => {
     if (fingerprint !== '') return fingerprint === shown.fingerprint;

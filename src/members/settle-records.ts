@@ -6,11 +6,11 @@ import type { Lease, Store } from '../ports/store.ts';
 import type { LiveMembership } from './membership.ts';
 import type { Heard, WorkerStreams } from './worker-streams.ts';
 
-/** etcd takes 128 operations in one transaction. */
+/** etcd allows 128 operations per transaction. */
 const perTransaction = 100;
 
 export interface SettleDeps {
-  /** Of this voter. */
+  /** This voter's nodeId. */
   nodeId: string;
   store: Pick<Store, 'list' | 'txn'>;
   logger: Logger;
@@ -18,11 +18,13 @@ export interface SettleDeps {
   membership: Pick<LiveMembership, 'lastView'>;
 }
 
-/** Where another voter has the worker now, the stream is ended: a worker that lives comes again, and is the newest. */
+/** Closes the stream if another voter has the worker now. A live worker reconnects, and its new stream wins. */
 const settle = (streams: WorkerStreams, one: Heard, lease: Lease): Promise<void> =>
   one.record.settle(lease).catch((thrown: unknown) => streams.end(one, asClusterError(thrown)));
 
-/** After every look at the members: a write of an old stream may have come late, and ours may have gone with a lease. */
+/**
+ * Repairs records after each membership read: an old stream's write may have arrived late, or a lease may have expired.
+ */
 export function settleSeen({ nodeId: via, lease, membership }: SettleDeps, streams: WorkerStreams): void {
   const on = lease();
   const ours = new Map(streams.open().map((one) => [one.nodeId, one]));
@@ -35,7 +37,7 @@ export function settleSeen({ nodeId: via, lease, membership }: SettleDeps, strea
   }
 }
 
-/** All of them on the lease that this voter has now, many in one transaction. Never rejects. */
+/** Rewrites all worker records on this voter's current lease, in batches. Never rejects. */
 export async function writeAgain(deps: SettleDeps, streams: WorkerStreams): Promise<void> {
   const lease = deps.lease();
   const all = streams.open().filter((one) => one.record.last() !== null);
@@ -49,12 +51,12 @@ export async function writeAgain(deps: SettleDeps, streams: WorkerStreams): Prom
       await Promise.all(left.map((one) => settle(streams, one, lease)));
     }
   } catch (thrown) {
-    deps.logger.warn({ err: asClusterError(thrown).toJSON() }, 'records of workers not written again');
-    streams.endAll('cannot keep what it knows of its workers');
+    deps.logger.warn({ err: asClusterError(thrown).toJSON() }, 'cannot rewrite the worker records');
+    streams.endAll('cannot write its worker records to the store');
   }
 }
 
-/** Returns those that have to be looked at one by one. */
+/** Writes one batch, and returns the workers that must be handled individually. */
 async function writeSome(
   store: Pick<Store, 'txn'>,
   some: Heard[],

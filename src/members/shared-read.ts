@@ -1,4 +1,6 @@
-/** A reading that is asked for by many at once: concurrent callers share one, but only one that began after they asked. */
+/** Coalesces concurrent reads. */
+
+/** Lets concurrent callers share one read, but only a read that began after their call. */
 export function sharedRead<T>(read: () => Promise<T>): () => Promise<T> {
   let reading: Promise<T> | null = null;
   let next: Promise<T> | null = null;

@@ -16,8 +16,8 @@ const clock = {
 
 const request = { role: 'worker', uses: 1, ttlMs: 60_000, by: 'ann' } as const;
 
-describe('a token', () => {
-  it('lets in as many as it has uses, as what it says, and is gone then', async () => {
+describe('a join token', () => {
+  it('admits one host per use with its role, and is then removed', async () => {
     const { store, held } = memoryStore();
     const token = await createToken({ store, clock }, { ...request, uses: 2 });
     expect(held[keys.token(token.id)]).not.toContain(token.secret);
@@ -26,19 +26,19 @@ describe('a token', () => {
       await redeemToken({ store, clock }, token, node);
     }
     await expect(redeemToken({ store, clock }, token, 'w3')).rejects.toThrow('this token was used by w2');
-    // The door closes where no good one is left.
+    // The admission listener closes when no valid token is left.
     expect(held[keys.token(token.id)]).toBeUndefined();
     expect(JSON.stringify(held)).not.toContain(createHash('sha256').update(token.secret).digest('hex'));
   });
 
-  it('of one use lets in one of two who come at once', async () => {
+  it('with one use admits only one of two concurrent hosts', async () => {
     const { store } = memoryStore();
     const token = await createToken({ store, clock }, request);
     const came = await Promise.allSettled(['w1', 'w2'].map((node) => redeemToken({ store, clock }, token, node)));
     expect(came.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
   });
 
-  it('that was taken back lets in nobody, and says so; it is on the list until it would have expired', async () => {
+  it('is refused with the reason after its revocation, and stays listed until it would have expired', async () => {
     const { store } = memoryStore();
     const [lost, kept] = [
       await createToken({ store, clock }, request),
@@ -54,7 +54,7 @@ describe('a token', () => {
     await expect(revokeToken(store, 'ffffffffffff', 'bob')).rejects.toMatchObject({ code: 'not-found' });
   });
 
-  it('that has expired lets in nobody, though its lease still holds', async () => {
+  it('is refused after it expires, even if its lease is still alive', async () => {
     const { store } = memoryStore();
     const token = await createToken({ store, clock }, request);
     const later = { wallIso: () => '2026-02-17T15:01:00Z' };
@@ -62,15 +62,17 @@ describe('a token', () => {
     expect(await listTokens({ store, clock: later })).toEqual([]);
   });
 
-  it('with another secret, or for another name, lets in nobody', async () => {
+  it('is refused with a wrong secret or node name', async () => {
     const { store } = memoryStore();
     const token = await createToken({ store, clock }, { ...request, node: 'w9' });
-    await expect(lookAtToken({ store, clock }, { ...token, secret: 'x' }, 'w9')).rejects.toThrow('this token is wrong');
+    await expect(lookAtToken({ store, clock }, { ...token, secret: 'x' }, 'w9')).rejects.toThrow(
+      'this token is invalid',
+    );
     await expect(lookAtToken({ store, clock }, token, 'w1')).rejects.toThrow('for w9, not for w1');
     expect(await lookAtToken({ store, clock }, token, 'w9')).toMatchObject({ role: 'worker' });
   });
 
-  it('is read back from what a person carries, and an error does not repeat it', () => {
+  it('is parsed from pasted text, and never appears in an error', () => {
     const token = { id: 'a'.repeat(12), secret: 'b'.repeat(40) };
     const text = tokenText('c'.repeat(64), token);
     expect(parseToken(` ${text}\n`)).toEqual({ root: 'c'.repeat(64), ...token });

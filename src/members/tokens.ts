@@ -1,6 +1,7 @@
 /**
- * Tokens that let a node join: `CC1.<SHA-256 of the root>.<id>.<secret>`. The store has the secret's hash only, on a lease, so
- * that a token ends by itself. One that was used up or taken back before is kept apart as that, so that who comes with it hears why.
+ * Join tokens: `CC1.<SHA-256 of the root>.<id>.<secret>`. The store keeps only the secret's hash, on a lease, so tokens
+ * expire automatically. A used or revoked token moves to another key, so that a host that presents it learns the
+ * reason.
  */
 import { createHash, timingSafeEqual } from 'node:crypto';
 import { z } from 'zod';
@@ -22,7 +23,7 @@ export interface TokenRequest {
 
 const recordSchema = z.looseObject({
   v: z.literal(1),
-  /** Of one that has ended: none. */
+  /** Empty for a used or revoked token. */
   secretHash: z.string().default(''),
   role: z.enum(['voter', 'worker']),
   node: z.string().nullable(),
@@ -30,15 +31,15 @@ const recordSchema = z.looseObject({
   by: z.string(),
   at: z.string(),
   until: z.string().optional(),
-  /** Why it is good for nothing any more. */
+  /** Why the token is no longer valid. */
   ended: z.string().optional(),
 });
 type TokenRecord = z.infer<typeof recordSchema>;
 
-/** What one is there for; never its secret. */
+/** A token's metadata, without its secret. */
 export type TokenView = Pick<TokenRecord, 'role' | 'node' | 'uses' | 'by' | 'at' | 'until' | 'ended'> & { id: string };
 
-/** Nobody joins with it any more; until it would have expired it can be seen why. */
+/** Invalidates a token. The reason stays visible until the token would have expired. */
 const endOf = ({ key, leaseId }: KeyValue, { secretHash: _, ...record }: TokenRecord, why: string): Op[] => [
   { remove: key },
   { put: keys.endedToken(key.slice(keys.tokens.length)), value: JSON.stringify({ ...record, ended: why }), leaseId },
@@ -46,24 +47,24 @@ const endOf = ({ key, leaseId }: KeyValue, { secretHash: _, ...record }: TokenRe
 
 const hashOf = (secret: string): string => createHash('sha256').update(secret).digest('hex');
 
-/** What a person carries from one host to the other. */
+/** Formats the token that an operator copies to the new host. */
 export const tokenText = (root: string, { id, secret }: { id: string; secret: string }): string =>
   `CC1.${root}.${id}.${secret}`;
 
-/** Throws ClusterError 'usage'; it does not repeat what it was given. */
+/** Throws ClusterError 'usage', which never contains the input. */
 export function parseToken(text: string): { root: string; id: string; secret: string } {
-  // A terminal or a mail may have broken the line, and put other text around it: its parts have fixed lengths.
+  // A terminal or an email may have wrapped the line or added text. The token's parts have fixed lengths.
   const joined = text.replace(/[\s\u200b-\u200d\u2060]+/g, '');
   const found = [...new Set(joined.match(/CC1\.[0-9a-f]{64}\.[0-9a-f]{12}\.[0-9a-f]{40}/g))];
   if (found.length > 1) {
-    throw new ClusterError('usage', 'these are several tokens', { seen: `${found.length}`, wanted: 'one' });
+    throw new ClusterError('usage', 'the input contains several tokens', { seen: `${found.length}`, wanted: 'one' });
   }
   const [, root, id, secret] = found[0]?.split('.') ?? [];
   if (root !== undefined && id !== undefined && secret !== undefined) return { root, id, secret };
-  throw new ClusterError('usage', 'this is no token', {
+  throw new ClusterError('usage', 'the input is not a join token', {
     seen: `${text.trim().length} characters`,
-    wanted: 'CC1.… as `claudecluster token create` prints it, whole',
-    next: 'copy it again, or make another one',
+    wanted: 'the complete token (CC1.…) that `claudecluster token create` prints',
+    next: 'copy the token again, or create a new one',
   });
 }
 
@@ -92,35 +93,39 @@ export interface TokenDeps {
   clock: Pick<Clock, 'wallIso'>;
 }
 
-/** Its lease may outlive it: etcd gives each one all of its time again when the Raft leader changes. */
+/** The lease can outlive the token, because etcd resets every TTL when the Raft leader changes. */
 const isOver = ({ until }: TokenRecord, clock: TokenDeps['clock']): boolean =>
   until !== undefined && Date.parse(until) <= Date.parse(clock.wallIso());
 
-/** The token, if it is good for `node` now. Throws ClusterError 'denied' with the reason, or 'unavailable'. */
+/** Returns the token if it is valid for `node`. Throws ClusterError 'denied' with the reason, or 'unavailable'. */
 async function goodToken(
   { store, clock }: TokenDeps,
   { id, secret }: { id: string; secret: string },
   node: string,
 ): Promise<Good> {
-  const refuse = (why: string, next = 'make another one: claudecluster token create'): ClusterError =>
+  const refuse = (why: string, next = 'create a new token: claudecluster token create'): ClusterError =>
     new ClusterError('denied', why, { next });
   const kv = await store.get(keys.token(id));
   if (kv === null) {
     const record = parseAs((await store.get(keys.endedToken(id)))?.value ?? '', recordSchema);
     const why = 'value' in record ? record.value.ended : undefined;
-    throw refuse(`this token ${why ?? 'has expired, or never was one of this cluster'}`);
+    throw refuse(`this token ${why ?? 'has expired or does not belong to this cluster'}`);
   }
   const parsed = parseAs(kv.value, recordSchema);
-  if ('problem' in parsed) throw refuse('this token was made by a build that this voter does not understand');
+  if ('problem' in parsed)
+    throw refuse('this token was created by another build, in a format that this voter cannot read');
   const { value } = parsed;
   const [known, shown] = [value.secretHash, hashOf(secret)].map((hash) => Buffer.from(hash)) as [Buffer, Buffer];
-  if (known.length !== shown.length || !timingSafeEqual(known, shown)) throw refuse('this token is wrong');
+  if (known.length !== shown.length || !timingSafeEqual(known, shown)) throw refuse('this token is invalid');
   if (isOver(value, clock)) throw refuse('this token has expired');
   if (value.node !== null && value.node !== node) throw refuse(`this token is for ${value.node}, not for ${node}`);
   return { kv, value };
 }
 
-/** As what `node` may join with it, and its lease; nothing of it is used. Throws ClusterError 'denied' with the reason, or 'unavailable'. */
+/**
+ * Returns the token's role and lease without using it up. Throws ClusterError 'denied' with the reason, or
+ * 'unavailable'.
+ */
 export async function lookAtToken(
   deps: TokenDeps,
   token: { id: string; secret: string },
@@ -130,7 +135,7 @@ export async function lookAtToken(
   return { role: value.role, leaseId: kv.leaseId };
 }
 
-/** Takes one use of it. Throws as `lookAtToken`. */
+/** Consumes one use of the token. Throws as `lookAtToken` does. */
 export async function redeemToken(deps: TokenDeps, token: { id: string; secret: string }, node: string): Promise<void> {
   for (;;) {
     const { kv, value } = await goodToken(deps, token, node);
@@ -141,7 +146,7 @@ export async function redeemToken(deps: TokenDeps, token: { id: string; secret: 
   }
 }
 
-/** Those that have not expired, ended ones too, the newest first. Throws ClusterError 'unavailable'. */
+/** Lists unexpired tokens, including used and revoked ones, newest first. Throws ClusterError 'unavailable'. */
 export async function listTokens({
   store,
   clock,
@@ -159,17 +164,17 @@ export async function listTokens({
   return all.sort((one, two) => two.at.localeCompare(one.at));
 }
 
-/** Nobody joins with it any more. Throws ClusterError 'not-found' or 'unavailable'. */
+/** Throws ClusterError 'not-found' or 'unavailable'. */
 export async function revokeToken(store: Pick<Store, 'get' | 'txn'>, id: string, by: string): Promise<void> {
   for (;;) {
     const kv = await store.get(keys.token(id));
     const parsed = kv === null ? null : parseAs(kv.value, recordSchema);
     if (kv === null || parsed === null) {
-      const next = 'claudecluster token list has those that are good';
-      throw new ClusterError('not-found', `there is no token ${id}: it has expired, or never was`, { next });
+      const next = 'list the valid tokens: claudecluster token list';
+      throw new ClusterError('not-found', `there is no token ${id}: it has expired or never existed`, { next });
     }
     const { key, modRevision } = kv;
-    // What a newer build wrote goes whole: whoever comes with it hears that it has expired.
+    // An unreadable record from a newer build is deleted. The token is then reported as expired.
     const ops = 'problem' in parsed ? [{ remove: key }] : endOf(kv, parsed.value, `was revoked by ${by}`);
     if (await store.txn([{ key, modRevision }], ops)) return;
   }

@@ -16,23 +16,20 @@ const fileSchema = z.looseObject({ voters: z.array(z.string()), voterIds: z.arra
 type Learned = Pick<z.infer<typeof fileSchema>, 'voters' | 'voterIds'>;
 
 export interface VoterBook {
-  /**
-   * All of them in the order in which to try them: drawn anew each time, so that a thousand workers do not go to the same
-   * one, and `last` at the end.
-   */
+  /** Returns all addresses in a new random order, so that workers spread over the voters. `last` comes at the end. */
   turn(last?: string): string[];
   /**
-   * nodeIds of those who may answer at any of them: a voter will do, and no other node. undefined: neither a voter nor the
-   * configuration has said it, and any node of the cluster is heard.
+   * Returns the nodeIds that may answer at these addresses. Undefined if neither a voter nor the configuration has
+   * named them; then any node of the cluster is accepted.
    */
   voterIds(): readonly string[] | undefined;
-  /** A voter has said who there is. Written only when it is new; a disk that refuses is told. Never throws. */
+  /** Saves the list that a voter sent, if it changed. Logs disk errors and never throws. */
   learn(voters: readonly string[], voterIds?: readonly string[]): void;
 }
 
 export interface VoterBookDeps {
   base: string;
-  /** Addresses, and who may answer there, to begin with. */
+  /** The initial addresses and nodeIds. */
   configured: { voters?: readonly string[] | undefined; voterIds?: readonly string[] | undefined };
   clock: Pick<Clock, 'randomId'>;
   logger: Logger;
@@ -56,14 +53,14 @@ export function createVoterBook({ base, configured, clock, logger }: VoterBookDe
     },
     voterIds: () => (learned.voters.length === 0 ? configured.voterIds : learned.voterIds),
     learn(voters, voterIds) {
-      // The order says who was there when it was told, which is of no use later.
+      // The order only reflects which voters were online at the time.
       const now = sorted({ voters, voterIds });
       if (now.voters.length === 0 || JSON.stringify(now) === JSON.stringify(learned)) return;
       learned = now;
       try {
         writeJsonAtomic(file, { v: 1, ...now });
       } catch (thrown) {
-        logger.warn({ error: asClusterError(thrown, 'disk').message }, 'who the voters are is not kept on the disk');
+        logger.warn({ error: asClusterError(thrown, 'disk').message }, 'cannot save the list of voters');
       }
     },
   };

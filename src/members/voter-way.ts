@@ -8,29 +8,32 @@ import type { Reply } from './news.ts';
 import type { NodeRecord } from './records.ts';
 import type { VoterBook } from './voter-book.ts';
 
-/** A voter that has not taken the stream by then is not waited for, ms. */
+/** How long to wait for a voter to accept the stream. */
 const attachMs = 1_500;
-/** A stream that ended sooner is no better than one that was not taken, ms: two daemons of one name would fight without a pause. */
+/**
+ * A stream that ends sooner counts as a failure. Otherwise two daemons with one name would displace each other in a
+ * tight loop.
+ */
 const steadyMs = 1_000;
 
 /**
- * A stream lasts no longer than that, and half of it at least, ms: workers that all went to one voter spread again in time,
- * and not all at once.
+ * A stream lasts between half of this time and all of it, so workers that gathered on one voter gradually spread out
+ * again.
  */
 const mostLifeMs = 24 * 3_600_000;
 
-/** One stream, taken by its voter. */
+/** A stream that a voter has accepted. */
 export interface VoterStream {
-  /** Resolves when the cluster has it. Throws ClusterError: then the stream is over. */
+  /** Resolves when the report is recorded. Throws ClusterError, which ends the stream. */
   report(record: NodeRecord): Promise<Reply>;
-  /** This node stops: it is gone at once. Never rejects. */
+  /** Announces a shutdown, so that the node goes offline immediately. Never rejects. */
   goodbye(): Promise<void>;
   /** Aborts, with a ClusterError as its reason. */
   ended: AbortSignal;
 }
 
 export interface VoterConnection extends Asked {
-  /** For `lifeMs` at most. Throws ClusterError when the voter has not taken it within `timeoutMs`. */
+  /** Opens a stream for at most `lifeMs`. Throws ClusterError unless the voter accepts it within `timeoutMs`. */
   attach(timeoutMs: number, lifeMs: number): Promise<VoterStream>;
 }
 
@@ -38,33 +41,33 @@ export interface VoterWayDeps {
   clock: Clock;
   logger: Logger;
   book: Pick<VoterBook, 'turn'>;
-  /** A report without an answer for so long ends the stream, ms. */
+  /** The stream is closed if a report is not acknowledged within this time. */
   leaseMs: number;
   dial(address: string): VoterConnection;
-  /** A voter has taken the stream: a report is wanted at once. */
+  /** Called when a voter accepts the stream, which needs a report immediately. */
   onTaken(): void;
 }
 
 export interface VoterWay {
   /**
-   * Goes from voter to voter until one has heard us and does no more. Returns its address; null: a whole round was in vain.
-   * Never rejects.
+   * Tries each voter until one provides a working stream, and returns its address when that stream ends. Returns null
+   * if every voter failed. Never rejects.
    */
   follow(last: string | undefined, signal: AbortSignal): Promise<string | null>;
-  /** The connection of the present stream; null: there is none. */
+  /** Returns the connection of the current stream, or null. */
   voter(): VoterConnection | null;
-  /** Throws ClusterError when the cluster may not have it. */
+  /** Throws ClusterError if the report may not have been recorded. */
   report(record: NodeRecord): Promise<Reply>;
-  /** Why the last voter does not hear us. */
+  /** Describes the last connection failure. */
   problem(): string;
-  /** Ends the present stream in peace. Never rejects. */
+  /** Closes the current stream gracefully. Never rejects. */
   goodbye(): Promise<void>;
 }
 
 interface Taken {
   voter: VoterConnection;
   stream: VoterStream;
-  /** When it had taken the first report; null: it has taken none. */
+  /** When the first report was acknowledged, or null. */
   provedMs: number | null;
 }
 
@@ -72,7 +75,7 @@ export function createVoterWay({ clock, logger, book, leaseMs, dial, onTaken }: 
   let taken: Taken | null = null;
   let problem = 'no voter is known';
 
-  /** Until the stream ends. False: it was of no use. */
+  /** Holds a stream until it ends. Returns false if it failed or ended too soon. */
   const hold = async (address: string, signal: AbortSignal): Promise<boolean> => {
     const voter = dial(address);
     const lifeMs = Math.round(mostLifeMs * (1 - Number.parseInt(clock.randomId(4), 16) / 2 ** 33));
@@ -85,7 +88,7 @@ export function createVoterWay({ clock, logger, book, leaseMs, dial, onTaken }: 
       if (signal.aborted) return true; // The last report is still to come.
       taken = null;
       problem = asClusterError(now.stream.ended.reason).message;
-      logger.info({ voter: address, error: problem }, 'this voter hears us no more');
+      logger.info({ voter: address, error: problem }, 'disconnected from voter');
       return now.provedMs !== null && clock.nowMs() - now.provedMs >= steadyMs;
     } catch (thrown) {
       problem = asClusterError(thrown).message;
@@ -105,15 +108,16 @@ export function createVoterWay({ clock, logger, book, leaseMs, dial, onTaken }: 
     voter: () => taken?.voter ?? null,
     async report(record) {
       const now = taken;
-      if (now === null) throw new ClusterError('unavailable', 'no voter hears this node', { seen: problem });
+      if (now === null)
+        throw new ClusterError('unavailable', 'this node is not connected to a voter', { seen: problem });
       const answered = new AbortController();
       const tooLate = clock.sleep(leaseMs, answered.signal).then(() => null);
       const reply = await Promise.race([now.stream.report(record), tooLate]).finally(() => answered.abort());
       if (reply === null) {
         now.voter.close();
-        throw new ClusterError('unavailable', `${now.voter.address} has not taken a report within ${leaseMs} ms`);
+        throw new ClusterError('unavailable', `${now.voter.address} did not acknowledge a report within ${leaseMs} ms`);
       }
-      if (now.provedMs === null) logger.info({ voter: now.voter.address }, 'a voter hears us');
+      if (now.provedMs === null) logger.info({ voter: now.voter.address }, 'connected to voter');
       now.provedMs ??= clock.nowMs();
       return reply;
     },

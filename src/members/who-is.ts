@@ -1,4 +1,7 @@
-/** What the store says of a node that calls another one, and how a node without a store keeps what voters answered (P9). */
+/**
+ * Looks up the role and approval of a calling node (P9). Voters read the store; workers ask a voter and cache the
+ * answer.
+ */
 import { parseAs } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
 import type { KnownNode } from '../host/own-questions.ts';
@@ -21,33 +24,35 @@ function readMember(text: string): MemberRecord | null {
   return 'value' in parsed ? parsed.value : null;
 }
 
-/** @param member undefined: there is none; null: one that makes no sense, and belongs to the cluster all the same */
+/**
+ * @param member undefined if there is no record; null for an invalid record, whose node still belongs to the cluster
+ */
 export function asMember(member: MemberRecord | null | undefined): Omit<KnownNode, 'leader'> {
   if (member === undefined) return { role: null, approved: false };
   return member === null ? { role: 'voter', approved: true } : { role: member.role, approved: member.approved };
 }
 
-/** What a node goes by when another one calls it. */
+/** The facts that a node needs to authorise a call from another node. */
 export interface Callers {
-  /** Who belongs to the cluster; null: nobody can say. Never rejects. */
+  /** Returns the caller's membership, or null if it cannot be determined. Never rejects. */
   member(nodeId: string): Promise<Omit<KnownNode, 'leader'> | null>;
-  /** The same, and who leads, asked now; where nobody answers, as it was last known. Never rejects. */
+  /** Reads the membership and the leader now, and falls back to the last known values. Never rejects. */
   now(nodeId: string): Promise<KnownNode | null>;
 }
 
 export interface SeeingDeps {
   store: Pick<Store, 'get'>;
   membership: { member(nodeId: string): Omit<KnownNode, 'leader'> | null };
-  /** Who led when this node last saw it. */
+  /** The last known leader. */
   lastLeader(): string | null;
 }
 
-/** For a voter, which follows the members anyway: only who is not among them costs a question. */
+/** For a voter, which already follows the membership. `member` reads the store only for unknown or unapproved nodes. */
 export function seeingCallers({ store, membership, lastLeader }: SeeingDeps): Callers {
   return {
     async member(nodeId) {
       const seen = membership.member(nodeId);
-      // Without a view the store has not answered yet: a look that waited for it would say nothing of why.
+      // Without a view, the store has never responded. A health check that waited for it could not report that.
       return seen === null || seen.approved ? seen : whoIs(store, nodeId).catch(() => seen);
     },
     now: (nodeId) =>
@@ -58,17 +63,17 @@ export function seeingCallers({ store, membership, lastLeader }: SeeingDeps): Ca
   };
 }
 
-/** An answer is good for so long, ms. */
+/** How long an answer is cached. */
 const freshMs = 2_000;
-/** Whoever calls waits no longer for the answer than this, ms: a look, and a command. */
+/** How long a caller waits for the lookup, in ms: `member` for health checks, `now` for commands. */
 const waits = { member: 500, now: 3_000 };
 
-/** For a node that has to ask for it. */
+/** For a worker, which has to ask a voter. */
 export function askingCallers(ask: (nodeId: string) => Promise<KnownNode>, clock: Clock): Callers {
   const known = new Map<string, { who: KnownNode; atMs: number }>();
   const learn = async (nodeId: string): Promise<KnownNode | null> => {
     const who = await ask(nodeId).catch(() => known.get(nodeId)?.who ?? null);
-    // As good as before for as long again, where nobody answers: a look every moment must not wait each time.
+    // If no voter responds, extend the cached answer, so that frequent health checks do not each wait.
     if (who !== null) known.set(nodeId, { who, atMs: clock.nowMs() });
     return who;
   };

@@ -1,6 +1,6 @@
 /**
- * The record of one worker, kept by the voter that hears it on that voter's own lease. Every write names the revision that it
- * replaces: a voter that was frozen and wakes up overwrites nothing that another one has heard since.
+ * One worker's record, which its voter writes on the voter's lease. Every write compares the revision that it replaces,
+ * so a voter that resumes after a freeze cannot overwrite another voter's newer write.
  */
 import { parseAs } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
@@ -17,25 +17,25 @@ export interface WorkerRecordDeps {
 
 export interface WorkerRecord {
   /**
-   * Writes it on that lease when anything but its number has changed, or when it must be written whatever changed.
-   * Throws ClusterError 'conflict': another voter has heard the worker since, 'unavailable'.
+   * Writes the record on this lease if anything but its sequence number changed, or if `always` is set. Throws
+   * ClusterError 'conflict' if another voter has a newer report, or 'unavailable'.
    */
   keep(record: NodeRecord, lease: Lease, always: boolean): Promise<void>;
-  /** What writes the last one again on another lease, for a transaction of many; null: that is for `keep` to find out. */
+  /** Prepares a batched rewrite on another lease. Returns null if the record must be handled individually. */
   again(lease: Lease, present: number): { compare: Compare; op: Op; done(revision: number): void } | null;
-  /** The last one; null: nothing was kept yet. */
+  /** Returns the last written record, or null. */
   last(): NodeRecord | null;
-  /** Somebody saw another record than ours: writes ours again where it is gone, or on a former lease. Throws as `keep`. */
+  /** Rewrites the record if it is missing or on an old lease. Throws as `keep` does. */
   settle(lease: Lease): Promise<void>;
-  /** Its stream is over: nothing is written from now on, and what is there stays. */
+  /** Stops all further writes after the stream has ended. The stored record stays. */
   stop(): void;
-  /** Unless somebody else has written it since. Throws ClusterError 'unavailable'. */
+  /** Deletes the record unless another writer has replaced it. Throws ClusterError 'unavailable'. */
   remove(): Promise<void>;
 }
 
 interface Written {
   record: NodeRecord;
-  /** The whole of it but for its number. */
+  /** The record as JSON, without its sequence number. */
   said: string;
   revision: number;
 }
@@ -44,7 +44,10 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
   const key = keys.node(nodeId);
   let written: Written | null = null;
   let turn: Promise<unknown> = Promise.resolve();
-  /** Its worker is gone or is heard on a newer stream: what was under way must bring nothing back, for nobody would remove it. */
+  /**
+   * The worker is gone or has a newer stream. A pending write must not recreate the record, because nothing would
+   * remove it.
+   */
   let over = false;
 
   const recordOn = (record: NodeRecord, lease: Lease): NodeRecord => ({
@@ -63,13 +66,13 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
     const kv = await store.get(key);
     const there = readRecord(kv);
     const isNewer = there?.incarnation === record.incarnation && there.seq > record.seq;
-    // Once we have written, whatever another one writes is newer; what is ours, or gone with a lease, is not.
+    // After this voter's first write, any record from another writer is newer. Its own or an expired record is not.
     const isAnothers = written !== null && there !== null && there.via !== via;
     if (isNewer || isAnothers) throw superseded(nodeId, there?.via ?? nodeId);
     return kv?.modRevision ?? 0;
   };
 
-  /** One write after the other: a settling must not bring back what a report has just replaced. */
+  /** Serialises writes, so that a repair cannot restore a record that a report has just replaced. */
   const inTurn = <T>(work: () => Promise<T>): Promise<T> => {
     const mine = turn.then(work);
     turn = mine.catch(() => undefined);
@@ -77,7 +80,7 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
   };
 
   const keep: WorkerRecord['keep'] = async (given, lease, always) => {
-    if (over) throw superseded(nodeId, 'nobody');
+    if (over) throw superseded(nodeId, null);
     const record = recordOn(given, lease);
     const said = sayingOf(record);
     if (!always && written?.said === said) return;
@@ -125,7 +128,7 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
         const { record, revision } = written;
         const removeAt = (modRevision: number) => store.txn([{ key, modRevision }], [{ remove: key }]);
         if ((await removeAt(revision)) > 0) return;
-        // It may be ours all the same, written again with many others just now.
+        // The record may still be this voter's, if a batch has just rewritten it.
         const kv = await store.get(key);
         const there = readRecord(kv);
         const isOurs = there?.via === via && there.incarnation === record.incarnation && there.seq <= record.seq;
@@ -141,6 +144,7 @@ function readRecord(kv: KeyValue | null): NodeRecord | null {
   return 'value' in parsed ? parsed.value : null;
 }
 
-function superseded(nodeId: string, by: string): ClusterError {
-  return new ClusterError('conflict', `${by} has heard ${nodeId} since`, { nodeId, next: 'attach anew' });
+function superseded(nodeId: string, by: string | null): ClusterError {
+  const message = by === null ? `the stream of ${nodeId} is closed` : `${by} has a newer report from ${nodeId}`;
+  return new ClusterError('conflict', message, { nodeId, next: 'reconnect to a voter' });
 }

@@ -5,46 +5,46 @@ import type { Logger } from '../ports/logger.ts';
 import type { Lease } from '../ports/store.ts';
 import type { WorkerRecord } from './worker-record.ts';
 
-/** This long without a lease of its own a voter keeps its workers, ms: a new one is often there at once. */
+/** How long a voter keeps its workers after losing its lease. A new lease often follows immediately. */
 const leaseGraceMs = 1_000;
 
 export interface StreamsDeps {
-  /** Of this voter. */
+  /** This voter's nodeId. */
   nodeId: string;
   clock: Clock;
   logger: Logger;
   lease(): Lease | null;
 }
 
-/** One worker, with its present stream or what is left of the last one. */
+/** A worker with an open or recently broken stream. */
 export interface Heard {
   nodeId: string;
   record: WorkerRecord;
-  /** Of the last report, or of the beginning. */
+  /** The time of the last report, or of the stream's start. */
   heardMs: number;
-  /** Silence for so long ends the stream. */
+  /** The stream is closed after this long without a report. */
   silentMs: number;
-  /** So long after its stream broke it is not there any more. */
+  /** The worker goes offline this long after its stream broke. */
   leaseMs: number;
-  /** When the stream broke; null: it has not. */
+  /** When the stream broke, or null. */
   leftMs: number | null;
   end: AbortController;
 }
 
 export interface WorkerStreams {
   get(nodeId: string): Heard | undefined;
-  /** The newest wins: the stream that was there is ended. */
+  /** Adds a stream, and closes the worker's previous one. */
   add(one: Heard): void;
-  /** Those whose stream is open, and who are not silent. */
+  /** Lists the workers that have an open stream and are still reporting. */
   open(): Heard[];
-  /** Ends the stream, with the reason that the worker is told; its record stays. */
+  /** Closes the stream and sends the reason to the worker. The record stays. */
   end(one: Heard, why: ClusterError): void;
   endAll(why: string): void;
-  /** Takes the record out of the store. Never rejects. */
+  /** Deletes the worker's record. Never rejects. */
   remove(one: Heard): Promise<void>;
-  /** One look at who is silent, who has not come back, and whether this voter may keep any. */
+  /** Drops workers that stopped reporting or did not reconnect, and all workers if this voter has no lease. */
   look(): void;
-  /** The error of a voter that cannot have a worker now. */
+  /** Creates the error that sends a worker to another voter. */
   away(why: string): ClusterError;
 }
 
@@ -54,7 +54,7 @@ export function createWorkerStreams(deps: StreamsDeps): WorkerStreams {
   let withoutLeaseMs: number | null = null;
 
   const away = (why: string): ClusterError =>
-    new ClusterError('unavailable', `${via} ${why}`, { nodeId: via, next: 'attach to another voter' });
+    new ClusterError('unavailable', `${via} ${why}`, { nodeId: via, next: 'connect to another voter' });
   const end = (one: Heard, why: ClusterError): void => {
     if (heard.get(one.nodeId) === one) heard.delete(one.nodeId);
     one.record.stop();
@@ -65,8 +65,8 @@ export function createWorkerStreams(deps: StreamsDeps): WorkerStreams {
   };
   const remove = (one: Heard): Promise<void> =>
     one.record.remove().catch((thrown: unknown) => {
-      // It goes with the lease.
-      logger.debug({ worker: one.nodeId, error: asClusterError(thrown).message }, 'record of a worker not removed');
+      // The record will expire with the lease.
+      logger.debug({ worker: one.nodeId, error: asClusterError(thrown).message }, 'cannot remove a worker record');
     });
   const isOver = ({ leftMs, heardMs, leaseMs, silentMs }: Heard): boolean =>
     leftMs === null ? clock.nowMs() - heardMs > silentMs : clock.nowMs() - leftMs > leaseMs;
@@ -79,7 +79,7 @@ export function createWorkerStreams(deps: StreamsDeps): WorkerStreams {
     get: (nodeId) => heard.get(nodeId),
     add(one) {
       const before = heard.get(one.nodeId);
-      if (before !== undefined) end(before, away(`hears ${one.nodeId} on a newer stream`));
+      if (before !== undefined) end(before, away(`has a newer stream from ${one.nodeId}`));
       heard.set(one.nodeId, one);
     },
     open: () => [...heard.values()].filter((one) => one.leftMs === null && !isOver(one)),
@@ -88,8 +88,8 @@ export function createWorkerStreams(deps: StreamsDeps): WorkerStreams {
       const hasNone = withoutLeaseMs !== null && clock.nowMs() - withoutLeaseMs > leaseGraceMs;
       if (hasNone && heard.size > 0) endAll('has no lease in the store');
       for (const one of [...heard.values()].filter(isOver)) {
-        if (one.leftMs === null) logger.info({ worker: one.nodeId }, 'a worker is silent');
-        end(one, away(`has not heard ${one.nodeId} for ${one.silentMs} ms`));
+        if (one.leftMs === null) logger.info({ worker: one.nodeId }, 'worker is not responding');
+        end(one, away(`received no report from ${one.nodeId} for ${one.silentMs} ms`));
         void remove(one);
       }
     },
