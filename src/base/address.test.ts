@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { isLoopback } from './address.ts';
 
-it('this host only is what its address says, and no name that looks like one', () => {
+it('isLoopback accepts loopback addresses and rejects names that only resemble one', () => {
   expect(['localhost', '127.0.0.1', '127.255.0.9', '::1', '0:0:0:0:0:0:0:1'].filter((one) => !isLoopback(one))).toEqual(
     [],
   );

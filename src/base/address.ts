@@ -6,14 +6,15 @@ export const addressPattern = /^(\[[0-9a-fA-F:]+\]|[^\s:/]+):\d{1,5}$/;
 
 export const isAddress = (text: string): boolean => addressPattern.test(text);
 
-/** Its two parts; an IPv6 host without brackets. */
+/** Splits an address. An IPv6 host is returned without brackets. */
 export function hostAndPort(address: string): { host: string; port: number } {
   const colon = address.lastIndexOf(':');
   return { host: address.slice(0, colon).replace(/^\[|\]$/g, ''), port: Number(address.slice(colon + 1)) };
 }
 
 /**
- * Is that this host, seen from itself? A name that only begins like an address is another site's, which has a browser here look for it.
+ * Whether the host is a loopback address or localhost. A name that only starts like one belongs to another site (DNS
+ * rebinding).
  * @param host without port; an IPv6 address without brackets
  */
 export function isLoopback(host: string): boolean {
@@ -21,7 +22,7 @@ export function isLoopback(host: string): boolean {
   return host === 'localhost' || (isIP(host) === 6 && /^[0:]+:0{0,3}1$/.test(host));
 }
 
-/** An address on the web as others may see it: passwords, paths and queries may be secrets. */
+/** Redacts a URL for display, because its password, path and query may be secrets. */
 export function withoutSecrets(url: string): string {
   const { origin, pathname, search } = new URL(url);
   return pathname === '/' && search === '' ? origin : `${origin}/…`;

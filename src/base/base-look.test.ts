@@ -16,63 +16,63 @@ beforeEach(() => {
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 const looker = (isOurs?: () => boolean) =>
-  createBaseLook({ base, nowMs: () => now, goneAfterMs: 10_000, looksMin: 5, ...(isOurs ? { isOurs } : {}) });
+  createBaseLook({ base, nowMs: () => now, goneAfterMs: 10_000, minChecks: 5, ...(isOurs ? { isOurs } : {}) });
 
-/** A look every 2 s, so many of them. */
-const looks = (look: ReturnType<typeof looker>, count: number): string[] =>
+/** Runs the given number of checks, 2 s apart. */
+const checks = (look: ReturnType<typeof looker>, count: number): string[] =>
   Array.from({ length: count }, () => {
     now += 2000;
     return look.look();
   });
 
-describe('a base directory', () => {
-  it('that is there is there, however long', () => {
-    expect(new Set(looks(looker(), 20))).toEqual(new Set(['there']));
+describe('the base directory check', () => {
+  it('keeps reporting an existing directory as present', () => {
+    expect(new Set(checks(looker(), 20))).toEqual(new Set(['there']));
   });
 
-  it('that is removed is gone after several looks over ten seconds, and stays gone', () => {
+  it('reports a removed directory as permanently gone after several checks over ten seconds', () => {
     const look = looker();
     rmSync(base, { recursive: true });
-    expect(looks(look, 6)).toEqual(['missing', 'missing', 'missing', 'missing', 'missing', 'gone']);
+    expect(checks(look, 6)).toEqual(['missing', 'missing', 'missing', 'missing', 'missing', 'gone']);
     mkdirSync(base);
-    expect(looks(look, 1)).toEqual(['gone']);
+    expect(checks(look, 1)).toEqual(['gone']);
   });
 
-  it('that comes back in between, as a mount does, was never gone', () => {
+  it('tolerates a directory that reappears, as after a remount', () => {
     const look = looker();
     for (let round = 0; round < 3; round += 1) {
       renameSync(base, `${base}.away`);
-      expect(looks(look, 5)).not.toContain('gone');
+      expect(checks(look, 5)).not.toContain('gone');
       renameSync(`${base}.away`, base);
-      expect(looks(look, 1)).toEqual(['there']);
+      expect(checks(look, 1)).toEqual(['there']);
     }
   });
 
-  it('that another one took the place of is gone, and it is said that there is another one', () => {
+  it('reports a replaced directory as gone, with the reason', () => {
     const look = looker();
     renameSync(base, `${base}.old`);
     mkdirSync(base);
-    expect(looks(look, 6).at(-1)).toBe('gone');
+    expect(checks(look, 6).at(-1)).toBe('gone');
     expect(look.why()).toContain('another directory');
   });
 
-  it('with our own mark in it is ours, whatever its number is now', () => {
+  it('accepts a new inode if the directory contains the marker of this process', () => {
     const look = looker(() => true);
     renameSync(base, `${base}.old`);
     mkdirSync(base);
-    expect(new Set(looks(look, 8))).toEqual(new Set(['there']));
+    expect(new Set(checks(look, 8))).toEqual(new Set(['there']));
   });
 
-  it('behind a disk that gives errors is neither there nor gone, however long', () => {
+  it('never treats disk errors as a removal', () => {
     const look = looker();
     rmSync(base, { recursive: true });
-    // A link to itself: an error of the file system that is not "there is no such thing".
+    // A link to itself causes a file system error other than ENOENT.
     symlinkSync('n1', base);
-    expect(new Set(looks(look, 20))).toEqual(new Set(['unreadable']));
+    expect(new Set(checks(look, 20))).toEqual(new Set(['unreadable']));
     expect(look.why()).toContain('ELOOP');
   });
 
-  it('is not given up by a process that was frozen and has one look after an hour', () => {
+  it('does not act on a single check after the process was frozen for an hour', () => {
     const look = looker();
     rmSync(base, { recursive: true });
     look.look();
@@ -80,13 +80,13 @@ describe('a base directory', () => {
     expect(look.look()).toBe('missing');
   });
 
-  it('that could not be seen at first is the first one that is seen', () => {
+  it('adopts the first directory it finds if the base was missing at the start', () => {
     rmSync(base, { recursive: true });
     symlinkSync('n1', base);
     const look = looker();
     rmSync(base);
     mkdirSync(base);
     writeFileSync(join(base, 'config.yaml'), '');
-    expect(looks(look, 1)).toEqual(['there']);
+    expect(checks(look, 1)).toEqual(['there']);
   });
 });

@@ -1,14 +1,15 @@
 /**
- * Is the base directory still there? What ends a supervisor and its daemon must be told from a hiccup: a disk that gives
- * an error for a moment, a mount that is away for a moment. Only a name that leads nowhere, or to somebody else's
- * directory, in every look of several seconds, is a base that is gone.
+ * Detects that the base directory is gone, which stops the supervisor and its daemon. A brief disk error or remount
+ * must not count, so the path must be missing or replaced in every check for several seconds.
  */
 import { statSync } from 'node:fs';
 import { errno } from './files.ts';
 
 /**
- * there: as it was. unreadable: it is known to nobody (EIO and the like), so nothing follows from it. missing: its name
- * leads nowhere, or elsewhere, since a moment ago. gone: for long enough to believe it; it stays gone.
+ * - there: unchanged.
+ * - unreadable: unknown (EIO or similar), which proves nothing.
+ * - missing: the path recently disappeared or became another directory.
+ * - gone: missing for long enough. This state is final.
  */
 export type BaseState = 'there' | 'unreadable' | 'missing' | 'gone';
 
@@ -16,18 +17,18 @@ export interface BaseLookDeps {
   base: string;
   /** Monotonic, ms. */
   nowMs(): number;
-  /** Missing for so long, ms, is gone. Default 10,000. */
+  /** How long the base must be missing to count as gone. Default 10,000. */
   goneAfterMs?: number;
-  /** And in so many looks, so that a process that was frozen does not believe its first one. Default 5. */
-  looksMin?: number;
-  /** What is at the base's path now has our own mark in it: a file system that was mounted anew may number its directories anew. */
+  /** How many checks must find it missing, so that a process that was frozen does not act on one check. Default 5. */
+  minChecks?: number;
+  /** Whether the directory contains this process's marker. A remount can change device and inode numbers. */
   isOurs?(): boolean;
 }
 
 export interface BaseLook {
-  /** One look: it costs one stat(2), and reads nothing else while the base is there. */
+  /** Checks once. While the base exists, this costs a single stat(2). */
   look(): BaseState;
-  /** What the last look saw, in words. */
+  /** Describes the result of the last check. */
   why(): string;
 }
 
@@ -39,11 +40,11 @@ interface Inode {
 const defaultGoneAfterMs = 10_000;
 const defaultLooksMin = 5;
 
-/** Remembers which directory the base is now; if it cannot be seen now, the first one that is seen. */
+/** Remembers the inode of the base now, or at the first check that finds it. */
 export function createBaseLook(deps: BaseLookDeps): BaseLook {
-  const { base, goneAfterMs = defaultGoneAfterMs, looksMin = defaultLooksMin } = deps;
+  const { base, goneAfterMs = defaultGoneAfterMs, minChecks = defaultLooksMin } = deps;
   let known: Inode | null = null;
-  let missing: { sinceMs: number; looks: number } | null = null;
+  let missing: { sinceMs: number; checks: number } | null = null;
   let why = '';
   let gone = false;
 
@@ -62,7 +63,7 @@ export function createBaseLook(deps: BaseLookDeps): BaseLook {
       why = '';
       return 'there';
     }
-    why = `${base} is another directory than the one that this process began with`;
+    why = `${base} was replaced by another directory after this process started`;
     return 'missing';
   };
 
@@ -70,13 +71,13 @@ export function createBaseLook(deps: BaseLookDeps): BaseLook {
     if (gone) return 'gone';
     const seen = see();
     if (seen !== 'missing') {
-      // An error proves neither: what was missing before it goes on being missing, and nothing is counted.
+      // An error proves nothing: it neither resets nor advances the count.
       if (seen === 'there') missing = null;
       return seen;
     }
-    missing ??= { sinceMs: deps.nowMs(), looks: 0 };
-    missing.looks += 1;
-    gone = missing.looks >= looksMin && deps.nowMs() - missing.sinceMs >= goneAfterMs;
+    missing ??= { sinceMs: deps.nowMs(), checks: 0 };
+    missing.checks += 1;
+    gone = missing.checks >= minChecks && deps.nowMs() - missing.sinceMs >= goneAfterMs;
     return gone ? 'gone' : 'missing';
   };
   look();

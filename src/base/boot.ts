@@ -1,9 +1,9 @@
-/** This boot and its processes, as /proc tells them. Node builtins only: the guard reads here. */
+/** Identifies this boot and its processes through /proc. The guard imports it, so it uses only Node.js builtins. */
 import { readdirSync, readFileSync } from 'node:fs';
 
 /**
- * Changes with every boot of the host; '' where /proc does not tell (then every boot looks like the same one). In a container
- * with a boot of its own a sandboxed unit sees that of the machine: there systemd says which one it is (`%b`, no dashes).
+ * The id of this boot, or '' if /proc does not provide it (all boots then look the same). In a container, a sandboxed
+ * unit would see the machine's id, so systemd passes the container's id (`%b`, without dashes).
  */
 export function readBootId(): string {
   const [, ...parts] = /^(\w{8})(\w{4})(\w{4})(\w{4})(\w{12})$/.exec(process.env.CLAUDECLUSTER_BOOT_ID ?? '') ?? [];
@@ -20,7 +20,7 @@ export function monotonicMs(): number {
   return Number(process.hrtime.bigint() / 1_000_000n);
 }
 
-/** A process that can be told from a later one with the same number. */
+/** Distinguishes a process from a later one with the same pid. */
 export interface ProcessIdentity {
   pid: number;
   /** Field 22 of /proc/PID/stat: clock ticks after boot. */
@@ -28,9 +28,9 @@ export interface ProcessIdentity {
   bootId: string;
 }
 
-/** What /proc/PID/stat says of a process. */
+/** Selected fields of /proc/PID/stat. */
 export interface Stat {
-  /** One letter; Z and X: only its remains are there. */
+  /** One letter. Z is a zombie and X is dead. */
   state: string;
   group: number;
   /** Process id of the leader of its session. */
@@ -39,8 +39,8 @@ export interface Stat {
 }
 
 /**
- * The fields of /proc/PID/stat from the state, the third one, on; null: there is no such process. The command name may hold
- * spaces and parentheses, so fields count from the last `)`.
+ * The fields of /proc/PID/stat from the third (state) on, or null if there is no such process. The command name may
+ * contain spaces and parentheses, so parsing starts at the last `)`.
  */
 export function statFields(pid: number): string[] | null {
   try {
@@ -51,7 +51,7 @@ export function statFields(pid: number): string[] | null {
   }
 }
 
-/** What /proc/PID/stat says; null: there is no such process. */
+/** Reads /proc/PID/stat. Returns null if there is no such process. */
 export function readStat(pid: number): Stat | null {
   const fields = statFields(pid);
   if (fields === null) return null;
@@ -61,14 +61,14 @@ export function readStat(pid: number): Stat | null {
   return { state, group: Number(group), session: Number(session), startTime };
 }
 
-/** Who a pid is now; null when there is no such process, or only its remains (zombie). */
+/** The identity of a pid, or null if there is no such process or it is a zombie. */
 export function identify(pid: number): ProcessIdentity | null {
   const stat = readStat(pid);
   if (stat === null || stat.state === 'Z' || stat.state === 'X') return null;
   return { pid, startTime: stat.startTime, bootId: readBootId() };
 }
 
-/** Is this very process, and no later one with its number, still running? */
+/** Whether this process is still running. A later process with the same pid does not count. */
 export function isSameProcess(identity: ProcessIdentity): boolean {
   const now = identify(identity.pid);
   return now !== null && now.startTime === identity.startTime && now.bootId === identity.bootId;
@@ -84,11 +84,11 @@ export function asIdentity(value: unknown): ProcessIdentity | null {
 }
 
 /**
- * The living members of a process group that a process with this identity led. Members started before it belong to
- * somebody else's group of the same number and are left out.
+ * The live members of the process group that `leader` led. Processes older than the leader belong to another group with
+ * the same id and are skipped.
  */
 export function groupMembers(leader: ProcessIdentity): number[] {
-  // Group 0 is the kernel's, or that of whoever started this container; group 1 is init's. Neither is ever ours.
+  // Group 0 belongs to the kernel or the container runtime, and group 1 to init.
   if (leader.pid < 2 || leader.bootId !== readBootId()) return [];
   const nowLeader = identify(leader.pid);
   if (nowLeader !== null && nowLeader.startTime !== leader.startTime) return [];

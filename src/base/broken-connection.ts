@@ -1,6 +1,6 @@
 /**
- * grpc-js reports a connection that broke under a call as INTERNAL or UNKNOWN as well as UNAVAILABLE; only its words tell
- * that apart from an answer of the peer.
+ * grpc-js reports a connection that breaks during a call as INTERNAL, UNKNOWN or UNAVAILABLE. Only the message
+ * distinguishes that from an error returned by the peer.
  */
 const words = /RST_STREAM|ECONNRESET|EPIPE|ERR_HTTP2|[Cc]onnection|socket hang up/;
 

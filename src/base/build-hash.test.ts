@@ -4,8 +4,8 @@ import { checkHashBeginning, wholeHash } from './build-hash.ts';
 const one = `1f3c5e7a${'0'.repeat(56)}`;
 const two = `1f3c5e7a${'1'.repeat(56)}`;
 
-describe('a hash as people give it', () => {
-  it.each(['1f3c5e7a', '1f3c5e7a90', one])('%s is enough', (given) => {
+describe('a hash prefix', () => {
+  it.each(['1f3c5e7a', '1f3c5e7a90', one])('%s is accepted', (given) => {
     expect(checkHashBeginning(given, '--plan')).toBe(given);
   });
 
@@ -19,15 +19,15 @@ describe('a hash as people give it', () => {
     },
   );
 
-  it('means the one release that begins like it, and a whole one means itself', () => {
+  it('resolves to the one matching release, and a full hash to itself', () => {
     expect(wholeHash('1f3c5e7a0', [one, two, one], 'here')).toBe(one);
     expect(wholeHash(two, [], 'here')).toBe(two);
   });
 
-  it('is refused with what fits when it names several, or none', () => {
+  it('is refused with the list of matches if it matches several releases or none', () => {
     const seen = (text: string) =>
       expect.objectContaining({ code: 'not-found', detail: expect.objectContaining({ seen: text }) });
     expect(() => wholeHash('1f3c5e7a', [two, one], 'here')).toThrow(seen(`${one}, ${two}`));
-    expect(() => wholeHash('ffffffff', [one], 'here')).toThrow(seen('no release that begins like this'));
+    expect(() => wholeHash('ffffffff', [one], 'here')).toThrow(seen('no release with this prefix'));
   });
 });

@@ -1,50 +1,50 @@
-/** The name of a release: the hash of its tree, and nothing that could be anything else; and what people give in its place. */
+/** Validates release hashes, and resolves the prefixes that users give for them. */
 import { ClusterError } from '../errors.ts';
 
 const hashPattern = /^[0-9a-f]{64}$/;
 
-/** Is it a release's name: 64 lower-case hex digits? Everything that becomes part of a path goes through here. */
+/** Whether the value is 64 lower-case hex digits. Every hash that becomes part of a path is checked here. */
 export function isBuildHash(value: unknown): value is string {
   return typeof value === 'string' && hashPattern.test(value);
 }
 
-/** The value, if it is a release's name. Throws ClusterError 'usage'. */
+/** Returns the value if it is a release hash. Throws ClusterError 'usage'. */
 export function checkBuildHash(value: string): string {
   if (hashPattern.test(value)) return value;
-  throw new ClusterError('usage', 'not the hash of a release', {
+  throw new ClusterError('usage', 'invalid release hash', {
     seen: JSON.stringify(value.slice(0, 80)),
     wanted: '64 lower-case hexadecimal digits',
-    next: 'take the buildHash from version.json',
+    next: 'use the buildHash from version.json',
   });
 }
 
-/** Digits of a hash that say enough, for people: fewer are taken for a typing error. */
+/** Minimum length of a hash prefix. A shorter one is treated as a typo. */
 const leastDigits = 8;
 const beginningPattern = new RegExp(`^[0-9a-f]{${leastDigits},64}$`);
 
-/** Is it a hash as people give it: the whole, or at least 8 digits of its beginning? */
+/** Whether the value is a full hash or a prefix of at least 8 digits. */
 export function isHashBeginning(value: string): boolean {
   return beginningPattern.test(value);
 }
 
 /**
- * For the edges, wherever a hash is given, of a release or of a plan: the value, if it can be one.
- * @param what names it in the error: "--plan", "a buildHash"
+ * Validates user input that should be a release hash, a plan hash or a prefix of one.
+ * @param what names the input in the error: "--plan", "a buildHash"
  * @throws ClusterError 'usage'
  */
 export function checkHashBeginning(value: string, what: string): string {
   if (isHashBeginning(value)) return value;
-  throw new ClusterError('usage', `${what}: not a hash, nor enough of one`, {
+  throw new ClusterError('usage', `${what}: not a hash, or too short`, {
     seen: JSON.stringify(value.slice(0, 80)),
     wanted: `${leastDigits} to 64 lower-case hexadecimal digits`,
   });
 }
 
 /**
- * The release that is meant by what `checkHashBeginning` let through. A whole hash means itself, known or not.
- * @param known where the beginning must fit exactly one
- * @param where names that for people: "on n2's disk"
- * @throws ClusterError 'not-found' with what fits
+ * Resolves a value that passed `checkHashBeginning`. A full hash is returned unchanged, even if it is unknown.
+ * @param known the hashes of which exactly one must match a prefix
+ * @param where describes `known` in the error: "on n2's disk"
+ * @throws ClusterError 'not-found' listing the matches
  */
 export function wholeHash(given: string, known: Iterable<string>, where: string): string {
   if (isBuildHash(given)) return given;
@@ -52,9 +52,9 @@ export function wholeHash(given: string, known: Iterable<string>, where: string)
   const [only] = fitting;
   if (only !== undefined && fitting.length === 1) return only;
   const count = fitting.length === 0 ? 'no' : `${fitting.length}`;
-  throw new ClusterError('not-found', `${given} is the beginning of ${count} releases ${where}`, {
-    seen: fitting.join(', ') || 'no release that begins like this',
-    wanted: 'the beginning of exactly one',
-    next: fitting.length === 0 ? '`claudecluster releases list` shows what there is' : 'give more digits',
+  throw new ClusterError('not-found', `${given} matches ${count} releases ${where}`, {
+    seen: fitting.join(', ') || 'no release with this prefix',
+    wanted: 'a prefix that matches exactly one release',
+    next: fitting.length === 0 ? '`claudecluster releases list` shows the available releases' : 'give more digits',
   });
 }

@@ -1,12 +1,12 @@
 /** How an error goes from one process to another through a stream that people read, too: a line of JSON. Pure. */
 import { ClusterError, type ErrorDetail, errorCodes } from '../errors.ts';
 
-/** One line for stderr: how one end hands over its own error, code and all. `errorIn` finds it again. */
+/** Serialises an error with its code as one JSON line for stderr. `errorIn` parses it. */
 export function errorLine(error: ClusterError): string {
   return `${JSON.stringify(error)}\n`;
 }
 
-/** Lines of what a build wrote itself. */
+/** Maximum number of evidence lines. */
 const evidenceMost = 10;
 const textFields = ['nodeId', 'seen', 'wanted', 'next'] as const;
 
@@ -15,7 +15,7 @@ function parseError(line: string): ClusterError | null {
   try {
     value = JSON.parse(line);
   } catch {
-    return null; // Some other line with a brace, or one cut off in the middle: the rest of stderr still tells something.
+    return null; // The line is unrelated or truncated. The rest of stderr may still be useful.
   }
   if (typeof value !== 'object' || value === null) return null;
   const fields = value as Record<string, unknown>;
@@ -33,7 +33,7 @@ function parseError(line: string): ClusterError | null {
   return new ClusterError(code, fields.message, detail);
 }
 
-/** The error that the other end handed over, if there is one in this stderr. */
+/** The last serialised error in this stderr output, or null. */
 export function errorIn(stderr: string): ClusterError | null {
   const lines = stderr.split('\n').filter((line) => line.startsWith('{'));
   return (

@@ -41,7 +41,7 @@ describe('switchLink', () => {
     expect(readdirSync(dir)).toEqual(['dist']);
   });
 
-  it('leaves the old link, and nothing else, when the disk refuses', () => {
+  it('leaves only the old link after a disk error', () => {
     switchLink(join(dir, 'dist'), 'releases/old');
     for (const at of ['symlink', 'rename']) {
       expect(() => switchLink(join(dir, 'dist'), 'releases/new', failing(at))).toThrow('injected');
@@ -63,14 +63,14 @@ describe('readLinkHash', () => {
     expect(readLinkHash(join(dir, 'dist'))).toBe(wanted);
   });
 
-  it('is null for a directory and for nothing', () => {
+  it('returns null for a directory and for a missing path', () => {
     expect(readLinkHash(dir)).toBeNull();
     expect(readLinkHash(join(dir, 'none'))).toBeNull();
   });
 });
 
-describe('files', () => {
-  it('a directory is made, and never the one above it: a base that was removed does not come back by halves', () => {
+describe('durable file operations', () => {
+  it('never create a parent directory, so a removed base is not partly recreated', () => {
     const data = join(dir, 'data');
     createDisk().mkdir(data);
     createDisk().mkdir(data);
@@ -80,7 +80,7 @@ describe('files', () => {
     expect(existsSync(dir)).toBe(false);
   });
 
-  it('are all of the old or all of the new', () => {
+  it('replace a file atomically', () => {
     const file = join(dir, 'f.json');
     writeJsonAtomic(file, { n: 1 });
     for (const at of ['create', 'rename'])
@@ -89,12 +89,12 @@ describe('files', () => {
     expect(readdirSync(dir)).toEqual(['f.json']);
   });
 
-  it('can be removed twice', () => {
+  it('tolerate removing a file twice', () => {
     writeFileSync(join(dir, 'f'), '');
     expect([removeDurable(join(dir, 'f')), removeDurable(join(dir, 'f'))]).toEqual([true, false]);
   });
 
-  it('of dead processes are cleared away, those of living ones are kept', () => {
+  it('remove temporary files of dead processes and keep those of running ones', () => {
     const mine = tmpName(join(dir, 'dist'));
     writeFileSync(mine, '');
     // Above the largest pid that Linux gives.

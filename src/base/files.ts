@@ -1,7 +1,7 @@
 /**
- * The few disk writes on which P2 and P3 stand: each a single atomic step, each on the platter before the next one.
- * Synchronous and free of dependencies, for the guard uses them. Every change goes through a `Disk`, so that a test
- * can stop the process, or fail the disk, right before any one of them.
+ * The disk writes that P2 and P3 rely on. Each is atomic, and durable before the next one starts. They are synchronous
+ * and have no dependencies, because the guard uses them. Every change goes through a `Disk`, so that a test can inject
+ * a crash or a disk error before any of them.
  */
 import {
   chmodSync,
@@ -20,20 +20,20 @@ import {
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 
-/** What changes a disk, one system call's worth each. Everything throws Node's own errno errors. */
+/** The primitive operations that change a disk. All throw errno errors. */
 export interface Disk {
   symlink(target: string, path: string): void;
   link(existing: string, path: string): void;
   rename(from: string, to: string): void;
   unlink(path: string): void;
-  /** Creates the file (it must not exist), writes it whole and fsyncs it. */
+  /** Creates, writes and fsyncs a file that must not exist yet. */
   create(path: string, text: string | Uint8Array, mode: number): void;
   /** `makeDir`. */
   mkdir(path: string): void;
   fsyncDir(path: string): void;
 }
 
-/** Called before each change with its name and path; what it throws is what the change throws. */
+/** Called before each change with its name and path. If it throws, the change fails with that error. */
 export type DiskHook = (change: keyof Disk, path: string) => void;
 
 /** The real disk. `before` lets a test crash or fail at any one change. */
@@ -71,8 +71,8 @@ export function createDisk(before: DiskHook = () => {}): Disk {
 }
 
 /**
- * One directory, should it not be there; the one above it has to be: what runs in a base that somebody removed must not bring back
- * a part of it. Throws errno errors.
+ * Creates a directory unless it exists. It never creates the parent, so that a process cannot partly recreate a removed
+ * base directory. Throws errno errors.
  */
 export function makeDir(path: string, mode = 0o700): void {
   try {
@@ -98,7 +98,7 @@ function fsyncDirectory(path: string): void {
   try {
     fsyncSync(fd);
   } catch (error) {
-    // Some file systems know no fsync of a directory; there the rename itself is all that one can have.
+    // Some file systems cannot fsync a directory. There the rename is the only guarantee available.
     if (errno(error) !== 'EINVAL') throw error;
   } finally {
     closeSync(fd);
@@ -111,7 +111,7 @@ export function errno(error: unknown): string {
   return typeof error.code === 'string' ? error.code : '';
 }
 
-/** `.dist.tmp-<pid>-<ns>`: unique on this host, and the pid tells whether its maker still lives. */
+/** `.dist.tmp-<pid>-<ns>` is unique on this host, and the pid shows whether its creator is still running. */
 export function tmpName(path: string): string {
   return join(dirname(path), `.${basename(path)}.tmp-${process.pid}-${process.hrtime.bigint().toString(36)}`);
 }
@@ -126,7 +126,7 @@ export function switchLink(linkPath: string, target: string, disk: Disk = create
   moveIntoPlace(tmp, linkPath, disk);
 }
 
-/** Replaces a file by its new text, or bytes: tmp, fsync, rename, fsync of the directory. Readers see all of the old or all of the new. */
+/** Replaces a file atomically: temporary file, fsync, rename, fsync of the directory. */
 export function writeTextAtomic(
   path: string,
   text: string | Uint8Array,
@@ -158,7 +158,7 @@ function moveIntoPlace(tmp: string, path: string, disk: Disk): void {
   disk.fsyncDir(dirname(path));
 }
 
-/** Moves a name within one file system, durable when it returns. */
+/** Renames within one file system. Durable when it returns. */
 export function renameDurable(from: string, to: string, disk: Disk = createDisk()): void {
   disk.rename(from, to);
   disk.fsyncDir(dirname(to));
@@ -182,7 +182,7 @@ export function hashOfTarget(target: string): string | null {
   return /^(?:\.\/)?releases\/([0-9a-f]{64})\/?$/.exec(target)?.[1] ?? null;
 }
 
-/** The buildHash that a link points to, or null: no link, or not to `releases/<hash>`. Says nothing about whether it is there. */
+/** The buildHash of a link to `releases/<hash>`, or null for anything else. The release may not exist. */
 export function readLinkHash(path: string): string | null {
   try {
     return hashOfTarget(readlinkSync(path));
@@ -201,7 +201,7 @@ export function readTextOrNull(path: string): string | null {
   }
 }
 
-/** Removes what a crash left between making a temporary name and moving it into place. Keeps those of living processes. */
+/** Removes temporary files left by a crash. Keeps those of running processes. */
 export function removeStrayTmp(dir: string): void {
   quietly(() => {
     for (const name of readdirSync(dir)) {
@@ -226,11 +226,11 @@ export function restrict(path: string): void {
   quietly(() => chmodSync(path, 0o600));
 }
 
-/** Runs something whose failure changes nothing. */
+/** Runs an action and ignores its errors. */
 export function quietly(action: () => void): void {
   try {
     action();
   } catch {
-    // By contract: the caller goes on either way.
+    // The caller continues either way.
   }
 }

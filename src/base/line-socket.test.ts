@@ -17,7 +17,7 @@ afterEach(() => {
 
 const ask = (): Promise<string> => exchangeLine(path, 'who?', 2000);
 
-it('a socket is replaced without a moment in which nobody listens, and its end does not take the next one away', async () => {
+it('a line socket is replaced atomically, and closing the old one keeps the new one', async () => {
   const first = await serveLines(path, () => 'first');
   expect([await ask(), statSync(path).mode & 0o777]).toEqual(['first', 0o600]);
   const second = await serveLines(path, async () => 'second');
@@ -28,7 +28,7 @@ it('a socket is replaced without a moment in which nobody listens, and its end d
   expect(readdirSync(dir)).toEqual([]);
 });
 
-it('a socket whose name was removed is found again, and no name gets old, for a cleaner of /tmp removes old ones', async () => {
+it('a line socket recreates its removed file and keeps it fresh against /tmp cleaners', async () => {
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
   const server = await serveLines(path, () => 'still here');
   const old = new Date(Date.now() - 86_400_000);
@@ -45,7 +45,7 @@ it('a socket whose name was removed is found again, and no name gets old, for a 
   expect(readdirSync(dir)).toEqual([]);
 });
 
-it('no socket is made in a directory that took the place of its own', async () => {
+it('a line socket is not recreated in a replaced directory', async () => {
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
   path = join(dir, 'run', 'a.sock');
   const server = await serveLines(path, () => 'first');

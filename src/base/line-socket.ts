@@ -1,4 +1,6 @@
-/** A socket between processes of one host and one user: one JSON line there, one JSON line back. Both ends of it. */
+/**
+ * Server and client of a Unix socket between processes of one user. A request and its response are one JSON line each.
+ */
 import { closeSync, constants, mkdirSync, openSync, renameSync, statSync, unlinkSync, utimesSync } from 'node:fs';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { basename, dirname } from 'node:path';
@@ -8,7 +10,7 @@ const maxLine = 64 * 1024;
 /** sun_path holds 108 bytes with the final zero. */
 const maxPath = 107;
 
-/** The socket's path in a form that fits, whatever the base is called; `done` closes what was opened for it. */
+/** Shortens a path that is too long for sun_path. `done` closes the descriptor opened for that. */
 function shortPath(path: string): { path: string; done(): void } {
   if (Buffer.byteLength(path) <= maxPath) return { path, done: () => {} };
   const fd = openSync(dirname(path), constants.O_RDONLY | constants.O_DIRECTORY);
@@ -31,21 +33,22 @@ function onLine(socket: Socket, line: (text: string) => void): void {
 }
 
 export interface LineServer {
-  /** Answers no more. The socket's name is removed, unless somebody else has put its own in its place. */
+  /** Stops serving and removes the socket file, unless another process has replaced it. */
   close(): Promise<void>;
 }
 
-/** Between two looks at a socket's name, ms. */
+/** Interval at which the socket file is checked. */
 const lookMs = 5_000;
-/** So old a name is renewed, ms: programs that clean /tmp go by its age. */
+/** The socket file is touched at this age, because /tmp cleaners remove old files. */
 const renewMs = 3_600_000;
 
 /**
- * Listens on `socketPath` (mode 0600). A socket that is there is a dead one's, or that of who hands over to the caller,
- * which is the caller's to know: it is replaced in one rename, and a client finds the old or the new one, never none.
- * A name that somebody removes is made again: systemd-tmpfiles spares only sockets that still have the name they were bound to.
- * `handle` gets the line, '' for one that is none, and returns the answer's; a caller who sends nothing for `idleMs` is
- * dropped. Throws errno errors.
+ * Listens on `socketPath` (mode 0600). The caller must ensure that an existing socket is stale or being handed over. It
+ * is replaced with one rename, so a client always finds a socket. A removed socket file is recreated, because
+ * systemd-tmpfiles spares only sockets that still have the name they were bound to.
+ *
+ * `handle` receives the request line ('' if it is too long) and returns the response line. A client that is idle for
+ * `idleMs` is disconnected. Throws errno errors.
  */
 export async function serveLines(
   socketPath: string,
@@ -69,7 +72,7 @@ export async function serveLines(
     }
   };
   const timer = setInterval(() => {
-    // What the disk does not take now is tried again at the next look.
+    // A disk error is retried at the next check.
     looking = looking.then(look).catch(() => undefined);
   }, lookMs);
   timer.unref();
@@ -91,7 +94,7 @@ interface Bound {
 }
 
 async function bindTo(socketPath: string, connected: (socket: Socket) => void): Promise<Bound> {
-  // Node removes the name that a socket was bound to when it closes it, whoever's it is by then: hence another one.
+  // On close, Node.js unlinks the bound path even if another process has replaced it. So bind to a private path.
   const boundPath = `${socketPath}.${process.pid}`;
   const server = createServer(connected);
   let short = { path: boundPath, done: (): void => {} };
@@ -139,7 +142,7 @@ function answer(socket: Socket, handle: (line: string) => string | Promise<strin
   });
 }
 
-/** One line to `socketPath`, and the line that comes back. Rejects when nobody listens or no answer comes in time. */
+/** Sends one line to `socketPath` and returns the response line. Rejects if the connection fails or times out. */
 export function exchangeLine(socketPath: string, line: string, timeoutMs: number): Promise<string> {
   return new Promise((resolve, reject) => {
     const short = shortPath(socketPath);
@@ -156,7 +159,7 @@ export function exchangeLine(socketPath: string, line: string, timeoutMs: number
     const timer = setTimeout(() => fail(new Error(`no answer within ${timeoutMs} ms`)), timeoutMs);
     socket.once('error', fail);
     socket.once('connect', () => socket.write(`${line}\n`));
-    socket.once('end', () => fail(new Error('it closed the connection')));
+    socket.once('end', () => fail(new Error('the peer closed the connection')));
     onLine(socket, (text) => {
       socket.removeAllListeners('end');
       end();

@@ -4,14 +4,14 @@ import { ClusterError } from '../errors.ts';
 import { hostAndPort } from './address.ts';
 
 /**
- * @param address host:port; port 0 takes a free one
- * @param next what to do where it is taken
- * Returns the port. Throws ClusterError 'unavailable'.
+ * Starts listening and returns the port. Throws ClusterError 'unavailable'.
+ * @param address host:port; port 0 picks a free port
+ * @param next advice for the user if the address is in use
  */
 export async function listenAt(server: Server, address: string, next: string): Promise<number> {
   const { host, port } = hostAndPort(address);
   await new Promise<void>((done, fail) => {
-    // For as long as it lives: what happens to it later is no end of this process.
+    // The handler stays attached, so that a later server error does not crash the process.
     server.on('error', fail);
     server.listen(port, host, done);
   }).catch((cause: Error) => {

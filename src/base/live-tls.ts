@@ -1,7 +1,9 @@
-/** Client ends of TLS that show a renewed certificate from their next connection on, without being made anew. */
+/**
+ * gRPC client credentials that use a renewed certificate from the next connection on, without recreating the client.
+ */
 import { CallCredentials, ChannelCredentials, type VerifyOptions } from '@grpc/grpc-js';
 
-/** PEM contents. Who renews them writes into this very object; whoever was given it has them. */
+/** PEM contents. A renewal mutates this object, so every holder sees the new values. */
 export interface LivePem {
   ca: Buffer;
   cert: Buffer;
@@ -10,7 +12,7 @@ export interface LivePem {
 
 type Connector = ReturnType<ChannelCredentials['_createSecureConnector']>;
 
-/** As `createSsl`, with what `pem` has at each connection. Throws what Node says when the three do not belong together. */
+/** Like `createSsl`, but reads `pem` at each connection. Throws the error of Node.js if its parts do not match. */
 export function liveCredentials(pem: LivePem, verify: VerifyOptions = {}): ChannelCredentials {
   return new LiveCredentials(pem, verify);
 }
@@ -40,7 +42,7 @@ class LiveCredentials extends ChannelCredentials {
     return this === other;
   }
 
-  /** grpc-js makes one for as long as it knows an address, and connects with it again and again. */
+  /** grpc-js creates one connector per address and reuses it for every reconnect. */
   override _createSecureConnector(
     ...[target, options, calls]: Parameters<ChannelCredentials['_createSecureConnector']>
   ): Connector {

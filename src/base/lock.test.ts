@@ -15,13 +15,13 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
-it('is held by one, named, and free again afterwards', async () => {
+it('a lock is exclusive, names its holder and is free after release', async () => {
   const first = tryLock(path, 'commit u1');
   expect(first.held).toBe(true);
   expect(lockHolder(path)).toMatchObject({ pid: process.pid, what: 'commit u1' });
   await expect(lockVerbs(path, 'activate u2', systemClock, 60)).rejects.toMatchObject({
     code: 'trial-busy',
-    message: `another verb runs on this node: process ${process.pid} (commit u1)`,
+    message: `another node command is running on this node: process ${process.pid} (commit u1)`,
   });
   if (first.held) first.release();
   (await lockVerbs(path, 'activate u2', systemClock, 0))();
@@ -32,8 +32,8 @@ it.each([
   ['a process that is gone', (me: object) => ({ ...me, pid: 4194399 })],
   ['a process that had this pid before', (me: object) => ({ ...me, startTime: '1' })],
   ['a process of another boot', (me: object) => ({ ...me, bootId: 'before' })],
-  ['nobody who can be read', () => 'garbage'],
-])('held by %s is taken over', (_, holder) => {
+  ['an unreadable holder', () => 'garbage'],
+])('a lock held by %s is taken over', (_, holder) => {
   tryLock(path, 'x');
   writeFileSync(path, JSON.stringify({ ...(holder(identify(process.pid) ?? {}) as object), what: 'old' }));
   expect(lockHolder(path)).toBeNull();
@@ -41,7 +41,7 @@ it.each([
   expect(lockHolder(path)?.what).toBe('y');
 });
 
-it('is handed over without a moment in which it is free, and only by who holds it', () => {
+it('a lock is handed over atomically, and only by its holder', () => {
   const other = { pid: 1, ...identify(1) } as ProcessIdentity;
   const mine = tryLock(path, 'x');
   expect(inheritLock(path, other, 'y')).toMatchObject({ held: false, by: { pid: process.pid, what: 'x' } });
@@ -60,7 +60,7 @@ it('a late release does not free the lock of a later holder', () => {
   expect(existsSync(path)).toBe(true);
 });
 
-it('a process is told from its namesakes, and its group is found', async () => {
+it('a process is distinguished from others with the same pid, and its group is found', async () => {
   const child = spawn('sleep', ['30'], { detached: true, stdio: 'ignore' });
   const who = identify(child.pid ?? 0);
   if (who === null) throw new Error('no such process');
@@ -74,7 +74,7 @@ it('a process is told from its namesakes, and its group is found', async () => {
   expect(isSameProcess(who)).toBe(false);
 });
 
-it('a lock that the disk keeps is removed as soon as it can be, and not given up', async () => {
+it('releasing a lock is retried until the disk is writable again', async () => {
   const answers = [false, false, true];
   const slept: number[] = [];
   const sleep = async (ms: number): Promise<void> => {

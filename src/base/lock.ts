@@ -1,6 +1,6 @@
 /**
- * A lock between processes of one host: a file that names its holder by pid and start time. A holder that is gone
- * holds nothing (kured #137: a lock must not outlive its holder). Synchronous, for the guard takes it too.
+ * A lock between processes of one host: a file that names its holder by pid and start time. The lock is free once its
+ * holder has exited (see kured #137). It is synchronous, because the guard uses it.
  */
 import { readFileSync, unlinkSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -10,14 +10,16 @@ import { asIdentity, identify, isSameProcess, type ProcessIdentity } from './boo
 import { createDisk, type Disk, errno, quietly, tmpName } from './files.ts';
 
 export interface LockHolder extends ProcessIdentity {
-  /** What it does, for whoever has to wait. */
+  /** The holder's activity, shown to waiting processes. */
   what: string;
 }
 
-/** `release` is false when the disk did not take the change: as long as we live nobody else gets the lock then (`letGo`). */
+/**
+ * `release` returns false if the file could not be removed. The lock then stays held while this process runs (`letGo`).
+ */
 export type LockAttempt = { held: true; release(): boolean } | { held: false; by: LockHolder | null };
 
-/** The living holder of a lock, or null. */
+/** The running process that holds the lock, or null. */
 export function lockHolder(path: string): LockHolder | null {
   const holder = readHolder(path);
   return holder !== null && isSameProcess(holder) ? holder : null;
@@ -36,8 +38,8 @@ function readHolder(path: string): LockHolder | null {
 }
 
 /**
- * One attempt, without waiting. The file appears with its content (hard link of a finished one), so that nobody ever
- * reads half a holder. Throws errno errors of a disk that cannot be written.
+ * Tries to take the lock without waiting. The file is a hard link to a finished file, so readers never see partial
+ * content. Throws errno errors if the disk is not writable.
  */
 export function tryLock(path: string, what: string, disk: Disk = createDisk()): LockAttempt {
   const me = identify(process.pid);
@@ -64,8 +66,8 @@ export function tryLock(path: string, what: string, disk: Disk = createDisk()): 
 }
 
 /**
- * The lock of `from`, which hands it over to this process: replaced in one rename, so that nobody finds it free in
- * between. Refused when somebody else who lives holds it. Throws errno errors of a disk that cannot be written.
+ * Takes over the lock that `from` hands to this process. A single rename replaces it, so it is never free in between.
+ * Fails if another running process holds it. Throws errno errors if the disk is not writable.
  */
 export function inheritLock(path: string, from: ProcessIdentity, what: string, disk: Disk = createDisk()): LockAttempt {
   const me = identify(process.pid);
@@ -86,7 +88,7 @@ export function inheritLock(path: string, from: ProcessIdentity, what: string, d
   return { held: true, release: () => releaseLock(path, me) };
 }
 
-/** Moves a dead holder's file away; should a living one have come in between, it gets its file back. */
+/** Removes a stale lock file. If a running process took the lock meanwhile, its file is restored. */
 function takeAway(path: string, disk: Disk): void {
   const aside = tmpName(path);
   try {
@@ -108,10 +110,10 @@ function releaseLock(path: string, me: ProcessIdentity): boolean {
   return !isOurs();
 }
 
-/** Between two attempts to remove a lock from a disk that takes no changes, ms. */
+/** Retry interval for removing a lock from a disk that is not writable. */
 const letGoEveryMs = 250;
 
-/** For who lives on after it: a lock that it could not remove would keep every verb from this node until its end. */
+/** Retries until the lock is released. Otherwise a long-lived process would block all node commands until it exits. */
 export async function letGo(
   lock: { release(): boolean },
   clock: Pick<Clock, 'sleep'>,
@@ -120,14 +122,14 @@ export async function letGo(
   while (!lock.release() && signal?.aborted !== true) await clock.sleep(letGoEveryMs, signal);
 }
 
-/** As `letGo`, for who does not wait: its timer keeps no process from its end, which gives the lock back as well. */
+/** Like `letGo`, but in the background. The timer does not keep the process alive, and exiting frees the lock too. */
 export function letGoSoon(lock: { release(): boolean }): void {
   if (!lock.release()) setTimeout(letGoSoon, letGoEveryMs, lock).unref();
 }
 
 /**
- * Takes the lock of a node's verbs, waiting up to `waitMs` for another verb to end.
- * Throws ClusterError 'trial-busy' that names the holder, or 'disk'.
+ * Takes the command lock, waiting up to `waitMs` for another node command to finish. Throws ClusterError 'trial-busy'
+ * naming the holder, or 'disk'.
  */
 export async function lockVerbs(path: string, what: string, clock: Clock, waitMs: number): Promise<() => void> {
   const until = clock.nowMs() + waitMs;
@@ -138,18 +140,18 @@ export async function lockVerbs(path: string, what: string, clock: Clock, waitMs
     } catch (cause) {
       throw new ClusterError(
         'disk',
-        `cannot take the lock of this node's verbs: ${errno(cause) || String(cause)}`,
-        { seen: path, next: 'make room on the disk, or make it writable' },
+        `cannot take the node command lock: ${errno(cause) || String(cause)}`,
+        { seen: path, next: 'free up disk space or make the disk writable' },
         cause,
       );
     }
     if (attempt.held) return attempt.release;
     if (clock.nowMs() >= until) {
       const by = attempt.by === null ? 'an unknown process' : `process ${attempt.by.pid} (${attempt.by.what})`;
-      throw new ClusterError('trial-busy', `another verb runs on this node: ${by}`, {
+      throw new ClusterError('trial-busy', `another node command is running on this node: ${by}`, {
         seen: `${by} holds ${path}`,
-        wanted: 'one verb at a time',
-        next: 'wait for it to end, then call again',
+        wanted: 'one node command at a time',
+        next: 'wait for it to finish, then try again',
       });
     }
     await clock.sleep(50);

@@ -1,7 +1,9 @@
-/** Text that somebody else wrote, as a value of a schema: for the edges (store, files). */
+/** Parses and validates JSON from the store or from a file. */
 import type { z } from 'zod';
 
-/** The value, or why it is none: which field, and what is wrong with it. Never throws: one bad text must not hide others. */
+/**
+ * Returns the value, or the first invalid field and its problem. Never throws, so one bad record cannot hide others.
+ */
 export function parseAs<T>(text: string, schema: z.ZodType<T>): { value: T } | { problem: string } {
   let json: unknown;
   try {

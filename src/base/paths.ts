@@ -1,38 +1,38 @@
-/** A node's disk (docs/architecture.md has the picture), in one place. Imports nothing but node:path, for the guard uses it. */
+/** The shared paths on a node's disk (see docs/architecture.md). The guard uses it, so it imports only node:path. */
 import { join } from 'node:path';
 
 export interface NodePaths {
   base: string;
-  /** Symlink to releases/<hash>: what runs. */
+  /** Symlink to the installed release, releases/<hash>. */
   dist: string;
   /** Symlink to the known-good release, only during a trial. */
   distBak: string;
   releases: string;
-  /** Of installed hosts: a Node for each hash that a release names. */
+  /** On installed hosts: the Node.js runtimes that releases name, by hash. */
   runtimes: string;
   trial: string;
-  /** trial.json after a rollback claimed it by rename: the switch back may still be due. */
+  /** trial.json after a rollback claimed it by rename. The switch of dist may still be pending. */
   trialEnding: string;
-  /** A committed build whose starts still count; and the same after a way back claimed it. */
+  /** The probation file, and its name after a rollback claimed it. */
   probation: string;
   probationEnding: string;
-  /** Whose signatures this node believes (release/signed/). */
+  /** The signing keys that this node trusts (release/signed/). */
   trustedKeys: string;
   signedSerials: string;
   data: string;
   /** Highest epoch seen. */
   epoch: string;
-  /** What the last rollback left: RollbackView as JSON. */
+  /** The last rollback: a RollbackView as JSON. */
   lastRollback: string;
-  /** Files of the audit, and the lock of who writes a line. */
+  /** The directory of the audit log, and its write lock. */
   audit: string;
   auditLock: string;
-  /** Of one boot only; may be lost at any time: sockets, healthy marker, last exit. */
+  /** Files of one boot, which may be lost at any time: sockets, healthy marker, last exit. */
   run: string;
   healthy: string;
   lastExit: string;
   supervisorSocket: string;
-  /** Where the daemon answers what its own verbs ask of the cluster. */
+  /** The socket on which the daemon answers cluster queries of node commands. */
   nodeSocket: string;
   verbLock: string;
   log: string;

@@ -19,7 +19,7 @@ const sessionNice = (pid: number): string | null => {
 };
 
 describe('the priority of a process', () => {
-  it('is that of its threads and, where it leads a session, of the session', () => {
+  it('applies to its threads, and to its session if it leads one', () => {
     const pid = sleeper(true);
     const grouped = sessionNice(pid) !== null;
     setNice(pid, verbNice);
@@ -27,7 +27,7 @@ describe('the priority of a process', () => {
     if (grouped) expect(sessionNice(pid)).toBe(String(verbNice));
   });
 
-  it('is its own only, where the session is that of others', () => {
+  it('does not apply to a session that another process leads', () => {
     const pid = sleeper(false);
     const before = sessionNice(process.pid);
     setNice(pid, verbNice);
@@ -35,7 +35,7 @@ describe('the priority of a process', () => {
     expect(sessionNice(process.pid)).toBe(before);
   });
 
-  it('is left as it is when there is no such process', () => {
+  it('is not set if the process does not exist', () => {
     expect(() => setNice(2 ** 30, verbNice)).not.toThrow();
   });
 });

@@ -1,17 +1,17 @@
 /**
- * Who goes first on a host where several want to: the Raft member, then everything else, then what prepares an update.
- * Linux keeps a nice value for each thread and, where autogroups are on, one for each session, which counts between
- * sessions. Nothing here throws: without the right to it, or without /proc, everything runs as it did.
+ * CPU priorities on a host: the etcd member comes first, and the preparation of an update last. Linux keeps a nice
+ * value for each thread and, with autogroups, one for each session. Nothing here throws: without permission or without
+ * /proc, priorities stay unchanged.
  */
 import { readdirSync, writeFileSync } from 'node:fs';
 import { setPriority } from 'node:os';
 import { readStat } from './boot.ts';
 
-/** Before all else: a member that waits for a core makes every writer of the cluster wait. Needs root. */
+/** The highest priority, because a member that waits for CPU delays every write in the cluster. Needs root. */
 export const memberNice = -10;
-/** For what has all the time in the world: a look at what lies on the disk. */
+/** For background work, such as the verification of releases. */
 export const idleNice = 19;
-/** For verbs, transfers and self-tests: they run beside etcd and the daemon, and have time. */
+/** For node commands, transfers and self-tests, which must not slow down etcd and the daemon. */
 export const verbNice = 10;
 
 /** Gives every thread of the process this nice value, and its session too when it leads one. Later threads inherit it. */
@@ -24,7 +24,7 @@ export function setNice(pid: number, nice: number): void {
   }
 }
 
-/** As `setNice` for the member of this daemon; the daemon's session follows where it is the daemon's own. */
+/** Raises the priority of this daemon's etcd member, and of their session if the daemon leads it. */
 export function putMemberFirst(pid: number): void {
   setNice(pid, memberNice);
   try {

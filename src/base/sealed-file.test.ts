@@ -21,16 +21,16 @@ async function whole(chunks: AsyncIterable<Uint8Array>): Promise<Buffer> {
 const plain = Buffer.from(Array.from({ length: 5000 }, (_, at) => at % 251));
 const sealed = await whole(sealChunks(pieces(plain, 700), publicKey));
 
-it.each([16, 333, 10_000])('a file is read again by its key alone, in pieces of %i bytes', async (size) => {
+it.each([16, 333, 10_000])('a sealed file decrypts only with its key, in chunks of %i bytes', async (size) => {
   expect(await whole(unsealChunks(pieces(sealed, size), privateKey))).toEqual(plain);
   await expect(whole(unsealChunks(pieces(sealed, size), pair().privateKey))).rejects.toThrow();
 });
 
-it('holds nothing that can be read without it', () => {
+it('a sealed file contains no plaintext', () => {
   expect(sealed.includes(plain.subarray(0, 32))).toBe(false);
 });
 
-it('one that was changed or cut off anywhere is refused', async () => {
+it('a modified or truncated sealed file is rejected', async () => {
   for (const at of [200, sealed.length - 20, sealed.length - 1]) {
     const changed = Buffer.from(sealed);
     changed[at] = (changed[at] ?? 0) ^ 1;

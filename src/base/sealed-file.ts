@@ -3,10 +3,10 @@ import { sealing, unsealing } from './sealed.ts';
 
 const word = 'claudecluster-sealed-1';
 const tagBytes = 16;
-/** No first line is longer. */
+/** Maximum length of the header line. */
 const headBytesMax = 512;
 
-/** @param publicKey PEM of a P-256 key. Throws an Error for another one, before anything is read. */
+/** Encrypts a stream for a P-256 public key (PEM). Throws an Error for any other key, before it reads anything. */
 export function sealChunks(chunks: AsyncIterable<Uint8Array>, publicKey: string): AsyncIterable<Uint8Array> {
   const { ours, iv, cipher } = sealing('claudecluster sealed file 1', publicKey);
   async function* all(): AsyncGenerator<Uint8Array> {
@@ -19,8 +19,8 @@ export function sealChunks(chunks: AsyncIterable<Uint8Array>, publicKey: string)
 }
 
 /**
- * What was sealed. It throws an Error for another key, or for a changed file, and for that only at the very end: nothing of it
- * is to be used before.
+ * Decrypts a sealed file. A wrong key or a modified file throws an Error only at the very end, so do not use any output
+ * before the stream has finished.
  */
 export async function* unsealChunks(
   chunks: AsyncIterable<Uint8Array>,
@@ -40,7 +40,7 @@ export async function* unsealChunks(
     yield decipher.update(held.subarray(0, whole));
     held = held.subarray(whole);
   }
-  if (decipher === null || held.length < tagBytes) throw new Error('a sealed file that is cut off');
+  if (decipher === null || held.length < tagBytes) throw new Error('the sealed file is truncated');
   decipher.setAuthTag(held);
   yield decipher.final();
 }

@@ -11,7 +11,7 @@ const pair = () => {
   };
 };
 
-it('a sealed text opens for its key alone, and only as it was', () => {
+it('a sealed text decrypts only with its key, and only if unmodified', () => {
   const [own, other] = [pair(), pair()];
   const sealed = seal('the keys of the CAs', own.pub);
   expect(unseal(sealed, own.key)).toBe('the keys of the CAs');

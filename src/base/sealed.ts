@@ -16,13 +16,13 @@ import {
   randomBytes,
 } from 'node:crypto';
 
-/** What is sealed: a key that opens one kind is no key to another. */
+/** The HKDF context, which separates the keys for texts from those for files. These strings must never change. */
 export type SealedKind = 'claudecluster sealed 1' | 'claudecluster sealed file 1';
 
 const keyOf = (kind: SealedKind, privateKey: KeyObject, publicKey: KeyObject): Buffer =>
   Buffer.from(hkdfSync('sha256', diffieHellman({ privateKey, publicKey }), '', kind, 32));
 
-/** `publicKey`: PEM of a public key, or of a certificate that holds it. `ours` and `iv` are what its holder needs beside it. */
+/** Creates a cipher for `publicKey`, a PEM public key or certificate. The recipient also needs `ours` and `iv`. */
 export function sealing(kind: SealedKind, publicKey: string): { ours: Buffer; iv: Buffer; cipher: CipherGCM } {
   const { privateKey, publicKey: ours } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const iv = randomBytes(12);
@@ -37,7 +37,7 @@ export function unsealing(kind: SealedKind, privateKeyPem: string, ours: Buffer,
   });
 }
 
-/** `publicKey`: as of `sealing`. */
+/** Encrypts a text for `publicKey`, a PEM public key or certificate. */
 export function seal(text: string, publicKey: string): string {
   const { ours, iv, cipher } = sealing('claudecluster sealed 1', publicKey);
   const body = Buffer.concat([cipher.update(text, 'utf8'), cipher.final()]);

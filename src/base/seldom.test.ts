@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { warnSeldom } from './seldom.ts';
 
-it('a caller who is refused again and again fills no log, and how often it was is told a minute later', () => {
+it('repeated warnings are rate-limited, and the suppressed count is logged a minute later', () => {
   const lines: unknown[] = [];
   let now = 5;
   const warn = warnSeldom({ warn: (fields, message) => void lines.push([message, fields]) }, 2, () => now);
@@ -13,7 +13,7 @@ it('a caller who is refused again and again fills no log, and how often it was i
   now += 60_000;
   warn({ time: 'later' }, 'refused');
   expect(lines.slice(2)).toEqual([
-    ['further warnings of this kind were left out', { leftOut: 998 }],
+    ['similar warnings were suppressed', { leftOut: 998 }],
     ['refused', { time: 'later' }],
   ]);
 });

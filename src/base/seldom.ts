@@ -1,10 +1,11 @@
-/** Warnings that somebody outside can cause: at most so many a minute, or a caller fills the disk with our log. */
+/** Rate-limits warnings that remote callers can cause, so that they cannot fill the disk with log lines. */
 import type { Logger } from '../ports/logger.ts';
 
 const minuteMs = 60_000;
 
 /**
- * Writes as `logger.warn` does, `most` lines a minute; the first one after that says how many were left out.
+ * Wraps `logger.warn` to write at most `most` lines per minute. The first warning after that minute also logs how many
+ * were suppressed.
  * @param nowMs monotonic
  */
 export function warnSeldom(
@@ -12,14 +13,14 @@ export function warnSeldom(
   most = 20,
   nowMs: () => number = () => performance.now(),
 ): Logger['warn'] {
-  let minute = { sinceMs: Number.NEGATIVE_INFINITY, said: 0 };
+  let minute = { sinceMs: Number.NEGATIVE_INFINITY, count: 0 };
   return (fields, message) => {
     if (nowMs() - minute.sinceMs >= minuteMs) {
-      const leftOut = minute.said - most;
-      if (leftOut > 0) logger.warn({ leftOut }, 'further warnings of this kind were left out');
-      minute = { sinceMs: nowMs(), said: 0 };
+      const leftOut = minute.count - most;
+      if (leftOut > 0) logger.warn({ leftOut }, 'similar warnings were suppressed');
+      minute = { sinceMs: nowMs(), count: 0 };
     }
-    minute.said += 1;
-    if (minute.said <= most) logger.warn(fields, message);
+    minute.count += 1;
+    if (minute.count <= most) logger.warn(fields, message);
   };
 }

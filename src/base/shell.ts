@@ -1,7 +1,7 @@
-/** Words for a POSIX shell: in scripts that are written, and in commands that people paste. */
+/** Quoting for a POSIX shell, in generated scripts and in commands that users paste. */
 
-/** In single quotes: no character means anything there. */
+/** Wraps the text in single quotes, where no character is special. */
 export const quoted = (text: string): string => `'${text.replaceAll("'", `'\\''`)}'`;
 
-/** As it is where every shell takes it for one word, else quoted. */
+/** Quotes the text only if a shell would not read it as one literal word. */
 export const shellWord = (text: string): string => (/^[A-Za-z0-9_%+:,./@-]+$/.test(text) ? text : quoted(text));

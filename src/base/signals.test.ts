@@ -7,11 +7,11 @@ import { beforeAll, describe, expect, it } from 'vitest';
 import { tempDir } from '../../test/support/temp.ts';
 import { linkSignals, withSignals } from './signals.ts';
 
-describe('signals that are linked', () => {
+describe('linked abort signals', () => {
   const listeners = (...signals: AbortSignal[]): number[] =>
     signals.map((one) => getEventListeners(one, 'abort').length);
 
-  it('abort with any of them, and leave nothing on the others', () => {
+  it('abort with any source and leave no listeners on the others', () => {
     const one = new AbortController();
     const other = new AbortController();
     const { signal } = linkSignals([one.signal, undefined, other.signal]);
@@ -21,13 +21,13 @@ describe('signals that are linked', () => {
     expect(listeners(one.signal, other.signal)).toEqual([0, 0]);
   });
 
-  it('are aborted from the start where one of them is, and leave nothing', () => {
+  it('start aborted if a source is aborted, and leave no listeners', () => {
     const live = new AbortController();
     expect(linkSignals([live.signal, AbortSignal.abort()]).signal.aborted).toBe(true);
     expect(listeners(live.signal)).toEqual([0]);
   });
 
-  it('are let go when the work ends, whether it succeeds or fails', async () => {
+  it('are unlinked when the work succeeds or fails', async () => {
     const life = new AbortController();
     const during = await withSignals([life.signal], async () => listeners(life.signal));
     await withSignals([life.signal], async () => Promise.reject(new Error('no'))).catch(() => undefined);
@@ -35,7 +35,7 @@ describe('signals that are linked', () => {
   });
 });
 
-describe('a loop that waits for its whole life', () => {
+describe('a long-lived wait loop', () => {
   const bundle = join(tempDir('turns'), 'turns.cjs');
   beforeAll(async () => {
     const entry = 'test/support/turns-main.ts';
@@ -49,7 +49,7 @@ describe('a loop that waits for its whole life', () => {
     });
   });
 
-  // One reference a turn, as AbortSignal.any left it, is 55 bytes: 4,400,000 from the first measurement to the second.
+  // AbortSignal.any leaks 55 bytes per iteration, which would be 4,400,000 bytes between the two measurements.
   it.each(['heartbeat', 'membership', 'leadership'])('%s: the heap is no larger after 100,000 turns', async (loop) => {
     const argv = ['--expose-gc', bundle, loop, '20000', '100000'];
     const { stdout } = await promisify(execFile)(process.execPath, argv, { timeout: 50_000 });

@@ -1,16 +1,16 @@
 /**
- * Several signals as one, for as long as something waits and no longer. `AbortSignal.any` leaves a reference on each of
- * its sources that Node 20 never drops (nodejs/node#55351): on a signal that lives as long as the daemon it is a leak.
+ * Combines abort signals without leaking. `AbortSignal.any` leaves a reference on each source that Node.js 20 never
+ * drops (nodejs/node#55351), which is a leak on a signal that lives as long as the daemon.
  */
 
 export interface LinkedSignals {
-  /** Aborts as soon as one of them does. */
+  /** Aborts as soon as any source does. */
   signal: AbortSignal;
-  /** Takes back what was left on them; `signal` aborts no more. */
+  /** Removes the listeners from the sources. `signal` no longer aborts afterwards. */
   unlink(): void;
 }
 
-/** Whoever links also unlinks, however the work ends: `withSignals` sees to it. */
+/** The caller must always call `unlink`. `withSignals` does that automatically. */
 export function linkSignals(signals: readonly (AbortSignal | undefined)[]): LinkedSignals {
   const linked = new AbortController();
   const sources = signals.filter((one) => one !== undefined);
@@ -26,7 +26,7 @@ export function linkSignals(signals: readonly (AbortSignal | undefined)[]): Link
   return { signal: linked.signal, unlink };
 }
 
-/** Runs `work` with one signal for all of them; nothing is left on any of them when it has ended. */
+/** Runs `work` with the combined signal, and unlinks it afterwards. */
 export async function withSignals<T>(
   signals: readonly (AbortSignal | undefined)[],
   work: (signal: AbortSignal) => Promise<T>,

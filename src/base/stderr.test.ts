@@ -23,7 +23,7 @@ describe('the log of a long-lived process', () => {
     );
   });
 
-  it('on a full disk is lost, and nothing ends', () => {
+  it('drops lines on a full disk without crashing', () => {
     const fd = openSync('/dev/full', 'w');
     const logger = pino({}, stderrDestination(fd));
     expect(() => logger.error({}, 'said')).not.toThrow();
@@ -39,7 +39,7 @@ describe('the log of a long-lived process', () => {
     reader.stdout?.on('data', (chunk) => {
       counted += String(chunk);
     });
-    // Non-blocking, as a pipe is whose other owner made it so: more than it holds is EAGAIN until somebody reads.
+    // Another process can make a shared pipe non-blocking. A write to the full pipe then fails with EAGAIN.
     const fd = openSync(fifo, 0o4000 | 2);
     stderrDestination(fd).write('x'.repeat(200_000));
     closeSync(fd);

@@ -1,14 +1,14 @@
-/** Where a long-lived process writes its log. */
+/** The log destination of a long-lived process. */
 import { writeSync } from 'node:fs';
 import { errno } from './files.ts';
 
-/** A pipe that is full is waited for at most so often, and so long each time, ms. */
+/** Number and interval of the retries when the pipe is full. */
 const triesMost = 50;
 const waitMs = 20;
 
 /**
- * The process's stderr for a logger. A log that cannot be written (a full disk, a disk that fails, a reader that is gone)
- * is lost, and ends nothing: pino's own destination gives an 'error' for it that ends the process.
+ * Returns stderr as a logger destination. A line that cannot be written (full or failing disk, closed pipe) is dropped.
+ * pino's own destination would emit an 'error' that crashes the process.
  */
 export function stderrDestination(fd = 2): { write(line: string): void } {
   return {

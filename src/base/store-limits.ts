@@ -1,12 +1,12 @@
-/** What the store takes, so that it can be said before anything begins. */
+/** The size limits of the store, so that they can be checked in advance. */
 
-/** etcd's own default; spelled out for our members, for a full store stops updates. */
+/** etcd's default quota. It is set explicitly for managed members, because a full store stops updates. */
 export const quotaBytes = 2 * 1024 * 1024 * 1024;
 
-/** Of one request, by etcd's default: the record of an ended update is one value. */
+/** etcd's default request limit. The record of a finished update is one value and must fit. */
 export const requestBytes = 1.5 * 1024 * 1024;
 
-/** From here on somebody has to do something about it: a full store takes no more writes, and no update. */
+/** The usage at which an operator must act. A full store accepts no writes, and therefore no updates. */
 const alarmAt = 0.8;
 
 export function isNearlyFull(store: { bytes: number; quotaBytes: number } | undefined): boolean {

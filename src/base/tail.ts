@@ -1,4 +1,6 @@
-/** The end of what somebody writes, where errors are: as much as is worth keeping of it. */
+/** Keeps the end of a process's output. */
+
+/** A bounded buffer for the end of a process's output, where errors usually are. */
 export interface Tail {
   add(chunk: Uint8Array): void;
   text(): string;

@@ -1,10 +1,10 @@
-/** A word to the people logged in on this host before the node restarts. Nobody waits for it, and nothing depends on it. */
+/** Notifies logged-in users before the node restarts. Nothing depends on the result. */
 import { execFile } from 'node:child_process';
 
-/** Longest that it may take, ms. */
+/** Timeout of the program. */
 const limitMs = 1_000;
 
-/** Best effort: a host without `program`, or with nobody logged in, is as good. Never rejects. */
+/** Best effort: it is not an error if `program` is missing or no user is logged in. Never rejects. */
 export function tellPeople(text: string, program = '/usr/bin/wall'): Promise<void> {
   return new Promise((resolve) => {
     const child = execFile(program, [text], { timeout: limitMs, killSignal: 'SIGKILL' }, () => resolve());

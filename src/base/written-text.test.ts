@@ -32,7 +32,7 @@ describe('text from any editor', () => {
     ['a: 1\nb\u200b: 2\n', /^line 2 .*invisible/],
     ['a: 1\nb: caf\ufffd\n', /^line 2 .*UTF-8/],
     [' \n', /empty/],
-  ])('names the line that no parser can read as it was meant: %j', (given, wanted) => {
+  ])('is reported with the line that would break a parser: %j', (given, wanted) => {
     expect(oddLine(given)).toMatch(wanted);
   });
 
@@ -40,7 +40,7 @@ describe('text from any editor', () => {
     expect(oddLine('a: 1 # \u00a0 ```\nb: "\u201cx\u201d\u00a0"\n# \u00a0\n')).toBeNull();
   });
 
-  it('holds PEM also when it was pasted from an indented text', () => {
+  it('yields valid PEM even if it is indented', () => {
     const file = join(root, 'a.key');
     writeFileSync(
       file,

@@ -1,8 +1,10 @@
-/** Text that people write, paste or save with any editor: how it is encoded, and which of its lines no parser can read. */
+/** Reads text files that users edit: detects the encoding and finds characters that break a parser. */
 import { readFileSync } from 'node:fs';
 import { errno } from './files.ts';
 
-/** As the YAML specification detects it: by the byte-order mark, or else by the zero byte beside the first ASCII character. */
+/**
+ * Detects the encoding as YAML specifies: by the byte-order mark, or by a zero byte next to the first ASCII character.
+ */
 export function encodingOf(bytes: Uint8Array): 'UTF-8' | 'UTF-16LE' | 'UTF-16BE' {
   const [first = 1, second = 1] = bytes;
   if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'UTF-16LE';
@@ -10,7 +12,7 @@ export function encodingOf(bytes: Uint8Array): 'UTF-8' | 'UTF-16LE' | 'UTF-16BE'
   return 'UTF-8';
 }
 
-/** Without a byte-order mark. Bytes that are not UTF-8 become U+FFFD. */
+/** Decodes the text and strips a byte-order mark. Invalid UTF-8 becomes U+FFFD. */
 export function decodeText(bytes: Uint8Array): string {
   const encoding = encodingOf(bytes);
   const even = Buffer.from(bytes.subarray(0, bytes.length & ~1));
@@ -24,7 +26,7 @@ export function decodeText(bytes: Uint8Array): string {
 /** Throws errno errors. */
 export const readWritten = (file: string): string => decodeText(readFileSync(file));
 
-/** null: there is no such file. Throws other errno errors. */
+/** Returns null if the file does not exist. Throws other errno errors. */
 export function readWrittenOrNull(file: string): string | null {
   try {
     return readWritten(file);
@@ -34,20 +36,20 @@ export function readWrittenOrNull(file: string): string | null {
   }
 }
 
-/** PEM as OpenSSL wants it: each line begins at its margin, also when the text was pasted from an indented one. */
+/** Reads PEM text and removes indentation, which OpenSSL rejects and pasted text often has. */
 export const readPemText = (file: string): string => readWritten(file).replace(/^[^\S\r\n]+/gm, '');
 
-/** What comes into a text when it is copied from a page or a word processor, and what to do about it. */
+/** Artifacts of copying from a web page or word processor, each with its remedy. */
 const oddities: readonly [RegExp, string][] = [
-  [/^\s*(```|~~~)/, 'is the fence of a Markdown block: remove it'],
+  [/^\s*(```|~~~)/, 'is a Markdown code fence: remove it'],
   [/\ufffd/, 'is not UTF-8: save the file as UTF-8'],
   [/[\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000]/, 'has a non-breaking or other special space: type a normal one'],
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what is looked for
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern searches for these characters
   [/[\u0000\u00ad\u200b-\u200f\u2060\ufeff]/, 'has an invisible character: type the line again'],
   [/[\u2018-\u201f]/, 'has typographic quotes: type straight ones'],
 ];
 
-/** Names the first line that such a thing makes unreadable, and what to do; null: none. Comments and quoted texts may hold anything. */
+/** Describes the first line with such an artifact, or returns null. Comments and quoted strings are ignored. */
 export function oddLine(text: string): string | null {
   if (text.trim() === '') return 'the file is empty';
   for (const [index, line] of text.split(/\r\n|\r|\n/).entries()) {

@@ -1,9 +1,9 @@
-/** YAML that people write: the value of a file, or the cause and the line where it has none. */
+/** Parses YAML files that users write, with errors that name the cause and the line. */
 import { LineCounter, parse, parseDocument } from 'yaml';
 import { ClusterError } from '../errors.ts';
 import { oddLine } from './written-text.ts';
 
-/** Throws ClusterError 'config' for what is no YAML, and for a file without settings. */
+/** Throws ClusterError 'config' for invalid YAML and for a file without settings. */
 export function parseSettings(text: string, file: string): object {
   let value: unknown;
   try {
@@ -13,11 +13,11 @@ export function parseSettings(text: string, file: string): object {
     throw new ClusterError('config', `${file} is not YAML`, { seen }, cause);
   }
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value;
-  const seen = oddLine(text) ?? (value === null ? 'comments only' : 'a text or a list');
-  throw new ClusterError('config', `${file} holds no settings`, { seen, wanted: 'lines of the form `key: value`' });
+  const seen = oddLine(text) ?? (value === null ? 'comments only' : 'a single value or a list');
+  throw new ClusterError('config', `${file} contains no settings`, { seen, wanted: 'lines of the form `key: value`' });
 }
 
-/** "line 7": where the value at that path begins, or else what it should have been in; '': not known. */
+/** Returns the position ("line 7") of the value at `path` or of its nearest existing parent, or '' if it is unknown. */
 export function lineOf(text: string, path: readonly PropertyKey[]): string {
   const lineCounter = new LineCounter();
   const document = parseDocument(text, { lineCounter });

@@ -2,11 +2,12 @@
 import { z } from 'zod';
 import { defaultPushBytesMax } from './room.ts';
 
+/** The configuration keys that limit the disk space of releases. The daemon and the root helper both read them. */
 export const releaseBounds = {
-  /** Releases kept on disk beside those in use. */
+  /** Number of releases kept on disk in addition to those in use. */
   keepReleases: z.int().min(1).max(100).default(3),
   /** Bytes of the disk that releases leave free, for the store and the daemon. Default: 2 GiB, or a tenth of a smaller disk. */
   diskReserveBytes: z.int().nonnegative().optional(),
-  /** Bytes that a pushed build may have, at most. */
+  /** Maximum size of a pushed build. */
   pushBytesMax: z.int().positive().default(defaultPushBytesMax),
 };

@@ -11,13 +11,13 @@ beforeEach(() => {
 });
 afterEach(() => removeDir(base));
 
-describe('the list of what was committed here', () => {
+describe('the list of committed releases', () => {
   it('has the last commit first, each release once', () => {
     for (const hash of [a, b, c, b]) noteCommitted(base, hash, 'x');
     expect(committedHere(base)).toEqual([b, c, a]);
   });
 
-  it('is left as it is when nothing is new', () => {
+  it('is not rewritten if nothing changed', () => {
     noteCommitted(base, a, 'first');
     const before = readFileSync(join(base, committedFile), 'utf8');
     noteCommitted(base, a, 'second');
@@ -25,15 +25,18 @@ describe('the list of what was committed here', () => {
     expect(readFileSync(join(base, committedFile), 'utf8')).toBe(before);
   });
 
-  it('forgets what fell back on probation', () => {
+  it('drops a release after a probation rollback', () => {
     for (const hash of [a, b]) noteCommitted(base, hash, 'x');
     forgetCommitted(base, b);
     expect(committedHere(base)).toEqual([a]);
   });
 
-  it.each(['', '{', 'null', '{"releases":7}', '{"releases":[null,{"hash":"../x"}]}'])('%j is none', (text) => {
-    mkdirSync(join(base, 'data'));
-    writeFileSync(join(base, committedFile), text);
-    expect(committedHere(base)).toEqual([]);
-  });
+  it.each(['', '{', 'null', '{"releases":7}', '{"releases":[null,{"hash":"../x"}]}'])(
+    'is empty if the file contains %j',
+    (text) => {
+      mkdirSync(join(base, 'data'));
+      writeFileSync(join(base, committedFile), text);
+      expect(committedHere(base)).toEqual([]);
+    },
+  );
 });

@@ -1,7 +1,7 @@
 /**
- * Which releases were committed on this node, `data/committed.json`: what a way back may lead to when the known-good
- * release is not whole any more. Builds that know no such file leave it alone; where it is not there, only what `dist` and
- * `dist.bak` name counts. Node's builtins only, for the guard reads it.
+ * `data/committed.json` lists the releases committed on this node. They are the rollback targets if the known-good
+ * release is damaged. 0.1.0 ignores the file; without it only `dist` and `dist.bak` count. The guard reads it, so this
+ * module uses only Node.js builtins.
  */
 import { dirname, join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
@@ -12,14 +12,14 @@ export const committedFile = join('data', 'committed.json');
 
 interface Committed {
   hash: string;
-  /** Wall clock, for people. */
+  /** Wall-clock time, for display only. */
   at: string;
 }
 
 /** More than any node keeps on its disk. */
 const entriesMost = 32;
 
-/** The list in this text, the last commit at its end; [] for what is none. */
+/** Parses the list, oldest commit first. Returns [] if the text is malformed. */
 function parseCommitted(text: string | null): Committed[] {
   try {
     const { releases } = JSON.parse(text ?? '{}') as { releases?: unknown };
@@ -40,7 +40,7 @@ function read(base: string): Committed[] {
   }
 }
 
-/** Hashes of what was committed here, the last one first. Never throws: a list that cannot be read is none. */
+/** Hashes of the committed releases, latest first, or [] if the file is unreadable. Never throws. */
 export function committedHere(base: string): string[] {
   return read(base)
     .map((one) => one.hash)
@@ -53,14 +53,14 @@ function write(base: string, releases: Committed[], disk: Disk): void {
   writeJsonAtomic(path, { v: 1, releases: releases.slice(-entriesMost) }, disk);
 }
 
-/** Puts a release at the end of the list, where it is not there already. Durable when it returns. Throws errno errors. */
+/** Records a release as the latest commit. Durable when it returns. Throws errno errors. */
 export function noteCommitted(base: string, hash: string, at: string, disk: Disk = createDisk()): void {
   const before = read(base);
   if (before.at(-1)?.hash === hash) return;
   write(base, [...before.filter((one) => one.hash !== hash), { hash, at }], disk);
 }
 
-/** A release that could not stay up after its commit is none to go back to. Throws errno errors. */
+/** Removes a release that failed its probation, so that it is no longer a rollback target. Throws errno errors. */
 export function forgetCommitted(base: string, hash: string, disk: Disk = createDisk()): void {
   const before = read(base);
   const after = before.filter((one) => one.hash !== hash);

@@ -1,4 +1,4 @@
-/** The guard reads synchronously, everything else does not: two ways of reading, one hash. */
+/** The guard hashes synchronously and all other code asynchronously. Both must give the same result. */
 import { chmodSync, mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import fc from 'fast-check';
@@ -34,7 +34,7 @@ const entry = fc.record({
 });
 const link = fc.record({ name, target: fc.constantFrom('x', 'd/../x', '../x', '/etc/passwd', 'l') });
 
-/** What a reading comes to: the whole answer, or the whole refusal. */
+/** The complete result or the complete error of hashing a tree. */
 async function outcome(read: () => unknown): Promise<unknown> {
   try {
     return await read();
@@ -45,7 +45,7 @@ async function outcome(read: () => unknown): Promise<unknown> {
 }
 
 describe('the synchronous hash of a tree', { timeout: 30_000 }, () => {
-  it('is the other one, entry by entry, for whatever tree there is; and refuses with the same words', async () => {
+  it('equals the asynchronous hash for any tree, including entries and errors', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(entry, { maxLength: 8 }), fc.array(link, { maxLength: 3 }), async (files, links) => {
         const dir = fresh();
@@ -62,7 +62,7 @@ describe('the synchronous hash of a tree', { timeout: 30_000 }, () => {
     );
   });
 
-  it('is the other one for names that are bytes, for files of more than one read, and for no directory', async () => {
+  it('equals the asynchronous hash for non-UTF-8 names, large files and a missing directory', async () => {
     const dir = fresh();
     writeFiles(dir, { ...awkward, ...manyFiles(3, 700_000) });
     expect(hashTreeSync(dir)).toEqual(await hashTree(dir));

@@ -121,7 +121,7 @@ describe('the hash of a tree', { timeout: 30_000 }, () => {
     );
   });
 
-  it('tells apart trees whose bytes would run together without lengths', async () => {
+  it('distinguishes trees that would collide without length prefixes', async () => {
     const trees = [{ a: 'bc' }, { ab: 'c' }, { a: 'b', c: '' }, { 'a/b': 'c' }, { abc: '' }];
     const hashes = await Promise.all(
       trees.map((files) => {
@@ -161,7 +161,7 @@ describe('the hash of a tree', { timeout: 30_000 }, () => {
     expect(await hashOf(dir)).not.toBe(plain);
   });
 
-  it('reads names that are bytes', async () => {
+  it('handles names that are not UTF-8', async () => {
     const dir = fresh();
     writeFiles(dir, awkward);
     const { entries, hash } = await hashRelease(dir);
@@ -192,7 +192,7 @@ describe('the hash of a tree', { timeout: 30_000 }, () => {
   });
 });
 
-describe('what a release must not hold', () => {
+describe('forbidden entries in a release', () => {
   const refused = async (dir: string, name: string, what: RegExp): Promise<void> => {
     const failure = await hashRelease(dir).catch((error: unknown) => error);
     expect(failure).toMatchObject({ code: 'release-invalid', message: expect.stringContaining(name) });
@@ -239,7 +239,7 @@ describe('what a release must not hold', () => {
     await refused(dir, 'bin/tool', what);
   });
 
-  it('a version.json that is no file', async () => {
+  it('a version.json that is not a file', async () => {
     const dir = fresh();
     writeFiles(dir, { other: '{}' });
     symlinkSync('other', join(dir, 'version.json'));
@@ -261,7 +261,7 @@ describe('what a release must not hold', () => {
     expect((await hashRelease(dir)).entries.filter(({ kind }) => kind === 'link')).toHaveLength(6);
   });
 
-  it('a directory that is none', async () => {
+  it('a root that is not a directory', async () => {
     const dir = fresh();
     writeFileSync(join(dir, 'file'), '');
     await expect(hashRelease(join(dir, 'file'))).rejects.toMatchObject({ code: 'release-invalid' });
@@ -277,7 +277,7 @@ describe('names and differences', () => {
     expect(() => checkBuildHash('dist')).toThrow(expect.objectContaining({ code: 'usage' }));
   });
 
-  it('prints names so that no terminal is harmed', () => {
+  it('escapes control characters in names', () => {
     expect(printable(Buffer.from('Ďábel'))).toBe('Ďábel');
     expect(printable(Buffer.from('a\n\u001b[2J'))).toBe('a\\x0a\\x1b[2J');
     expect(printable(Buffer.from([0x66, 0xff]))).toBe('f\\xff');
@@ -290,8 +290,8 @@ describe('names and differences', () => {
     writeFiles(other, { same: '1', changed: '22', mode: '', added: '' });
     chmodSync(join(other, 'mode'), 0o755);
     expect(compareTrees((await hashRelease(other)).entries, (await hashRelease(one)).entries)).toEqual([
-      'added does not belong there',
-      'changed has other content (2 bytes, wanted 1)',
+      'added is not part of the release',
+      'changed has different content (2 bytes, expected 1)',
       'mode has mode 755, not 644',
       'gone is missing',
     ]);

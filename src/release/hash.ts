@@ -6,8 +6,8 @@ export type { TreeEntry, TreeHash };
 export { printable };
 
 /**
- * SHA-256 of the whole tree but its version.json, with the list of its entries.
- * Throws ClusterError 'release-invalid' for what a release must not hold (by name), 'disk' when it cannot be read.
+ * Returns the SHA-256 of the tree without its version.json, and the list of its entries. Throws ClusterError
+ * 'release-invalid' naming a forbidden entry, or 'disk' if the tree is unreadable.
  */
 export async function hashRelease(dir: string): Promise<TreeHash> {
   try {
@@ -26,23 +26,24 @@ export async function hashRelease(dir: string): Promise<TreeHash> {
   }
 }
 
-/** How an entry differs from the one wanted at its path, in words for people; null when it does not. */
+/** Describes how an entry differs from the expected one. Returns null if they are equal. */
 export function compareEntries(seen: TreeEntry, wanted: TreeEntry): string | null {
   const name = printable(seen.path);
   if (seen.kind !== wanted.kind) return `${name} is a ${seen.kind}, not a ${wanted.kind}`;
-  if (seen.content !== wanted.content) return `${name} has other content (${seen.size} bytes, wanted ${wanted.size})`;
+  if (seen.content !== wanted.content)
+    return `${name} has different content (${seen.size} bytes, expected ${wanted.size})`;
   if (seen.mode !== wanted.mode) return `${name} has mode ${seen.mode.toString(8)}, not ${wanted.mode.toString(8)}`;
   return null;
 }
 
-/** What makes one tree differ from another, a line for each entry. */
+/** Describes the differences between two trees, one line per entry. */
 export function compareTrees(seen: TreeEntry[], wanted: TreeEntry[]): string[] {
   const key = (entry: TreeEntry): string => entry.path.toString('latin1');
   const missing = new Map(wanted.map((entry) => [key(entry), entry]));
   const lines = seen.flatMap((entry) => {
     const other = missing.get(key(entry));
     missing.delete(key(entry));
-    if (other === undefined) return `${printable(entry.path)} does not belong there`;
+    if (other === undefined) return `${printable(entry.path)} is not part of the release`;
     return compareEntries(entry, other) ?? [];
   });
   return [...lines, ...[...missing.values()].map((entry) => `${printable(entry.path)} is missing`)];

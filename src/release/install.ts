@@ -19,11 +19,11 @@ import { below, removeTree, sealTree, syncDirectory } from './tree.ts';
 
 export interface Installed {
   release: VerifiedRelease;
-  /** It was there before, verified just now. */
+  /** The release already existed and passed verification. */
   alreadyThere: boolean;
 }
 
-/** What the disk refused, as ClusterError 'disk'; every other error as it is. */
+/** Wraps a system call error in ClusterError 'disk'. Returns other errors unchanged. */
 export function diskError(thrown: unknown, doing: string): unknown {
   if (thrown instanceof ClusterError || !(thrown instanceof Error) || !('syscall' in thrown)) return thrown;
   return new ClusterError(
@@ -31,7 +31,7 @@ export function diskError(thrown: unknown, doing: string): unknown {
     `${doing} failed`,
     {
       seen: thrown.message,
-      wanted: 'a disk with room that can be written',
+      wanted: 'a writable disk with free space',
       next: 'check the disk and the permissions of the base directory, then try again',
     },
     thrown,
@@ -41,8 +41,8 @@ export function diskError(thrown: unknown, doing: string): unknown {
 const unasked: Admit = async () => 'unasked';
 
 /**
- * The release, verified, if it is on disk and good; null when it is missing or damaged, or when it may only stay because it ran
- * here before: then it may come once more, with a better signature. Throws 'disk'.
+ * Returns the verified release if it is on disk and intact. Returns null if it is missing or damaged, or if it is
+ * admitted only because it ran here before, so that a properly signed copy can replace it. Throws ClusterError 'disk'.
  */
 export async function goodRelease(base: string, hash: string, admit = unasked): Promise<VerifiedRelease | null> {
   try {
@@ -55,8 +55,8 @@ export async function goodRelease(base: string, hash: string, admit = unasked): 
 }
 
 /**
- * A damaged release that a node runs from, or would go back to, cannot be taken away for a moment: dist must not point to
- * nothing (P2). Each bad entry is replaced by a good one with a rename; a crash in between leaves it less damaged.
+ * Repairs a running release or a rollback target in place, because dist must never dangle (P2). Each bad entry is
+ * replaced with a rename, so a crash in between leaves the release less damaged.
  */
 async function heal(release: string, partial: string, seen: TreeEntry[], wanted: TreeEntry[]): Promise<void> {
   const key = (entry: TreeEntry): string => entry.path.toString('latin1');
@@ -90,16 +90,16 @@ async function replaceDamaged(base: string, verified: VerifiedRelease): Promise<
 }
 
 export interface InstallOptions {
-  /** What the tree should hold, where that is known. */
+  /** The expected entries of the tree, if known. */
   reference?: TreeEntry[];
-  /** May it come onto this node? Default: nobody asks. */
+  /** Checks that the release is allowed on this node. Default: no check. */
   admit?: Admit | undefined;
 }
 
 /**
- * Verifies `releases/<hash>.partial`, makes it read-only and durable, and gives it its name. Once more: nothing to do.
- * A damaged release of that name is replaced. Throws ClusterError 'verify-failed' or 'release-invalid' (the partial stays
- * as it is), 'disk', 'not-found' when there is neither, or what `admit` throws.
+ * Verifies `releases/<hash>.partial`, makes it read-only and durable, and renames it to `releases/<hash>`. It is
+ * idempotent and replaces a damaged release. Throws ClusterError 'verify-failed' or 'release-invalid' (the partial is
+ * kept), 'disk', 'not-found' if neither directory exists, or the error of `admit`.
  */
 export async function installPartial(base: string, hash: string, options: InstallOptions = {}): Promise<Installed> {
   try {
@@ -119,8 +119,8 @@ async function install(base: string, hash: string, { reference, admit = unasked 
     return { release: there, alreadyThere: true };
   }
   if (!(await isDirectory(partial))) {
-    throw new ClusterError('not-found', `release ${hash.slice(0, 12)} has not arrived`, {
-      seen: `no ${partial}`,
+    throw new ClusterError('not-found', `release ${hash.slice(0, 12)} has not been received`, {
+      seen: `${partial} does not exist`,
       wanted: hash,
     });
   }
@@ -139,7 +139,7 @@ async function install(base: string, hash: string, { reference, admit = unasked 
   return { release: { ...verified, path: release }, alreadyThere: false };
 }
 
-/** Installs the partial; one that is no release is removed, for resuming it would lead nowhere. */
+/** Installs the partial. An invalid partial is removed, because resuming it cannot succeed. */
 export async function keepOrRemove(base: string, hash: string, admit?: Admit): Promise<Installed> {
   try {
     return await installPartial(base, hash, { admit });
@@ -152,11 +152,11 @@ export async function keepOrRemove(base: string, hash: string, admit?: Admit): P
 const hopeless = ['verify-failed', 'release-invalid', 'self-test-failed', 'disk', 'refused'];
 
 /**
- * What failed its verification goes, and so does what is too large or filled the disk: etcd and the daemon need that room more. What a cut
- * connection left stays for the next attempt.
+ * Removes a partial that failed verification, is too large or filled the disk: etcd and the daemon need the space.
+ * After a broken connection the partial is kept for the next attempt.
  */
 export async function removePartialIfBad(base: string, hash: string, thrown: unknown): Promise<void> {
   if (!(thrown instanceof ClusterError) || !hopeless.includes(thrown.code)) return;
-  // Best effort: the failure itself is what the operator must read, not that of tidying up after it.
+  // Best effort: a cleanup error must not hide the original failure.
   await removeTree(partialPath(base, hash)).catch(() => {});
 }

@@ -5,10 +5,10 @@
 import { mkdir, open, readFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
-import type { TreeEntry } from './hash.ts';
+import type { TreeEntry } from './tree-hash.js';
 
 export interface Manifest {
-  /** Grows with every install of this node: newer releases have greater numbers, whatever the wall clock said. */
+  /** Increases with every install on this node, independently of the wall clock. */
   order: number;
   entries: TreeEntry[];
 }
@@ -32,7 +32,7 @@ function parseManifest(text: string): Manifest | null {
       })),
     };
   } catch {
-    return null; // Truncated or garbage: as good as none.
+    return null; // A corrupt manifest counts as missing.
   }
 }
 
@@ -42,7 +42,7 @@ export async function readManifest(base: string, hash: string): Promise<Manifest
   return text === null ? null : parseManifest(text);
 }
 
-/** Only the order, from the first bytes: a list of releases needs no more. 0 when there is no manifest. */
+/** Reads only the install order, from the first bytes of the file. Returns 0 if there is no manifest. */
 export async function readOrder(base: string, hash: string): Promise<number> {
   const handle = await open(manifestFile(base, hash)).catch(() => null);
   if (handle === null) return 0;
@@ -57,7 +57,7 @@ export async function readOrder(base: string, hash: string): Promise<number> {
   }
 }
 
-/** Writes it whole or not at all. Throws errno errors. */
+/** Writes the manifest atomically. Throws errno errors. */
 export async function writeManifest(base: string, hash: string, manifest: Manifest): Promise<void> {
   const file = manifestFile(base, hash);
   await mkdir(join(file, '..'), { recursive: true });

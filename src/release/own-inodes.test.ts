@@ -26,7 +26,7 @@ async function nextBuild(): Promise<string> {
 }
 
 describe('two releases on a disk', () => {
-  it('share no inode when the second one is brought in beside the first', async () => {
+  it('share no inode after the second one is imported', async () => {
     const first = await storeRelease(base, dir, manyFiles(30, 2_000));
     const second = await storeRelease(base, dir, { 'lib/d0/f1.bin': 'changed' });
     expect(sharedInodes(releasePath(base, first), releasePath(base, second))).toEqual([]);
@@ -34,14 +34,14 @@ describe('two releases on a disk', () => {
     await verifyRelease(base, second);
   });
 
-  it('share none while the second one is a partial either', async () => {
+  it('share no inode while the second one is a partial', async () => {
     const first = await storeRelease(base, dir, manyFiles(30, 2_000));
     const hash = await nextBuild();
     await copyIntoPartial({ transfer: rsync, base, hash, from: dir });
     expect(sharedInodes(releasePath(base, first), partialPath(base, hash))).toEqual([]);
   });
 
-  it('are two trees: what one writes into its own file does not reach the other', async () => {
+  it('are independent: a write to one does not change the other', async () => {
     const first = await storeRelease(base, dir, manyFiles(3, 2_000));
     const second = await storeRelease(base, dir, { 'lib/d0/f1.bin': 'changed' });
     writeFileSync(join(releasePath(base, second), 'guard.js'), '');
@@ -50,14 +50,14 @@ describe('two releases on a disk', () => {
   });
 });
 
-describe('a partial that begins with what the newest release has', () => {
+describe('a partial seeded from the newest release', () => {
   const begin = async (hash: string, release: string, clone: CloneFile): Promise<void> => {
     mkdirSync(partialPath(base, hash), { recursive: true });
     await seedByClone(partialPath(base, hash), releasePath(base, release), clone);
     await copyIntoPartial({ transfer: rsync, base, hash, from: dir });
   };
 
-  it('ends up as the source is, whatever the files of that release had become', async () => {
+  it('matches the source even if that release was modified', async () => {
     const first = await storeRelease(base, dir, { ...manyFiles(20, 2_000), 'was/a/dir': 'x', 'was-a-file': 'y' });
     writeFileSync(join(releasePath(base, first), 'lib/d0/f3.bin'), 'rot');
     await removeTree(join(dir, 'was'));
@@ -74,7 +74,7 @@ describe('a partial that begins with what the newest release has', () => {
     expect(sharedInodes(releasePath(base, first), partialPath(base, hash))).toEqual([]);
   });
 
-  it('is complete all the same where the file system cannot clone', async () => {
+  it('is completed even if the file system cannot clone', async () => {
     const first = await storeRelease(base, dir, manyFiles(20, 2_000));
     const hash = await nextBuild();
     let asked = 0;

@@ -20,7 +20,7 @@ const hash = 'a'.repeat(64);
 it.each([
   ['filled', (base: string, work: () => Promise<void>) => withPartial(base, hash, undefined, work)],
   ['tidied', (base: string, work: () => Promise<void>) => ifUnused(base, hash, work)],
-])('a release that was %s while the disk took no changes can be filled when it does again', async (_, use) => {
+])('a partial that was %s while the disk was read-only can be locked again afterwards', async (_, use) => {
   const base = mkdtempSync(join(tmpdir(), 'partial-lock-'));
   await use(base, async () => {
     disk.takesChanges = false;

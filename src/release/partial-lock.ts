@@ -22,12 +22,9 @@ function attempt(path: string, what: string): LockAttempt {
 
 const lockFile = (base: string, hash: string): string => join(nodePaths(base).run, `stage-${hash}.lock`);
 
-/**
- * Runs `work` when nobody fills `releases/<hash>.partial` just now, and keeps everybody from it meanwhile. Does not wait;
- * false when somebody does.
- */
+/** Runs `work` under the lock of `releases/<hash>.partial`. Returns false at once if the lock is held. */
 export async function ifUnused(base: string, hash: string, work: () => Promise<unknown>): Promise<boolean> {
-  const lock = attempt(lockFile(base, hash), `tidying release ${hash.slice(0, 12)}`);
+  const lock = attempt(lockFile(base, hash), `cleaning up release ${hash.slice(0, 12)}`);
   if (!lock.held) return false;
   try {
     await work();
@@ -38,8 +35,8 @@ export async function ifUnused(base: string, hash: string, work: () => Promise<u
 }
 
 /**
- * Runs `work` as the only one on this host that fills `releases/<hash>.partial`. Waits for another one until `signal`
- * aborts; then throws ClusterError 'transfer-failed' that names the other.
+ * Runs `work` under the lock of `releases/<hash>.partial`. Waits for the lock until `signal` aborts, then throws
+ * ClusterError 'transfer-failed' naming the holder.
  */
 export async function withPartial<T>(
   base: string,
@@ -49,7 +46,7 @@ export async function withPartial<T>(
 ): Promise<T> {
   const path = lockFile(base, hash);
   for (;;) {
-    const lock = attempt(path, `filling release ${hash.slice(0, 12)}`);
+    const lock = attempt(path, `receiving release ${hash.slice(0, 12)}`);
     if (lock.held) {
       try {
         return await work();
@@ -61,7 +58,7 @@ export async function withPartial<T>(
       throw new ClusterError('transfer-failed', 'another transfer of this release is under way', {
         seen: lock.by === null ? `${path} is held` : `process ${lock.by.pid} (${lock.by.what})`,
         wanted: 'one transfer of a release at a time',
-        next: 'wait for it to end, then try again',
+        next: 'wait for it to finish, then try again',
       });
     }
     await pause(pollMs);

@@ -1,4 +1,4 @@
-/** Takes releases out of the store. What a node runs, or may have to go back to, is out of its reach (P2). */
+/** Removes old releases from the disk. It never removes the running release or a rollback target (P2). */
 import { readFile, readlink, rename } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
@@ -11,8 +11,8 @@ import { removeTree, syncDirectory } from './tree.ts';
 const hashes = /(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])/g;
 
 /**
- * Every release that dist, dist.bak, a trial or a probation names. Of such a file every hash counts, wherever it stands in it: a
- * file that cannot be parsed protects as well as one that can.
+ * Every release that dist, dist.bak, a trial or a probation names. Any hash in those files counts, so a file that
+ * cannot be parsed still protects its releases.
  */
 export async function protectedHashes(base: string): Promise<Set<string>> {
   const { dist, distBak, trial, trialEnding, probation, probationEnding } = nodePaths(base);
@@ -25,7 +25,7 @@ export async function protectedHashes(base: string): Promise<Set<string>> {
   ]);
 }
 
-/** One rename and it is no release any more; a removal cut off in the middle leaves something that `removeStale` (tidy.ts) ends. */
+/** Renames the release before deleting it. `removeStale` (tidy.ts) completes an interrupted removal. */
 export async function removeDirectory(release: string): Promise<void> {
   const gone = `${release}.gone`;
   await removeTree(gone);
@@ -34,12 +34,12 @@ export async function removeDirectory(release: string): Promise<void> {
 }
 
 /**
- * Keeps the `keep` releases that were installed last, beside those in use and those in `protect`, and removes the others.
- * Returns the hashes removed. Throws errno errors.
+ * Removes all releases except those in use, those in `protect`, and the `keep` most recently installed others. Returns
+ * the removed hashes. Throws errno errors.
  */
 export async function prune(base: string, keep: number, protect: Iterable<string> = []): Promise<string[]> {
   const inUse = await protectedHashes(base);
-  // One more that was committed here: the guard's way out where the known-good one turns out not to be whole (P7).
+  // Keep one more committed release as the rollback target in case the known-good release is damaged (P7).
   const there = await releaseHashes(base);
   const spare = committedHere(base).find((hash) => !inUse.has(hash) && there.includes(hash));
   if (spare !== undefined) inUse.add(spare);

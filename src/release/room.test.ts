@@ -20,14 +20,14 @@ beforeEach(() => {
 });
 afterEach(() => removeDir(dir));
 
-describe('the reserve', () => {
-  it('is what etcd may grow to, and a tenth of a disk for which that is too much', () => {
+describe('the disk reserve', () => {
+  it('equals the etcd quota, or a tenth of a small disk', () => {
     expect(defaultReserveBytes(200 * GiB)).toBe(2 * GiB);
     expect(defaultReserveBytes(10 * GiB)).toBe(GiB);
     expect(defaultReserveBytes(0)).toBe(0);
   });
 
-  it('is kept: what does not fit beside it is refused, with what to do', async () => {
+  it('refuses a release that does not fit, with a remedy', async () => {
     const room = { freeBytes: 100, reserveBytes: 60, freeInodes: null, reserveInodes: 0 };
     expect(shortOfRoom(room, 40, 1_000)).toBeNull();
     expect(shortOfRoom(room, 41)).toMatchObject({
@@ -35,12 +35,12 @@ describe('the reserve', () => {
       detail: {
         seen: '100 bytes free',
         wanted: expect.stringContaining('60 bytes'),
-        next: expect.stringContaining('make room'),
+        next: expect.stringContaining('free up disk space'),
       },
     });
   });
 
-  it('is kept of inodes as well, where a file system has a number of them', async () => {
+  it('also covers inodes if the file system limits them', async () => {
     const room = { freeBytes: 100, reserveBytes: 0, freeInodes: 3_000, reserveInodes: 300 };
     expect(shortOfRoom(room, 1, 2_700)).toBeNull();
     expect(shortOfRoom(room, 1, 2_701)).toMatchObject({
@@ -53,15 +53,15 @@ describe('the reserve', () => {
     expect([await inodesOfTree(dir), await inodesOfTree(join(dir, 'nowhere'))]).toEqual([3, 1]);
   });
 
-  it('is what the configuration says, or follows from the disk', async () => {
+  it('comes from the configuration, or else from the disk size', async () => {
     expect((await diskRoom(dir, 7)).reserveBytes).toBe(7);
     expect((await diskRoom(dir)).reserveBytes).toBeGreaterThan(0);
     await expect(diskRoom(join(dir, 'nowhere'))).rejects.toMatchObject({ code: 'disk' });
   });
 });
 
-describe('the bound of a push', () => {
-  it('counts files, and names that hold next to nothing as well', async () => {
+describe('the size limit of a push', () => {
+  it('counts a minimum size for every entry', async () => {
     mkdirSync(join(dir, 'sub'));
     writeFileSync(join(dir, 'sub/large'), Buffer.alloc(10_000));
     writeFileSync(join(dir, 'empty'), '');
@@ -70,7 +70,7 @@ describe('the bound of a push', () => {
     expect(await bytesOfTree(join(dir, 'nowhere'))).toBe(0);
   });
 
-  it('says what it saw, what it takes, and what to do', () => {
+  it('reports the size, the limit and a remedy', () => {
     expect(overBound(10, 10)).toBeNull();
     expect(overBound(11, 10)).toMatchObject({
       code: 'refused',
@@ -79,16 +79,16 @@ describe('the bound of a push', () => {
   });
 });
 
-describe('work under watch', () => {
+describe('work with a periodic disk check', () => {
   const reason = new ClusterError('disk', 'full');
   const untilAborted = (signal: AbortSignal): Promise<string> =>
     new Promise((done) => signal.addEventListener('abort', () => done('ended')));
 
-  it('is ended when the look finds a reason, and fails with that reason though it did not throw', async () => {
+  it('is aborted and fails with the error of the check, even if the work did not throw', async () => {
     await expect(underWatch(undefined, async () => reason, untilAborted)).rejects.toBe(reason);
   });
 
-  it('is ended when its caller says so, and when it was said before', async () => {
+  it("is aborted by the caller's signal, even one that was aborted earlier", async () => {
     const caller = new AbortController();
     const working = underWatch(caller.signal, async () => null, untilAborted);
     caller.abort();
@@ -102,7 +102,7 @@ describe('work under watch', () => {
     ).toBe(true);
   });
 
-  it('goes on when nobody can look, and its own failure is what is thrown', async () => {
+  it('continues if the check fails, and throws its own error', async () => {
     const blind = (): Promise<never> => Promise.reject(new Error('cannot ask'));
     expect(await underWatch(undefined, blind, async () => 'done')).toBe('done');
     const failing = async (): Promise<never> => {

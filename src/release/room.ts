@@ -6,27 +6,27 @@ import { lstat, readdir, statfs } from 'node:fs/promises';
 import { ClusterError } from '../errors.ts';
 import { below } from './tree.ts';
 
-/** etcd's quota: what its data may grow to. */
+/** Equal to etcd's quota, the maximum size of its data. */
 const largestReserveBytes = 2 * 1024 ** 3;
-/** Of small disks so much of the whole; the store of a small cluster takes a few MB. */
+/** The share reserved on small disks. The store of a small cluster takes only a few MB. */
 const reserveShare = 0.1;
-/** Of a file system with a fixed number of inodes so many stay free: etcd and the daemon make a few files at a time. */
+/** Inodes reserved on a file system with a fixed number of them. etcd and the daemon create few files at a time. */
 const largestReserveInodes = 1_000;
-/** What a push may bring at most, unless the configuration says otherwise: 2 GiB. */
+/** The default size limit of a push: 2 GiB. */
 export const defaultPushBytesMax = 2 * 1024 ** 3;
-/** Between two looks at the disk while a release comes in, ms: a fast disk takes some 100 MB in that time. */
+/** Interval of the disk space check during a transfer. A fast disk writes a few hundred MB in that time. */
 const lookEveryMs = 200;
-/** What a file, link or directory counts at least. */
+/** Minimum size counted for a file, link or directory. */
 const entryBytes = 4096;
 
 export interface Room {
-  /** What this process may still write. */
+  /** Bytes available to this process. */
   freeBytes: number;
-  /** Of that, what releases leave alone. */
+  /** The part of `freeBytes` that releases must not use. */
   reserveBytes: number;
-  /** Files, links and directories that may still be made; null: the file system has no limit of them, as btrfs. */
+  /** Null if the file system has no inode limit, such as btrfs. */
   freeInodes: number | null;
-  /** Of those, what releases leave alone. */
+  /** The part of `freeInodes` that releases must not use. */
   reserveInodes: number;
 }
 
@@ -35,7 +35,7 @@ export function defaultReserveBytes(diskBytes: number): number {
   return Math.floor(Math.min(largestReserveBytes, diskBytes * reserveShare));
 }
 
-/** The room where `base` is. `reserveBytes` undefined: as `defaultReserveBytes`. Throws ClusterError 'disk'. */
+/** Reads the disk space at `base`. `reserveBytes` defaults to `defaultReserveBytes`. Throws ClusterError 'disk'. */
 export async function diskRoom(base: string, reserveBytes?: number): Promise<Room> {
   try {
     const { blocks, bavail, bsize, files, ffree } = await statfs(base);
@@ -46,36 +46,41 @@ export async function diskRoom(base: string, reserveBytes?: number): Promise<Roo
       reserveInodes: Math.floor(Math.min(largestReserveInodes, files * reserveShare)),
     };
   } catch (cause) {
-    throw new ClusterError('disk', `cannot ask how much room ${base} has`, { seen: (cause as Error).message }, cause);
+    throw new ClusterError(
+      'disk',
+      `cannot determine the free disk space of ${base}`,
+      { seen: (cause as Error).message },
+      cause,
+    );
   }
 }
 
-/** Bytes that this node may still write where its releases are. Throws ClusterError 'disk'. */
+/** Bytes available on the disk that holds the releases. Throws ClusterError 'disk'. */
 export async function diskFreeBytes(base: string): Promise<number> {
   return (await diskRoom(base)).freeBytes;
 }
 
-/** Why `bytes` more in `inodes` more files, links and directories may not be written; null when they may. */
+/** Returns an error if writing `bytes` and `inodes` more would use up part of the reserve, otherwise null. */
 export function shortOfRoom(room: Room, bytes: number, inodes = 0): ClusterError | null {
   const { freeBytes, reserveBytes, freeInodes, reserveInodes } = room;
   if (freeInodes !== null && freeInodes - inodes < reserveInodes) {
     const needed = inodes === 0 ? '' : `, and ${inodes} for the release`;
-    return new ClusterError('disk', 'the disk has no inodes for another release', {
+    return new ClusterError('disk', 'not enough free inodes for another release', {
       seen: `${freeInodes} inodes free`,
-      wanted: `${reserveInodes} inodes that stay free for the store and the daemon${needed}`,
-      next: 'remove files from this disk (`df -i` shows its inodes); old releases go with a lower keepReleases',
+      wanted: `${reserveInodes} inodes reserved for the store and the daemon${needed}`,
+      next: 'remove files from this disk (`df -i` shows its inodes), or lower keepReleases to remove old releases',
     });
   }
   if (freeBytes - bytes >= reserveBytes) return null;
   const forThis = bytes === 0 ? '' : `, and ${bytes} for the release`;
-  return new ClusterError('disk', 'the disk has no room for another release', {
+  return new ClusterError('disk', 'not enough disk space for another release', {
     seen: `${freeBytes} bytes free`,
-    wanted: `${reserveBytes} bytes that stay free for the store and the daemon${forThis}`,
-    next: 'make room on this node; old releases go with a lower keepReleases, the reserve is diskReserveBytes',
+    wanted: `${reserveBytes} bytes reserved for the store and the daemon${forThis}`,
+    next: 'free up disk space on this node, lower keepReleases to remove old releases, or lower diskReserveBytes',
   });
 }
 
-/** Bytes of a tree as a bound counts them: every entry 4 KiB at least. What goes away meanwhile counts nothing. */
+/** The size of a tree, counting at least 4 KiB per entry. Entries that disappear meanwhile are ignored. */
 export async function bytesOfTree(dir: string | Buffer): Promise<number> {
   const at = Buffer.from(dir as string);
   let sum = 0;
@@ -88,7 +93,7 @@ export async function bytesOfTree(dir: string | Buffer): Promise<number> {
   return sum;
 }
 
-/** Files, links and directories of a tree, with its own directory. What goes away meanwhile counts nothing. */
+/** Counts the entries of a tree, including its root. Entries that disappear meanwhile are ignored. */
 export async function inodesOfTree(dir: string | Buffer): Promise<number> {
   const at = Buffer.from(dir as string);
   let sum = 1;
@@ -98,10 +103,10 @@ export async function inodesOfTree(dir: string | Buffer): Promise<number> {
   return sum;
 }
 
-/** What a push that brought more than it may is told; null while it did not. */
+/** Returns an error if a push exceeds its size limit, otherwise null. */
 export function overBound(seenBytes: number, pushBytesMax: number): ClusterError | null {
   if (seenBytes <= pushBytesMax) return null;
-  return new ClusterError('refused', 'the build is larger than this node takes from a push', {
+  return new ClusterError('refused', "the build is larger than this node's push limit", {
     seen: `${seenBytes} bytes so far`,
     wanted: `at most ${pushBytesMax} bytes (pushBytesMax)`,
     next: 'make the build smaller, or raise pushBytesMax in the config.yaml of the node and restart it',
@@ -109,8 +114,8 @@ export function overBound(seenBytes: number, pushBytesMax: number): ClusterError
 }
 
 /**
- * Runs `work` under a signal that aborts when the caller's does, or as soon as `look` finds a reason; then that reason is
- * thrown, however the work took it.
+ * Runs `work` with a signal that aborts when `signal` does, or when the periodic check returns an error. That error is
+ * then thrown, regardless of how `work` ended.
  */
 export async function underWatch<T>(
   signal: AbortSignal | undefined,
@@ -124,7 +129,7 @@ export async function underWatch<T>(
   if (signal?.aborted) giveUp();
   const lookLater = (): void => {
     watch.timer = setTimeout(async () => {
-      // A disk that cannot be asked says so to the work itself.
+      // If the check itself fails, the work will run into the same disk error.
       watch.found ??= await look().catch(() => null);
       if (watch.found !== null) ends.abort();
       else if (!watch.over) lookLater();
@@ -134,7 +139,7 @@ export async function underWatch<T>(
   lookLater();
   try {
     const result = await work(ends.signal);
-    // Work that only tells how it ended, as a serving end does, does not throw.
+    // Some work, such as serving a transfer, returns its failure instead of throwing.
     if (watch.found !== null) throw watch.found;
     return result;
   } catch (thrown) {

@@ -1,7 +1,9 @@
 /**
- * The Node that a release runs on, on an installed host (docs/adr/0025): `runtime.json`, inside its hashed tree, names that of each
- * architecture by its SHA-256, and `<base>/runtimes/<sha256>/node` is the program. stage-runtime.ts brings one onto a host; root's own
- * part is host/managers/systemd/take-in-runtime.ts. A cluster of `dev up` has none: its daemons run on the Node that started them.
+ * The Node.js runtime of a release on an installed host (docs/adr/0025). `runtime.json`, which the release hash covers,
+ * has its SHA-256 for each architecture. The executable is `<base>/runtimes/<sha256>/node`.
+ *
+ * stage-runtime.ts fetches a runtime, and root imports it in host/managers/systemd/take-in-runtime.ts. Daemons of `dev
+ * up` run on the Node.js that started them.
  */
 import { createHash } from 'node:crypto';
 import { constants } from 'node:fs';
@@ -16,28 +18,28 @@ import { nowThereMs } from './tidy.ts';
 import { removeTree } from './tree.ts';
 
 const file = 'runtime.json';
-/** As Node names them, and npm its packages. */
+/** The platform name as Node.js and npm spell it. */
 const platform = `${process.platform}-${process.arch}`;
 
-/** The directory of that Node, with nothing but the program in it. Throws ClusterError 'usage' for what is no hash. */
+/** The directory of a runtime, which contains only the executable. Throws ClusterError 'usage' for an invalid hash. */
 export const runtimePath = (base: string, hash: string): string => join(nodePaths(base).runtimes, checkBuildHash(hash));
 
-/** What the program is called, wherever a Node is on its way. */
+/** File name of the executable, also during a transfer. */
 export const runtimeProgram = 'node';
 
 /**
- * SHA-256 of the Node that the release in `dir` wants on this host; null: it names none, and runs on whatever is there.
- * Throws ClusterError 'release-invalid' when it names some, and none for this architecture.
+ * The SHA-256 of the runtime that the release in `dir` needs on this host, or null if it runs on the default one.
+ * Throws ClusterError 'release-invalid' if runtime.json has no entry for this architecture.
  */
 export function runtimeOf(dir: string): string | null {
   const text = readTextOrNull(join(dir, file));
   if (text === null) return null;
   const hash = namedHere(text);
   if (isBuildHash(hash)) return hash;
-  throw new ClusterError('release-invalid', `the release names no Node for ${platform}`, {
+  throw new ClusterError('release-invalid', `the release names no Node.js runtime for ${platform}`, {
     seen: text.slice(0, 200),
     wanted: `a SHA-256 for ${platform} in its ${file}`,
-    next: 'take a release that was made for this architecture',
+    next: 'use a release that was built for this architecture',
   });
 }
 
@@ -49,22 +51,22 @@ function namedHere(text: string): unknown {
   }
 }
 
-/** Does a tree on its way hold a Node, and no release? */
+/** Whether a transferred tree contains a runtime instead of a release. */
 export async function holdsRuntime(dir: string): Promise<boolean> {
   const names = await readdir(dir).catch(() => []);
   return names.length === 1 && names[0] === runtimeProgram;
 }
 
-/** Throws ClusterError 'verify-failed' for a program that is not what its name says, 'disk' when it cannot be read. */
+/** Throws ClusterError 'verify-failed' if the executable does not match the hash, or 'disk' if it is unreadable. */
 export async function verifyProgram(program: string, hash: string): Promise<void> {
   const seen = await sha256(program).catch((cause: Error) => {
     throw new ClusterError('disk', `cannot read ${program}`, { seen: cause.message, next: 'check the disk' }, cause);
   });
   if (seen === hash) return;
-  throw new ClusterError('verify-failed', `this is not the Node ${hash.slice(0, 12)}`, {
+  throw new ClusterError('verify-failed', `the Node.js runtime does not match its hash ${hash.slice(0, 12)}`, {
     seen: `${seen} (${program})`,
     wanted: hash,
-    next: 'take the release archive again from where it was made',
+    next: 'get the release archive from its source again',
   });
 }
 
@@ -75,7 +77,7 @@ async function sha256(program: string): Promise<string> {
   return hash.digest('hex');
 }
 
-/** Is that Node on this host, whole? Never rejects. */
+/** Whether the runtime is on this host and intact. Never rejects. */
 export async function hasRuntime(base: string, hash: string): Promise<boolean> {
   const program = join(runtimePath(base, hash), runtimeProgram);
   return verifyProgram(program, hash).then(
@@ -84,31 +86,34 @@ export async function hasRuntime(base: string, hash: string): Promise<boolean> {
   );
 }
 
-/** Was it whole when it came in? To hash 127 MB for more is root's, which does so before it takes in a release that names it (P7). */
+/**
+ * Whether the runtime was imported. It does not hash the 127 MB: root does that before it imports a release that uses
+ * it (P7).
+ */
 export const cameIn = (base: string, hash: string): Promise<boolean> => isDirectory(runtimePath(base, hash));
 
 /**
- * Has the release in `dir` the Node that it wants, whole, on this host (P7)? Throws ClusterError 'not-found' with the SHA-256 as what was
- * wanted: whoever has that Node brings it, and asks again.
+ * Checks that the runtime of the release in `dir` is on this host and intact (P7). Throws ClusterError 'not-found' with
+ * the SHA-256 in `wanted`, so that the caller can send that runtime and retry.
  */
 export async function needRuntime(base: string, dir: string): Promise<void> {
   const hash = runtimeOf(dir);
   if (hash === null || (await hasRuntime(base, hash))) return;
-  throw new ClusterError('not-found', 'the release needs a Node that this host does not have', {
-    seen: `no whole ${join(runtimePath(base, hash), runtimeProgram)}`,
+  throw new ClusterError('not-found', 'the release needs a Node.js runtime that this host does not have', {
+    seen: `${join(runtimePath(base, hash), runtimeProgram)} is missing or damaged`,
     wanted: hash,
-    next: 'update from the whole release archive (claudecluster-VERSION-release.tar.gz), which brings it, or install the package of that version on this host, which changes nothing that runs',
+    next: 'update from the full release archive (claudecluster-VERSION-release.tar.gz), which includes the runtime, or install the package of that version on this host (this does not affect the running release)',
   });
 }
 
 const hashes = /[0-9a-f]{64}/g;
 
-/** A Node comes before the release that names it, and that one is there, or given up, within so long, ms. */
+/** A runtime arrives before its release. It is kept this long while it waits for that release. */
 export const runtimeWaitsMs = 3_600_000;
 
 /**
- * Removes what is half there, and every Node that no release on the disk names and that did not come in within the last
- * `keepYoungerMs` (default 0). Throws errno errors.
+ * Removes incomplete runtimes, and runtimes that no release on disk uses and that are older than `keepYoungerMs`
+ * (default 0). Throws errno errors.
  */
 export async function pruneRuntimes(base: string, keepYoungerMs = 0): Promise<void> {
   const releases = await releaseHashes(base);

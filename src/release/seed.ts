@@ -8,7 +8,7 @@ import { constants } from 'node:fs';
 import { copyFile, mkdir, readdir } from 'node:fs/promises';
 import { below } from './tree.ts';
 
-/** A second file with the blocks of the first, made at once or not at all. */
+/** Creates a file that shares the blocks of another one, or fails. It never falls back to copying. */
 export type CloneFile = (from: Buffer, to: Buffer) => Promise<void>;
 
 const reflink: CloneFile = (from, to) => copyFile(from, to, constants.COPYFILE_FICLONE_FORCE | constants.COPYFILE_EXCL);
@@ -16,8 +16,10 @@ const reflink: CloneFile = (from, to) => copyFile(from, to, constants.COPYFILE_F
 const isThere = (thrown: unknown): boolean => (thrown as NodeJS.ErrnoException).code === 'EEXIST';
 
 /**
- * Clones into `into` the files of `release` that are not there yet. The first refusal ends it, whatever it is: what is
- * missing, the transfer brings. Returns how many were cloned. Never throws.
+ * Clones (reflinks) the files of `release` that are missing in `into`, which costs neither time nor space. It stops at
+ * the first error and never copies, because a copy may not be needed; the transfer copies equal files itself
+ * (docs/adr/0012). No inode is shared (P7), and the transfer still compares every file by content.
+ * Returns the number of cloned files. Never throws.
  */
 export async function seedByClone(into: string, release: string, clone: CloneFile = reflink): Promise<number> {
   let cloned = 0;

@@ -5,7 +5,7 @@ import { type Ended, judgeFairly, needPassed } from './self-test.ts';
 const passes = (): Promise<void> => Promise.resolve();
 const fails = (): Promise<void> => Promise.reject(new ClusterError('self-test-failed', 'no', { seen: 'exit code 1' }));
 
-it('a release fails its self-test only on a host where the release that runs there passes', async () => {
+it('a release is blamed for a failed self-test only if the running release passes', async () => {
   await expect(judgeFairly(passes, fails)).resolves.toBeUndefined();
   await expect(judgeFairly(fails, passes)).rejects.toMatchObject({ code: 'self-test-failed' });
   await expect(judgeFairly(fails, null)).rejects.toMatchObject({ code: 'self-test-failed' });
@@ -15,7 +15,7 @@ it('a release fails its self-test only on a host where the release that runs the
   await expect(judgeFairly(failsOnce, passes), 'a host that was slow for a moment').resolves.toBeUndefined();
 });
 
-it('a self-test that was killed says nothing against its release; one that ran out of time or ended badly does', () => {
+it('a killed self-test does not count against the release, but a timeout or a failure does', () => {
   const codeOf = (ended: Partial<Ended>): string => {
     try {
       needPassed({ exitCode: null, signal: null, timedOut: false, output: '', ...ended }, 1_000);

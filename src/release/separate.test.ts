@@ -29,7 +29,7 @@ afterEach(() => removeDir(join(base, '..')));
 const plenty = async (): Promise<boolean> => true;
 const files = { ...manyFiles(12, 500), 'sub/deep/tool': '#!/bin/sh\n' };
 
-/** Two releases as builds up to 0.1.0 left them: files that are equal are one inode. `dist` leads to the second. */
+/** Two releases as 0.1.0 left them, with equal files hard-linked. `dist` points to the second. */
 async function oldStore(): Promise<[string, string]> {
   const first = await storeRelease(base, dir, files);
   const second = await storeRelease(base, dir, { 'lib/d0/f1.bin': 'changed' });
@@ -47,8 +47,8 @@ async function oldStore(): Promise<[string, string]> {
 }
 const strays = (): string[] => readdirSync(join(base, 'releases')).filter((name) => !/^[0-9a-f]{64}$/.test(name));
 
-describe('a store in which an older build linked equal files', () => {
-  it('is separated: every file has an inode of its own, and every release is what its name says, read-only', async () => {
+describe('separating releases that 0.1.0 hard-linked', () => {
+  it('gives every file its own inode and leaves every release intact and read-only', async () => {
     const [first, second] = await oldStore();
     expect(sharedInodes(releasePath(base, first), releasePath(base, second)).length).toBeGreaterThan(10);
     const { separated, left } = await separateReleases(base, { mayWrite: plenty });
@@ -62,7 +62,7 @@ describe('a store in which an older build linked equal files', () => {
     expect(strays()).toEqual([]);
   });
 
-  it('has complete releases at every instant: whenever it is cut off, and it goes on from there', async () => {
+  it('keeps releases complete when it is interrupted, and resumes', async () => {
     const [first, second] = await oldStore();
     for (let steps = 0; ; steps += 1) {
       let left = steps;
@@ -83,7 +83,7 @@ describe('a store in which an older build linked equal files', () => {
     expect(lstatSync(join(releasePath(base, first), 'lib/d0')).mode & 0o777).toBe(0o555);
   });
 
-  it('keeps what it has no room for, and says how much that is', async () => {
+  it('skips and reports files for which there is no disk space', async () => {
     const [first, second] = await oldStore();
     let room = 3_000;
     const little = async (bytes: number): Promise<boolean> => {
@@ -97,14 +97,14 @@ describe('a store in which an older build linked equal files', () => {
     for (const hash of [first, second]) await verifyRelease(base, hash);
   });
 
-  it('does not touch a release that is being put together just now', async () => {
+  it('skips a release that is being received', async () => {
     const [first, second] = await oldStore();
     const both = async (): Promise<unknown> => separateReleases(base, { mayWrite: plenty });
     await withPartial(base, first, undefined, () => withPartial(base, second, undefined, both));
     expect(sharedInodes(releasePath(base, first), releasePath(base, second)).length).toBeGreaterThan(10);
   });
 
-  it('ends when it is asked to, and has nothing to do in a store of today', async () => {
+  it('stops when aborted, and does nothing without hard links', async () => {
     await oldStore();
     expect(await separateReleases(base, { mayWrite: plenty, signal: AbortSignal.abort() })).toMatchObject({
       separated: 0,
@@ -114,7 +114,7 @@ describe('a store in which an older build linked equal files', () => {
     expect(await separateReleases(join(base, 'nowhere'), { mayWrite: plenty })).toMatchObject({ separated: 0 });
   });
 
-  it('makes read-only again what an interrupted run had opened', async () => {
+  it('restores read-only modes after an interrupted run', async () => {
     const hash = await storeRelease(base, dir, files);
     chmodSync(join(releasePath(base, hash), 'sub'), 0o755);
     writeFiles(join(base, 'releases'), { '.own.tmp-4194304-1': 'half a copy' });

@@ -14,7 +14,7 @@ import { hashesByInstall, isDirectory, releasePath } from './store.ts';
 import { below, syncDirectory, syncFile } from './tree.ts';
 
 export interface SeparateOptions {
-  /** Is there room on the disk for so many bytes more? */
+  /** Whether the disk has space for this many more bytes. */
   mayWrite(bytes: number): Promise<boolean>;
   signal?: AbortSignal;
 }
@@ -22,11 +22,11 @@ export interface SeparateOptions {
 export interface Separated {
   /** Files that have an inode of their own now. */
   separated: number;
-  /** Those that still share one, for want of room. */
+  /** Files that still share an inode, because disk space was short. */
   left: { files: number; bytes: number };
 }
 
-/** A copy with an inode of its own (and the same blocks, where the file system can share them) takes the file's name. */
+/** Replaces a file with a copy that has its own inode. The copy shares blocks if the file system supports it. */
 async function replaceByCopy(file: Buffer, releases: string, seen: Stats): Promise<void> {
   const copy = tmpName(join(releases, 'own'));
   try {
@@ -43,8 +43,10 @@ async function replaceByCopy(file: Buffer, releases: string, seen: Stats): Promi
 const writable = 0o222;
 
 /**
- * Separates what the releases on the disk share; one that is being put together is left for the next time. Once more:
- * nothing to do. Cut off at any point, it goes on from there. Throws errno errors.
+ * Gives every file of every release its own inode. 0.1.0 hard-linked equal files, so a release that wrote to its
+ * guard.js also changed the known-good release (P7). Each file is replaced with a rename, so every release stays
+ * complete (P2). Locked releases are skipped. It is idempotent and can be interrupted at any point. Throws errno
+ * errors.
  */
 export async function separateReleases(base: string, options: SeparateOptions): Promise<Separated> {
   const { releases } = nodePaths(base);
@@ -78,13 +80,13 @@ export async function separateReleases(base: string, options: SeparateOptions): 
     await syncDirectory(dir);
   };
 
-  // What runs comes last: by then most of its files are the only one left of their inode, and stay as they are.
+  // Releases in use come last. By then most of their files have a single link and need no change.
   const inUse = await protectedHashes(base);
   const hashes = (await hashesByInstall(base)).sort((one, two) => Number(inUse.has(one)) - Number(inUse.has(two)));
   for (const hash of hashes) {
     const release = releasePath(base, hash);
     await ifUnused(base, hash, () => walk(Buffer.from(release))).catch(async (thrown: unknown) => {
-      // Pruned meanwhile: nothing is left to be separated.
+      // The release may have been pruned meanwhile.
       if (await isDirectory(release)) throw thrown;
     });
   }

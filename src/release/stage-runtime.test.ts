@@ -10,7 +10,7 @@ import { stageRuntime, takeInWithRuntime } from './stage-runtime.ts';
 const dir = tempDir('stage-runtime');
 afterAll(() => removeDir(dir));
 
-it('a Node that came in is hashed by root alone; one that root finds spoiled is brought again', async () => {
+it('only root verifies an imported Node.js runtime, and a damaged one is fetched again', async () => {
   const node = 'a'.repeat(64);
   const [store, base, release] = ['store', 'own', 'release'].map((name) => join(dir, name)) as [string, string, string];
   for (const path of [runtimePath(store, node), base, release]) mkdirSync(path, { recursive: true });

@@ -7,12 +7,12 @@ import { partialPath } from './store.ts';
 import { type PullOptions, pullRelease } from './transfer.ts';
 import { removeTree } from './tree.ts';
 
-/** Asks root for the Node that lies in `releases/<sha256>.partial` of the daemon's own directory. */
+/** Asks root to import the runtime from `releases/<sha256>.partial` in the daemon's directory. */
 export type TakeInRuntime = (hash: string) => Promise<void>;
 
 /**
- * Hands over what arrived in the partial of that name, and removes it; what is not what its name says goes, too, and what was cut off
- * stays for the next attempt. `fetch` fills it. Throws what that throws, and what root refuses with.
+ * Fills the partial with `fetch`, has root import it, and removes it. A partial with the wrong hash is removed too; an
+ * interrupted one is kept for the next attempt. Throws the errors of `fetch` and of root.
  */
 export async function handOverRuntime(
   { base, hash, signal }: { base: string; hash: string; signal?: AbortSignal },
@@ -32,9 +32,9 @@ export async function handOverRuntime(
 }
 
 /**
- * Has the host the Node that the release in `dir` wants. `base` is the daemon's own directory, `store` the host's. Throws ClusterError 'not-found'
- * where the other end does not have it either, and what a transfer throws.
- * @param isThere default: it is there, whole
+ * Fetches the runtime of the release in `dir` unless the host has it. `base` is the daemon's directory and `store` the
+ * host's. Throws ClusterError 'not-found' if the source lacks it too, or the error of the transfer.
+ * @param isThere default: checks that the runtime exists and is intact
  */
 export async function stageRuntime(
   options: Omit<PullOptions, 'hash'> & { store: string },
@@ -48,15 +48,15 @@ export async function stageRuntime(
   const fetch = (): Promise<unknown> => pullRelease({ ...options, hash });
   const lock = { base, hash, ...(signal === undefined ? {} : { signal }) };
   await handOverRuntime(lock, takeIn, fetch).catch(async (thrown: unknown) => {
-    // That a release is not there would be said of it, and there is more to say.
+    // The source reports a missing release. Replace that with the more specific error about the runtime.
     if (thrown instanceof ClusterError && thrown.code === 'not-found') await needRuntime(store, dir);
     throw thrown;
   });
 }
 
 /**
- * Has root take in a release, which hashes its Node. Where that one has been spoiled since it came in, root says that there is none:
- * then `bringAgain` brings it, and root is asked once more.
+ * Has root import a release, which verifies its runtime. If the runtime has been damaged, root reports it as missing.
+ * `bringAgain` then fetches it, and the import is retried once.
  */
 export async function takeInWithRuntime(takeIn: () => Promise<void>, bringAgain: () => Promise<void>): Promise<void> {
   try {

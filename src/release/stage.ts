@@ -14,7 +14,7 @@ import { readVersion } from './version.ts';
 
 export interface Staged {
   version: VersionInfo;
-  /** Bytes moved, both ways; 0 when nothing had to be moved. */
+  /** Bytes sent and received. 0 if no transfer was needed. */
   bytesTransferred: number;
   alreadyThere: boolean;
   durationMs: number;
@@ -23,33 +23,32 @@ export interface Staged {
 export interface StageOptions extends PullOptions {
   /** Milliseconds for the build's own self-test. Default 30,000. */
   selfTestTimeoutMs?: number;
-  /** What the verified tree still needs before it gets its name. Default: to pass its own self-test, here. */
+  /** Runs on the verified tree before it is installed. Default: the self-test, run as this user. */
   onVerified?: (dir: string, signal: AbortSignal) => Promise<void>;
-  /** May it come onto this node? Asked before anything of it runs. Default: nobody asks. */
+  /** Checks that the release is allowed on this node, before any of its code runs. Default: no check. */
   admit?: Admit | undefined;
 }
 
 const defaultTimeoutMs = 600_000;
 
-/** Milliseconds since it was made, by the monotonic clock. For reports. */
+/** Measures elapsed monotonic milliseconds, for reports. */
 function stopwatch(): () => number {
   const start = process.hrtime.bigint();
   return () => Number((process.hrtime.bigint() - start) / 1_000_000n);
 }
 
 /**
- * Why what arrived is not the release. A second pass moves what differs from the source, so it repairs damage of the way;
- * when nothing differs, the source itself is damaged. Returns the bytes of the second pass.
+ * Retries after a failed verification. A second pass transfers the files that differ from the source, which repairs
+ * damage in transit. If nothing differs, the source itself is damaged. Returns the bytes of the second pass.
  */
 async function secondPass(options: StageOptions, first: ClusterError): Promise<number> {
   const { changed, bytesTransferred } = await pullItemized(options);
   const seen = first.detail.seen ?? '';
   if (changed.length === 0) {
-    const next =
-      'stage it from another node, or bring the build in again: the copy on the node it came from is damaged';
+    const next = 'the copy on the source node is damaged: stage it from another node, or push the build again';
     throw new ClusterError(
       first.code,
-      `${first.message}: it arrived as the source has it`,
+      `${first.message}: the source node has the same damage`,
       { ...first.detail, seen, next },
       first,
     );
@@ -59,7 +58,7 @@ async function secondPass(options: StageOptions, first: ClusterError): Promise<n
     await verifyTree(partialPath(options.base, options.hash), options.hash);
   } catch (thrown) {
     if (!(thrown instanceof ClusterError)) throw thrown;
-    throw new ClusterError(thrown.code, `${thrown.message}: damaged on the way: ${files}`, thrown.detail, thrown);
+    throw new ClusterError(thrown.code, `${thrown.message}: damaged in transit: ${files}`, thrown.detail, thrown);
   }
   return bytesTransferred;
 }
@@ -84,7 +83,7 @@ async function fetchAndInstall(
   const known = runs === null ? null : () => selfTest(releasePath(base, runs));
   const { onVerified = (dir) => judgeFairly(() => selfTest(dir), known) } = options;
   try {
-    // Verified before its own code runs (P7), and again afterwards, for that code may have written beside itself.
+    // Verify the tree before its code runs (P7), and again afterwards, because that code may have modified it.
     const bytesTransferred = await pullVerified(options);
     await admit?.(partialPath(base, hash), hash);
     await onVerified(partialPath(base, hash), signal);
@@ -96,10 +95,10 @@ async function fetchAndInstall(
 }
 
 /**
- * Has the release on this node's disk: verified, self-tested, named. What is there already and good is left alone.
- * A transfer that was cut off leaves a partial that the next attempt resumes; one that arrived wrong is removed.
- * Throws ClusterError 'transfer-failed', 'verify-failed', 'release-invalid', 'self-test-failed', 'service-manager', 'disk', or what
- * `admit` or the serving end said.
+ * Fetches, verifies, self-tests and installs a release, unless an intact copy exists. An interrupted transfer leaves a
+ * partial that the next attempt resumes; an invalid partial is removed.
+ * Throws ClusterError 'transfer-failed', 'verify-failed', 'release-invalid', 'self-test-failed', 'service-manager',
+ * 'disk', or the error of `admit` or the source.
  */
 export async function stageRelease(options: StageOptions): Promise<Staged> {
   const { base, hash } = options;
@@ -118,7 +117,7 @@ export async function stageRelease(options: StageOptions): Promise<Staged> {
 export interface ImportOptions {
   transfer: Transfer;
   base: string;
-  /** The build: a stamped directory of this host. */
+  /** A local build directory with a version.json. */
   dir: string;
   /** Bytes that stay free on the disk. Default: 2 GiB, or a tenth of a small disk. */
   reserveBytes?: number | undefined;
@@ -126,8 +125,8 @@ export interface ImportOptions {
 }
 
 /**
- * Copies a stamped build of this host into the store. The build is verified where it is and again in the store.
- * Throws ClusterError 'release-invalid', 'verify-failed', 'transfer-failed', 'disk'.
+ * Copies a local build into `releases/`. Both the source and the copy are verified.
+ * Throws ClusterError 'release-invalid', 'verify-failed', 'transfer-failed' or 'disk'.
  */
 export async function importDirectory({ transfer, base, dir, reserveBytes, signal }: ImportOptions): Promise<Staged> {
   const elapsed = stopwatch();

@@ -28,8 +28,8 @@ async function install(files: Files = {}): Promise<string> {
 }
 const names = (): string[] => readdirSync(join(base, 'releases')).sort();
 
-describe('installing', () => {
-  it('gives a verified tree its name, read-only, and does nothing the second time', async () => {
+describe('installing a release', () => {
+  it('renames a verified tree, makes it read-only and is idempotent', async () => {
     const hash = await arrive({ 'lib/a': '1' });
     expect(await installPartial(base, hash)).toMatchObject({ alreadyThere: false, release: { hash } });
     expect(names()).toEqual([hash]);
@@ -38,7 +38,7 @@ describe('installing', () => {
     expect(await installPartial(base, hash)).toMatchObject({ alreadyThere: true });
   });
 
-  it('leaves a tree that is something else alone, with the hash seen and wanted', async () => {
+  it('refuses a tree with the wrong hash and reports both hashes', async () => {
     const hash = await arrive();
     writeFiles(partialPath(base, hash), { extra: '' });
     await expect(installPartial(base, hash)).rejects.toMatchObject({
@@ -71,7 +71,7 @@ describe('installing', () => {
     await expect(installPartial(base, '../..')).rejects.toMatchObject({ code: 'usage' });
   });
 
-  it('mends a damaged release in place when dist points to it, so that dist always points to something', async () => {
+  it('repairs a damaged release in place if dist points to it, so that dist never dangles', async () => {
     const files = { 'lib/a': '1', 'lib/sub/b': '2', 'was-file': 'x', 'gone/c': '3' };
     const hash = await install(files);
     symlinkSync(`releases/${hash}`, join(base, 'dist'));
@@ -93,7 +93,7 @@ describe('installing', () => {
   });
 });
 
-describe('looking', () => {
+describe('listing and verifying releases', () => {
   it('lists the releases on disk, the last installed first, without damaged, half-made and foreign ones', async () => {
     const first = await install({ n: '1' });
     const second = await install({ n: '2' });
@@ -123,12 +123,12 @@ describe('looking', () => {
     await expect(verifyRelease(base, 'd'.repeat(64))).rejects.toMatchObject({ code: 'not-found' });
   });
 
-  it('knows an empty base', async () => {
+  it('handles an empty base directory', async () => {
     expect(await listReleases(base)).toEqual([]);
   });
 });
 
-describe('pruning', () => {
+describe('pruning releases', () => {
   it('keeps the newest beside those in use: dist, dist.bak, and whatever a trial names, readable or not', async () => {
     const hashes: string[] = [];
     for (const n of ['1', '2', '3', '4', '5', '6', '7']) hashes.push(await install({ n }));

@@ -1,8 +1,9 @@
 /**
- * The releases on a node's disk: `<base>/releases/<buildHash>`, immutable trees named by their content (P2).
- * What has such a name was verified and made durable first; everything unfinished has another name. Siblings:
- * install.ts puts releases in, prune.ts takes them out, transfer.ts and stage.ts bring them from elsewhere, seed.ts from the
- * release beside it; room.ts is about the disk, separate.ts and tidy.ts keep order.
+ * Lists and verifies the releases on a node's disk: the immutable trees `<base>/releases/<buildHash>` (P2). A directory
+ * gets that name only after it is verified and durable. Until then it is a partial, `<buildHash>.partial`.
+ *
+ * stage.ts and transfer.ts fetch releases, install.ts installs them, and prune.ts removes them. room.ts protects the
+ * disk reserve, and tidy.ts cleans up after crashes.
  */
 import { lstat, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -23,22 +24,22 @@ export interface StoredRelease {
 
 export interface VerifiedRelease extends StoredRelease {
   totalBytes: number;
-  /** Its files, links and directories, with its own directory and version.json. */
+  /** Number of files, links and directories, including the root and version.json. */
   inodes: number;
   tree: TreeHash;
 }
 
-/** Where the release is, or would be. Throws ClusterError 'usage' for what is no hash. */
+/** The path of a release, whether or not it exists. Throws ClusterError 'usage' for an invalid hash. */
 export function releasePath(base: string, hash: string): string {
   return join(nodePaths(base).releases, checkBuildHash(hash));
 }
 
-/** Where the release is put together before it is one. */
+/** The path at which a release is received before it is installed. */
 export function partialPath(base: string, hash: string): string {
   return `${releasePath(base, hash)}.partial`;
 }
 
-/** Is there a directory at the path? A link to one does not count. */
+/** Whether the path is a directory. A link to one does not count. */
 export async function isDirectory(path: string): Promise<boolean> {
   return (await lstat(path).catch(() => null))?.isDirectory() ?? false;
 }
@@ -62,8 +63,8 @@ export async function hashesByInstall(base: string): Promise<string[]> {
 }
 
 /**
- * The releases on disk that have a fitting stamp, the last installed first. They were verified when they came in; their
- * trees are not read again here, so this is cheap. Never throws for a damaged release: it is left out.
+ * Lists the releases with a matching version.json, most recently installed first. It is cheap, because it does not hash
+ * the trees again. A release with a damaged version.json is skipped without an error.
  */
 export async function listReleases(base: string): Promise<StoredRelease[]> {
   const hashes = await hashesByInstall(base);
@@ -77,12 +78,12 @@ export async function listReleases(base: string): Promise<StoredRelease[]> {
   return releases.flat();
 }
 
-/** What a release of this program must hold, whatever else it holds. */
+/** Checks for the files that every release must contain. */
 function checkShape(dir: string, tree: TreeHash): void {
   for (const name of ['index.js', 'guard.js']) {
     const entry = tree.entries.find((candidate) => candidate.path.equals(Buffer.from(name)));
     if (entry?.kind === 'file') continue;
-    throw new ClusterError('release-invalid', `${dir} is no release: it has no ${name}`, {
+    throw new ClusterError('release-invalid', `${dir} is not a release: it has no ${name}`, {
       seen: entry === undefined ? `no ${name}` : `${name} is a ${entry.kind}`,
       wanted: 'index.js and guard.js',
       next: 'build it with npm run build',
@@ -91,8 +92,8 @@ function checkShape(dir: string, tree: TreeHash): void {
 }
 
 /**
- * Hashes the tree in `dir` and compares it with `hash` (P7). `reference` is what the tree should hold, where that is known:
- * then the error names what differs. Throws ClusterError 'verify-failed' with the hash seen and wanted, 'release-invalid'.
+ * Hashes the tree in `dir` and compares it with `hash` (P7). If `reference` has the expected entries, the error names
+ * the differences. Throws ClusterError 'verify-failed' with both hashes, or 'release-invalid'.
  */
 export async function verifyTree(dir: string, hash: string, reference?: TreeHash['entries']): Promise<VerifiedRelease> {
   const tree = await hashRelease(dir);
@@ -100,10 +101,10 @@ export async function verifyTree(dir: string, hash: string, reference?: TreeHash
     const different = reference === undefined ? [] : compareTrees(tree.entries, reference);
     const where = different.length === 0 ? '' : `: ${different.slice(0, 3).join(', ')}`;
     const more = different.length > 3 ? ` and ${different.length - 3} more` : '';
-    throw new ClusterError('verify-failed', `the tree is not the release ${hash.slice(0, 12)}${where}${more}`, {
+    throw new ClusterError('verify-failed', `the tree does not match release ${hash.slice(0, 12)}${where}${more}`, {
       seen: `${tree.hash}${where}${more} (in ${dir})`,
       wanted: hash,
-      next: 'stage it again from a node whose copy is good',
+      next: 'stage it again from a node with an intact copy',
     });
   }
   checkShape(dir, tree);
@@ -111,7 +112,7 @@ export async function verifyTree(dir: string, hash: string, reference?: TreeHash
   if (version.buildHash !== hash) {
     throw new ClusterError(
       'release-invalid',
-      `version.json names another build than the tree of ${hash.slice(0, 12)}`,
+      `the buildHash in version.json does not match the tree of ${hash.slice(0, 12)}`,
       {
         seen: `buildHash ${version.buildHash}`,
         wanted: hash,
@@ -123,8 +124,8 @@ export async function verifyTree(dir: string, hash: string, reference?: TreeHash
 }
 
 /**
- * Verifies a release on disk, the whole tree (P7). Throws ClusterError 'not-found', 'verify-failed' (with the hash seen
- * and wanted, and what differs where the manifest tells it), 'release-invalid' or 'disk'.
+ * Verifies the whole tree of an installed release (P7). Throws ClusterError 'not-found', 'verify-failed' (with both
+ * hashes, and the differences if there is a manifest), 'release-invalid' or 'disk'.
  */
 export async function verifyRelease(base: string, hash: string): Promise<VerifiedRelease> {
   const path = releasePath(base, hash);

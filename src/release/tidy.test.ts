@@ -18,7 +18,7 @@ function make(...dirs: string[]): void {
   for (const dir of dirs) mkdirSync(join(base, 'releases', dir, 'sub'), { recursive: true });
 }
 
-it('removes what crashes left, read-only or not, and neither releases nor what is not its own', async () => {
+it('cleanup removes leftovers of crashes, even read-only ones, and keeps releases and unknown files', async () => {
   make(`${release}`, `${partial}.partial`, `${gone}.gone`, 'notes.partial');
   chmodSync(join(base, 'releases', `${gone}.gone`), 0o555);
   expect((await removeStale(base)).sort()).toEqual([`${partial}.partial`, `${gone}.gone`].sort());
@@ -27,7 +27,7 @@ it('removes what crashes left, read-only or not, and neither releases nor what i
   expect(await removeStale(join(base, 'nowhere'))).toEqual([]);
 });
 
-it('leaves what somebody fills just now', async () => {
+it('cleanup keeps a partial that is being received', async () => {
   make(`${partial}.partial`, `${other}.partial`);
   await withPartial(base, `${partial}`, undefined, async () => {
     expect(await removeStale(base)).toEqual([`${other}.partial`]);
@@ -35,19 +35,19 @@ it('leaves what somebody fills just now', async () => {
   expect(await removeStale(base)).toEqual([`${partial}.partial`]);
 });
 
-it('keeps a partial that was tried a moment ago, whatever times its files claim; half a removal goes all the same', async () => {
+it('cleanup keeps a recent partial regardless of its file times, and removes a half-deleted release', async () => {
   make(`${partial}.partial`, `${gone}.gone`);
   utimesSync(join(base, 'releases', `${partial}.partial`), 0, 0);
   expect(await purgeStale(base, { reserveBytes: 0 })).toEqual([`${gone}.gone`]);
   expect(names()).toEqual([`${partial}.partial`]);
 });
 
-it('keeps none where the reserve of the disk is touched', async () => {
+it('cleanup removes all partials if free space is below the disk reserve', async () => {
   make(`${partial}.partial`);
   expect(await purgeStale(base, { reserveBytes: Number.MAX_SAFE_INTEGER })).toEqual([`${partial}.partial`]);
 });
 
-it('separates what an older build linked only where the reserve of the disk stays free', async () => {
+it('cleanup separates hard-linked files only if the disk reserve stays free', async () => {
   const hashes = [];
   for (const note of ['one', 'two'])
     hashes.push(await storeRelease(base, join(base, note), { 'lib/shared': 'equal', note }));

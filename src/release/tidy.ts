@@ -11,10 +11,10 @@ import { diskRoom, shortOfRoom } from './room.ts';
 import { type Separated, separateReleases } from './separate.ts';
 import { removeTree } from './tree.ts';
 
-/** A partial that was tried less than so long ago is kept, ms: the next try goes on from there. */
+/** A partial is kept this long after its last attempt, so that the next attempt can resume it. */
 const resumableMs = 3_600_000;
 
-/** The present by the clock of the file system: what it says of a file, it can be compared with. Null: it cannot be asked. */
+/** The current time by the file system's clock, for comparison with file times. Null if it cannot be determined. */
 export async function nowThereMs(dir: string): Promise<number | null> {
   const probe = tmpName(join(dir, 'now'));
   try {
@@ -28,9 +28,9 @@ export async function nowThereMs(dir: string): Promise<number | null> {
 }
 
 /**
- * Removes releases that are half removed, and trees that are half received and were not tried for `keepYoungerMs` (every
- * try touches the tree's directory; default 0: all of them). What somebody fills just now stays; `unwanted` is a hash that
- * nobody will go on with, however young it is. Returns the names removed. Throws errno errors.
+ * Removes half-deleted releases, and partials without an attempt in the last `keepYoungerMs` (default 0: all). Every
+ * attempt touches the partial's directory. Locked partials are kept. The partial of `unwanted` is removed regardless of
+ * its age. Returns the removed names. Throws errno errors.
  */
 export async function removeStale(base: string, keepYoungerMs = 0, unwanted = ''): Promise<string[]> {
   const { releases } = nodePaths(base);
@@ -60,20 +60,23 @@ export interface TidyOptions {
 }
 
 export interface PurgeOptions extends TidyOptions {
-  /** Partials that were tried less than so long ago are kept, ms. Default: an hour. */
+  /** Partials with a more recent attempt are kept. Default: one hour. */
   keepYoungerMs?: number | undefined;
-  /** As `removeStale` has it. */
+  /** See `removeStale`. */
   unwanted?: string | undefined;
 }
 
-/** `removeStale`, but for what the next try may go on from; with no room left that goes, too. Throws errno errors, 'disk'. */
+/**
+ * Like `removeStale`, but keeps resumable partials unless disk space is short. Throws errno errors or ClusterError
+ * 'disk'.
+ */
 export async function purgeStale(base: string, options: PurgeOptions = {}): Promise<string[]> {
   const { reserveBytes, keepYoungerMs = resumableMs, unwanted } = options;
   const short = shortOfRoom(await diskRoom(base, reserveBytes), 0) !== null;
   return removeStale(base, short ? 0 : keepYoungerMs, unwanted);
 }
 
-/** `separateReleases`, as far as the disk has room beside the reserve. Throws errno errors, 'disk'. */
+/** Runs `separateReleases` without using the disk reserve. Throws errno errors or ClusterError 'disk'. */
 export async function separateWithinRoom(
   base: string,
   { reserveBytes, signal }: TidyOptions & { signal?: AbortSignal } = {},

@@ -18,11 +18,11 @@ import type { Admit } from './signed/admit.ts';
 import { hashesByInstall, isDirectory, partialPath, releasePath, type VerifiedRelease } from './store.ts';
 import { removeTree, unshareTree } from './tree.ts';
 
-/** The tree that is filled, and what bounds it. */
+/** The partial to fill, and its limits. */
 export interface PartialOptions {
   base: string;
   hash: string;
-  /** The base whose releases have files that it may take. Default: base. */
+  /** The base directory from whose releases equal files are copied. Default: `base`. */
   store?: string | undefined;
   /** Bytes that stay free on the disk. Default: 2 GiB, or a tenth of a small disk. */
   reserveBytes?: number | undefined;
@@ -32,9 +32,9 @@ export interface PullOptions extends Channel, PartialOptions {
   transfer: Transfer;
 }
 
-/** A client that neither sends nor leaves holds a serving end for this long at most. */
+/** Limits how long an idle client can occupy the server. */
 const serveLimitMs = 3_600_000;
-/** For another one that fills the same partial, after a push, ms. */
+/** How long `finishPush` waits for another transfer into the same partial. */
 export const finishWaitMs = 120_000;
 
 /** Runs `work` with a signal that aborts with the caller's, or when the time is up. */
@@ -46,7 +46,7 @@ export function limitedBy<T>(
   return withSignals([signal, AbortSignal.timeout(timeoutMs)], work);
 }
 
-/** A partial that may be written to, and the releases whose files it may take. */
+/** Makes the partial writable, and lists the releases from which equal files can be copied. */
 export async function preparePartial(
   base: string,
   hash: string,
@@ -61,22 +61,22 @@ export async function preparePartial(
   }
   const others = (await hashesByInstall(store)).filter((other) => other !== hash);
   const have = others.map((other) => releasePath(store, other));
-  // Where the releases are not its own, another user fills the tree, and could not set the modes of files that are there.
+  // With a separate `store`, another user fills the tree and could not set the modes of cloned files.
   if (have[0] !== undefined && store === base) await seedByClone(into, have[0]);
   return { into, have };
 }
 
 interface Filling extends PartialOptions {
   signal?: AbortSignal;
-  /** Bytes that are about to come, where that is known. */
+  /** Expected size, if known. */
   bytes?: number;
-  /** Files, links and directories that are about to come, where that is known. */
+  /** Expected number of files, links and directories, if known. */
   inodes?: number;
-  /** Bytes that the tree may have at most. Default: what the disk has room for. */
+  /** Maximum size of the tree. Default: the available disk space. */
   bytesMax?: number;
 }
 
-/** Has `work` fill the partial as long as there is room for it. Throws ClusterError 'disk' or 'refused' when it ends. */
+/** Lets `work` fill the partial. Throws ClusterError 'disk' if space runs out, or 'refused' above `bytesMax`. */
 async function fill<T>(
   { base, hash, store, reserveBytes, signal, bytes = 0, inodes = 0, bytesMax }: Filling,
   work: (tree: { into: string; have: string[]; signal: AbortSignal }) => Promise<T>,
@@ -91,14 +91,16 @@ async function fill<T>(
 }
 
 /**
- * Receives the release into `releases/<hash>.partial`; a partial that is there is resumed. Files that a release on disk
- * has already are not moved. Throws ClusterError 'transfer-failed', 'disk', or what the serving end said.
+ * Receives the release into `releases/<hash>.partial`, resuming an existing partial. Files that a local release already
+ * has are not transferred. Throws ClusterError 'transfer-failed', 'disk', or the server's error.
  */
 export async function pullRelease({ transfer, ...options }: PullOptions): Promise<Moved> {
   return fill(options, (tree) => transfer.pull({ ...options, ...tree }));
 }
 
-/** As `pullRelease`, on a partial that should be complete: `changed` names what was not as the source has it. */
+/**
+ * Like `pullRelease`, for a partial that should be complete. `changed` lists the files that differed from the source.
+ */
 export async function pullItemized({ transfer, ...options }: PullOptions): Promise<Moved & { changed: string[] }> {
   return fill(options, (tree) => transfer.pullItemized({ ...options, ...tree }));
 }
@@ -118,8 +120,8 @@ export async function copyIntoPartial({ transfer, from, ...options }: CopyOption
 }
 
 /**
- * Sends the build in `dir` to the other end, which verifies and keeps it. Throws ClusterError 'transfer-failed', or what
- * the receiving end said ('verify-failed', 'disk', …).
+ * Sends the build in `dir` to a node, which verifies and installs it. Throws ClusterError 'transfer-failed', or that
+ * node's error ('verify-failed', 'disk', …).
  */
 export async function pushRelease({
   transfer,
@@ -132,16 +134,16 @@ export async function pushRelease({
 export interface ServeOptions extends PartialOptions {
   transfer: Transfer;
   direction: Direction;
-  /** Bytes that a push may bring. Default 2 GiB. */
+  /** Size limit of a push. Default 2 GiB. */
   pushBytesMax?: number | undefined;
-  /** What the client announced; nothing else of it is taken. */
+  /** The capabilities that the client announced. No other client option is used. */
   capabilities: string;
   input: Readable;
   output: Writable;
   signal?: AbortSignal;
 }
 
-/** Over the wire: 0, or a failure whose stderr ends in an error that the client reads. */
+/** The result sent to the client. On failure, stderr ends with an error line that the client parses. */
 export interface ServedRelease {
   exitCode: number;
   stderr: string;
@@ -151,7 +153,7 @@ const refusedExit = 3;
 const failedExit = 4;
 
 async function servePull({ transfer, base, hash, ...request }: ServeOptions): Promise<ServedRelease> {
-  // What is asked for may be the Node of a release: both are named by what they hold.
+  // The hash may also name a Node.js runtime.
   const places = [releasePath(base, hash), runtimePath(base, hash)];
   const there = await Promise.all(places.map(isDirectory));
   const directory = places[there.indexOf(true)];
@@ -187,12 +189,12 @@ async function servePush({
 }
 
 /**
- * The serving end of a transfer, confined to the one release. A pull reads `releases/<hash>`, a push fills its partial
- * (then `finishPush` makes a release of it). Ends when the client does, when a stream breaks off, or when `signal`
- * aborts. Never throws: a refusal is an exit code and an error in stderr.
+ * Serves a transfer, confined to one release. A pull reads `releases/<hash>`. A push fills its partial, which
+ * `finishPush` then installs. It ends when the client finishes, a stream breaks or `signal` aborts. Never throws: a
+ * failure is an exit code with an error in stderr.
  */
 export async function serveRelease(request: ServeOptions): Promise<ServedRelease> {
-  // They may break before the other program has them, and after; that is told by how the serving ends.
+  // The streams can break before or after rsync uses them. The result of the transfer reports that.
   request.input.on('error', () => {});
   request.output.on('error', () => {});
   try {
@@ -207,8 +209,8 @@ export async function serveRelease(request: ServeOptions): Promise<ServedRelease
 }
 
 /**
- * After a push: verifies what arrived and keeps it as a release (P7). A tree that is not what its name says, or larger than
- * `pushBytesMax` (default 2 GiB), or not admitted, is removed. Throws ClusterError 'verify-failed', 'release-invalid', 'refused', 'disk'.
+ * Verifies and installs a pushed tree (P7). The tree is removed if it does not match its hash, exceeds `pushBytesMax`
+ * (default 2 GiB) or is not admitted. Throws ClusterError 'verify-failed', 'release-invalid', 'refused' or 'disk'.
  */
 export async function finishPush(
   base: string,
@@ -217,7 +219,7 @@ export async function finishPush(
   admit?: Admit,
 ): Promise<VerifiedRelease> {
   return withPartial(base, hash, AbortSignal.timeout(finishWaitMs), async () => {
-    // A small one comes in between two looks of `fill`.
+    // A fast push can complete between two checks of `fill`.
     const over = overBound(await bytesOfTree(partialPath(base, hash)), pushBytesMax);
     if (over !== null) {
       await removeTree(partialPath(base, hash));

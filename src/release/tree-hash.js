@@ -1,22 +1,22 @@
 /**
- * The name of a release: SHA-256 over a whole tree. The only implementation; plain JavaScript with Node's own modules,
- * so that scripts/write-version.js stamps with the very code that a node verifies with (P7).
+ * Computes the name of a release: a SHA-256 over its whole tree. This is the only implementation. It is plain
+ * JavaScript with only Node.js builtins, so that scripts/write-version.js runs the same code as a verifying node (P7).
  *
- * Every path is a Buffer: a file name on Linux is bytes, not text.
+ * Every path is a Buffer, because a file name on Linux is bytes, not text.
  */
 import { createHash } from 'node:crypto';
 import { closeSync, constants, lstatSync, openSync, readdirSync, readlinkSync, readSync, statSync } from 'node:fs';
 import { lstat, open, readdir, readlink, stat } from 'node:fs/promises';
 
-/** The stamp holds the hash, so it cannot be part of it. Only the one in the root. */
+/** The root's version.json contains the hash, so the hash excludes it. */
 const stamp = Buffer.from('version.json');
 const slash = Buffer.from('/');
 const filesAtOnce = 8;
 const chunkBytes = 256 * 1024;
-/** As the kernel: after so many links in one look-up it gives up. */
+/** The kernel's limit of symbolic links in one path lookup. */
 const linksAtMost = 40;
 
-/** What a release must not hold, or a tree that is none. `code` is ClusterError's. */
+/** A forbidden entry or a missing tree. `code` is a ClusterError code. */
 export class TreeError extends Error {
   /**
    * @param {string} message
@@ -31,12 +31,12 @@ export class TreeError extends Error {
 }
 
 /**
- * A name for people: as it is when it is clean UTF-8, with `\xNN` for every other byte.
+ * Formats a name for display. Unless it is clean UTF-8, every byte outside printable ASCII becomes `\xNN`.
  * @param {Buffer} bytes
  */
 export function printable(bytes) {
   const text = bytes.toString('utf8');
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: control characters are what must not reach a terminal
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: control characters must not reach a terminal
   if (Buffer.from(text, 'utf8').equals(bytes) && !/[\u0000-\u001f\u007f-\u009f]/.test(text)) return text;
   return [...bytes]
     .map((byte) =>
@@ -50,13 +50,13 @@ const join = (dir, name) => (dir.length === 0 ? name : Buffer.concat([dir, slash
 
 /** @param {string} name @param {string} seen */
 const forbidden = (name, seen) =>
-  new TreeError(`a release must not hold ${name}: ${seen}`, {
+  new TreeError(`a release must not contain ${name}: ${seen}`, {
     seen: `${name}: ${seen}`,
     wanted: 'files, directories, and links that stay inside the release',
     next: `remove ${name} from the build and stamp it again`,
   });
 
-/** What an entry is, or why it is refused. */
+/** Returns the kind of an entry. Throws TreeError if it is forbidden. */
 function kindOf(stats, name) {
   if (stats.isSymbolicLink()) return 'link';
   if (stats.isDirectory()) {
@@ -74,13 +74,13 @@ function kindOf(stats, name) {
   throw forbidden(name, stats.isBlockDevice() ? 'block device' : 'character device');
 }
 
-/** One entry as it is on this disk, at `full`; where a link leads is read by the caller. */
+/** Describes the entry at `full`. The caller reads the target of a link. */
 function entryOf(path, full, stats) {
   const kind = kindOf(stats, printable(path));
   return { path, full, kind, mode: stats.mode & 0o7777, size: kind === 'file' ? stats.size : 0, target: null };
 }
 
-/** Takes what a directory holds into the list, and its directories into those that are still to be read. */
+/** Adds the content of a directory to `entries`, and its subdirectories to `pending`. */
 function collect(found, entries, pending) {
   for (const entry of found) {
     if (entry.path.equals(stamp)) {
@@ -114,7 +114,7 @@ async function walk(root) {
   return entries;
 }
 
-/** The same, without giving anything else a turn: for the guard. */
+/** Synchronous `walk`, for the guard. */
 function walkSync(root) {
   const entries = [];
   const pending = [Buffer.alloc(0)];
@@ -135,8 +135,8 @@ function walkSync(root) {
 const components = (path) => path.toString('latin1').split('/');
 
 /**
- * Follows a link as the kernel would, inside the tree. By the text alone `a/up/../x` looks harmless; it is not when
- * `a/up` is itself a link to `..`.
+ * Resolves a link inside the tree as the kernel would. A textual check is not enough: `a/up/../x` leaves the tree if
+ * `a/up` is a link to `..`.
  */
 function leavesTree(link, kinds) {
   let followed = 0;
@@ -155,7 +155,7 @@ function leavesTree(link, kinds) {
     if (next === undefined || next.kind !== 'link') continue;
     followed += 1;
     if (next.target[0] === 0x2f) return true;
-    if (followed > linksAtMost) return false; // A circle inside the tree: useless, but it leads nowhere else.
+    if (followed > linksAtMost) return false; // A loop is useless, but stays inside the tree.
     at.pop();
     todo.unshift(...components(next.target));
   }
@@ -192,7 +192,7 @@ async function digestFile(full, buffer) {
   }
 }
 
-/** The same, without giving anything else a turn. */
+/** Synchronous `digestFile`. */
 function digestFileSync(full, buffer) {
   const fd = openSync(full, toRead);
   try {
@@ -221,7 +221,7 @@ async function digestFiles(files) {
   await Promise.all(Array.from({ length: Math.min(filesAtOnce, files.length) }, worker));
 }
 
-/** Lengths before contents: no two different trees give the same bytes to the hash. */
+/** Contents are prefixed with their lengths, so different trees never feed the same bytes to the hash. */
 function addEntry(hash, entry) {
   const head = Buffer.alloc(5);
   head.write({ dir: 'd', file: 'f', link: 'l' }[entry.kind], 0, 'latin1');
@@ -242,14 +242,14 @@ function addEntry(hash, entry) {
 function refuseNoDirectory(dir, stats) {
   if (stats?.isDirectory()) return;
   throw new TreeError(`${dir} is not a directory`, {
-    seen: stats === null ? 'nothing there' : 'a file',
+    seen: stats === null ? 'no such directory' : 'a file',
     wanted: 'a build',
   });
 }
 
 const isMissing = (cause) => cause.code === 'ENOENT' || cause.code === 'ENOTDIR';
 
-/** What both ways of reading have in common, before the contents are read: the order, and what is refused. */
+/** Sorts the entries and rejects links that leave the tree, before any content is read. */
 function inOrder(entries) {
   entries.sort((a, b) => Buffer.compare(a.path, b.path));
   refuseLinksThatLeave(entries);
@@ -257,7 +257,7 @@ function inOrder(entries) {
 }
 
 /**
- * And after it: the one hash over all of it, in the order of the paths. For the simulation, too, which has its trees in memory.
+ * Computes the hash over sorted entries. The simulation also uses it, for its in-memory trees.
  * @param {object[]} entries
  */
 export function sum(entries) {
@@ -297,7 +297,7 @@ export async function hashTree(dir) {
 }
 
 /**
- * The same hash, read synchronously: for the guard, which has nothing else to do and must not depend on a loop of events.
+ * Synchronous `hashTree`, for the guard, which must not depend on the event loop.
  * @param {string} dir
  */
 export function hashTreeSync(dir) {

@@ -12,8 +12,8 @@ const isMissing = (error: unknown): boolean =>
   ['ENOENT', 'ENOTDIR'].includes((error as NodeJS.ErrnoException).code ?? '');
 
 /**
- * On an installed host what has arrived belongs to who received it (docs/adr/0026): such a directory keeps its mode, and its group's
- * rights do. Where they do not, what comes next says so.
+ * On an installed host, received directories belong to the receiving user (docs/adr/0026). Their mode cannot be
+ * changed, but the group permissions suffice. If they do not, the next operation fails.
  */
 async function setMode(dir: Buffer, mode: number): Promise<void> {
   await chmod(dir, mode).catch((error: unknown) => {
@@ -30,7 +30,7 @@ async function children(dir: Buffer): Promise<Buffer[]> {
   return names.map((name) => below(dir, name));
 }
 
-/** Removes whatever is at the path, read-only directories too; nothing there is no error. Throws errno errors. */
+/** Removes a path recursively, including read-only directories. A missing path is not an error. Throws errno errors. */
 export async function removeTree(path: string | Buffer): Promise<void> {
   const at = Buffer.from(path as string);
   const stats = await lstat(at).catch((error: unknown) => {
@@ -50,9 +50,8 @@ export async function removeTree(path: string | Buffer): Promise<void> {
 }
 
 /**
- * Prepares a half-received tree for the next attempt: directories can be written again, and files that it shares with a
- * release are let go of, for older builds linked equal files. What is written into one of them would reach into the
- * release (P2, P7).
+ * Prepares a partial for the next attempt: makes its directories writable and removes hard-linked files. 0.1.0 linked
+ * equal files, and a write to one of them would also change a release (P2, P7).
  */
 export async function unshareTree(dir: string | Buffer): Promise<void> {
   const at = Buffer.from(dir as string);

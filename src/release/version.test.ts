@@ -21,20 +21,20 @@ afterEach(() => removeDir(dir));
 const write = (content: unknown): void =>
   writeFileSync(join(dir, 'version.json'), typeof content === 'string' ? content : JSON.stringify(content));
 
-describe('a stamp', () => {
-  it('is read, and what a newer build adds to it is left out', async () => {
+describe('version.json', () => {
+  it('is read without the fields that a newer build added', async () => {
     write({ ...good, signature: 'later' });
     expect(await readVersion(dir)).toEqual(good);
     expect(releaseRef(good)).toEqual({ buildHash: good.buildHash, version: '0.1.0', gitCommit: '387b231' });
   });
 
-  it('says what the build needs of the others, and keeps a need that only a newer build knows', async () => {
+  it('keeps the needs of a release, including unknown ones', async () => {
     const needs = { protocol: 2, from: '>=0.2.0 <0.4.0', through: '0.2.1', etcd: '>=3.5' };
     write({ ...good, needs });
     expect(await readVersion(dir)).toEqual({ ...good, needs });
   });
 
-  it('that is missing is told from one that is malformed', async () => {
+  it('gives different errors when missing and when malformed', async () => {
     await expect(readVersion(dir)).rejects.toMatchObject({
       code: 'release-invalid',
       message: expect.stringContaining('missing'),
@@ -60,8 +60,8 @@ describe('a stamp', () => {
     ['needs.from', { ...good, needs: { from: 'newer ones' } }],
     ['needs.through', { ...good, needs: { through: 'v' } }],
     ['needs', { ...good, needs: { from: '>=0.3.0', through: '0.2.0' } }],
-    ['the whole of it', []],
-    ['the whole of it', 'null'],
+    ['top level', []],
+    ['top level', 'null'],
   ])('with a bad field names it: %s', async (field, content) => {
     write(content);
     await expect(readVersion(dir)).rejects.toMatchObject({

@@ -1,4 +1,4 @@
-/** version.json, read at the edge: inside, a VersionInfo is trusted. */
+/** Reads and validates version.json. Other code can trust a VersionInfo. */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import satisfies from 'semver/functions/satisfies.js';
@@ -10,7 +10,7 @@ import type { ReleaseNeeds, ReleaseRef, VersionInfo } from '../ports/releases.ts
 
 const protocolNumber = z.int().min(0).max(1_000_000);
 
-/** Unknown needs stay: preflight refuses a build that needs what it cannot judge. */
+/** Unknown needs are kept, so that preflight can refuse a release whose needs it cannot check. */
 const needsSchema = z
   .looseObject({
     protocol: protocolNumber.optional(),
@@ -25,10 +25,10 @@ const needsSchema = z
   })
   .refine(
     ({ from, through }) => from === undefined || through === undefined || satisfies(through, from),
-    'through must be a version that from takes',
+    '`through` must be a version in the range `from`',
   );
 
-/** Unknown fields are left out, not refused: a newer build may say more about itself. */
+/** Unknown fields are dropped without an error, because a newer build may add fields. */
 const versionSchema = z.object({
   buildHash: z.string().regex(/^[0-9a-f]{64}$/, '64 lower-case hexadecimal digits'),
   builtAt: z.string().refine((value) => !Number.isNaN(Date.parse(value)), 'an ISO 8601 time'),
@@ -81,8 +81,8 @@ function parseJson(text: string, file: string): unknown {
 }
 
 /**
- * Reads `dir`/version.json. It says what a build claims to be; only a hash of the tree says whether that is true.
- * Throws ClusterError 'release-invalid' that tells a missing stamp from a malformed one, and names the field.
+ * Reads `dir`/version.json without verifying it against the tree. Throws ClusterError 'release-invalid', which
+ * distinguishes a missing file from a malformed one and names the invalid field.
  */
 export async function readVersion(dir: string): Promise<VersionInfo> {
   const file = join(dir, 'version.json');
@@ -96,7 +96,7 @@ export async function readVersion(dir: string): Promise<VersionInfo> {
     };
   }
   const issue = parsed.error.issues[0];
-  const field = issue?.path.join('.') || 'the whole of it';
+  const field = issue?.path.join('.') || 'top level';
   throw new ClusterError('release-invalid', `${file} is malformed: ${field}`, {
     seen: issue?.message ?? 'not as expected',
     wanted: 'buildHash, builtAt, gitCommit, version, protocol {min, max} and node',

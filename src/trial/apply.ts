@@ -14,14 +14,14 @@ export function applyAll(deps: GuardDeps, effects: Effect[], disk: Disk, notes: 
     try {
       applyEffect(deps, effect, disk);
     } catch (error) {
-      // A full disk must not keep a node from going back (P3): evidence is what it can do without.
+      // A full disk must not prevent a rollback (P3), so optional effects such as the evidence may fail.
       if (!('bestEffort' in effect)) throw error;
       if (errno(error) !== 'ENOENT') notes.push(`${effect.do}: ${errno(error) || String(error)}`);
     }
   }
 }
 
-/** Does one effect, durably. Throws errno errors; what is to be removed may be gone already. */
+/** Applies one effect durably. Removing a missing file succeeds. Throws errno errors. */
 function applyEffect(deps: GuardDeps, effect: Effect, disk: Disk): void {
   const at = (name: string): string => join(deps.base, name);
   switch (effect.do) {

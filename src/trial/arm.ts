@@ -1,4 +1,4 @@
-/** The disk side of a trial's beginning, and of taking it back when the rest of the activation fails. */
+/** Starts a trial on disk, and undoes it if the rest of the activation fails. */
 import { dirname, join } from 'node:path';
 import {
   type Disk,
@@ -20,11 +20,11 @@ export interface TrialOptions {
   trialMs: number;
   /** From the activation to healthy, ms. Default 60,000. */
   healthTimeoutMs: number;
-  /** Starts of the release. Default 3. */
+  /** Maximum number of starts. Default 3. */
   bootsMax: number;
 }
 
-/** Longest trial that is taken: a day. */
+/** A trial lasts at most one day. */
 const longestMs = 86_400_000;
 
 /** Fills in the defaults. Throws ClusterError 'usage' for limits that cannot work together. */
@@ -32,14 +32,14 @@ export function trialOptions(given: Partial<TrialOptions>): TrialOptions {
   const trialMs = given.trialMs ?? 120_000;
   const healthTimeoutMs = given.healthTimeoutMs ?? Math.min(60_000, trialMs);
   const bootsMax = given.bootsMax ?? 3;
-  inRange('the trial', trialMs, longestMs, 'ms');
-  inRange('the time to become healthy', healthTimeoutMs, longestMs, 'ms');
-  inRange('the number of starts', bootsMax, 100, 'starts');
+  inRange('trial duration', trialMs, longestMs, 'ms');
+  inRange('health timeout', healthTimeoutMs, longestMs, 'ms');
+  inRange('number of starts', bootsMax, 100, 'starts');
   if (healthTimeoutMs > trialMs) {
-    throw new ClusterError('usage', 'the trial ends before the time to become healthy', {
-      seen: `trial ${trialMs} ms, healthy ${healthTimeoutMs} ms`,
-      wanted: 'a trial at least as long as the time to become healthy',
-      next: 'give --trial a longer time',
+    throw new ClusterError('usage', 'the trial is shorter than the health timeout', {
+      seen: `trial ${trialMs} ms, health timeout ${healthTimeoutMs} ms`,
+      wanted: 'a trial at least as long as the health timeout',
+      next: 'increase --trial',
     });
   }
   return { trialMs, healthTimeoutMs, bootsMax };
@@ -47,14 +47,17 @@ export function trialOptions(given: Partial<TrialOptions>): TrialOptions {
 
 function inRange(what: string, value: number, max: number, unit: string): void {
   if (Number.isSafeInteger(value) && value >= 1 && value <= max) return;
-  throw new ClusterError('usage', `${what}: ${value} ${unit}`, { wanted: `a whole number from 1 to ${max}` });
+  throw new ClusterError('usage', `invalid ${what}: ${value} ${unit}`, { wanted: `a whole number from 1 to ${max}` });
 }
 
-/** dist.bak first, then the trial: on the platter before anything is switched (P3). Throws ClusterError 'disk', and leaves nothing. */
+/**
+ * Writes dist.bak and then the trial. Both are durable before dist is switched (P3). On failure it removes both and
+ * throws ClusterError 'disk'.
+ */
 export function armTrial(base: string, trial: Trial, disk: Disk): void {
   const paths = nodePaths(base);
   try {
-    // Made now, so that a rollback on a full disk finds a place to move its evidence to.
+    // Create the directories now, so that a rollback on a full disk can still move its evidence there.
     for (const dir of [paths.data, paths.run, paths.log]) disk.mkdir(dir);
     disk.fsyncDir(dirname(paths.data));
     switchLink(paths.distBak, join('releases', trial.knownGood), disk);
@@ -62,16 +65,16 @@ export function armTrial(base: string, trial: Trial, disk: Disk): void {
   } catch (cause) {
     quietly(() => removeDurable(paths.trial, disk));
     quietly(() => removeDurable(paths.distBak, disk));
-    const next = 'make room on the disk, or make it writable; the node runs what it ran';
+    const next = 'free up disk space or make the disk writable; the node still runs its current release';
     throw new ClusterError('disk', 'cannot write the trial', { seen: errno(cause) || String(cause), next }, cause);
   }
 }
 
-/** The one rename after which the release on trial is what starts (P2). Throws ClusterError 'disk'. */
+/** Points dist at the release with a single rename (P2). Throws ClusterError 'disk'. */
 export function switchTo(base: string, release: string, disk: Disk): void {
   const { dist, releases } = nodePaths(base);
   try {
-    // A staging that was killed right after it named the release left the name to chance, and the next one found it there.
+    // If staging was killed right after its rename, the release directory exists but may not be durable yet.
     disk.fsyncDir(releases);
     switchLink(dist, join('releases', release), disk);
   } catch (cause) {
@@ -80,8 +83,8 @@ export function switchTo(base: string, release: string, disk: Disk): void {
 }
 
 /**
- * Takes a trial back that never ran. First dist, then the trial: cut short in between, it is a trial that never
- * switched. What fails here the guard does at the next start.
+ * Undoes a trial that never ran. It restores dist first, so a crash in between leaves a trial that never switched. If a
+ * step fails, the guard completes it at the next start.
  */
 export function disarm(base: string, trial: Trial, disk: Disk): void {
   const paths = nodePaths(base);
@@ -90,6 +93,6 @@ export function disarm(base: string, trial: Trial, disk: Disk): void {
     removeDurable(paths.trial, disk);
     removeDurable(paths.distBak, disk);
   } catch {
-    // The trial is still armed, so its limits hold.
+    // The trial is still armed, so its limits still apply.
   }
 }

@@ -13,13 +13,13 @@ import {
 } from './trial-file.ts';
 
 /**
- * The rollback of a trial, whoever asks for it: say why, claim the trial (exactly one of commit and rollback gets it),
- * and let `finish` do the rest. null: there is no other release on this disk.
+ * Plans the rollback of a trial: record the reason, then claim the trial file, which only one of commit and rollback
+ * can do. `finish` does the rest. Returns null if there is no other release on disk.
  */
 export function planRollback(input: TrialInput, trial: Trial, cause: RollbackCause, why: string): Decision | null {
   const target = targetOf(input, trial);
   if (target === null) return null;
-  if ('look' in target) return lookAt(target.look);
+  if ('verify' in target) return lookAt(target.verify);
   const progress = progressOf(trial, input.progressText);
   const counted: TrialProgress = progress === 'unreadable' ? { ...emptyProgress(trial) } : progress;
   return {
@@ -42,19 +42,19 @@ function emptyProgress(trial: Trial): TrialProgress {
   return { v: 1, trial: id, bootsUsed: 0, bootId, startedAtMs, healthyFromMs: startedAtMs, ending: null };
 }
 
-/** Where a rollback of this trial leads: dist.bak's target, or what the trial file names, or what takes its place. */
+/** The rollback target of a trial: the target of dist.bak, else the release in the trial file, else a substitute. */
 export function targetOf(input: TrialInput, trial: Trial): Choice {
   return chooseTarget(input, [input.distBak?.hash, trial.knownGood], [trial.release]);
 }
 
-/** What would be gone back to, by its name alone: for what is to run when the disk does not even take a count. */
+/** The known-good release, unverified. It is the fallback when the start count cannot be written. */
 export function knownGoodName(input: TrialInput, trial: Trial): string | null {
   const bak = input.distBak?.hash;
   if (isComplete(input, bak) && bak !== trial.release) return bak;
   return isComplete(input, trial.knownGood) ? trial.knownGood : null;
 }
 
-/** Points dist at the target: by renaming dist.bak where that is the same, for it takes no room on a full disk. */
+/** Points dist at the target. Prefers to rename dist.bak, because that works on a full disk. */
 function switchBack(input: TrialInput, target: string | null): Effect[] {
   const onTarget = input.dist.kind === 'link' && input.dist.hash === target;
   const leftover: Effect[] = input.distBak === null ? [] : [{ do: 'remove', name: 'dist.bak' }];
@@ -63,17 +63,17 @@ function switchBack(input: TrialInput, target: string | null): Effect[] {
   return [{ do: 'link', name: 'dist', hash: target }, ...leftover];
 }
 
-/** What a claimed rollback still needs: evidence, the switch back, and the end of its file. */
+/** Completes a claimed rollback: writes the evidence, switches dist and removes the claim. */
 export function finish(input: TrialInput, endingText: string): Decision {
   const trial = parseTrial(endingText);
   if (trial === null) return finishUnreadable(input);
-  // With nothing else on the disk, better the release that failed than none (P2).
+  // If nothing else is on disk, the failed release is better than none (P2).
   const target = targetOf(input, trial) ?? chooseTarget(input, [trial.release], []);
-  if (target !== null && 'look' in target) return lookAt(target.look);
+  if (target !== null && 'verify' in target) return lookAt(target.verify);
   const progress = progressOf(trial, input.progressText);
   const ending = progress === 'unreadable' ? null : progress.ending;
   const cause = ending?.cause ?? 'trial-unreadable';
-  const why = because(ending?.why ?? 'a rollback was claimed, and its reason could not be kept', target, input);
+  const why = because(ending?.why ?? 'a rollback was started, but its reason could not be saved', target, input);
   const to = target?.hash ?? null;
   return {
     ...plain,
@@ -84,7 +84,7 @@ export function finish(input: TrialInput, endingText: string): Decision {
       ...marksOf(target),
       ...switchBack(input, to),
       { do: 'remove', name: progressFile, bestEffort: true },
-      // By rename, not by removal: on a full disk this is all the evidence that is left.
+      // Rename the file instead of removing it: on a full disk it is the only evidence.
       { do: 'rename', from: 'trial.ending.json', to: endedTrialFile, bestEffort: true },
       { do: 'remove', name: 'trial.ending.json' },
     ],
@@ -95,12 +95,12 @@ export function finish(input: TrialInput, endingText: string): Decision {
   };
 }
 
-const unreadableWhy = 'the trial file cannot be read: truncated or garbage';
+const unreadableWhy = 'the trial file cannot be read: truncated or corrupt';
 
 /** A trial file that cannot be read is claimed like any other; `finish` keeps it as evidence. */
 export function unreadable(input: TrialInput): Decision {
   const target = targetWithoutTrial(input);
-  if (target !== null && 'look' in target) return lookAt(target.look);
+  if (target !== null && 'verify' in target) return lookAt(target.verify);
   const run = target?.hash ?? null;
   return {
     ...plain,
@@ -116,7 +116,7 @@ export function unreadable(input: TrialInput): Decision {
 
 function finishUnreadable(input: TrialInput): Decision {
   const target = targetWithoutTrial(input);
-  if (target !== null && 'look' in target) return lookAt(target.look);
+  if (target !== null && 'verify' in target) return lookAt(target.verify);
   const run = target?.hash ?? null;
   const why = because(unreadableWhy, target, input);
   return {
@@ -139,8 +139,8 @@ function finishUnreadable(input: TrialInput): Decision {
 }
 
 /**
- * The known-good release when no trial file tells. dist.bak is there from before the switch until after the commit, so
- * where it is gone dist is right; where it dangles dist may be the bad build, and another complete one is safer.
+ * The rollback target when the trial file is unreadable. dist.bak exists from before the switch until after the commit,
+ * so without it dist is correct. If it dangles, dist may be the bad release, and another complete one is safer.
  */
 function targetWithoutTrial(input: TrialInput): Choice {
   const bak = input.distBak?.hash;

@@ -6,7 +6,7 @@ import { isBuildHash } from '../base/build-hash.ts';
 import { quietly } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 
-/** Releases of this base with all that a start needs, newest first. Whether their content is right, verifying tells. */
+/** Lists the releases that have all files needed to start, newest first. It does not verify their content. */
 export function completeReleases(base: string): string[] {
   const dir = nodePaths(base).releases;
   const found: { hash: string; ctimeMs: number }[] = [];

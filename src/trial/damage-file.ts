@@ -1,6 +1,6 @@
 /**
  * Releases on this disk that are not what their name says, `data/damaged.json`: written by whoever hashed one and found it
- * so (the guard before it goes back, the node's own look), and taken back by the next look that finds it whole. A node
+ * so (the guard before it goes back, the node's own verify), and taken back by the next verify that finds it whole. A node
  * whose known-good release stands here is unhealthy and leads nothing (P7). By hand and without zod: the guard writes it.
  */
 
@@ -15,13 +15,13 @@ const damageFile = join('data', 'damaged.json');
 export interface Damage {
   /** buildHash. */
   release: string;
-  /** What is wrong with it, in words. */
+  /** Description of the damage. */
   why: string;
-  /** Wall clock, for people. */
+  /** Wall-clock time, for display only. */
   at: string;
 }
 
-/** Every mark, oldest first; a file that cannot be read has none. Never throws. */
+/** Returns the releases marked as damaged, oldest first, or [] if the file is unreadable. Never throws. */
 export function readDamage(base: string): Damage[] {
   let text: string | null;
   try {
@@ -36,13 +36,13 @@ export function readDamage(base: string): Damage[] {
   );
 }
 
-/** Marks a release, or what is said of it anew. Durable when it returns. Throws errno errors. */
+/** Marks a release as damaged, replacing an earlier mark. Durable when it returns. Throws errno errors. */
 export function markDamaged(base: string, damage: Damage, disk: Disk = createDisk()): void {
   const others = readDamage(base).filter((one) => one.release !== damage.release);
   write(base, [...others, damage], disk);
 }
 
-/** Takes a mark back. Throws errno errors. */
+/** Removes the mark of a release. Throws errno errors. */
 export function unmarkDamaged(base: string, release: string, disk: Disk = createDisk()): void {
   const before = readDamage(base);
   const after = before.filter((one) => one.release !== release);

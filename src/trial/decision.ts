@@ -3,12 +3,12 @@ import type { Holder } from './holders-file.ts';
 import type { HealthyMarker, LastExit, RollbackCause, Trial } from './trial-file.ts';
 
 export type DistState =
-  | { kind: 'link'; hash: string | null /** Leads to something startable outside releases/. */; foreign: boolean }
+  | { kind: 'link'; hash: string | null /** Points to a runnable directory outside releases/. */; foreign: boolean }
   | { kind: 'directory' }
   | { kind: 'missing' };
 
 export interface TrialInput {
-  /** 'start': before the daemon starts. 'tick': while it runs. 'verb': the caller holds the verb lock. */
+  /** 'start': before the daemon starts. 'tick': while it runs. 'verb': a node command that holds the command lock. */
   reason: 'start' | 'tick' | 'verb';
   trialText: string | null;
   endingText: string | null;
@@ -16,34 +16,34 @@ export interface TrialInput {
   probationText: string | null;
   probationEndingText: string | null;
   probationCountText: string | null;
-  /** Of `data/starts.json`: starts without a trial since the release was last healthy. */
+  /** Content of `data/starts.json`, which counts starts outside a trial since the release was last healthy. */
   startsText: string | null;
   dist: DistState;
-  /** null: no such link; hash null: a link to something else. */
+  /** Null if the link is missing. `hash` is null if it does not point to a release. */
   distBak: { hash: string | null } | null;
   /** Releases with index.js, guard.js and version.json, newest first. */
   complete: string[];
-  /** Releases that were committed here, the last one first; [] on a node that an older build committed. */
+  /** Releases committed on this node, latest first. Empty if only 0.1.0 has committed here. */
   committed: string[];
-  /** Releases that were hashed in this run: '' for whole, otherwise what is wrong with it. */
-  looked: Record<string, string>;
-  /** Nodes that ran a release when this one last looked. Default: none known. */
+  /** Releases verified in this run: '' if intact, otherwise a description of the damage. */
+  verified: Record<string, string>;
+  /** The last known release of other nodes. Default: none. */
   holders?: Holder[];
-  /** From an interrupted conversion: the intended hash, and whether the old directory still stands aside. */
+  /** State of an interrupted conversion of dist: the intended hash, and whether the old directory still exists. */
   convertingTo: string | null;
   convertingDir: boolean;
-  /** Releases that failed here: the last choice where any will do. */
+  /** Releases that failed on this node. They are chosen last. */
   avoid: string[];
   bootId: string;
   nowMs: number;
   marker: HealthyMarker | null;
   /** How the last process ended. Default: not known. */
   lastExit?: LastExit | null;
-  /** Another living process holds the verb lock: what looks like a leftover may be its work in progress. */
-  verbRuns: boolean;
+  /** Another process holds the command lock, so apparent leftovers may be its work in progress. */
+  commandRunning: boolean;
 }
 
-/** What a way back is about: a trial, or a build on probation. */
+/** The trial or probation that a rollback ends. */
 export type Ended = Pick<Trial, 'id' | 'updateId' | 'release' | 'knownGood' | 'epoch'>;
 
 /** One change of the disk. Names are relative to the base. `bestEffort`: its failure does not stop the rest. */
@@ -53,14 +53,14 @@ export type Effect =
   | { do: 'link'; name: string; hash: string }
   | { do: 'remove'; name: string; bestEffort?: true }
   | { do: 'write'; name: string; value: unknown; bestEffort?: true }
-  /** Marks a release that is not whole, for the daemon and for whoever stages it again. */
+  /** Marks a release as damaged, so that the daemon reports it and it is staged again. */
   | { do: 'mark'; release: string; why: string; bestEffort: true }
-  /** Takes a release off the list of what was committed here. */
+  /** Removes a release from the list of committed releases. */
   | { do: 'forget'; hash: string; bestEffort: true }
   | { do: 'evidence'; trial: Ended | null; cause: RollbackCause; why: string; to: string | null; bestEffort: true };
 
 type DecisionKind =
-  | 'look'
+  | 'verify'
   | 'start'
   | 'count'
   | 'watch'
@@ -75,26 +75,26 @@ type DecisionKind =
 
 export interface Decision {
   kind: DecisionKind;
-  /** In words, for the log. */
+  /** The reason, for the log. */
   why: string;
   effects: Effect[];
-  /** Decide anew when the effects are done. */
+  /** Whether to decide again after the effects are applied. */
   again: boolean;
-  /** May only be done by a holder of the verb lock. */
+  /** Whether the effects require the command lock. */
   needsLock: boolean;
-  /** What is to run: a release's hash, 'dist' for a `dist` that is no link of ours, null: nothing can. */
+  /** The hash of the release to run, 'dist' if `dist` is not a link to a release, or null if nothing can run. */
   run: string | 'dist' | null;
-  /** What to run when the disk refuses the effects. */
+  /** The release to run if the effects cannot be written. */
   fallback: string | 'dist' | null;
   rollback: { trial: Ended | null; cause: RollbackCause; why: string } | null;
-  /** Nothing can be decided before this release was hashed. */
-  look?: string;
+  /** A release that the guard must verify before a decision is possible. */
+  verify?: string;
 }
 
-/** A decision with nothing in it. */
+/** Defaults for a decision without effects. */
 export const plain = { effects: [] as Effect[], again: false, needsLock: false, rollback: null };
 
-/** The hash that dist points to, if it is one of ours. */
+/** The hash that dist points to, or null if it is not a link to a release. */
 export function distHash(input: TrialInput): string | null {
   return input.dist.kind === 'link' ? input.dist.hash : null;
 }

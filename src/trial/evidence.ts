@@ -1,4 +1,6 @@
-/** What is kept of a failed trial: why it ended, how the last process ended, the last lines it wrote. Reads are bounded. */
+/**
+ * Collects the evidence of a failed trial: the reason, the last exit status and the last log lines. Reads are bounded.
+ */
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { readTextOrNull } from '../base/files.ts';
@@ -7,7 +9,7 @@ import type { RollbackView } from '../ports/agent.ts';
 import type { Ended } from './decision.ts';
 import { type LastExit, parseLastExit, type RollbackCause } from './trial-file.ts';
 
-/** `data/last-rollback.json`: what every caller sees, and which trial it was. */
+/** Content of `data/last-rollback.json`: the reported rollback and the trial that it ended. */
 export interface RollbackRecord extends RollbackView {
   trialId: string;
   epoch: number;
@@ -17,19 +19,21 @@ const tailBytes = 64 * 1024;
 const tailLines = 30;
 const lineChars = 500;
 
-/** What the supervisor, or a host's guard, puts into the daemon's log at each start: evidence begins at the right one. */
+/**
+ * The marker that the supervisor or guard logs at each start. Guards of released builds parse it, so the text is fixed.
+ */
 export function startLine(release: string, atIso: string): string {
   return `== start of releases/${release} at ${atIso} ==`;
 }
 
-/** Alone in its line, or what a line of JSON says: as a host's guard has it. */
+/** Matches the marker as a line of its own, or as the message of a JSON line from the guard of an installed host. */
 const startOf = /^(?:\{.*"msg":")?== start of releases\/([0-9a-f]{64}) at /;
-/** Written beside the release's own lines by whoever starts it: a host's guard puts the time first, as text (systemd/root-log.ts). */
+/** The guard shares the log with the release. Its JSON lines begin with the time as a string (systemd/root-log.ts). */
 const isOfGuard = (line: string): boolean => startOf.test(line) || line.startsWith('{"time":"');
 
 /**
- * The last lines (at most 30, of at most 500 characters) of a log, from at most its last 64 KiB; with `release` only
- * those since the last start of another release. Lines of the guard are left out. [] when it cannot be read.
+ * Returns up to 30 lines of up to 500 characters from the last 64 KiB of a log, without the guard's lines. With
+ * `release`, it returns only lines since the last start of another release. Returns [] if the log is unreadable.
  */
 function readLogTail(file: string, release: string | null): string[] {
   let text: string;
@@ -45,7 +49,7 @@ function readLogTail(file: string, release: string | null): string[] {
     .map((line) => line.slice(0, lineChars));
 }
 
-/** From the first start of this release that no start of another one follows; all of it where no other one is seen. */
+/** Drops the lines up to this release's first start after another release. Keeps all if no other release started. */
 function ownLines(lines: string[], release: string | null): string[] {
   const starts = lines.map((line) => startOf.exec(line)?.[1]);
   const foreign = starts.findLastIndex((hash) => release !== null && hash !== undefined && hash !== release);
@@ -68,7 +72,7 @@ function readTail(file: string): string {
   }
 }
 
-/** The record of a rollback. Never throws: what cannot be read is left empty. */
+/** Builds the record of a rollback. Unreadable parts stay empty. Never throws. */
 export function rollbackRecord(
   base: string,
   ended: { trial: Ended | null; cause: RollbackCause; why: string; to: string | null; atIso: string },

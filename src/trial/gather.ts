@@ -13,11 +13,11 @@ import { probationCountFile } from './probation-file.ts';
 import { startsFile } from './start-count.ts';
 import { convertFile, convertingDir, parseLastExit, parseMarker, progressFile } from './trial-file.ts';
 
-/** Whose disk, why it is looked at, and what time it is. */
+/** The base directory, the reason for this run and the current time. */
 type Look = Pick<TrialInput, 'reason' | 'bootId' | 'nowMs'> & { base: string };
 
-/** Everything that may influence the decision, read now. */
-export function gather(deps: Look, verbRuns: boolean, looked: TrialInput['looked']): TrialInput {
+/** Reads everything that can influence the decision into one plain value. */
+export function gather(deps: Look, commandRunning: boolean, verified: TrialInput['verified']): TrialInput {
   const paths = nodePaths(deps.base);
   const markerText = readOrGarbage(paths.healthy);
   return {
@@ -33,7 +33,7 @@ export function gather(deps: Look, verbRuns: boolean, looked: TrialInput['looked
     distBak: isLink(paths.distBak) ? { hash: readLinkHash(paths.distBak) } : null,
     complete: completeReleases(deps.base),
     committed: committedHere(deps.base),
-    looked,
+    verified,
     holders: readHolders(deps.base),
     convertingTo: hashIn(readOrGarbage(join(deps.base, convertFile)), 'hash'),
     convertingDir: existsSync(join(deps.base, convertingDir, 'index.js')),
@@ -42,11 +42,11 @@ export function gather(deps: Look, verbRuns: boolean, looked: TrialInput['looked
     nowMs: deps.nowMs,
     marker: markerText === null ? null : parseMarker(markerText),
     lastExit: parseLastExit(readOrGarbage(paths.lastExit) ?? ''),
-    verbRuns,
+    commandRunning,
   };
 }
 
-/** null: not there. A file that is there and cannot be read counts as garbage, for pretending it away would be worse. */
+/** Returns null if the file is missing. An unreadable file yields '', because it is safer to treat it as corrupt. */
 export function readOrGarbage(path: string): string | null {
   try {
     return readTextOrNull(path);

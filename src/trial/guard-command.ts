@@ -1,4 +1,7 @@
-/** `guard.js start|check --base BASE [--json]`: one JSON line on stdout; 0 go on, 10 rolled back (check), 1 nothing can run, 2 usage. */
+/**
+ * The guard's command line: `guard.js start|check --base BASE [--json]`. It prints one JSON line on stdout. Exit codes:
+ * 0 continue, 10 rolled back (check only), 1 nothing can run, 2 usage error.
+ */
 import { resolve } from 'node:path';
 import { monotonicMs, readBootId } from '../base/boot.ts';
 import { runGuard } from './guard.ts';
@@ -27,7 +30,7 @@ export function guardCommand(args: string[]): number {
 
 function exitCode(verb: 'start' | 'check', result: GuardResult): number {
   if (result.run === null) return 1;
-  // To a start it is all the same which release runs; a check tells the service manager to restart the daemon.
+  // A start runs whichever release was chosen. After a check, the service manager must restart the daemon.
   const back = result.action === 'rolled-back' || result.action === 'disk-refused';
   return verb === 'check' && back ? 10 : 0;
 }

@@ -1,4 +1,4 @@
-/** What the guard reads beside the trial, on a real disk: which releases were committed here, and who else has one. */
+/** Tests on a real disk how the guard uses data/committed.json and data/holders.json. */
 import { appendFileSync, chmodSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -21,7 +21,7 @@ const guard = () =>
   runGuard({ base, reason: 'start', bootId: 'b1', nowMs: 1_000, wallIso: '2026-01-01T00:00:00.000Z' });
 const release = (note: string): Promise<string> => storeRelease(base, join(base, `build ${note}`), { note });
 
-/** A rollback from `bad` is claimed, and the known-good release has rotted. */
+/** A rollback from `bad` is claimed, and the known-good release is damaged. */
 async function wayBack(): Promise<{ old: string; good: string; bad: string }> {
   const [old, good, bad] = [await release('old'), await release('good'), await release('bad')];
   await release('only staged');
@@ -37,15 +37,15 @@ async function wayBack(): Promise<{ old: string; good: string; bad: string }> {
   return { old, good, bad };
 }
 
-it('goes back to the release that data/committed.json names when the known-good one is not whole (P7)', async () => {
+it('the guard rolls back to a release in data/committed.json if the known-good release is damaged (P7)', async () => {
   const { old, good } = await wayBack();
   for (const hash of [old, good]) noteCommitted(base, hash, 'x');
   guard();
   expect(readInstalled(base)).toBe(old);
-  expect(readLastRollback(base)?.why).toContain(`releases/${good} is not whole`);
+  expect(readLastRollback(base)?.why).toContain(`releases/${good} is damaged`);
 });
 
-it('without that file runs the known-good one marked damaged, and the evidence names who has a copy (P8)', async () => {
+it('without data/committed.json the guard runs the damaged known-good release and names a node with a copy (P8)', async () => {
   const { good } = await wayBack();
   keepHolders(base, [{ nodeId: 'n2', address: 'host-2:7000', release: good }]);
   guard();
@@ -53,7 +53,7 @@ it('without that file runs the known-good one marked damaged, and the evidence n
   expect(readLastRollback(base)?.why).toContain(`rsync -a host-2:BASE/releases/${good}/`);
 });
 
-it('with nothing to start says which release to copy, and from which node (P8)', () => {
+it('the guard names the release to copy and its source node if nothing can start (P8)', () => {
   const hash = 'a'.repeat(64);
   symlinkSync(`releases/${hash}`, join(base, 'dist'));
   keepHolders(base, [{ nodeId: 'n2', address: 'host-2:7000', release: hash }]);

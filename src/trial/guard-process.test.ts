@@ -13,7 +13,7 @@ afterEach(() => {
   rmSync(base, { recursive: true, force: true });
 });
 
-/** What a guard that is this script answers. */
+/** Runs this script as a guard and returns its answer. */
 function ask(script: string, timeoutMs = 30_000): ReturnType<typeof askGuard> {
   const file = join(base, 'guard.cjs');
   writeFileSync(file, script);
@@ -23,7 +23,7 @@ const answer = (action: string, run: unknown = 'dist/index.js'): string =>
   `console.log(${JSON.stringify(JSON.stringify({ action, run }))});`;
 
 describe('the guard of a release', () => {
-  it('is asked for the base, and what it leaves out is filled in', async () => {
+  it('receives the base directory, and fields missing from its answer get defaults', async () => {
     const script = 'console.log(JSON.stringify({ action: process.argv.slice(2).join(" "), run: process.cwd() }))';
     expect(await ask(script)).toEqual({
       result: {
@@ -51,10 +51,10 @@ describe('the guard of a release', () => {
     ['another exit code', `${answer('started')} process.exitCode = 3;`, /^exit 3/],
     ['no JSON', 'console.log("hello")', /^exit 0/],
     ['no action', 'console.log("{}")', /^exit 0/],
-    ['a path that is no text', answer('started', 7), /^exit 0/],
+    ['a path that is not a string', answer('started', 7), /^exit 0/],
     ['an exception', 'throw new Error("boom")', /^exit 1: .*boom/s],
     [
-      'an exception with a stack as long as they come',
+      'an exception with a very long stack',
       'Error.stackTraceLimit = 50; (function dig(n) { if (n > 0) return dig(n - 1) + 1; throw new Error("boom"); })(40)',
       /^exit 1: .*boom/s,
     ],
@@ -62,11 +62,11 @@ describe('the guard of a release', () => {
     expect(await ask(script)).toMatch(words);
   });
 
-  it('is killed when it takes its time', async () => {
+  it('is killed after its timeout', async () => {
     expect(await ask('setInterval(() => {}, 1000)', 300)).toMatch(/^exit SIGKILL/);
   });
 
-  it("starts although Node's own variables would not let it", async () => {
+  it('starts even if the NODE_* variables are invalid', async () => {
     vi.stubEnv('NODE_OPTIONS', '--require /no/such/file.cjs');
     expect(await ask(answer('started'))).toMatchObject({ result: { action: 'started' } });
   });

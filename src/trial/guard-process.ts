@@ -1,4 +1,4 @@
-/** Asks the guard of a release, in a process of its own. */
+/** Runs the guard of a release as a child process. */
 import { execFile } from 'node:child_process';
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,16 +9,16 @@ import type { GuardResult } from './guard-result.ts';
 
 export interface GuardAnswer {
   result: GuardResult;
-  /** It was a check, and what runs must be restarted (exit code 10). */
+  /** A check found that the daemon must be restarted (exit code 10). */
   restart: boolean;
 }
 
-/** What one megabyte of a release may take to be hashed, ms: 25 MB in a second, a slow disk that has none of it in memory. */
+/** Time allowed for hashing. It assumes 25 MB/s: a slow disk with a cold cache. */
 const msPerMegabyte = 40;
 
 /**
- * How long a guard may take on this base, ms: `baseMs` for itself, and 40 for each megabyte of the releases there, each of
- * which it may have to hash once before it goes back. Never throws: what cannot be counted counts as nothing.
+ * The guard's timeout: `baseMs` plus 40 ms for each megabyte of releases, because a rollback may have to hash each
+ * release once. Unreadable files count as empty. Never throws.
  */
 export function guardLimitMs(base: string, baseMs: number): number {
   const { releases } = nodePaths(base);
@@ -39,7 +39,8 @@ function bytesBelow(dir: string): number {
 }
 
 /**
- * `FILE start|check` on `base`, killed after `timeoutMs`; in words what was seen where it gives no answer. Never rejects.
+ * Runs `FILE start|check` on `base` and kills it after `timeoutMs`. Returns its answer, or a description of the
+ * failure. Never rejects.
  */
 export function askGuard(
   file: string,
@@ -62,18 +63,18 @@ export function askGuard(
   });
 }
 
-/** Without the frames of a stack: they would leave no room for what was thrown. */
+/** Drops stack frames, which would crowd out the error message. */
 function lastWords(stderr: string): string {
   const lines = stderr.split('\n').filter((line) => !/^\s+at /.test(line));
   return lines.join('\n').trim().slice(-500);
 }
 
-/** Without Node's own variables: a NODE_OPTIONS that is wrong takes the daemon down, and must not take the guard with it. */
+/** Drops the variables of Node.js: an invalid NODE_OPTIONS stops the daemon, and must not stop the guard too. */
 function guardEnvironment(from: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(from).filter(([name]) => !name.startsWith('NODE_')));
 }
 
-/** What another build's guard printed: only what is used here is asked for. */
+/** Parses the output of any release's guard. It validates only the fields that are used here. */
 function parseGuardResult(stdout: string): GuardResult | null {
   try {
     const value = JSON.parse(stdout) as Partial<GuardResult> | null;

@@ -22,23 +22,27 @@ export interface GuardDeps {
   nowMs: number;
   wallIso: string;
   disk?: Disk;
-  /** Asked for by a leader or an operator: roll the trial back, whatever its limits say. */
+  /** Set when the leader or an operator requests a rollback, regardless of the trial's limits. */
   rollback?: { cause: RollbackCause; why: string };
 }
 
+/** The guard's result. Daemons of other versions read it as JSON (P11). */
 export interface GuardResult {
   /**
-   * start / nothing: go on. rolled-back: `dist` is the known-good release again. kept: it should go back and cannot,
-   * `notes` say why. stuck: nothing can be run. disk-refused: the disk takes no changes; run what `run` says.
+   * - start, nothing: continue.
+   * - rolled-back: `dist` points to the known-good release again.
+   * - kept: a rollback is due but impossible; `notes` has the reason.
+   * - stuck: no release can run.
+   * - disk-refused: the disk is not writable; run the release in `run`.
    */
   action: 'start' | 'nothing' | 'rolled-back' | 'kept' | 'stuck' | 'disk-refused';
-  /** Absolute directory whose index.js is to run; null: none. */
+  /** Absolute path of the directory whose index.js should run, or null. */
   run: string | null;
-  /** Its hash, where it is one of ours. */
+  /** The hash of `run`, if it is a release. */
   release: string | null;
   trial: GuardTrial | null;
   rolledBack: { updateId: string; release: string; cause: RollbackCause; why: string } | null;
-  /** What `run` leads to was hashed and is not whole: it runs for want of a better one. Absent in an older guard's answer. */
+  /** Set if `run` is damaged and no better release exists. The guard of 0.1.0 omits this field. */
   damaged?: { release: string; why: string } | null;
   notes: string[];
 }

@@ -22,8 +22,8 @@ import { whyNotWhole } from './whole.ts';
 const maxRounds = 16;
 
 /**
- * Runs the guard once. With reason 'verb' the caller holds the verb lock. Never throws for the state of the disk: a
- * disk that takes no changes gives 'disk-refused' and what to run.
+ * Runs the guard once. With reason 'verb' the caller holds the command lock. Disk errors do not throw: the result is
+ * 'disk-refused', with the release to run.
  */
 export function runGuard(deps: GuardDeps): GuardResult {
   const session = new Session(deps);
@@ -39,7 +39,7 @@ export function runGuard(deps: GuardDeps): GuardResult {
   }
 }
 
-/** One run of the guard: what it holds and what it has learned while it decides, does, and decides again. */
+/** The state of one run of the guard, kept across its rounds. */
 class Session {
   private readonly deps: GuardDeps;
   private readonly disk: Disk;
@@ -47,12 +47,12 @@ class Session {
   private readonly notes: string[] = [];
   private unlock: (() => void) | null = null;
   private haveLock: boolean;
-  private verbRuns: boolean;
+  private commandRunning: boolean;
   private rolledBack: GuardResult['rolledBack'] = null;
   private last: Decision | null = null;
-  /** Hashed once in a run, and only when a decision asks for it: a start after a healthy run hashes nothing. */
-  private readonly looked: TrialInput['looked'] = {};
-  /** A decision taken outside of `decide`, to be done in the next round. */
+  /** A release is hashed at most once per run, and only on demand. A start after a healthy run hashes nothing. */
+  private readonly verified: TrialInput['verified'] = {};
+  /** A rollback that overrides `decide` in the next round. */
   private forced: Forced | null;
 
   constructor(deps: GuardDeps) {
@@ -60,14 +60,14 @@ class Session {
     this.disk = deps.disk ?? createDisk();
     this.lockPath = nodePaths(deps.base).verbLock;
     this.haveLock = deps.reason === 'verb';
-    this.verbRuns = !this.haveLock && lockHolder(this.lockPath) !== null;
+    this.commandRunning = !this.haveLock && lockHolder(this.lockPath) !== null;
     this.forced = deps.rollback ?? null;
   }
 
-  /** One decision and its effects; a result when there is nothing more to decide. */
+  /** Makes one decision and applies it. Returns null if another round is needed. */
   round(): GuardResult | null {
     const { deps } = this;
-    const input = gather(deps, this.verbRuns, this.looked);
+    const input = gather(deps, this.commandRunning, this.verified);
     const decision = this.settle(input);
     this.last = decision;
     if (decision.needsLock && !this.haveLock) {
@@ -81,7 +81,7 @@ class Session {
     try {
       applyAll(deps, decision.effects, this.disk, this.notes);
     } catch (error) {
-      // Somebody else was first (a commit, another finisher): read again and decide on what is there now.
+      // A commit or another guard won the race. Read the disk again and decide on the new state.
       if (errno(error) === 'ENOENT') return null;
       return this.refused(decision, input, error);
     }
@@ -91,9 +91,9 @@ class Session {
     return this.result(actionOf(decision, deps.reason, this.rolledBack !== null), decision.run);
   }
 
-  /** Decisions that do not hold: what the last one would run is better than nothing (P2). */
+  /** Ends a run that does not converge. The fallback of the last decision is better than running nothing (P2). */
   giveUp(): GuardResult {
-    this.note('no decision holds: the disk changes under the guard, or takes no changes');
+    this.note('the guard cannot reach a stable state: the disk keeps changing or is not writable');
     const run = this.last?.fallback ?? null;
     return this.result(run === null ? 'stuck' : 'disk-refused', run);
   }
@@ -102,27 +102,27 @@ class Session {
     this.unlock?.();
   }
 
-  /** Decides, and hashes what it must know for that. */
+  /** Decides, and verifies the releases that the decision depends on. */
   private settle(input: TrialInput): Decision {
     for (;;) {
       const decision = (this.forced === null ? null : planForced(input, this.forced)) ?? decide(input);
-      if (decision.look === undefined) return decision;
-      this.looked[decision.look] = whyNotWhole(this.deps.base, decision.look);
+      if (decision.verify === undefined) return decision;
+      this.verified[decision.verify] = whyNotWhole(this.deps.base, decision.verify);
     }
   }
 
-  /** Takes the lock for a decision that needs it; afterwards the state is read again, for it may have changed. */
+  /** Takes the command lock. The next round reads the disk again, because it may have changed. */
   private takeLock(): void {
     const attempt = tryLock(this.lockPath, `guard ${this.deps.reason}`, this.disk);
-    this.verbRuns = !attempt.held;
+    this.commandRunning = !attempt.held;
     if (!attempt.held) return;
     this.haveLock = true;
     this.unlock = attempt.release;
   }
 
-  /** The disk refused: where a trial could not be counted it goes back, and what cannot be written is run without. */
+  /** Handles a failed write. If a trial cannot be counted, it rolls back. Otherwise the decision's fallback runs. */
   private refused(decision: Decision, input: TrialInput, error: unknown): GuardResult | null {
-    const what = `the disk refused (${errno(error) || String(error)}): ${decision.why}`;
+    const what = `disk write failed (${errno(error) || String(error)}): ${decision.why}`;
     this.note(what);
     if (decision.kind === 'count' || decision.kind === 'rebase') {
       if (this.forced === null && planForced(input, { cause: 'boots', why: what }) !== null) {
@@ -137,7 +137,7 @@ class Session {
     const { base } = this.deps;
     const release = run === 'dist' ? null : run;
     const dir = run === null ? null : run === 'dist' ? join(base, 'dist') : join(base, 'releases', run);
-    const why = release === null ? '' : (this.looked[release] ?? '');
+    const why = release === null ? '' : (this.verified[release] ?? '');
     const damaged = release === null || why === '' ? null : { release, why };
     const { rolledBack, notes } = this;
     return { action, run: dir, release, trial: trialView(this.deps), rolledBack, damaged, notes };

@@ -12,7 +12,7 @@ beforeEach(() => {
 });
 afterEach(() => removeDir(base));
 
-it('is written when something is new, and left alone otherwise', () => {
+it('holders.json is written only if it changes', () => {
   expect(readHolders(base)).toEqual([]);
   keepHolders(base, [n2]);
   const before = statSync(file()).ino;
@@ -30,7 +30,7 @@ it.each([
   '{"nodes":[null,{"nodeId":"n1"},{"nodeId":"n2","address":"h","release":"x"}]}',
   `{"nodes":[{"nodeId":"n2","address":"h;reboot:1","release":"${'a'.repeat(64)}"}]}`,
   `{"nodes":[{"nodeId":"$(reboot)","address":"h:1","release":"${'a'.repeat(64)}"}]}`,
-])('that cannot be read names nobody: %s', (text) => {
+])('a malformed holders.json yields no nodes: %s', (text) => {
   mkdirSync(join(base, 'data'));
   writeFileSync(file(), text);
   expect(readHolders(base)).toEqual([]);

@@ -1,6 +1,7 @@
 /**
- * Where this node's releases could be had from, `data/holders.json`: the daemon keeps who ran what when it last looked, for
- * the guard, which asks nobody, to say from where to copy what is missing (P8). By hand and without zod: the guard reads it.
+ * `data/holders.json` lists the last known release of other nodes. The daemon writes it, so that the guard, which has
+ * no network, can name a node to copy a missing release from (P8). It is parsed without zod, because the guard uses
+ * only Node.js builtins.
  */
 import { dirname, join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
@@ -18,11 +19,11 @@ export interface Holder {
   release: string;
 }
 
-/** They end up in a command that somebody copies into root's shell. */
+/** These values must be safe in a command that an operator pastes into a root shell. */
 const isWord = (value: unknown): value is string =>
   typeof value === 'string' && /^[A-Za-z0-9[][A-Za-z0-9._:%[\]-]{0,299}$/.test(value);
 
-/** A text that is none of ours names nobody. */
+/** Skips invalid entries. Returns [] if the text is malformed. */
 export function parseHolders(text: string): Holder[] {
   const { nodes } = fieldsOf(text) ?? {};
   if (!Array.isArray(nodes)) return [];
@@ -32,7 +33,7 @@ export function parseHolders(text: string): Holder[] {
   });
 }
 
-/** A file that cannot be read names nobody. Never throws. */
+/** Returns [] if the file is unreadable. Never throws. */
 export function readHolders(base: string): Holder[] {
   try {
     return parseHolders(readTextOrNull(join(base, holdersFile)) ?? '');
@@ -41,7 +42,7 @@ export function readHolders(base: string): Holder[] {
   }
 }
 
-/** Written only when something is new. Throws errno errors. */
+/** Writes the list if it has changed. Throws errno errors. */
 export function keepHolders(base: string, nodes: Holder[], disk: Disk = createDisk()): void {
   if (JSON.stringify(readHolders(base)) === JSON.stringify(nodes)) return;
   const path = join(base, holdersFile);

@@ -14,18 +14,19 @@ import {
   type TrialProgress,
 } from './trial-file.ts';
 
+/** Counts the starts of a release on trial, watches its deadlines, and rolls it back when it exceeds a limit (P3). */
 export function onTrial(input: TrialInput, trial: Trial): Decision {
   if (distHash(input) === trial.release) return switched(input, trial);
   if (!distIsUsable(input)) {
     const target = targetOf(input, trial);
-    if (target !== null && 'look' in target) return lookAt(target.look);
-    if (target !== null) return repair(input, target, 'dist led nowhere during a trial');
+    if (target !== null && 'verify' in target) return lookAt(target.verify);
+    if (target !== null) return repair(input, target, 'dist was missing or broken during a trial');
     const { release } = trial;
     if (!isComplete(input, release)) return stuck(input, trial.knownGood);
-    const only: Target = { hash: release, damage: '', passedOver: [], stranger: false };
-    return repair(input, only, 'only the release on trial is there');
+    const only: Target = { hash: release, damage: '', passedOver: [], neverCommitted: false };
+    return repair(input, only, 'the release on trial is the only one on disk');
   }
-  if (input.verbRuns) return idle(input, 'a verb is arming this trial');
+  if (input.commandRunning) return idle(input, 'a node command is arming this trial');
   return {
     ...plain,
     kind: 'clear',
@@ -55,7 +56,7 @@ function switched(input: TrialInput, trial: Trial): Decision {
   return {
     ...plain,
     kind: 'rebase',
-    why: 'another boot: the deadlines start anew',
+    why: 'the host rebooted: the deadlines restart',
     effects: [{ do: 'write', name: progressFile, value: next }],
     run: trial.release,
     fallback: knownGoodName(input, trial) ?? trial.release,
@@ -65,10 +66,10 @@ function switched(input: TrialInput, trial: Trial): Decision {
 type Reason = { cause: RollbackCause; why: string } | null;
 
 function unreadableProgress(): { cause: RollbackCause; why: string } {
-  return { cause: 'trial-unreadable', why: "the trial's progress cannot be read, so its limits cannot be kept" };
+  return { cause: 'trial-unreadable', why: "the trial's progress cannot be read, so its limits cannot be enforced" };
 }
 
-/** How often this host went down under a process of this trial. */
+/** Counts the reboots that interrupted a process of this trial. */
 function rebootsOf({ reboots = 0, bootsUsed, bootId }: TrialProgress, input: TrialInput): number {
   return reboots + (bootsUsed > 0 && bootId !== input.bootId ? 1 : 0);
 }
@@ -84,31 +85,34 @@ function rebased(progress: TrialProgress, input: TrialInput): TrialProgress {
   };
 }
 
-/** Is this the start after a stop or restart from outside? It does not count, and the deadlines start anew. */
+/** Whether this start follows an external stop or restart. Such a start does not count, and the deadlines restart. */
 function isSpared(input: TrialInput, { release }: Trial, { spared = 0, exitSeen }: TrialProgress): boolean {
   return input.reason === 'start' && spared < sparedMost && endedOutside(input, release, exitSeen);
 }
 
-/** Why it goes back (P3); null: it does not. Where somebody outside kept it from its proof, that is the cause. */
+/** The reason to roll back (P3), or null. If external stops or reboots disrupted the trial, they are the cause. */
 function whyBack(input: TrialInput, trial: Trial, progress: TrialProgress, spared: boolean): Reason {
   const over = limitOver(input, trial, progress, spared);
-  // A reboot takes a start, so that a trial always ends (P3); who used up the starts with it was the host.
+  // A reboot uses up a start, so that every trial ends (P3). The release is not blamed for it.
   const rebooted = over?.cause === 'boots' && rebootsOf(progress, input) > 0;
   if (over === null || !(rebooted || disturbed(input, trial.release, progress))) return over;
   return {
     cause: 'operator',
-    why: `${over.why}; ${rebooted ? 'its host went down meanwhile' : 'it was stopped or restarted from outside'}`,
+    why: `${over.why}; ${rebooted ? 'the host rebooted during the trial' : 'it was stopped or restarted from outside'}`,
   };
 }
 
-/** Which limit is over; null: none. */
+/** The limit that the trial has exceeded, or null. */
 function limitOver(input: TrialInput, trial: Trial, progress: TrialProgress, spared: boolean): Reason {
   if (!isComplete(input, trial.release)) {
-    return { cause: 'boots', why: `releases/${trial.release} is not complete: no start is possible` };
+    return { cause: 'boots', why: `releases/${trial.release} is not complete and cannot start` };
   }
   if (spared) return null;
   if (input.reason === 'start' && progress.bootsUsed >= trial.bootsMax) {
-    return { cause: 'boots', why: `started ${progress.bootsUsed} times of ${trial.bootsMax} and was not committed` };
+    return {
+      cause: 'boots',
+      why: `started ${progress.bootsUsed} times (limit ${trial.bootsMax}) and was not committed`,
+    };
   }
   const { healthyInMs, commitInMs } = deadlines(trial, progress, input);
   if (commitInMs <= 0) {
@@ -121,7 +125,7 @@ function limitOver(input: TrialInput, trial: Trial, progress: TrialProgress, spa
 }
 
 function count(input: TrialInput, trial: Trial, progress: TrialProgress, spared: boolean): Decision {
-  // A process that had become healthy and ended gives its successor the whole time to become healthy again.
+  // If the previous process became healthy, the next one gets the full health timeout again.
   const wasHealthy = isHealthy(input.marker, trial, input.bootId);
   const value: TrialProgress = {
     ...progress,
@@ -145,14 +149,16 @@ function count(input: TrialInput, trial: Trial, progress: TrialProgress, spared:
   };
 }
 
-/** What the leader may go on judging in the place of the process that it judged: none since one ended by itself (P4). */
+/**
+ * The incarnations whose replacement the leader tolerates. The list is cleared when a process exits on its own (P4).
+ */
 function replacedBy(
   { marker, bootId }: TrialInput,
   { release }: Trial,
   { replaced = [] }: TrialProgress,
   spared: boolean,
 ): string[] {
-  // The marker is of the last process, unless that one never became healthy: then nobody judged it.
+  // The marker belongs to the last process. If that process never became healthy, the leader was not tracking it.
   const mine = marker?.release === release ? marker : null;
   if (!spared && (mine === null || mine.bootId === bootId)) return [];
   return mine === null ? replaced : [...replaced, mine.incarnation].slice(-10);
@@ -163,7 +169,7 @@ function keep(input: TrialInput, why: string): Decision {
   return {
     ...plain,
     kind: 'keep',
-    why: `${why}; but there is no other complete release on this disk: stage one, or commit`,
+    why: `${why}; cannot roll back: there is no other complete release on this disk; stage one, or commit`,
     run,
     fallback: run,
   };

@@ -13,7 +13,7 @@ const probation = { v: 1, ...of, previous: good, bootsMax: 3, committedAt: 'x' }
 const marker = { incarnation: 'i1', release: bad, bootId: 'boot-1', atMs: 5_000 };
 const restarted: LastExit = { release: bad, exitCode: 0, signal: null, at: 'exit-1', outside: true };
 
-/** A release on trial whose last process somebody stopped, and which has no start left. */
+/** A release on trial that has no starts left and whose last process was stopped externally. */
 function input(changes: Partial<TrialInput>, counted: Partial<TrialProgress> = {}): TrialInput {
   const since = { bootId: 'boot-1', startedAtMs: 1_000, healthyFromMs: 1_000 };
   return {
@@ -29,7 +29,7 @@ function input(changes: Partial<TrialInput>, counted: Partial<TrialProgress> = {
     distBak: { hash: good },
     complete: [bad, good],
     committed: [],
-    looked: { [good]: '', [bad]: '' },
+    verified: { [good]: '', [bad]: '' },
     convertingTo: null,
     convertingDir: false,
     avoid: [],
@@ -37,45 +37,45 @@ function input(changes: Partial<TrialInput>, counted: Partial<TrialProgress> = {
     nowMs: 119_000,
     marker,
     lastExit: restarted,
-    verbRuns: false,
+    commandRunning: false,
     ...changes,
   };
 }
 const written = ({ effects }: Decision): unknown => effects.find((one) => one.do === 'write')?.value;
 
-it('a restart from outside takes no start of a release on trial, and gives it its whole time again', () => {
+it('an external restart on trial does not count as a start and resets the deadlines', () => {
   const decision = decide(input({}));
   expect(decision).toMatchObject({ kind: 'count', run: bad });
   const progress = parseProgress(JSON.stringify(written(decision)));
   expect(progress).toMatchObject({ bootsUsed: 3, startedAtMs: 119_000, healthyFromMs: 119_000, replaced: ['i1'] });
-  // The next end is its own, or nobody could say what it was: the same note spares no second start.
+  // The same recorded exit does not excuse a second start.
   const again = decide(input({ progressText: JSON.stringify(progress) }));
   expect(again.rollback).toMatchObject({ cause: 'boots' });
 });
 
-it('a process that ended by itself is replaced by none that the leader may go on with', () => {
+it('a process on trial that exits on its own clears the list of replaced incarnations', () => {
   const crashed = { ...restarted, outside: undefined, exitCode: 1 } as unknown as LastExit;
   const decision = decide(input({ lastExit: crashed }, { bootsUsed: 1, replaced: ['i0'] }));
   expect(written(decision)).toMatchObject({ bootsUsed: 2, replaced: [] });
 });
 
-it('a boot that ended takes a start, and its process counts as replaced', () => {
+it('a reboot on trial counts as a start and marks the incarnation as replaced', () => {
   const decision = decide(input({ lastExit: null, bootId: 'boot-2', nowMs: 50 }, { bootsUsed: 1 }));
   expect(written(decision)).toMatchObject({ bootsUsed: 2, replaced: ['i1'] });
 });
 
-it('what restarts a node for ever does not keep it on trial for ever, and the release is not blamed', () => {
+it('endless external restarts end the trial without blaming the release', () => {
   const decision = decide(input({}, { spared: sparedMost }));
   expect(decision.rollback).toMatchObject({ cause: 'operator', why: expect.stringContaining('from outside') });
 });
 
-it('a release that somebody stops until its time is over is rolled back, and not blamed', () => {
+it('a release that is stopped externally until its deadline rolls back without blame', () => {
   const late = { reason: 'tick', nowMs: 122_000 } as const;
   expect(decide(input(late)).rollback).toMatchObject({ cause: 'operator' });
   expect(decide(input({ ...late, lastExit: null })).rollback).toMatchObject({ cause: 'commit-deadline' });
 });
 
-it('a restart from outside takes no start of a release on probation', () => {
+it('an external restart on probation does not count as a start', () => {
   const settled = { trialText: null, progressText: null, distBak: null, marker: null };
   const count = { v: 1, probation: 't1', starts: 3, runs: 3 };
   const on = { ...settled, probationText: JSON.stringify(probation), probationCountText: JSON.stringify(count) };

@@ -5,15 +5,21 @@
 import type { TrialInput } from './decision.ts';
 import type { TrialProgress } from './trial-file.ts';
 
-/** So many starts of one trial do not count: something that restarts a node for ever must not keep it on trial for ever (P3). */
+/**
+ * Maximum number of uncounted starts in a trial. Endless external restarts must not keep a node on trial forever (P3).
+ */
 export const sparedMost = 3;
 
-/** Was the last process of this release ended from outside? Each such end counts once: `seen` is the last one that did. */
+/**
+ * Whether systemd was told to stop or restart the last process of this release (by an operator, a host upgrade or a
+ * shutdown). That is not the release's fault, so the next start does not count. Each exit excuses one start: `seen` is
+ * the time of the last exit that did.
+ */
 export function endedOutside({ lastExit }: TrialInput, release: string, seen: string | undefined): boolean {
   return lastExit?.outside === true && lastExit.release === release && lastExit.at !== seen;
 }
 
-/** Did what happens outside keep this trial from its proof? Then its end is not the release's fault (P10). */
+/** Whether external stops disrupted this trial. If so, the release is not blamed for the rollback (P10). */
 export function disturbed(input: TrialInput, release: string, { spared = 0, exitSeen }: TrialProgress): boolean {
   return spared >= sparedMost || endedOutside(input, release, exitSeen);
 }

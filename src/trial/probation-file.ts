@@ -1,7 +1,7 @@
 /**
- * The files of a probation and their parsers: a build that is committed, and whose starts are counted all the same.
- * `probation.json` is written by the commit, before it removes trial.json; the count stands beside it, keyed by its id.
- * By hand and without zod: the guard reads them and imports nothing.
+ * The files of a probation, the time after a commit in which failed starts still roll back. The commit writes
+ * `probation.json` before it removes trial.json. The start count is in a separate file that names the probation's id.
+ * Both are parsed without zod, because the guard uses only Node.js builtins.
  */
 
 import { join } from 'node:path';
@@ -18,40 +18,40 @@ export interface Probation {
   release: string;
   previous: string;
   epoch: number;
-  /** Starts without becoming healthy that the release gets. */
+  /** Maximum number of starts without becoming healthy. */
   bootsMax: number;
-  /** Wall clock, for people. */
+  /** Wall-clock time, for display only. */
   committedAt: string;
 }
 
 export interface ProbationCount {
   v: 1;
-  /** The probation's id: a count of another one means nothing. */
+  /** The probation's id. A count with another id is ignored. */
   probation: string;
   /** Starts since the release was last healthy. */
   starts: number;
-  /** All starts since the commit. Absent: a guard of before 0.4.0 counted. */
+  /** All starts since the commit. The guard of 0.1.0 omits this field. */
   runs?: number;
-  /** `at` of the last exit from outside that a start was not counted for. Absent: none. */
+  /** `at` of the last external stop that excused a start, if any. */
   exitSeen?: string;
-  /** Written before the way back is claimed: what is wrong with the tree of the release. Absent: nothing is. */
+  /** The damage found in the release, if any. It is written before the rollback is claimed. */
   damage?: string;
 }
 
-/** Starts without becoming healthy after which a committed build goes back. */
+/** A committed release rolls back after this many starts without becoming healthy. */
 export const probationBootsMax = 3;
 
-/** Starts after which one goes back that gets healthy each time and does not stay so. */
+/** A committed release rolls back after this many starts in total, even if it became healthy each time. */
 export const probationRunsMost = 10;
 
 export const probationFile = 'probation.json';
-/** probation.json after a way back claimed it by rename: the switch may still be due. */
+/** A rollback claims probation.json by renaming it to this. The switch of dist may still be pending. */
 export const probationEndingFile = 'probation.ending.json';
 export const probationCountFile = 'probation.progress.json';
-/** What could not be read, kept as evidence. */
+/** An unreadable probation file is kept here as evidence. */
 export const unreadableProbationFile = join('data', 'probation-unreadable.json');
 
-/** The probation in this text, or null when any part of it is not as it must be. */
+/** Parses a probation. Returns null if any field is invalid. */
 export function parseProbation(text: string): Probation | null {
   const f = fieldsOf(text);
   if (f === null || f.v !== 1) return null;
@@ -62,14 +62,16 @@ export function parseProbation(text: string): Probation | null {
   return { v: 1, id, service, updateId, release, previous, epoch, bootsMax, committedAt };
 }
 
-/** Starts counted so far; what cannot be read counts as none: a committed build is not thrown out for a damaged count. */
+/**
+ * Starts since the release was last healthy. A corrupt count is 0, because it must not roll back a committed release.
+ */
 export function startsOf(probation: Probation, text: string | null): number {
   const f = text === null ? null : fieldsOf(text);
   if (f === null || f.v !== 1 || f.probation !== probation.id || !isCount(f.starts)) return 0;
   return f.starts;
 }
 
-/** All starts counted so far, as `startsOf`. */
+/** All starts since the commit. Falls back to `startsOf`. */
 export function runsOf(probation: Probation, text: string | null): number {
   const f = text === null ? null : fieldsOf(text);
   if (f === null || f.v !== 1 || f.probation !== probation.id || !isCount(f.runs)) return startsOf(probation, text);
@@ -82,7 +84,7 @@ export function exitSeenOf(probation: Probation, text: string | null): string | 
   return f?.probation === probation.id && isText(f.exitSeen) ? f.exitSeen : undefined;
 }
 
-/** What was found wrong with the release before it was gone back from; '' for nothing. Guards of before 0.2.2 never asked. */
+/** The damage recorded before the rollback, or ''. The guard of 0.1.0 records none. */
 export function damageOf(probation: Probation, text: string | null): string {
   const f = text === null ? null : fieldsOf(text);
   return f !== null && f.v === 1 && f.probation === probation.id && isText(f.damage) ? f.damage : '';

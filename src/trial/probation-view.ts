@@ -7,7 +7,10 @@ import type { ProbationView } from '../ports/agent.ts';
 import { type Probation, parseProbation, probationBootsMax, probationCountFile } from './probation-file.ts';
 import type { Trial } from './trial-file.ts';
 
-/** The probation that is in force: of what dist points to, and with no trial beside it. Null: none. Throws errno errors. */
+/**
+ * Returns the active probation, or null. It is active if dist points to its release and no trial exists. Throws errno
+ * errors.
+ */
 export function readProbation(base: string): Probation | null {
   const paths = nodePaths(base);
   const text = readTextOrNull(paths.probation);
@@ -16,7 +19,7 @@ export function readProbation(base: string): Probation | null {
   return readTextOrNull(paths.trial) === null ? probation : null;
 }
 
-/** The same as the node reports it. */
+/** The active probation as the node reports it. */
 export function readProbationView(base: string): ProbationView | null {
   const probation = readProbation(base);
   if (probation === null) return null;
@@ -24,7 +27,7 @@ export function readProbationView(base: string): ProbationView | null {
   return { updateId, release, previous };
 }
 
-/** For the commit of this trial, before its trial.json goes: means nothing as long as that one is there. Throws errno errors. */
+/** Writes the probation during a commit. It takes effect when trial.json is removed. Throws errno errors. */
 export function beginProbation(base: string, trial: Trial, committedAt: string, disk: Disk = createDisk()): void {
   const { id, service, updateId, release, knownGood: previous, epoch } = trial;
   const probation: Probation = {
@@ -41,7 +44,7 @@ export function beginProbation(base: string, trial: Trial, committedAt: string, 
   writeJsonAtomic(nodePaths(base).probation, probation, disk);
 }
 
-/** From here on nothing goes back by itself. The file that counts goes first. Throws errno errors. */
+/** Ends automatic rollbacks for this release. Removes probation.json before its count. Throws errno errors. */
 export function endProbation(base: string, disk: Disk = createDisk()): void {
   removeDurable(nodePaths(base).probation, disk);
   removeDurable(join(base, probationCountFile), disk);

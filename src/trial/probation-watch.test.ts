@@ -72,81 +72,81 @@ beforeEach(() => {
 afterEach(() => rmSync(base, { recursive: true, force: true }));
 
 describe('a probation', () => {
-  it('stands as long as the update goes on, however long that takes', async () => {
-    const look = createProbationLook(deps());
+  it('lasts as long as the update is running', async () => {
+    const poll = createProbationLook(deps());
     for (let hour = 0; hour < 10; hour += 1) {
       nowMs += 3_600_000;
-      expect(await look()).toBe(false);
+      expect(await poll()).toBe(false);
     }
     expect(there()).toBe(true);
   });
 
-  it('ends its time after the update has ended, with its count, to the millisecond', async () => {
-    const look = createProbationLook(deps());
+  it('ends exactly probationMs after the update, and its count is removed', async () => {
+    const poll = createProbationLook(deps());
     ended = true;
-    expect(await look()).toBe(false);
+    expect(await poll()).toBe(false);
     nowMs += 599_999;
-    expect(await look()).toBe(false);
+    expect(await poll()).toBe(false);
     nowMs += 1;
-    expect(await look()).toBe(true);
+    expect(await poll()).toBe(true);
     expect([there(), existsSync(join(base, 'probation.progress.json'))]).toEqual([false, false]);
     expect(asked).toBe(1);
-    expect(await look()).toBe(false);
+    expect(await poll()).toBe(false);
   });
 
-  it('goes on while the node is not healthy', async () => {
-    const look = createProbationLook(deps());
+  it('continues while the node is unhealthy', async () => {
+    const poll = createProbationLook(deps());
     ended = true;
-    await look();
+    await poll();
     nowMs += 700_000;
     healthy = false;
-    expect(await look()).toBe(false);
+    expect(await poll()).toBe(false);
     healthy = true;
-    expect(await look()).toBe(true);
+    expect(await poll()).toBe(true);
   });
 
-  it('goes on while nobody can say whether the update has ended, and its time begins when it is known', async () => {
-    const look = createProbationLook(deps());
+  it('starts its timer only when the end of the update is known', async () => {
+    const poll = createProbationLook(deps());
     ended = new Error('no quorum');
-    await expect(look()).rejects.toThrow('no quorum');
+    await expect(poll()).rejects.toThrow('no quorum');
     nowMs += 900_000;
     ended = true;
-    expect(await look()).toBe(false);
+    expect(await poll()).toBe(false);
     expect(there()).toBe(true);
   });
 
-  it('begins its time anew for another commit', async () => {
-    const look = createProbationLook(deps());
+  it('restarts its timer after another commit', async () => {
+    const poll = createProbationLook(deps());
     ended = true;
-    await look();
+    await poll();
     nowMs += 500_000;
     beginProbation(base, { ...trial, id: 't2', updateId: 'u2' }, 'x');
-    await look();
+    await poll();
     nowMs += 500_000;
-    expect(await look()).toBe(false);
+    expect(await poll()).toBe(false);
     nowMs += 100_000;
-    expect(await look()).toBe(true);
+    expect(await poll()).toBe(true);
   });
 
-  it('is left alone while a verb runs, and beside a trial or a release that it is not about', async () => {
-    const look = createProbationLook(deps());
+  it('is not ended during a node command or a trial, or if another release is installed', async () => {
+    const poll = createProbationLook(deps());
     ended = true;
-    await look();
+    await poll();
     nowMs += 700_000;
     const verb = tryLock(nodePaths(base).verbLock, 'commit u2');
-    expect(await look()).toBe(false);
+    expect(await poll()).toBe(false);
     if (verb.held) verb.release();
     writeFileSync(join(base, 'trial.json'), JSON.stringify(trial));
     expect(parseTrial(JSON.stringify(trial))).not.toBeNull();
-    expect([await look(), readProbationView(base)]).toEqual([false, null]);
+    expect([await poll(), readProbationView(base)]).toEqual([false, null]);
     unlinkSync(join(base, 'trial.json'));
     expect(readProbationView(base)).toEqual({ updateId: 'u1', release: next, previous: good });
     unlinkSync(join(base, 'dist'));
     symlinkSync(`releases/${good}`, join(base, 'dist'));
-    expect([await look(), readProbationView(base), there()]).toEqual([false, null, true]);
+    expect([await poll(), readProbationView(base), there()]).toEqual([false, null, true]);
   });
 
-  it('is looked at again and again until it is over, through failures', async () => {
+  it('is polled until it ends, despite failures', async () => {
     const stop = new AbortController();
     ended = new Error('not now');
     const counted: Clock = {
@@ -163,7 +163,7 @@ describe('a probation', () => {
     expect(nowMs).toBeGreaterThanOrEqual(601_000);
   });
 
-  it('keeps the release before it from being pruned', async () => {
+  it('protects the previous release from pruning', async () => {
     for (const hash of [good, next, old, older]) mkdirSync(join(base, 'releases', hash), { recursive: true });
     const removed = await prune(base, 0);
     expect(removed.sort()).toEqual([old, older]);

@@ -12,31 +12,34 @@ export interface ProbationWatchDeps {
   base: string;
   clock: Clock;
   logger: Logger;
-  /** From when this daemon learned that the update has ended, ms, monotonic. */
+  /** Length of the probation, in monotonic time from when this daemon learned that the update ended. */
   probationMs: number;
-  /** Has the update ended, whatever way? Throws when that cannot be known now. */
+  /** Whether the update has ended, with any outcome. Throws if that cannot be determined now. */
   updateEnded(updateId: string): Promise<boolean>;
   healthy(): boolean;
-  /** Ends it, where that is not this process's to do. False: not now. Throws what was in the way. */
+  /** Ends the probation through another process. Returns false if it must be retried. Throws on failure. */
   end?(probation: Probation): Promise<boolean>;
-  /** Between two looks, ms. Default 2,000. */
+  /** Poll interval. Default 2,000. */
   pollMs?: number;
 }
 
-/** Looks until `signal` aborts. Whatever fails is tried again: as long as the probation stands, the node can go back. */
+/** Polls until `signal` aborts. Failures are retried; the node can still roll back meanwhile. */
 export async function watchProbation(deps: ProbationWatchDeps, signal: AbortSignal): Promise<void> {
   const look = createProbationLook(deps, signal);
   while (!signal.aborted) {
     try {
       await look();
     } catch (thrown) {
-      deps.logger.debug({ seen: String(thrown) }, 'probation: not known now');
+      deps.logger.debug({ seen: String(thrown) }, 'probation check failed, retrying');
     }
     await deps.clock.sleep(deps.pollMs ?? 2_000, signal);
   }
 }
 
-/** One look at a time; it remembers since when the update is over. True: it has ended the probation. Throws what was in the way. */
+/**
+ * Creates the poll function, which remembers when the update ended. It returns true if it ended the probation, and
+ * throws on failure.
+ */
 export function createProbationLook(deps: ProbationWatchDeps, signal?: AbortSignal): () => Promise<boolean> {
   const { base, clock, logger, probationMs } = deps;
   let over: { id: string; sinceMs: number } | null = null;
@@ -58,13 +61,13 @@ export function createProbationLook(deps: ProbationWatchDeps, signal?: AbortSign
   };
 }
 
-/** Under the verb lock: a commit must not find its new probation removed for the old one. */
+/** Takes the command lock, so that it cannot remove the new probation of a concurrent commit. */
 async function endUnderLock(
   { base, clock }: ProbationWatchDeps,
   id: string,
   signal: AbortSignal | undefined,
 ): Promise<boolean> {
-  const lock = tryLock(nodePaths(base).verbLock, 'end of the probation');
+  const lock = tryLock(nodePaths(base).verbLock, 'ending the probation');
   if (!lock.held) return false;
   try {
     if (readProbation(base)?.id !== id) return false;

@@ -1,6 +1,6 @@
 /**
- * What a start makes of a build that is committed and on probation: the count of boots stays in force. Pure, a part of
- * trial.ts, asked only where there is no trial.
+ * Decides what happens when a release on probation starts: the start is counted, or the release rolls back. Pure.
+ * trial.ts calls it only when there is no trial.
  */
 
 import { type Decision, distHash, type Effect, type Ended, plain, type TrialInput } from './decision.ts';
@@ -22,21 +22,21 @@ import {
 import { because, type Choice, chooseTarget, isComplete, lookAt, marksOf, type Target } from './target.ts';
 import { endedTrialFile, type RollbackCause } from './trial-file.ts';
 
-/** What a start makes of the probation; null: it changes nothing. */
+/** Decides a start on probation. Returns null if there is no probation or this is not a start. */
 export function onProbation(input: TrialInput): Decision | null {
   const probation = probationOf(input);
   return probation === null || input.reason !== 'start' ? null : counted(input, probation);
 }
 
-/** The probation of what dist points to; null: none, one of another release, or a file that cannot be read. */
+/** The probation of the release that dist points to. Null if the file is missing, unreadable or for another release. */
 export function probationOf(input: TrialInput): Probation | null {
   const probation = input.probationText === null ? null : parseProbation(input.probationText);
   return probation !== null && probation.release === distHash(input) ? probation : null;
 }
 
 /**
- * Removes what is no probation of what runs: of a trial that was not committed after all, a count without its probation,
- * or garbage, which is kept as evidence. Best effort: none of it may stop a start.
+ * Removes stale probation files: those of a trial that was never committed, and a count without a probation. A corrupt
+ * file is kept as evidence. All effects are best effort, because they must not prevent a start.
  */
 export function tidyProbation(input: TrialInput): Effect[] {
   if (probationOf(input) !== null) return [];
@@ -52,7 +52,7 @@ export function tidyProbation(input: TrialInput): Effect[] {
 
 function counted(input: TrialInput, probation: Probation): Decision {
   const { id, release, previous, bootsMax } = probation;
-  // The guard removes the marker at every start, so one that is there is of the last run, in whichever boot that was.
+  // The guard removes the marker at every start, so an existing marker is from the last run, even after a reboot.
   const wasHealthy = input.marker?.release === release;
   const starts = wasHealthy ? 0 : startsOf(probation, input.probationCountText);
   const run = { run: release, fallback: release };
@@ -80,23 +80,28 @@ function counted(input: TrialInput, probation: Probation): Decision {
       ...run,
     };
   }
-  // One bad disk says nothing against the build: it is hashed before it is blamed for the whole cluster (P10).
-  const damage = isComplete(input, release) ? input.looked[release] : '';
+  // Verify the release first: one bad disk must not get it quarantined for the whole cluster (P10).
+  const damage = isComplete(input, release) ? input.verified[release] : '';
   if (damage === undefined) return lookAt(release);
   const why = whyBack(probation, starts, runs);
   const target = targetOf(input, probation, damage);
   if (target === null) {
-    return { ...plain, kind: 'keep', why: `${why}; but releases/${previous} is not complete any more`, ...run };
+    return {
+      ...plain,
+      kind: 'keep',
+      why: `${why}; cannot roll back: releases/${previous} is not complete any more`,
+      ...run,
+    };
   }
-  if ('look' in target) return lookAt(target.look);
-  // A verb is at work, an activation perhaps: it ends this probation, or the next start does.
-  if (input.verbRuns) return { ...plain, kind: 'start', why: `${why}; a verb runs`, ...run };
+  if ('verify' in target) return lookAt(target.verify);
+  // A running node command, such as an activation, may end this probation. Otherwise the next start does.
+  if (input.commandRunning) return { ...plain, kind: 'start', why: `${why}; a node command is running`, ...run };
   return {
     ...plain,
     kind: 'roll-back',
     why,
     effects: [
-      // For whoever finishes this; a disk that takes no note of it keeps nobody from going back.
+      // Record the damage for the guard that finishes the rollback. A failed write must not prevent the rollback.
       ...(damage === ''
         ? []
         : [
@@ -117,20 +122,20 @@ function counted(input: TrialInput, probation: Probation): Decision {
   };
 }
 
-/** The release before, or what takes its place; a release that nobody committed here is worse than one that was. */
+/** The rollback target: the previous release or a substitute, but only one that was committed on this node. */
 function targetOf(input: TrialInput, { previous, release }: Probation, damage: string): Choice {
   const target = chooseTarget(input, [previous], [release]);
-  if (target === null || 'look' in target) return target;
-  return target.stranger ? null : passing(target, release, damage);
+  if (target === null || 'verify' in target) return target;
+  return target.neverCommitted ? null : passing(target, release, damage);
 }
 
-/** As whoever claimed it had it; a count that is gone says nothing else than that it did not start. */
+/** Reconstructs the reason for a claimed rollback. Without a count it assumes that the release never became healthy. */
 function whyOf(probation: Probation, counted: string | null): string {
   const runs = runsOf(probation, counted);
   return whyBack(probation, runs < probationRunsMost ? probation.bootsMax : startsOf(probation, counted), runs);
 }
 
-/** In words, and by a mark that has the leader stage it again: a release that is not whole is passed over. */
+/** Adds a damaged release to the skipped ones. It is then logged and marked, and the leader stages it again. */
 function passing(target: Target, release: string, damage: string): Target {
   return damage === '' ? target : { ...target, passedOver: [{ release, why: damage }, ...target.passedOver] };
 }
@@ -140,9 +145,9 @@ function whyBack({ updateId, bootsMax }: Probation, starts: number, runs: number
   return `committed by update ${updateId}, then started ${how}`;
 }
 
-/** What dist leads to already. */
+/** The target when dist has already been switched. */
 function at(hash: string): Target {
-  return { hash, damage: '', passedOver: [], stranger: false };
+  return { hash, damage: '', passedOver: [], neverCommitted: false };
 }
 
 function causeOf(damage: string): RollbackCause {
@@ -155,8 +160,9 @@ function endedOf(probation: Probation): Ended {
 }
 
 /**
- * Finishes a way back that claimed the probation, whoever looks first: evidence, the switch, and the end of the file, each
- * of which may be done already. null: no such thing, or `dist` has to be repaired first. `usable`: what dist leads to runs.
+ * Completes a claimed probation rollback: writes the evidence, switches dist and removes the claim. Any guard may do
+ * this, and each step is idempotent. Returns null if there is no claim, or if `dist` must be repaired first.
+ * @param usable whether dist points to something that can run
  */
 export function finishProbation(input: TrialInput, usable: boolean): Decision | null {
   if (input.probationEndingText === null) return null;
@@ -165,28 +171,31 @@ export function finishProbation(input: TrialInput, usable: boolean): Decision | 
   const switched = probation !== null && probation.release !== dist;
   const damage = probation === null ? '' : damageOf(probation, input.probationCountText);
   const target = probation === null || switched ? null : targetOf(input, probation, damage);
-  if (target !== null && 'look' in target) return lookAt(target.look);
+  if (target !== null && 'verify' in target) return lookAt(target.verify);
   const back = target !== null;
   if (!back && !usable) return null;
   const run = back ? target.hash : (dist ?? 'dist');
-  // Switched already, or nothing to switch to: only its files are left.
+  // If dist is already switched or there is no target, only the files remain to be removed.
   const done = back || (switched && (probation.previous === dist || input.committed.includes(dist ?? '')));
   const cause = causeOf(damage);
-  const ended = probation === null ? 'a claimed probation cannot be read' : whyOf(probation, input.probationCountText);
+  const ended =
+    probation === null
+      ? 'the file of a pending probation rollback cannot be read'
+      : whyOf(probation, input.probationCountText);
   const there = switched && dist !== null ? passing(at(dist), probation.release, damage) : null;
   const why = because(ended, target ?? there, input);
   const trial = probation === null ? null : endedOf(probation);
   const effects: Effect[] = [];
   if (done) effects.push({ do: 'evidence', trial, cause, why, to: run, bestEffort: true });
-  // One that is not whole keeps its place among those that were committed.
+  // A damaged release stays on the list of committed releases.
   if (done && probation !== null && damage === '') {
     effects.push({ do: 'forget', hash: probation.release, bestEffort: true });
   }
   effects.push(...marksOf(target));
   if (back) effects.push({ do: 'link', name: 'dist', hash: target.hash });
   const kept = probation === null ? unreadableProbationFile : endedTrialFile;
-  // By rename, as the trial's: what failed here is known even where the evidence found no room. Of a release that is not
-  // whole nothing failed but the disk, and what is kept would blame the build.
+  // As for a trial, the rename records the failure even on a full disk. It is skipped for a damaged release, because
+  // the file would blame the release for a fault of the disk.
   const keep: Effect[] = damage === '' ? [{ do: 'rename', from: probationEndingFile, to: kept, bestEffort: true }] : [];
   return {
     ...plain,
@@ -196,7 +205,7 @@ export function finishProbation(input: TrialInput, usable: boolean): Decision | 
       ...effects,
       ...keep,
       { do: 'remove', name: probationEndingFile },
-      // Last: whoever finishes this a second time reads from it what was wrong.
+      // Remove the count last: a guard that repeats these steps reads the damage from it.
       { do: 'remove', name: probationCountFile, bestEffort: true },
     ],
     again: true,

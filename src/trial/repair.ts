@@ -21,7 +21,7 @@ export function repair(input: TrialInput, target: Target, why: string): Decision
   return {
     ...plain,
     kind: 'repair',
-    why: because(`${why}: dist is releases/${hash} now`, target, input),
+    why: because(`${why}: dist now points to releases/${hash}`, target, input),
     effects,
     again: true,
     run: hash,
@@ -29,7 +29,7 @@ export function repair(input: TrialInput, target: Target, why: string): Decision
   };
 }
 
-/** No code at all (P2): only a hand can help, so it is told what to bring, and how. */
+/** No release can run (P2). The message tells the operator which release to copy, and how. */
 export function stuck(input: TrialInput, knownGood?: string): Decision {
   const wanted = input.distBak?.hash ?? knownGood ?? distHash(input) ?? input.committed[0] ?? 'HASH';
   const why = `no release on this disk is complete enough to start: ${howToBring(input, wanted)}`;
@@ -45,7 +45,7 @@ export function idle(input: TrialInput, why: string): Decision {
   return {
     ...plain,
     kind: 'clear',
-    why: `${why}; a probation that is none`,
+    why: `${why}; removing stale probation files`,
     effects: [...effects, ...tidy],
     run,
     fallback: run,

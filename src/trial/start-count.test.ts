@@ -1,4 +1,4 @@
-/** Starts of a committed release that does not become healthy: counted, hashed, and replaced where it has rotted. */
+/** A committed release that does not become healthy has its starts counted, is verified, and is replaced if damaged. */
 import { expect, it } from 'vitest';
 import type { Decision, Effect, TrialInput } from './decision.ts';
 import { startsBeforeLook, startsFile } from './start-count.ts';
@@ -20,14 +20,14 @@ function committed(changes: Partial<TrialInput> = {}): TrialInput {
     distBak: null,
     complete: [staged, good, old],
     committed: [good, old],
-    looked: {},
+    verified: {},
     convertingTo: null,
     convertingDir: false,
     avoid: [],
     bootId: 'boot-1',
     nowMs: 1_000,
     marker: null,
-    verbRuns: false,
+    commandRunning: false,
     ...changes,
   };
 }
@@ -36,20 +36,20 @@ const counted = (starts: number, release = good): string => JSON.stringify({ v: 
 const last = counted(startsBeforeLook - 1);
 const marker = { incarnation: 'i1', release: good, bootId: 'boot-0', atMs: 1 };
 
-/** As the guard does it: hashes what is asked for. Returns the decision and what was hashed, in order. */
+/** Verifies on demand, like the guard. Returns the decision and the verified releases in order. */
 function settle(input: TrialInput, damaged: string[] = []): { decision: Decision; hashed: string[] } {
-  const looked: Record<string, string> = {};
+  const verified: Record<string, string> = {};
   for (;;) {
-    const decision = decide({ ...input, looked });
-    if (decision.look === undefined) return { decision, hashed: Object.keys(looked) };
-    looked[decision.look] = damaged.includes(decision.look) ? 'rot' : '';
+    const decision = decide({ ...input, verified });
+    if (decision.verify === undefined) return { decision, hashed: Object.keys(verified) };
+    verified[decision.verify] = damaged.includes(decision.verify) ? 'rot' : '';
   }
 }
 
 const written = ({ effects }: Decision): unknown =>
   effects.find((one): one is Effect & { do: 'write' } => one.do === 'write' && one.name === startsFile)?.value;
 
-it('a start after a healthy run hashes nothing, counts nothing, and ends the count', () => {
+it('a start after a healthy run verifies nothing and resets the start count', () => {
   const fresh = settle(committed({ marker }));
   expect(fresh.hashed).toEqual([]);
   expect(fresh.decision.effects).toEqual([{ do: 'remove', name: 'run/healthy.json', bestEffort: true }]);
@@ -58,7 +58,7 @@ it('a start after a healthy run hashes nothing, counts nothing, and ends the cou
   expect(after.decision.effects).toContainEqual({ do: 'remove', name: startsFile, bestEffort: true });
 });
 
-it('starts without becoming healthy are counted, release by release, and garbage begins the count anew', () => {
+it('unhealthy starts are counted per release, and a corrupt count restarts at zero', () => {
   expect(written(settle(committed()).decision)).toEqual({ v: 1, release: good, starts: 1 });
   expect(written(settle(committed({ startsText: counted(1) })).decision)).toMatchObject({ starts: 2 });
   for (const startsText of [counted(2, old), 'garbage', '{"v":2}']) {
@@ -66,7 +66,7 @@ it('starts without becoming healthy are counted, release by release, and garbage
   }
 });
 
-it('one that rotted makes room for the newest committed release that is whole, under the lock, and says so (P2, P7)', () => {
+it('a damaged release that fails to start is replaced, under the lock, by the newest intact committed one (P2, P7)', () => {
   const { decision, hashed } = settle(committed({ startsText: last }), [good]);
   expect(hashed).toEqual([good, old]);
   expect(decision).toMatchObject({ kind: 'repair', run: old, fallback: old, again: true, needsLock: true });
@@ -74,10 +74,10 @@ it('one that rotted makes room for the newest committed release that is whole, u
     { do: 'mark', release: good, why: 'rot', bestEffort: true },
     { do: 'link', name: 'dist', hash: old },
   ]);
-  expect(decision.why).toContain(`releases/${good} is not whole (rot); releases/${old} takes its place`);
+  expect(decision.why).toContain(`releases/${good} is damaged (rot); releases/${old} takes its place`);
 });
 
-it('one that is whole is started as before, and hashed again only after as many starts more', () => {
+it('an intact release that fails to start is started again and verified at every Nth start', () => {
   let startsText = last;
   const looks: number[] = [];
   for (let start = startsBeforeLook; start <= 3 * startsBeforeLook; start += 1) {
@@ -89,16 +89,16 @@ it('one that is whole is started as before, and hashed again only after as many 
   expect(looks).toEqual([1, 2, 3].map((times) => times * startsBeforeLook));
 });
 
-it('with none whole it runs marked damaged, and a stranger never takes its place', () => {
+it('a damaged release is marked and runs if no committed release is intact', () => {
   const { decision } = settle(committed({ startsText: last, committed: [good] }), [good]);
   expect(decision).toMatchObject({ run: good, again: false });
-  expect(decision.why).toContain('runs all the same');
+  expect(decision.why).toContain('runs anyway');
   expect(decision.effects).toContainEqual({ do: 'mark', release: good, why: 'rot', bestEffort: true });
   expect(written(decision)).toMatchObject({ starts: startsBeforeLook });
 });
 
-it('while a verb is at work, at a tick and before a verb nothing is hashed, and the count stays', () => {
-  for (const changes of [{ verbRuns: true }, { reason: 'tick' }, { reason: 'verb' }] as const) {
+it('ticks and node commands verify nothing and keep the start count', () => {
+  for (const changes of [{ commandRunning: true }, { reason: 'tick' }, { reason: 'verb' }] as const) {
     const { decision, hashed } = settle(committed({ startsText: last, ...changes }), [good]);
     expect([hashed, decision.run, written(decision)]).toEqual([[], good, undefined]);
   }

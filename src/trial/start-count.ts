@@ -9,26 +9,31 @@ import { idle, repair } from './repair.ts';
 import { because, chooseTarget, isComplete, lookAt, marksOf } from './target.ts';
 import { fieldsOf, isCount } from './trial-file.ts';
 
-/** Which release, and how often it was started since it was last healthy. Builds that know no such file leave it alone. */
+/** Counts the starts of a release since it was last healthy. 0.1.0 ignores this file. */
 export const startsFile = join('data', 'starts.json');
 
 interface StartCount {
   v: 1;
-  /** buildHash: a count of another one means nothing. */
+  /** buildHash. A count for another release is ignored. */
   release: string;
-  /** Starts, each of which found no sign that the one before had become healthy. */
+  /** Consecutive starts that found no healthy marker from the previous run. */
   starts: number;
 }
 
-/** So many starts in a row without becoming healthy, and the next one is hashed first; and again after as many more. */
+/** The release is verified at every Nth consecutive start without becoming healthy. */
 export const startsBeforeLook = 3;
 
-/** What a start makes of a release with neither a trial nor a probation; a tick or a verb changes nothing. */
+/**
+ * Decides a start without a trial or probation. A tick or a node command changes nothing.
+ *
+ * The release is verified only after several starts without becoming healthy. If it is damaged, an intact release
+ * replaces it (P2, P3, P7). If it is intact, it starts again, because another release would not fix a port in use.
+ */
 export function plainStart(input: TrialInput): Decision {
   const start = idle(input, 'no trial');
   const release = distHash(input);
   if (input.reason !== 'start' || !isComplete(input, release)) return start;
-  // The guard removes the marker at every start, so one that is there is of the last run: the count ends with it.
+  // The guard removes the marker at every start, so an existing marker is from the last run and resets the count.
   if (input.marker?.release === release) {
     if (input.startsText === null) return start;
     return { ...start, effects: [...start.effects, { do: 'remove', name: startsFile, bestEffort: true }] };
@@ -36,22 +41,23 @@ export function plainStart(input: TrialInput): Decision {
   const value: StartCount = { v: 1, release, starts: startsOf(release, input.startsText) + 1 };
   const counted: Decision = {
     ...start,
-    // Best effort: a disk that takes no count must not keep a committed release from running (P2).
+    // Best effort: a failed write must not keep a committed release from running (P2).
     effects: [...start.effects, { do: 'write', name: startsFile, value, bestEffort: true }],
   };
   return value.starts % startsBeforeLook === 0 ? whole(input, release, counted) : counted;
 }
 
-/** Hashes what is to be started, and what would take its place. */
+/** Verifies the release before it starts, and its substitutes if it is damaged. */
 function whole(input: TrialInput, release: string, start: Decision): Decision {
-  // A verb is at work, and may be putting the release right: the count stays, and the next start looks.
-  if (input.verbRuns) return { ...plain, kind: 'start', why: 'a verb runs', run: release, fallback: release };
+  // A running node command may be repairing the release. Keep the count, so that the next start verifies.
+  if (input.commandRunning)
+    return { ...plain, kind: 'start', why: 'a node command is running', run: release, fallback: release };
   const target = chooseTarget(input, [release], []);
-  if (target !== null && 'look' in target) return lookAt(target.look);
+  if (target !== null && 'verify' in target) return lookAt(target.verify);
   if (target === null) return start;
-  const often = 'started again and again without becoming healthy';
+  const often = 'started repeatedly without becoming healthy';
   if (target.hash !== release) return { ...repair(input, target, often), needsLock: true };
-  if (target.damage === '') return { ...start, kind: 'clear', why: `${often}; releases/${release} is whole` };
+  if (target.damage === '') return { ...start, kind: 'clear', why: `${often}; releases/${release} is intact` };
   return {
     ...start,
     kind: 'clear',
@@ -60,7 +66,7 @@ function whole(input: TrialInput, release: string, start: Decision): Decision {
   };
 }
 
-/** Starts counted so far; what cannot be read counts as none: the count begins anew. */
+/** Starts counted so far. A corrupt count restarts at 0. */
 function startsOf(release: string, text: string | null): number {
   const f = text === null ? null : fieldsOf(text);
   if (f === null || f.v !== 1 || f.release !== release || !isCount(f.starts)) return 0;

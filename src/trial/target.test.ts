@@ -1,4 +1,4 @@
-/** Which release a way back leads to when names cannot be believed. */
+/** Tests the choice of the rollback target when releases may be damaged. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { planRollback } from './back.ts';
@@ -53,27 +53,27 @@ function spent(changes: Partial<TrialInput> = {}): TrialInput {
     distBak: { hash: good },
     complete: [bad, staged, older, good, old],
     committed: [good, old, older],
-    looked: {},
+    verified: {},
     convertingTo: null,
     convertingDir: false,
     avoid: [],
     bootId: 'b1',
     nowMs: 1_000,
     marker: null,
-    verbRuns: false,
+    commandRunning: false,
     ...changes,
   };
 }
 
-/** As the guard does it: hashes what is asked for. Returns the decision and what was hashed, in order. */
+/** Verifies on demand, like the guard. Returns the decision and the verified releases in order. */
 function settle(input: TrialInput, damaged: string[]): { decision: Decision; hashed: string[] } {
   const hashed: string[] = [];
-  const looked: Record<string, string> = {};
+  const verified: Record<string, string> = {};
   for (;;) {
-    const decision = decide({ ...input, looked });
-    if (decision.look === undefined) return { decision, hashed: hashed.map((hash) => names[hash] ?? hash) };
-    hashed.push(decision.look);
-    looked[decision.look] = damaged.includes(decision.look) ? 'rot' : '';
+    const decision = decide({ ...input, verified });
+    if (decision.verify === undefined) return { decision, hashed: hashed.map((hash) => names[hash] ?? hash) };
+    hashed.push(decision.verify);
+    verified[decision.verify] = damaged.includes(decision.verify) ? 'rot' : '';
   }
 }
 
@@ -87,68 +87,68 @@ const leadsTo = (decision: Decision): string => {
   return link?.do === 'link' ? (names[link.hash] ?? '') : link?.do === 'rename' ? 'dist.bak' : '';
 };
 
-describe('a way back', () => {
-  it('leads to the known-good release when its hash is right, and hashes no other one', () => {
+describe('the rollback target', () => {
+  it('is the known-good release if it is intact, and no other release is verified', () => {
     const { decision, hashed } = settle(claimed(), []);
     expect([decision.run, leadsTo(decision), hashed, marks(decision)]).toEqual([good, 'dist.bak', ['good'], []]);
   });
 
-  it('leads to the one committed last before it when the known-good one is not whole, and says so (P7)', () => {
+  it('is the previously committed release if the known-good release is damaged (P7)', () => {
     const { decision, hashed } = settle(claimed(), [good]);
     expect([decision.run, leadsTo(decision), hashed, marks(decision)]).toEqual([old, 'old', ['good', 'old'], ['good']]);
-    expect(decision.rollback?.why).toContain(`releases/${good} is not whole (rot); releases/${old} takes its place`);
+    expect(decision.rollback?.why).toContain(`releases/${good} is damaged (rot); releases/${old} takes its place`);
     expect(decision.effects.find((effect) => effect.do === 'evidence')).toMatchObject({
       to: old,
       why: decision.rollback?.why,
     });
   });
 
-  it('goes further back as long as nothing is whole', () => {
+  it('is an older committed release if the newer ones are damaged', () => {
     expect(settle(claimed(), [good, old]).decision.run).toBe(older);
   });
 
-  it('runs the known-good one marked damaged when no committed one is whole, and not what was only staged', () => {
+  it('is the damaged known-good release, not a staged one, if no committed release is intact', () => {
     const { decision } = settle(claimed(), [good, old, older]);
     expect([decision.run, leadsTo(decision), marks(decision)]).toEqual([good, 'dist.bak', ['good']]);
-    expect(decision.rollback?.why).toContain('is damaged (rot) and runs all the same');
+    expect(decision.rollback?.why).toContain('is damaged (rot) but runs anyway');
   });
 
-  it('does the same on a node that an older build committed: only dist.bak names what was', () => {
+  it('is the damaged target of dist.bak on a node without a list of commits', () => {
     expect(settle(claimed({ committed: [] }), [good]).decision.run).toBe(good);
   });
 
-  it('takes another committed one where the known-good one is not even complete', () => {
+  it('is another committed release if the known-good release is incomplete', () => {
     const { decision } = settle(claimed({ complete: [bad, staged, old] }), []);
     expect([decision.run, leadsTo(decision)]).toEqual([old, 'old']);
   });
 
-  it('takes what was never committed here only where nothing else is complete, and says so', () => {
+  it('is a release that was never committed only if no other is complete', () => {
     const { decision } = settle(claimed({ complete: [bad, staged] }), []);
     expect(decision.run).toBe(staged);
     expect(decision.why).toContain('was never committed here');
   });
 
-  it('does not go to a committed release that failed here since', () => {
+  it('avoids a committed release that has failed since', () => {
     expect(settle(claimed({ avoid: [old] }), [good]).decision.run).toBe(older);
   });
 
-  it('goes to a committed release that failed here since before it runs what is not whole', () => {
+  it('prefers a committed release that has failed to a damaged one', () => {
     const { decision } = settle(claimed({ avoid: [old] }), [good, older]);
     expect([decision.run, leadsTo(decision), marks(decision)]).toEqual([old, 'old', ['good', 'older']]);
   });
 
-  it('names what runs on a disk that takes no switch only after it was hashed', () => {
+  it('is verified before it becomes the fallback for a read-only disk', () => {
     const { decision, hashed } = settle(spent(), [good]);
     expect(decision).toMatchObject({ kind: 'roll-back', run: old, fallback: old });
     expect(hashed).toEqual(['good', 'old']);
   });
 
-  it('asked for by a leader is not decided before the release was hashed', () => {
-    expect(planRollback(spent(), trial, 'leader', 'x')).toMatchObject({ kind: 'look', look: good });
-    expect(planRollback(spent({ looked: { [good]: '' } }), trial, 'leader', 'x')).toMatchObject({ run: good });
+  it('is also verified when the leader requests the rollback', () => {
+    expect(planRollback(spent(), trial, 'leader', 'x')).toMatchObject({ kind: 'verify', verify: good });
+    expect(planRollback(spent({ verified: { [good]: '' } }), trial, 'leader', 'x')).toMatchObject({ run: good });
   });
 
-  it('out of a probation follows the same rules, but for releases that nobody committed', () => {
+  it('of a probation rollback follows the same rules, but must have been committed', () => {
     const probation = {
       v: 1,
       id: 't1',
@@ -189,24 +189,24 @@ describe('a start without a trial', () => {
       ...changes,
     });
 
-  it('hashes nothing: that is the business of the supervisor and of the hourly look', () => {
+  it('verifies nothing, which is left to the supervisor and the hourly verification', () => {
     expect(settle(settled(), [good])).toMatchObject({ decision: { kind: 'start', run: good }, hashed: [] });
   });
 
-  it('where dist leads nowhere goes to the last whole one that was committed here', () => {
+  it('repairs a broken dist with the last intact committed release', () => {
     const lost = settled({ complete: [staged, old, older] });
     expect(settle(lost, []).decision).toMatchObject({ kind: 'repair', run: old });
     expect(settle(lost, [old]).decision).toMatchObject({ kind: 'repair', run: older });
     expect(settle(lost, [old, older]).decision).toMatchObject({ kind: 'repair', run: old });
   });
 
-  it('of a half-done conversion takes the old directory back where the release is not whole', () => {
+  it('undoes an interrupted conversion if the release is damaged', () => {
     const half = settled({ dist: { kind: 'missing' }, convertingTo: good, convertingDir: true, committed: [] });
     expect(settle(half, []).decision).toMatchObject({ kind: 'repair', run: good });
     expect(settle(half, [good]).decision).toMatchObject({ kind: 'repair', run: 'dist' });
   });
 
-  it('names the node to copy from where one was seen with it, for a release that may not start as for one that is not there (P8)', () => {
+  it('names a node from which to copy a damaged or missing release (P8)', () => {
     const holders = [
       { nodeId: 'n2', address: '10.0.0.2:7000', release: old },
       { nodeId: 'n3', address: 'host-3:7000', release: good },
@@ -219,7 +219,7 @@ describe('a start without a trial', () => {
     for (const text of texts) for (const word of words) expect(text).toContain(word);
   });
 
-  it('with nothing complete on the disk is stuck, and says which release to bring and how (P8)', () => {
+  it('is stuck without a complete release, and explains how to copy one (P8)', () => {
     const { decision } = settle(settled({ complete: [] }), []);
     expect(decision).toMatchObject({ kind: 'stuck', run: null });
     expect(decision.why).toContain(`claudecluster node stage ${good} --from NODE`);
@@ -227,7 +227,7 @@ describe('a start without a trial', () => {
   });
 });
 
-describe('whatever is damaged', () => {
+describe('with any combination of damaged releases', () => {
   const all = [good, old, older, staged];
   const anything = fc.record({
     damaged: fc.subarray(all),
@@ -237,7 +237,7 @@ describe('whatever is damaged', () => {
     claimed: fc.boolean(),
   });
 
-  it('a way back leads to whole code that was committed here as long as there is some, and never hashes a tree twice', () => {
+  it('a rollback chooses an intact committed release if one exists, and never hashes a tree twice', () => {
     fc.assert(
       fc.property(anything, ({ damaged, missing, committed, bak, claimed: isClaimed }) => {
         const complete = [bad, ...all].filter((hash) => !missing.includes(hash));
@@ -246,8 +246,8 @@ describe('whatever is damaged', () => {
         const { decision, hashed } = settle(input, damaged);
         expect(new Set(hashed).size).toBe(hashed.length);
         const trusted = new Set([good, bak, ...committed].filter((hash) => hash !== null && complete.includes(hash)));
-        const whole = [...trusted].filter((hash) => !damaged.includes(String(hash)));
-        if (whole.length > 0) expect(whole).toContain(decision.run);
+        const intact = [...trusted].filter((hash) => !damaged.includes(String(hash)));
+        if (intact.length > 0) expect(intact).toContain(decision.run);
         else if (trusted.size > 0) expect([...trusted]).toContain(decision.run);
         if (complete.length > 1) expect(decision.run).not.toBe(bad);
       }),

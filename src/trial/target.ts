@@ -1,6 +1,6 @@
 /**
  * Which release a way back leads to. A name is not believed: whatever is to run is hashed first, one release after the
- * other and only as far as that is needed (`look`). Pure, a part of trial.ts.
+ * other and only as far as that is needed (`verify`). Pure, a part of trial.ts.
  *
  * 1. the known-good release, when it is whole;
  * 2. the one committed here last that is whole; the one that was gone back from here last is the last of them;
@@ -12,23 +12,34 @@ import { type Decision, type Effect, plain, type TrialInput } from './decision.t
 
 export interface Target {
   hash: string;
-  /** What is wrong with it; '' for nothing. */
+  /** Description of the damage, or '' if the release is intact. */
   damage: string;
-  /** Those that would have come first and are not whole. */
+  /** Preferred releases that were skipped because they are damaged. */
   passedOver: { release: string; why: string }[];
   /** It was never committed here. */
-  stranger: boolean;
+  neverCommitted: boolean;
 }
 
-/** A target; a release to hash before that can be told; or null: there is nothing to go to. */
-export type Choice = Target | { look: string } | null;
+/** A rollback target, a release that must be verified first, or null if there is no target. */
+export type Choice = Target | { verify: string } | null;
 
-/** Is this a release with all that a start needs? */
+/** Whether the release has all files needed to start. */
 export function isComplete(input: TrialInput, hash: string | null | undefined): hash is string {
   return isBuildHash(hash) && input.complete.includes(hash);
 }
 
-/** `preferred`: in the order of trust. `never`: what is gone back from. `only`: nothing beside the preferred ones. */
+/**
+ * Chooses the rollback target. Candidates are verified one at a time, and only as far as needed, in this order:
+ *
+ * 1. The known-good release, if it is intact.
+ * 2. The most recently committed intact release. The one that was last rolled back comes last.
+ * 3. The known-good release, marked as damaged, because damaged code is better than none (P2).
+ * 4. Any other complete release, intact ones first. The log says that it was never committed here.
+ *
+ * @param preferred candidates, most trusted first
+ * @param never the releases to roll back from
+ * @param only whether to consider only `preferred`
+ */
 export function chooseTarget(
   input: TrialInput,
   preferred: (string | null | undefined)[],
@@ -37,7 +48,7 @@ export function chooseTarget(
 ): Choice {
   const usable = (hash: string | null | undefined): hash is string => isComplete(input, hash) && !never.includes(hash);
   const failedBefore = (hash: string): number => Number(input.avoid.includes(hash));
-  // What was gone back from here last comes after the others that were committed, and still before code that is not whole.
+  // The release that was last rolled back ranks below other committed releases, but above damaged ones.
   const committed = only ? [] : input.committed.toSorted((a, b) => failedBefore(a) - failedBefore(b));
   const trusted = [...new Set([...preferred, ...committed].filter(usable))];
   const choice = firstWhole(input, trusted);
@@ -45,67 +56,70 @@ export function chooseTarget(
   const others = input.complete.filter(usable);
   // One that failed here before is the last choice.
   const strangers = others.toSorted((a, b) => failedBefore(a) - failedBefore(b));
-  const stranger = firstWhole(input, strangers);
-  return stranger === null || 'look' in stranger ? stranger : { ...stranger, stranger: true };
+  const neverCommitted = firstWhole(input, strangers);
+  return neverCommitted === null || 'verify' in neverCommitted
+    ? neverCommitted
+    : { ...neverCommitted, neverCommitted: true };
 }
 
-/** The first one that is whole; where none is, the first one with what is wrong with it. */
+/** The first intact release. If none is intact, the first release together with its damage. */
 function firstWhole(input: TrialInput, hashes: string[]): Choice {
-  const unlooked = hashes.find((hash) => input.looked[hash] === undefined);
-  const whole = hashes.find((hash) => input.looked[hash] === '');
-  if (whole === undefined && unlooked !== undefined) return { look: unlooked };
+  const unlooked = hashes.find((hash) => input.verified[hash] === undefined);
+  const whole = hashes.find((hash) => input.verified[hash] === '');
+  if (whole === undefined && unlooked !== undefined) return { verify: unlooked };
   const hash = whole ?? hashes[0];
   if (hash === undefined) return null;
   const before = whole === undefined ? [] : hashes.slice(0, hashes.indexOf(whole));
-  const passedOver = before.map((release) => ({ release, why: input.looked[release] ?? '' }));
-  return { hash, damage: input.looked[hash] ?? '', passedOver, stranger: false };
+  const passedOver = before.map((release) => ({ release, why: input.verified[release] ?? '' }));
+  return { hash, damage: input.verified[hash] ?? '', passedOver, neverCommitted: false };
 }
 
-/** Has the guard hash this release, and decide again. */
+/** Asks the guard to verify this release and decide again. */
 export function lookAt(hash: string): Decision {
   return {
     ...plain,
-    kind: 'look',
-    why: `is releases/${hash} whole?`,
+    kind: 'verify',
+    why: `verifying releases/${hash}`,
     again: true,
     run: hash,
     fallback: hash,
-    look: hash,
+    verify: hash,
   };
 }
 
-/** How a hand brings a release to this disk, from a node that ran it where one is known (P8). */
+/** Instructions for copying a release manually. They name a node that ran it, if one is known (P8). */
 export function howToBring(input: Pick<TrialInput, 'holders'>, hash: string): string {
   const from = (input.holders ?? []).find((one) => one.release === hash);
   const who =
     from === undefined
-      ? 'a node that has it (`claudecluster status` says who runs what)'
-      : `${from.nodeId} (${from.address}), which ran it when this node last saw it`;
+      ? "a node that has it (`claudecluster status` shows each node's release)"
+      : `${from.nodeId} (${from.address}), which was last seen running it`;
   const host = from?.address.replace(/:\d+$/, '') ?? 'HOST';
-  return `copy releases/${hash} here from ${who}: \`claudecluster node stage ${hash} --from ${from?.nodeId ?? 'NODE'}\`, or with the node's own files: \`rsync -a ${host}:BASE/releases/${hash}/ BASE/releases/${hash}/\``;
+  return `copy releases/${hash} here from ${who}: \`claudecluster node stage ${hash} --from ${from?.nodeId ?? 'NODE'}\`, or copy the files directly: \`rsync -a ${host}:BASE/releases/${hash}/ BASE/releases/${hash}/\``;
 }
 
-/** What is unusual about a target, in words for the log and the evidence; '' for nothing. */
+/** Describes anything unusual about a target, for the log and the evidence. Returns '' if there is nothing. */
 export function wordsOf(target: Target | null, input: Pick<TrialInput, 'holders'>): string {
   if (target === null) return '';
-  const { hash, damage, passedOver, stranger } = target;
-  const words = passedOver.map((one) => `releases/${one.release} is not whole (${one.why})`);
+  const { hash, damage, passedOver, neverCommitted } = target;
+  const words = passedOver.map((one) => `releases/${one.release} is damaged (${one.why})`);
+  // The simulation detects a substitute by "takes its place", in this build and in 0.4.0.
   if (passedOver.length > 0) words.push(`releases/${hash} takes its place`);
-  if (stranger) words.push(`releases/${hash} was never committed here`);
+  if (neverCommitted) words.push(`releases/${hash} was never committed here`);
   if (damage !== '')
     words.push(
-      `releases/${hash} is damaged (${damage}) and runs all the same, for no whole one is here; it is staged again by itself if it starts, and if it does not: ${howToBring(input, hash)}`,
+      `releases/${hash} is damaged (${damage}) but runs anyway, because no intact release is available; if it starts, it is staged again automatically; otherwise ${howToBring(input, hash)}`,
     );
   return words.join('; ');
 }
 
-/** A reason with what is unusual about the target behind it. */
+/** Appends the description of an unusual target to a reason. */
 export function because(why: string, target: Target | null, input: Pick<TrialInput, 'holders'>): string {
   const words = wordsOf(target, input);
   return words === '' ? why : `${why}; ${words}`;
 }
 
-/** The marks for all that was found damaged on the way to it. */
+/** Effects that mark every release found damaged while choosing the target. */
 export function marksOf(target: Target | null): Effect[] {
   if (target === null) return [];
   const { hash: release, damage: why, passedOver } = target;

@@ -1,32 +1,32 @@
 /**
- * The files of a trial and their strict parsers. By hand and without zod: the guard reads them and imports nothing.
+ * The files of a trial and their strict parsers. They do not use zod, because the guard uses only Node.js builtins.
  *
- * `trial.json` is written once, before the switch, and never again: its removal is the commit, its renaming is the
- * rollback, and nobody can bring it back by writing at the wrong moment. What counts upwards (boots, the deadlines'
- * zero) stands beside it in `trial.progress.json`, which means nothing without the trial that it names.
+ * `trial.json` is written exactly once, before the switch. Removing it is the commit and renaming it is the rollback,
+ * so no late write can bring it back. Values that change (starts, the origin of the deadlines) are in
+ * `trial.progress.json`, which is ignored without the trial that it names.
  */
 import { join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
 
 export interface Trial {
   v: 1;
-  /** Random; tells one trial from the next one of the same update. */
+  /** Random. It distinguishes trials of the same update. */
   id: string;
   service: string;
   updateId: string;
-  /** buildHash on trial, and the one to go back to. */
+  /** buildHash of the release on trial, and of the known-good release. */
   release: string;
   knownGood: string;
   epoch: number;
   /** Boot in which the deadlines below started, and when: CLOCK_MONOTONIC, ms. */
   bootId: string;
   startedAtMs: number;
-  /** Healthy within this many ms, committed within that many. */
+  /** Time allowed to become healthy, and to be committed. */
   healthTimeoutMs: number;
   trialMs: number;
-  /** Starts that the release gets. */
+  /** Maximum number of starts. */
   bootsMax: number;
-  /** Wall clock, for people. */
+  /** Wall-clock time, for display only. */
   armedAt: string;
 }
 
@@ -36,22 +36,24 @@ export interface TrialProgress {
   trial: string;
   bootsUsed: number;
   bootId: string;
-  /** Zero of the commit deadline, and of the healthy deadline (which starts anew after a process that was healthy). */
+  /**
+   * Origins of the commit deadline and of the health deadline. The latter restarts after a process that was healthy.
+   */
   startedAtMs: number;
   healthyFromMs: number;
   /** Why it is being rolled back: written before the rollback claims the trial. */
   ending: { cause: RollbackCause; why: string } | null;
-  /** Starts that did not count, for somebody had stopped or restarted the process before (outside.ts). Absent: none. */
+  /** Starts that did not count, because they followed an external stop or restart (`endedOutside`). Default 0. */
   spared?: number;
-  /** How often the host went down under it: such starts count, and are not the release's fault. Absent: never. */
+  /** Reboots during the trial. Their starts count, but are not the release's fault. Default 0. */
   reboots?: number;
-  /** Incarnations that such a stop, or the end of their boot, cut short since the last one that ended by itself. Absent: none. */
+  /** Incarnations ended by an external stop or a reboot since the last one that exited on its own. Default: none. */
   replaced?: string[];
-  /** `at` of the last exit that a start was spared for: it spares one. */
+  /** `at` of the last exit that excused a start. Each exit excuses only one. */
   exitSeen?: string;
 }
 
-/** A newer guard may have others: they are passed on as they stand. */
+/** A newer guard may write other causes. They are passed on unchanged. */
 export type RollbackCause =
   | 'boots'
   | 'healthy-deadline'
@@ -60,10 +62,10 @@ export type RollbackCause =
   | 'operator'
   | 'trial-unreadable'
   | 'probation'
-  /** On probation, and not whole any more on this disk: nothing is said against the build. */
+  /** The release was damaged on this disk during its probation. The release is not blamed. */
   | 'damaged';
 
-/** `run/healthy.json`: this incarnation said that it is healthy. */
+/** `run/healthy.json`: this incarnation reported that it is healthy. */
 export interface HealthyMarker {
   incarnation: string;
   release: string;
@@ -77,19 +79,19 @@ export interface LastExit {
   exitCode: number | null;
   signal: string | null;
   at: string;
-  /** systemd had been told to stop or restart it. Absent: it ended by itself, or nobody knows. */
+  /** systemd was told to stop or restart it. Absent if it exited on its own or the cause is unknown. */
   outside?: true;
 }
 
-/** Where the counts of a trial are. */
+/** The file with the counters of a trial. */
 export const progressFile = 'trial.progress.json';
 export const progressPath = (base: string): string => join(base, progressFile);
 /** The trial that the last rollback ended: moved there by rename, so that it is kept even when the disk is full. */
 export const endedTrialFile = join('data', 'last-ended-trial.json');
 export const unreadableTrialFile = join('data', 'trial-unreadable.json');
-/** What was committed last here, for answers to a repeated call. */
+/** The last commit on this node, kept to answer a repeated commit command. */
 export const lastCommitFile = join('data', 'last-commit.json');
-/** Intent of turning a plain `dist/` into a link, and the directory on its way out. */
+/** The record of a pending conversion of a plain `dist/` into a link, and the old directory during it. */
 export const convertFile = 'convert.json';
 export const convertingDir = 'dist.converting';
 
@@ -109,7 +111,7 @@ export function fieldsOf(text: string): Fields | null {
   }
 }
 
-/** The trial in this text, or null when any part of it is not as it must be: half a trial is no trial. */
+/** Parses a trial. Returns null if any field is invalid. */
 export function parseTrial(text: string): Trial | null {
   const f = fieldsOf(text);
   if (f === null || f.v !== 1) return null;
@@ -137,7 +139,7 @@ export function parseTrial(text: string): Trial | null {
   };
 }
 
-/** The progress in this text, or null when it is not one. */
+/** Parses the progress of a trial. Returns null if it is invalid. */
 export function parseProgress(text: string): TrialProgress | null {
   const f = fieldsOf(text);
   if (f === null || f.v !== 1) return null;
@@ -163,7 +165,7 @@ function parseEnding(value: unknown): TrialProgress['ending'] {
   if (typeof value !== 'object' || value === null) return null;
   const { cause, why } = value as Fields;
   if (!isText(cause, 40) || cause === '') return null;
-  // A cause that only a newer guard knows is told as it stands: nothing is decided by it (P11).
+  // Pass on an unknown cause from a newer guard unchanged. No decision depends on it (P11).
   return { cause: cause as RollbackCause, why: typeof why === 'string' ? why : '' };
 }
 
@@ -204,7 +206,10 @@ function initialProgress(trial: Trial): TrialProgress {
   };
 }
 
-/** This trial's progress: what the text says of it, the initial one where it says nothing, 'unreadable' where it is garbage. */
+/**
+ * The progress of this trial: the initial progress if the file is missing or for another trial, 'unreadable' if
+ * corrupt.
+ */
 export function progressOf(trial: Trial, text: string | null): TrialProgress | 'unreadable' {
   if (text === null) return initialProgress(trial);
   const progress = parseProgress(text);
@@ -218,7 +223,7 @@ export function deadlines(
   progress: TrialProgress,
   now: { bootId: string; nowMs: number },
 ): { timeBaseLost: boolean; healthyInMs: number; commitInMs: number } {
-  // Another boot, or a clock that shows less than it did: the numbers mean nothing, both deadlines start anew.
+  // After a reboot, or if the clock went backwards, the stored times are meaningless and both deadlines restart.
   const timeBaseLost = progress.bootId !== now.bootId || now.nowMs < progress.startedAtMs;
   if (timeBaseLost) return { timeBaseLost, healthyInMs: trial.healthTimeoutMs, commitInMs: trial.trialMs };
   return {
@@ -228,7 +233,7 @@ export function deadlines(
   };
 }
 
-/** Does this marker prove that the release on trial got healthy in this boot of the host? */
+/** Whether the marker proves that the release on trial became healthy in this boot. */
 export function isHealthy(marker: HealthyMarker | null, trial: Trial, bootId: string): boolean {
   return marker !== null && marker.release === trial.release && marker.bootId === bootId;
 }

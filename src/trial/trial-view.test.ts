@@ -7,7 +7,7 @@ import { areStartsJudged } from './trial-view.ts';
 const base = tempDir('trial-view');
 afterAll(() => removeDir(base));
 
-it('starts are judged on trial and on probation, and at no other time', () => {
+it('starts count against a release only on trial and on probation', () => {
   const { trial, probation } = nodePaths(base);
   expect(areStartsJudged(base)).toBe(false);
   for (const file of [trial, probation]) {

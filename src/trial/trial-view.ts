@@ -1,4 +1,6 @@
-/** What a node says of its trial, its last rollback and its installed release; and the marker that it is healthy. */
+/**
+ * The daemon's access to the trial state: the trial, the last rollback, the installed release and the healthy marker.
+ */
 import { join } from 'node:path';
 import { readBootId } from '../base/boot.ts';
 import { makeDir, readLinkHash, readTextOrNull, writeJsonAtomic } from '../base/files.ts';
@@ -49,7 +51,10 @@ export function readTrialView(base: string, clock: Clock, bootId: string = readB
   };
 }
 
-/** Do starts count against the release that runs: on trial, or on probation? What cannot be looked at counts as yes. */
+/**
+ * Whether starts count against the running release, as they do on trial and on probation. True if the files are
+ * unreadable.
+ */
 export function areStartsJudged(base: string): boolean {
   const { trial, probation } = nodePaths(base);
   try {
@@ -59,18 +64,18 @@ export function areStartsJudged(base: string): boolean {
   }
 }
 
-/** buildHash that `dist` points to; null: no link to a release (missing, or a directory not converted yet). */
+/** The buildHash that `dist` points to. Null if `dist` is missing or is a directory that has not been converted yet. */
 export function readInstalled(base: string): string | null {
   return readLinkHash(nodePaths(base).dist);
 }
 
-/** What the last rollback left, or null. A rollback on a full disk left only its trial: then cause and log are missing. */
+/** The last rollback, or null. A rollback on a full disk leaves only its trial file, without cause and log. */
 export function readLastRollback(base: string): RollbackView | null {
   const record = readRecord(nodePaths(base).lastRollback);
   const endedText = readTextOrNull(join(base, endedTrialFile));
   const ended = endedText === null ? null : parseEnded(endedText);
   if (ended === null || record?.trialId === ended.id) return record === null ? null : viewOf(record);
-  // Of two that differ the later one counts; a later evidence without its trial is one of an unreadable trial file.
+  // If the two files disagree, the later one counts. Evidence without a trial id comes from an unreadable trial file.
   if (record !== null && record.trialId === '') return viewOf(record);
   const { updateId, release, knownGood, at } = ended;
   const why = 'rolled back; the evidence could not be written (disk full?)';
@@ -78,7 +83,7 @@ export function readLastRollback(base: string): RollbackView | null {
   return { updateId, release, knownGood, cause: ended.cause, why, ...nothing };
 }
 
-/** What the last way back moved aside: a trial, or a probation. */
+/** Parses the trial or probation file that the last rollback moved aside. */
 function parseEnded(text: string): (Ended & { at: string; cause: string }) | null {
   const trial = parseTrial(text);
   if (trial !== null) return { ...trial, at: trial.armedAt, cause: 'unknown' };
@@ -111,8 +116,8 @@ export function readHealthyMarker(base: string): HealthyMarker | null {
 }
 
 /**
- * For the daemon, when it first is healthy: ends the healthy deadline of a trial. The guard removes it at every start.
- * Throws ClusterError 'disk'.
+ * The daemon calls this when it first becomes healthy, which satisfies the health deadline of a trial. The guard
+ * removes the marker at every start. Throws ClusterError 'disk'.
  */
 export function writeHealthyMarker(base: string, incarnation: string, release: string, clock: Clock): void {
   const marker: HealthyMarker = { incarnation, release, bootId: readBootId(), atMs: clock.nowMs() };

@@ -47,7 +47,7 @@ const probation: Probation = {
 };
 const marker = { incarnation: 'i1', release: bad, bootId: 'boot-1', atMs: 5000 };
 
-/** A node in the middle of its trial, second by second as given. */
+/** A node in the middle of its trial, with the given overrides. */
 function onTrial(changes: Partial<TrialInput> = {}, counted: Partial<TrialProgress> = {}): TrialInput {
   return {
     reason: 'start',
@@ -62,14 +62,14 @@ function onTrial(changes: Partial<TrialInput> = {}, counted: Partial<TrialProgre
     distBak: { hash: good },
     complete: [bad, good, old],
     committed: [],
-    looked: { [good]: '', [old]: '' },
+    verified: { [good]: '', [old]: '' },
     convertingTo: null,
     convertingDir: false,
     avoid: [],
     bootId: 'boot-1',
     nowMs: 2000,
     marker: null,
-    verbRuns: false,
+    commandRunning: false,
     ...changes,
   };
 }
@@ -83,14 +83,14 @@ const written = (decision: Decision): unknown => decision.effects.find((effect) 
 const link = (decision: Decision): unknown => decision.effects.find((effect) => effect.do === 'link');
 
 describe('a start on trial', () => {
-  it('is counted, and the old healthy marker goes', () => {
+  it('is counted and removes the old healthy marker', () => {
     const decision = decide(onTrial());
     expect(decision).toMatchObject({ kind: 'count', run: bad, fallback: good, again: false });
     expect(written(decision)).toMatchObject({ bootsUsed: 2 });
     expect(decision.effects.at(-1)).toEqual({ do: 'remove', name: 'run/healthy.json' });
   });
 
-  it('is the first one where no progress was written yet, or only that of another trial', () => {
+  it('counts as the first if the progress file is missing or belongs to another trial', () => {
     expect(written(decide(onTrial({ progressText: null })))).toMatchObject({ bootsUsed: 1, trial: 't1' });
     expect(written(decide(onTrial({}, { trial: 't0', bootsUsed: 3 })))).toMatchObject({ bootsUsed: 1 });
   });
@@ -103,17 +103,17 @@ describe('a start on trial', () => {
     });
   });
 
-  it('after a reboot starts the deadlines anew and counts all the same', () => {
+  it('after a reboot restarts the deadlines and still counts', () => {
     const decision = decide(onTrial({ bootId: 'boot-2', nowMs: 50 }));
     expect(decision.kind).toBe('count');
     expect(written(decision)).toMatchObject({ bootsUsed: 2, bootId: 'boot-2', startedAtMs: 50, healthyFromMs: 50 });
   });
 
-  it('after the third reboot rolls back, however little time has passed, and blames nobody for it (P10)', () => {
+  it('after the third reboot rolls back at once without blaming the release (P10)', () => {
     expect(decide(onTrial({ bootId: 'boot-9', nowMs: 1 }, { bootsUsed: 3 })).rollback?.cause).toBe('operator');
   });
 
-  it('with a clock that shows less than before starts the deadlines anew', () => {
+  it('restarts the deadlines if the clock went backwards', () => {
     expect(written(decide(onTrial({ nowMs: 10 })))).toMatchObject({ startedAtMs: 10 });
   });
 
@@ -121,7 +121,7 @@ describe('a start on trial', () => {
     expect(decide(onTrial({ nowMs: 121_000, marker })).rollback?.cause).toBe('commit-deadline');
   });
 
-  it('after a process that had become healthy gives the whole time to become so again', () => {
+  it('after a healthy process gets the full health timeout again', () => {
     expect(written(decide(onTrial({ nowMs: 70_000, marker })))).toMatchObject({
       healthyFromMs: 70_000,
       startedAtMs: 1000,
@@ -142,7 +142,7 @@ describe('a tick on trial', () => {
     expect(decide(onTrial({ reason: 'tick', nowMs: 61_000 })).rollback?.cause).toBe('healthy-deadline');
   });
 
-  it('past the healthy deadline goes on when the marker is of this release and this boot', () => {
+  it('continues past the health deadline if the marker matches this release and this boot', () => {
     expect(decide(onTrial({ reason: 'tick', nowMs: 61_000, marker })).kind).toBe('watch');
     const others = [
       { ...marker, release: good },
@@ -159,12 +159,12 @@ describe('a tick on trial', () => {
 });
 
 describe('a rollback', () => {
-  it('says why before it claims the trial, and claims it before it switches', () => {
+  it('records its reason, then claims the trial, then switches dist', () => {
     const { effects } = decide(onTrial({}, { bootsUsed: 3 }));
     expect(effects.map((effect) => effect.do)).toEqual(['write', 'claim']);
   });
 
-  it('that claimed the trial is finished by renaming dist.bak, which needs no room', () => {
+  it('that claimed the trial is finished by renaming dist.bak, which needs no disk space', () => {
     const counted = { ending: { cause: 'leader', why: 'no heartbeat' } } as const;
     const decision = decide(onTrial({ trialText: null, endingText: JSON.stringify(trial) }, counted));
     expect(decision).toMatchObject({ kind: 'finish', run: good, rollback: { cause: 'leader', why: 'no heartbeat' } });
@@ -172,7 +172,7 @@ describe('a rollback', () => {
     expect(decision.effects.at(-1)).toEqual({ do: 'remove', name: 'trial.ending.json' });
   });
 
-  it('that had switched already is only tidied up', () => {
+  it('that has already switched only cleans up', () => {
     const dist = { kind: 'link', hash: good, foreign: false } as const;
     const decision = decide(onTrial({ trialText: null, endingText: JSON.stringify(trial), dist, distBak: null }));
     expect(decision.effects.map((effect) => effect.do)).toEqual(['evidence', 'remove', 'rename', 'remove']);
@@ -180,21 +180,21 @@ describe('a rollback', () => {
 
   it.each([
     ['dist.bak is gone', { distBak: null }, good],
-    ['dist.bak is no link of ours', { distBak: { hash: null } }, good],
+    ['dist.bak does not point to a release', { distBak: { hash: null } }, good],
     ['dist.bak and the known-good release are gone', { distBak: { hash: good }, complete: [bad, old] }, old],
-    ['dist.bak names the very release on trial', { distBak: { hash: bad } }, good],
+    ['dist.bak points to the release on trial', { distBak: { hash: bad } }, good],
   ])('where %s makes a new link', (_, changes, wanted) => {
     const decision = decide(onTrial({ trialText: null, endingText: JSON.stringify(trial), ...changes }));
     expect(link(decision)).toEqual({ do: 'link', name: 'dist', hash: wanted });
   });
 
-  it('with nothing to go back to keeps what runs, and says so', () => {
+  it('without a rollback target keeps the running release and reports it', () => {
     const decision = decide(onTrial({ complete: [bad] }, { bootsUsed: 3 }));
     expect(decision).toMatchObject({ kind: 'keep', run: bad, effects: [] });
     expect(decision.why).toContain('no other complete release');
   });
 
-  it('at an operator word needs no limit to be over', () => {
+  it('requested by an operator does not require an exceeded limit', () => {
     expect(planRollback(onTrial(), trial, 'operator', 'x')).toMatchObject({ kind: 'roll-back', run: good });
   });
 
@@ -215,7 +215,7 @@ describe('a trial file that cannot be read', () => {
     JSON.stringify({ ...trial, bootsMax: 0 }),
     JSON.stringify(trial).slice(0, -9),
   ];
-  it.each(texts)('%s goes back to the target of dist.bak', (trialText) => {
+  it.each(texts)('%s rolls back to the target of dist.bak', (trialText) => {
     expect(decide(onTrial({ trialText }))).toMatchObject({
       kind: 'roll-back',
       run: good,
@@ -226,64 +226,64 @@ describe('a trial file that cannot be read', () => {
     expect(claimed.effects).toContainEqual(expect.objectContaining({ to: 'data/trial-unreadable.json' }));
   });
 
-  it('without dist.bak leaves dist alone: before the switch and after the commit it is right', () => {
+  it('leaves dist unchanged without dist.bak, as before the switch and after the commit', () => {
     expect(
       decide(onTrial({ trialText: '{', distBak: null, dist: { kind: 'link', hash: good, foreign: false } })).run,
     ).toBe(good);
   });
 
-  it('with dist.bak pointing nowhere goes to another complete release', () => {
+  it('rolls back to another complete release if dist.bak dangles', () => {
     expect(decide(onTrial({ trialText: '{', complete: [bad, old] })).run).toBe(old);
   });
 
-  it('counts as over where only its progress cannot be read', () => {
+  it('also rolls back if only the progress file is unreadable', () => {
     expect(decide(onTrial({ progressText: '{' })).rollback?.cause).toBe('trial-unreadable');
   });
 });
 
 describe('a trial that never switched', () => {
   const dist = { kind: 'link', hash: good, foreign: false } as const;
-  it('is cleared under the verb lock', () => {
+  it('is cleared under the command lock', () => {
     const decision = decide(onTrial({ dist }));
     expect(decision).toMatchObject({ kind: 'clear', needsLock: true, again: true, run: good });
     expect(decision.effects[0]).toEqual({ do: 'remove', name: 'trial.json' });
   });
 
-  it('is left alone while the verb that arms it lives, for it is about to switch', () => {
-    expect(decide(onTrial({ dist, verbRuns: true, reason: 'tick' }))).toMatchObject({
+  it('is kept while the node command that arms it is running', () => {
+    expect(decide(onTrial({ dist, commandRunning: true, reason: 'tick' }))).toMatchObject({
       kind: 'watch',
       run: good,
       effects: [],
     });
-    expect(decide(onTrial({ dist, verbRuns: true }))).toMatchObject({ kind: 'start', run: good });
+    expect(decide(onTrial({ dist, commandRunning: true }))).toMatchObject({ kind: 'start', run: good });
   });
 });
 
 describe('a node without a trial', () => {
-  it('starts as it is', () => {
+  it('starts its installed release', () => {
     expect(decide(settled())).toMatchObject({ kind: 'start', run: good });
     expect(decide(settled({ dist: { kind: 'directory' } })).run).toBe('dist');
     expect(decide(settled({ dist: { kind: 'link', hash: null, foreign: true } })).run).toBe('dist');
   });
 
-  it('clears the leftovers of a commit that was cut short', () => {
+  it('clears the leftovers of an interrupted commit', () => {
     const decision = decide(settled({ distBak: { hash: old } }));
     expect(decision).toMatchObject({ kind: 'clear', run: good, needsLock: true });
   });
 
   it.each([
     ['the target of dist.bak', { distBak: { hash: old } }, old],
-    ['what an interrupted conversion meant', { convertingTo: old }, old],
+    ['the target of an interrupted conversion', { convertingTo: old }, old],
     ['the newest complete release', {}, good],
     ['a release that did not fail here', { avoid: [good] }, old],
-  ])('whose dist leads nowhere gets %s', (_, changes, wanted) => {
+  ])('repairs a broken dist with %s', (_, changes, wanted) => {
     for (const dist of [{ kind: 'missing' }, { kind: 'link', hash: 'e'.repeat(64), foreign: false }] as const) {
       const decision = decide(settled({ dist, complete: [good, old], ...changes }));
       expect(decision).toMatchObject({ kind: 'repair', run: wanted, again: true });
     }
   });
 
-  it('takes the plain directory back where the conversion got no further', () => {
+  it('restores the plain directory after an interrupted conversion', () => {
     const decision = decide(settled({ dist: { kind: 'missing' }, complete: [], convertingDir: true }));
     expect(decision.effects).toEqual([{ do: 'rename', from: 'dist.converting', to: 'dist' }]);
   });
@@ -293,9 +293,9 @@ describe('a node without a trial', () => {
   });
 });
 
-describe('a committed build on probation', () => {
+describe('a release on probation', () => {
   const counts = (starts: number, id = 't1'): string => JSON.stringify({ v: 1, probation: id, starts });
-  const whole = { [bad]: '', [good]: '', [old]: '' };
+  const intact = { [bad]: '', [good]: '', [old]: '' };
   const committed = (changes: Partial<TrialInput> = {}): TrialInput =>
     onTrial({
       trialText: null,
@@ -318,12 +318,12 @@ describe('a committed build on probation', () => {
     ['after a healthy run before a reboot', { marker, bootId: 'boot-2', probationCountText: counts(3) }],
     ['where nothing was counted yet', { probationCountText: null }],
     ['where the count is of another probation', { probationCountText: counts(3, 't0') }],
-    ['where the count cannot be read: nobody is thrown out for that', { probationCountText: '{' }],
+    ['where the count is unreadable, which must not cause a rollback', { probationCountText: '{' }],
   ])('begins to count %s', (_, changes) => {
     expect(written(decide(committed(changes)))).toMatchObject({ starts: 1 });
   });
 
-  it('has nothing counted by a look while it runs', () => {
+  it('has no start counted by a tick', () => {
     expect(decide(committed({ reason: 'tick', probationCountText: counts(3) }))).toMatchObject({
       kind: 'watch',
       run: bad,
@@ -334,33 +334,33 @@ describe('a committed build on probation', () => {
     });
   });
 
-  it('goes back after three starts without becoming healthy: claimed by rename, under the verb lock', () => {
-    const decision = decide(committed({ probationCountText: counts(3), looked: whole }));
+  it('rolls back after three unhealthy starts, claiming the probation under the command lock', () => {
+    const decision = decide(committed({ probationCountText: counts(3), verified: intact }));
     expect(decision).toMatchObject({ kind: 'roll-back', run: good, needsLock: true, again: true });
     expect(decision.effects).toEqual([{ do: 'claim', from: 'probation.json', to: 'probation.ending.json' }]);
     expect(decision.rollback).toMatchObject({ cause: 'probation', trial: { updateId: 'u1', knownGood: good } });
   });
 
-  it('goes back when it gets healthy at each start and never stays so (mixed seed 8223315)', () => {
+  it('rolls back if it becomes healthy at each start but never stays up', () => {
     const flaps = (runs: number) => JSON.stringify({ v: 1, probation: 't1', starts: 1, runs });
     expect(written(decide(committed({ marker, probationCountText: flaps(9) })))).toMatchObject({ starts: 1, runs: 10 });
-    const decision = decide(committed({ marker, probationCountText: flaps(10), looked: whole }));
+    const decision = decide(committed({ marker, probationCountText: flaps(10), verified: intact }));
     expect(decision).toMatchObject({ kind: 'roll-back', run: good, rollback: { cause: 'probation' } });
     expect(decision.why).toContain('started 10 times and never stayed up');
   });
 
-  it('is hashed before it is blamed: one that is not whole any more goes back for its damage, which is kept for who finishes', () => {
-    expect(decide(committed({ probationCountText: counts(3) }))).toMatchObject({ kind: 'look', look: bad });
+  it('is verified before it is blamed, and its damage is recorded for the guard that finishes the rollback', () => {
+    expect(decide(committed({ probationCountText: counts(3) }))).toMatchObject({ kind: 'verify', verify: bad });
     const damage = 'index.js is cut short';
-    const decision = decide(committed({ probationCountText: counts(3), looked: { ...whole, [bad]: damage } }));
+    const decision = decide(committed({ probationCountText: counts(3), verified: { ...intact, [bad]: damage } }));
     expect(decision).toMatchObject({ kind: 'roll-back', run: good, rollback: { cause: 'damaged' } });
     const noted = { v: 1, probation: 't1', starts: 3, runs: 3, damage };
     expect(decision.effects).toEqual([
       { do: 'write', name: 'probation.progress.json', value: noted, bestEffort: true },
       { do: 'claim', from: 'probation.json', to: 'probation.ending.json' },
     ]);
-    // Whole again by then: what was found at the claim counts.
-    const claimed = { probationText: null, probationEndingText: JSON.stringify(probation), looked: whole };
+    // Even if the release was repaired meanwhile, the damage found at the claim counts.
+    const claimed = { probationText: null, probationEndingText: JSON.stringify(probation), verified: intact };
     const finish = decide(committed({ ...claimed, probationCountText: JSON.stringify(noted) }));
     expect(finish).toMatchObject({ kind: 'finish', run: good, rollback: { cause: 'damaged' } });
     expect(finish.why).toContain(damage);
@@ -368,18 +368,18 @@ describe('a committed build on probation', () => {
     expect(finish.effects.at(-1)).toMatchObject({ do: 'remove', name: 'probation.progress.json' });
   });
 
-  it('that has used up its starts waits for a verb that is at work', () => {
-    const decision = decide(committed({ probationCountText: counts(3), looked: whole, verbRuns: true }));
+  it('that has used up its starts waits for a running node command', () => {
+    const decision = decide(committed({ probationCountText: counts(3), verified: intact, commandRunning: true }));
     expect(decision).toMatchObject({ kind: 'start', run: bad, effects: [] });
   });
 
-  it('that has used up its starts goes to no other release than the one before, and says so', () => {
-    const decision = decide(committed({ probationCountText: counts(3), looked: whole, complete: [bad, old] }));
+  it('that has used up its starts keeps running if the previous release is missing, and reports it', () => {
+    const decision = decide(committed({ probationCountText: counts(3), verified: intact, complete: [bad, old] }));
     expect(decision).toMatchObject({ kind: 'keep', run: bad, effects: [] });
     expect(decision.why).toContain('not complete any more');
   });
 
-  it('is switched back by whoever looks first, the evidence before the switch, its file last', () => {
+  it('has its rollback finished by any guard: evidence first, then the switch, then the claim', () => {
     for (const reason of ['start', 'tick', 'verb'] as const) {
       const claimed = { reason, probationText: null, probationEndingText: JSON.stringify(probation) };
       const decision = decide(committed(claimed));
@@ -397,7 +397,7 @@ describe('a committed build on probation', () => {
     }
   });
 
-  it('gives way to a trial: that one is counted, and goes back to what it names', () => {
+  it('yields to a trial, which has its own count and rollback target', () => {
     const decision = decide(onTrial({ probationText: JSON.stringify(probation), probationCountText: counts(3) }));
     expect(decision).toMatchObject({ kind: 'count', run: bad });
     expect(written(decision)).toMatchObject({ trial: 't1' });
@@ -406,8 +406,8 @@ describe('a committed build on probation', () => {
   it.each([
     ['of a release that does not run', JSON.stringify({ ...probation, release: old }), 1],
     ['of a trial that was rolled back', JSON.stringify({ ...probation, release: good, previous: old }), 1],
-    ['that is garbage, which is kept', '{"v":1', 2],
-  ])('%s is removed at a start and never stops it', (_, probationText, effects) => {
+    ['that is corrupt, which is kept as evidence', '{"v":1', 2],
+  ])('has a file %s removed without blocking the start', (_, probationText, effects) => {
     const decision = decide(committed({ probationText, probationCountText: null }));
     expect(decision).toMatchObject({ run: bad, again: false, needsLock: false });
     const about = decision.effects.filter((effect) => JSON.stringify(effect).includes('probation'));
@@ -419,7 +419,7 @@ describe('a committed build on probation', () => {
     expect(decide(committed({ complete: [old, good] }))).toMatchObject({ kind: 'repair', run: good });
   });
 
-  it('is read from what the commit wrote, and from nothing else', () => {
+  it('is parsed only from a valid probation file', () => {
     expect(parseProbation(JSON.stringify(probation))).toEqual(probation);
     for (const key of Object.keys(probation)) {
       expect(parseProbation(JSON.stringify({ ...probation, [key]: undefined })), key).toBeNull();
@@ -428,7 +428,7 @@ describe('a committed build on probation', () => {
   });
 });
 
-describe('whatever is on the disk', () => {
+describe('for any state of the disk', () => {
   const anyHash = fc.constantFrom(good, bad, old, null);
   const anyInput: fc.Arbitrary<TrialInput> = fc.record({
     reason: fc.constantFrom('start', 'tick', 'verb'),
@@ -451,7 +451,7 @@ describe('whatever is on the disk', () => {
     distBak: fc.option(fc.record({ hash: anyHash })),
     complete: fc.subarray([good, bad, old], { minLength: 1 }),
     committed: fc.subarray([good, bad, old]),
-    looked: fc.record({
+    verified: fc.record({
       [good]: fc.constantFrom('', 'rot'),
       [bad]: fc.constantFrom('', 'rot'),
       [old]: fc.constantFrom('', 'rot'),
@@ -462,10 +462,10 @@ describe('whatever is on the disk', () => {
     bootId: fc.constantFrom('boot-1', 'boot-2'),
     nowMs: fc.nat(200_000),
     marker: fc.constantFrom(null, marker),
-    verbRuns: fc.boolean(),
+    commandRunning: fc.boolean(),
   });
 
-  it('what is to run is a complete release, as long as there is one (P2)', () => {
+  it('the guard chooses a complete release if one exists (P2)', () => {
     fc.assert(
       fc.property(anyInput, (input) => {
         const { run } = decide(input);
@@ -476,7 +476,7 @@ describe('whatever is on the disk', () => {
     );
   });
 
-  it('a release out of starts does not run where another one is there (P3)', () => {
+  it('a release without starts left does not run if another release exists (P3)', () => {
     const over = anyInput.filter((input) => input.complete.length > 1);
     fc.assert(
       fc.property(over, (input) => {
@@ -497,8 +497,8 @@ describe('whatever is on the disk', () => {
   });
 });
 
-describe('the parsers', () => {
-  it('take what was written, and nothing else, and never throw', () => {
+describe('the trial file parsers', () => {
+  it('accept only valid files and never throw', () => {
     expect(parseTrial(JSON.stringify(trial))).toEqual(trial);
     expect(parseProgress(JSON.stringify(progress))).toEqual(progress);
     fc.assert(
@@ -509,7 +509,7 @@ describe('the parsers', () => {
     );
   });
 
-  it('take no trial with a field left out or of another kind', () => {
+  it('reject a trial with a missing or mistyped field', () => {
     for (const key of Object.keys(trial)) {
       expect(parseTrial(JSON.stringify({ ...trial, [key]: undefined })), key).toBeNull();
       expect(parseTrial(JSON.stringify({ ...trial, [key]: [1] })), key).toBeNull();

@@ -19,7 +19,7 @@ import { plainStart } from './start-count.ts';
 import { chooseTarget, lookAt } from './target.ts';
 import { convertingDir, parseTrial, progressFile } from './trial-file.ts';
 
-/** Decides. Takes everything that may influence it; never throws. */
+/** Makes one decision from the input alone. Never throws. */
 export function decide(input: TrialInput): Decision {
   if (input.endingText !== null) return finish(input, input.endingText);
   if (input.trialText === null) return withoutTrial(input);
@@ -34,11 +34,11 @@ function withoutTrial(input: TrialInput): Decision {
   if (finishing !== null) return finishing;
   if (!usable) return repairDist(input);
   const leftovers = input.distBak !== null || input.progressText !== null;
-  if (leftovers && !input.verbRuns) {
+  if (leftovers && !input.commandRunning) {
     return {
       ...plain,
       kind: 'clear',
-      why: 'leftovers of a trial that has ended',
+      why: 'removing files left by a finished trial',
       effects: [
         ...(input.distBak === null ? [] : [{ do: 'remove', name: 'dist.bak' } as const]),
         { do: 'remove', name: progressFile },
@@ -56,14 +56,14 @@ function repairDist(input: TrialInput): Decision {
   const bak = input.distBak?.hash;
   const before = probationOf(input)?.previous;
   const named = chooseTarget(input, [bak, before, input.convertingTo], [], true);
-  if (named !== null && 'look' in named) return lookAt(named.look);
+  if (named !== null && 'verify' in named) return lookAt(named.verify);
   if (named !== null && named.damage === '') return repair(input, named, whyRepaired(input, named.hash));
   if (input.convertingDir && input.dist.kind === 'missing') {
     const effects: Effect[] = [{ do: 'rename', from: convertingDir, to: 'dist' }];
     return {
       ...plain,
       kind: 'repair',
-      why: 'the conversion of dist is undone',
+      why: 'undoing the interrupted conversion of dist',
       effects,
       again: true,
       run: 'dist',
@@ -71,13 +71,13 @@ function repairDist(input: TrialInput): Decision {
     };
   }
   const target = chooseTarget(input, [bak, before, input.convertingTo], []);
-  if (target !== null && 'look' in target) return lookAt(target.look);
+  if (target !== null && 'verify' in target) return lookAt(target.verify);
   return target === null ? stuck(input) : repair(input, target, whyRepaired(input, target.hash));
 }
 
 function whyRepaired(input: TrialInput, hash: string): string {
-  if (hash === input.distBak?.hash) return 'dist led nowhere';
+  if (hash === input.distBak?.hash) return 'dist was missing or broken';
   if (hash === probationOf(input)?.previous) return 'the committed release is not complete any more';
-  if (hash === input.convertingTo) return 'the conversion of dist is completed';
-  return 'dist led nowhere, and nothing that is there names the known-good release';
+  if (hash === input.convertingTo) return 'completing the interrupted conversion of dist';
+  return 'dist was missing or broken, and there is no record of the known-good release';
 }

@@ -22,32 +22,32 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(base, { recursive: true, force: true }));
 
-describe('the way back, at every health check', () => {
+describe('the rollback readiness check', () => {
   const clock = { ...systemClock, nowMs: () => nowMs };
   const ways = (changes: object = {}) =>
     createWayBack({ base, clock, supervised: true, serviceManagerAnswers: async () => 'yes', ...changes });
 
-  it('is fine with a complete release and a service manager that answers', async () => {
+  it('passes with a complete release and a responding service manager', async () => {
     expect(await ways()()).toBe('');
   });
 
-  it('is not, for a daemon that nobody would start again', async () => {
-    expect(await ways({ supervised: false })()).toBe('no service manager: a failed trial could not end');
+  it('fails for a daemon without a service manager', async () => {
+    expect(await ways({ supervised: false })()).toBe('no service manager: a failed trial could not be rolled back');
   });
 
-  it('is not, where the service manager is gone', async () => {
+  it('fails if the service manager does not respond', async () => {
     const serviceManagerAnswers = () => createSupervisorClient(base, 1_000).status();
-    expect(await ways({ serviceManagerAnswers })()).toContain('the supervisor does not answer: a failed trial could');
+    expect(await ways({ serviceManagerAnswers })()).toContain('the supervisor is not responding: a failed trial could');
   });
 
-  it('is not, where what runs could not be gone back to', async () => {
+  it('fails if the running release cannot be a rollback target', async () => {
     unlinkSync(join(base, 'releases', hash, 'guard.js'));
     expect(await ways()()).toContain('lacks index.js, guard.js or version.json');
     unlinkSync(join(base, 'dist'));
-    expect(await ways()()).toContain('dist is no link');
+    expect(await ways()()).toContain('dist is not a link');
   });
 
-  it('is asked for once in five seconds, whoever wants to know', async () => {
+  it('is cached for five seconds', async () => {
     let asked = 0;
     const way = ways({ serviceManagerAnswers: async () => (asked += 1) });
     await Promise.all([way(), way(), way()]);
@@ -61,14 +61,14 @@ describe('the way back, at every health check', () => {
 });
 
 describe('a second daemon of the same base', () => {
-  it('is refused by name while the first one lives, and not after it', () => {
+  it('is refused, naming the first daemon, only while that one is running', () => {
     const letGo = holdDaemon(base, 'daemon');
-    expect(() => holdDaemon(base, 'daemon')).toThrow('a daemon of this base runs already');
+    expect(() => holdDaemon(base, 'daemon')).toThrow('a daemon is already running in this base directory');
     letGo();
     holdDaemon(base, 'daemon')();
   });
 
-  it('is refused also where only the supervisor has noted the first one', () => {
+  it('is refused even if only the supervisor recorded the first one', () => {
     const other = spawn('sleep', ['60']);
     try {
       writeFileSync(join(base, 'run/daemon.json'), JSON.stringify(identify(other.pid ?? 0)));
@@ -82,10 +82,10 @@ describe('a second daemon of the same base', () => {
   });
 
   it.each([
-    ['is this very process', () => identify(process.pid)],
-    ['is one with the same number in another life', () => ({ ...identify(process.ppid), startTime: '1' })],
+    ['is this process', () => identify(process.pid)],
+    ['is an earlier process with the same pid', () => ({ ...identify(process.ppid), startTime: '1' })],
     ['cannot be read', () => 'garbage'],
-  ])('is none where what was noted %s', (_, noted) => {
+  ])('is allowed if the recorded daemon %s', (_, noted) => {
     writeFileSync(join(base, 'run/daemon.json'), JSON.stringify(noted()));
     holdDaemon(base, 'daemon')();
   });

@@ -1,4 +1,4 @@
-/** The cheap part of a rehearsal, at every health check: could a trial on this node end by itself? */
+/** Checks that this node could roll back a failed trial automatically. It is cheap enough for every health check. */
 import { asClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import { completeReleases } from './complete.ts';
@@ -7,16 +7,19 @@ import { readInstalled } from './trial-view.ts';
 export interface WayBackDeps {
   base: string;
   clock: Clock;
-  /** Was this daemon started by a service manager? */
+  /** Whether a service manager started this daemon. */
   supervised: boolean;
-  /** Asks the service manager whether it is there. Throws when it does not answer. */
+  /** Pings the service manager. Throws if it does not respond. */
   serviceManagerAnswers(): Promise<unknown>;
 }
 
-/** An answer is as good as new for so long, ms. */
+/** How long a result is cached. */
 const freshMs = 5_000;
 
-/** '' when a failed trial would end by itself here, otherwise why not. Asked once in 5 s, whoever wants to know; never rejects. */
+/**
+ * Creates the check. It resolves to '' if a rollback is possible, otherwise to the reason. Cached for 5 s. Never
+ * rejects.
+ */
 export function createWayBack(deps: WayBackDeps): () => Promise<string> {
   let known: { atMs: number; answer: Promise<string> } | null = null;
   return () => {
@@ -29,15 +32,15 @@ export function createWayBack(deps: WayBackDeps): () => Promise<string> {
 async function look(deps: WayBackDeps): Promise<string> {
   try {
     const installed = readInstalled(deps.base);
-    if (installed === null) return 'dist is no link to a release: there would be nothing to go back to';
+    if (installed === null) return 'dist is not a link to a release, so there is no rollback target';
     if (!completeReleases(deps.base).includes(installed)) {
-      return `releases/${installed} lacks index.js, guard.js or version.json: it cannot be gone back to`;
+      return `releases/${installed} lacks index.js, guard.js or version.json, so it cannot be a rollback target`;
     }
-    if (!deps.supervised) return 'no service manager: a failed trial could not end';
+    if (!deps.supervised) return 'no service manager: a failed trial could not be rolled back';
     await deps.serviceManagerAnswers();
     return '';
   } catch (thrown) {
     const { message, detail } = asClusterError(thrown);
-    return `${message}: a failed trial could not end${detail.seen === undefined ? '' : ` (${detail.seen})`}`;
+    return `${message}: a failed trial could not be rolled back${detail.seen === undefined ? '' : ` (${detail.seen})`}`;
   }
 }

@@ -40,7 +40,7 @@ beforeEach(() => {
 afterEach(() => removeDir(base));
 
 const admit = (keeps = true) => createAdmit({ base, required: true, keeps });
-/** A build as a transfer leaves it, signed or not; twice the same text is twice the same build. */
+/** A received build, signed or unsigned. The same text yields the same build. */
 async function arrive(
   text: string,
   sign?: { ring?: KeyRing; by?: (typeof ann)[]; serial?: number; nowMs?: number },
@@ -64,7 +64,7 @@ async function committed(text: string, sign?: Parameters<typeof arrive>[1]): Pro
 }
 
 describe('a node that requires signatures', () => {
-  it('takes what is signed, and nothing else gets a name', async () => {
+  it('installs only signed releases', async () => {
     await expect(install(await arrive('a'))).rejects.toMatchObject(refused('is not signed'));
     const { release } = await install(await arrive('b', {}));
     await expect(admit()(release.path, release.hash)).resolves.toBe('signed');
@@ -87,7 +87,7 @@ describe('a node that requires signatures', () => {
     expect(existsSync(ran)).toBe(true);
   });
 
-  it('takes nothing new while it trusts no keys, and says what to do', async () => {
+  it('refuses new releases while it trusts no keys, with a remedy', async () => {
     rmSync(nodePaths(base).trustedKeys);
     await expect(install(await arrive('a', {}))).rejects.toMatchObject({
       ...refused('no keys are trusted yet'),
@@ -95,21 +95,21 @@ describe('a node that requires signatures', () => {
     });
   });
 
-  it('refuses a serial below that of what was committed here, but for what was committed before', async () => {
+  it('refuses a serial below the committed one, except for previously committed releases', async () => {
     const old = await committed('old', { serial: 5 });
     await committed('new', { serial: 6 });
     await expect(install(await arrive('older', { serial: 5 }))).rejects.toMatchObject(refused('is older than'));
     await expect(admit()(releasePath(base, old), old)).resolves.toBe('known');
   });
 
-  it('goes back to what ran here before it required any, and takes it with a signature when one comes', async () => {
+  it('can roll back to an unsigned release that ran before, and accepts a signed copy of it', async () => {
     const hash = await committed('unsigned');
     await expect(admit()(releasePath(base, hash), hash)).resolves.toBe('known');
     await install(await arrive('unsigned', {}));
     await expect(admit()(releasePath(base, hash), hash)).resolves.toBe('signed');
   });
 
-  it('knows what runs, and not what is on trial', async () => {
+  it('exempts the installed release, but not a release on trial', async () => {
     const [runs, tried] = [await arrive('runs'), await arrive('tried')];
     for (const hash of [runs, tried]) await installPartial(base, hash);
     const { dist, distBak, trial } = nodePaths(base);
@@ -123,26 +123,26 @@ describe('a node that requires signatures', () => {
     await expect(admit()(releasePath(base, runs), runs)).resolves.toBe('known');
   });
 
-  it('has a revoked build nowhere, not even one that was committed here', async () => {
+  it('refuses a revoked release even if it was committed', async () => {
     const bad = await committed('bad', { serial: 9 });
     trustKeys(base, ringOf([ann], 1, { before: first, revoked: [bad] }));
     await expect(admit()(releasePath(base, bad), bad)).rejects.toMatchObject(refused('is revoked'));
     expect([isRevoked(base, bad), isRevoked(base, 'c'.repeat(64))]).toEqual([true, false]);
-    // Nor does its serial bar the way for others.
+    // Its serial does not block other releases either.
     await install(await arrive('good', { serial: 1 }));
   });
 });
 
-describe('new keys', () => {
+describe('rotated signing keys', () => {
   const second = ringOf([bob], 1, { before: first, signers: [ann, bob] });
 
-  it('come with a release that they signed, and the old ones count no more', async () => {
+  it('arrive with a release that they signed, and replace the old keys', async () => {
     await install(await arrive('by bob', { ring: second, by: [bob] }));
     expect(readKeys(trustedKeys(base) ?? { text: '', signatures: [] })).toMatchObject({ version: 2 });
     await expect(install(await arrive('by ann', {}))).rejects.toMatchObject(refused('signed by too few'));
   });
 
-  it('let no old release look new: what was committed by the keys of before bars the way still', async () => {
+  it('do not allow a replay: serials committed under the old keys still count', async () => {
     const { release } = await install(await arrive('now', { serial: 5 }));
     noteCommitted(base, release.hash, '2026-03-01T12:00:00Z');
     await expect(install(await arrive('older', { ring: second, by: [bob], serial: 4 }))).rejects.toMatchObject(
@@ -151,7 +151,7 @@ describe('new keys', () => {
     await install(await arrive('newer', { ring: second, by: [bob], serial: 6 }));
   });
 
-  it('leave a note of serials that everybody on the host may read, whatever umask root has', async () => {
+  it('leave the recorded serials world-readable, regardless of the umask', async () => {
     const before = process.umask(0o077);
     try {
       await install(await arrive('signed', {}));
@@ -161,27 +161,27 @@ describe('new keys', () => {
     expect(statSync(nodePaths(base).signedSerials).mode & 0o777).toBe(0o644);
   });
 
-  it('are believed, and not written by who may not', async () => {
+  it('are trusted but not saved by a process without write access', async () => {
     const before = readFileSync(nodePaths(base).trustedKeys, 'utf8');
     const hash = await arrive('by bob', { ring: second, by: [bob] });
     await expect(admit(false)(partialPath(base, hash), hash)).resolves.toBe('signed');
     expect(readFileSync(nodePaths(base).trustedKeys, 'utf8')).toBe(before);
   });
 
-  it('that the old ones did not sign bring no release in', async () => {
+  it('admit no release unless the old keys signed them', async () => {
     const stolen = ringOf([bob], 1);
     const forged: KeyRing = {
       chain: [...first.chain, ...ringOf([bob], 1, { before: stolen }).chain.slice(1)],
       next: null,
     };
     await expect(install(await arrive('forged', { ring: forged, by: [bob] }))).rejects.toMatchObject(
-      refused('too few of the keys before'),
+      refused('too few of the previous keys'),
     );
     expect(() => trustKeys(base, stolen)).toThrow('this node trusts other keys');
   });
 });
 
-it('a node that requires none asks nothing', async () => {
+it('a node that does not require signatures checks none', async () => {
   const hash = await arrive('any');
   await expect(createAdmit({ base, required: false, keeps: true })(partialPath(base, hash), hash)).resolves.toBe(
     'unasked',

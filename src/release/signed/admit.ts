@@ -16,36 +16,36 @@ import { followKeys, type Keys, readKeys } from './keys.ts';
 import { notedSerials, noteSerial } from './serials.ts';
 import { needNotRevoked, needSignature, signatureOf, statementOf } from './signature.ts';
 
-/** `releases` of config.yaml. A word that this build does not know is a wish for more than none. */
+/** The `releases` section of config.yaml. An unknown value counts as `signed`, the stricter choice. */
 export const releaseRules = z.strictObject({ require: z.enum(['none', 'signed']).catch('signed').default('none') });
 
 /**
- * `signed`: by enough keys. `known`: not, but it was committed here before. `unasked`: nothing is required.
- * Throws ClusterError 'refused' for every other one.
+ * Returns `signed` if enough keys signed the release, `known` if not but it was committed here before, and `unasked` if
+ * signatures are not required. Throws ClusterError 'refused' otherwise.
  */
 export type Admit = (dir: string, hash: string) => Promise<'signed' | 'known' | 'unasked'>;
 
 export interface AdmitOptions {
-  /** Where the trusted keys are, and what was committed: root's on an installed host. */
+  /** The directory with the trusted keys and the list of commits. On an installed host it belongs to root. */
   base: string;
   required: boolean;
-  /** May this process write there? Newer keys that come with a release are kept then. */
+  /** Whether this process may write to `base`. If so, it saves newer keys that come with a release. */
   keeps: boolean;
-  /** Wall clock, ms: an expiry is a date. */
+  /** Wall-clock time, because an expiry is a date. */
   nowMs?: () => number;
 }
 
-/** The document of keys that this node trusts; null: none. Throws ClusterError 'refused' for one that is damaged. */
+/** The key set that this node trusts, or null. Throws ClusterError 'refused' if the file is damaged. */
 export function trustedKeys(base: string): Signed | null {
   const text = readTextOrNull(nodePaths(base).trustedKeys);
   if (text === null) return null;
   const parsed = parseAs(text, signedSchema);
   if ('value' in parsed) return parsed.value;
-  const next = 'remove it, then claudecluster keys trust keys.json, as root';
+  const next = 'remove it, then run as root: claudecluster keys trust keys.json';
   throw new ClusterError('refused', `${nodePaths(base).trustedKeys} is damaged`, { seen: parsed.problem, next });
 }
 
-/** Do the keys that this node trusts say that this build runs nowhere any more? Never throws: who knows of no keys knows of none. */
+/** Whether the trusted key set revokes this release. False if there is no readable key set. Never throws. */
 export function isRevoked(base: string, hash: string): boolean {
   try {
     const held = trustedKeys(base);
@@ -55,12 +55,12 @@ export function isRevoked(base: string, hash: string): boolean {
   }
 }
 
-/** Everybody on the host may read it. Throws ClusterError 'disk'. */
+/** Saves the trusted key set, readable by all users. Throws ClusterError 'disk'. */
 export function keepTrustedKeys(base: string, keys: Signed): void {
   const { trustedKeys: path } = nodePaths(base);
   try {
     writeJsonAtomic(path, keys);
-    // Whatever umask root has: the daemon's user reads it.
+    // The daemon's user must be able to read it, regardless of root's umask.
     chmodSync(path, 0o644);
   } catch (cause) {
     const next = 'on an installed host only root may write it';
@@ -68,7 +68,7 @@ export function keepTrustedKeys(base: string, keys: Signed): void {
   }
 }
 
-/** Was it committed on this node? What was never part of an update counts as well, as long as it is what runs. */
+/** Whether the release was committed on this node. The installed release counts too, even if no update installed it. */
 function ranHere(base: string, hash: string): boolean {
   const { dist, distBak, trial, trialEnding } = nodePaths(base);
   const installed = [trial, trialEnding].some((file) => existsSync(file)) ? distBak : dist;
@@ -77,7 +77,10 @@ function ranHere(base: string, hash: string): boolean {
 
 const stampOf = (dir: string): Promise<string> => readFile(join(dir, 'version.json'), 'utf8');
 
-/** The highest serial of what was committed here, by its signature or by what was noted of that; a revoked one does not count. */
+/**
+ * The highest serial among committed releases, from their signatures or the recorded serials. Revoked releases do not
+ * count.
+ */
 async function highestSerial(base: string, keys: Keys): Promise<number> {
   const hashes = committedHere(base).filter((hash) => !keys.revoked.includes(hash));
   const noted = notedSerials(base);
@@ -106,7 +109,8 @@ export function createAdmit({ base, required, keeps, nowMs = Date.now }: AdmitOp
       if (keeps) noteSerial(base, hash, serial);
       return 'signed';
     } catch (thrown) {
-      // What ran here before may be gone back to and mended, though its signature has run out since, or there never was one.
+      // A release that ran here stays available for rollback and repair, even if it is unsigned or its signature has
+      // expired.
       if (!ranHere(base, hash)) throw thrown;
       if (held !== null) needNotRevoked(hash, readKeys(held));
       return 'known';
@@ -115,8 +119,8 @@ export function createAdmit({ base, required, keeps, nowMs = Date.now }: AdmitOp
 }
 
 function noKeys(base: string): ClusterError {
-  return new ClusterError('refused', 'only signed releases are taken here, and no keys are trusted yet', {
-    seen: `no ${nodePaths(base).trustedKeys}`,
+  return new ClusterError('refused', 'this node accepts only signed releases, but no keys are trusted yet', {
+    seen: `${nodePaths(base).trustedKeys} does not exist`,
     wanted: 'the keys that sign releases',
     next: 'on every host, as root: claudecluster keys trust keys.json',
   });

@@ -5,7 +5,7 @@
 import { createPrivateKey, createPublicKey, type KeyObject, sign, verify } from 'node:crypto';
 import { z } from 'zod';
 
-/** So many bytes in base64url, in the one way to write them: a key that could be written in two would count twice. */
+/** Exactly `count` bytes in canonical base64url. A key with two encodings would count twice. */
 const bytes = (count: number) =>
   z
     .string()
@@ -23,18 +23,18 @@ export const signedSchema = z.object({
 });
 export type Signed = z.infer<typeof signedSchema>;
 
-/** A key that counts, and what people call it. */
+/** A public key and its name. */
 export interface NamedKey {
   name: string;
   key: string;
 }
 
-/** The public half of a private key, as documents have it. */
+/** The public key of a private key, encoded as in a key set. */
 export function publicHalf(key: KeyObject): string {
   return createPublicKey(key).export({ format: 'jwk' }).x ?? '';
 }
 
-/** The private key in a PEM file's text; null: there is none of Ed25519. */
+/** Parses a PEM private key. Returns null unless it is an Ed25519 key. */
 export function readPrivateKey(pem: string): KeyObject | null {
   try {
     const key = createPrivateKey(pem);
@@ -44,7 +44,7 @@ export function readPrivateKey(pem: string): KeyObject | null {
   }
 }
 
-/** The same text, signed by these as well. Once more by the same key changes nothing. */
+/** Adds the signatures of `keys`. Signing again with the same key changes nothing. */
 export function signedBy({ text, signatures }: Signed, keys: KeyObject[]): Signed {
   const fresh = keys.map((key) => ({
     key: publicHalf(key),
@@ -54,7 +54,7 @@ export function signedBy({ text, signatures }: Signed, keys: KeyObject[]): Signe
   return { text, signatures: [...others, ...fresh] };
 }
 
-/** Which of `keys` signed it, each counted once, and which of them are named by a signature that is not theirs. */
+/** The names of the keys with a valid signature (`good`) and with only invalid ones (`bad`). Each key counts once. */
 export function signersOf({ text, signatures }: Signed, keys: NamedKey[]): { good: string[]; bad: string[] } {
   const good: string[] = [];
   const bad: string[] = [];

@@ -13,17 +13,17 @@ const held = newestOf(first).signed;
 const refused = (words: string) =>
   expect.objectContaining({ code: 'refused', message: expect.stringContaining(words) });
 
-describe('the next version of the keys', () => {
-  it('is followed when enough of the old and of the new keys signed it, over as many versions as there are', () => {
+describe('the next version of a key set', () => {
+  it('is accepted if enough old and new keys signed it, across several versions', () => {
     const second = ringOf([bob, cid, dee], 2, { before: first, signers: [bob, cid] });
     const third = ringOf([dee], 1, { before: second, signers: [cid, dee] });
     expect(third.chain).toHaveLength(3);
     expect(readKeys(followKeys(held, third.chain.slice(1)))).toMatchObject({ version: 3, threshold: 1 });
-    // What is older than what is held says nothing any more.
+    // Versions older than the trusted one are ignored.
     expect(followKeys(newestOf(third).signed, second.chain)).toBe(newestOf(third).signed);
   });
 
-  it('waits until enough have signed, and says who may', () => {
+  it('stays pending until it has enough signatures, and lists the possible signers', () => {
     const waiting = ringOf([ann, bob, dee], 2, { before: first, signers: [ann] });
     expect(waiting.chain).toHaveLength(1);
     expect(waitingFor(waiting)).toEqual({ version: 2, signed: ['ann'], wanted: ['1 of bob, cid', '1 of bob, dee'] });
@@ -41,7 +41,7 @@ describe('the next version of the keys', () => {
 
   it('is refused when too few of the old keys signed it', () => {
     const taken = next({ keys: only(dee), threshold: 1 }, [ann, dee]);
-    expect(() => followKeys(held, [taken])).toThrow(refused('too few of the keys before'));
+    expect(() => followKeys(held, [taken])).toThrow(refused('too few of the previous keys'));
   });
 
   it('is refused when too few of its own keys signed it', () => {
@@ -50,18 +50,18 @@ describe('the next version of the keys', () => {
   });
 
   it('is refused when a version between them is missing', () => {
-    expect(() => followKeys(held, [next({ version: 3 }, [ann, bob, cid])])).toThrow(refused('do not follow'));
+    expect(() => followKeys(held, [next({ version: 3 }, [ann, bob, cid])])).toThrow(refused('is not the next version'));
   });
 
-  it('is refused when it was cut', () => {
+  it('is refused when it is truncated', () => {
     const { text, signatures } = next({}, [ann, bob]);
-    expect(() => followKeys(held, [{ text: text.slice(0, 80), signatures }])).toThrow(refused('cut or damaged'));
+    expect(() => followKeys(held, [{ text: text.slice(0, 80), signatures }])).toThrow(refused('truncated or damaged'));
   });
 });
 
-it('a first document must be signed by its own keys, and no key counts twice', () => {
+it('the first key set must be signed by its own keys, and no key counts twice', () => {
   expect(firstKeys(held)).toMatchObject({ version: 1 });
   expect(() => firstKeys({ ...held, signatures: held.signatures.slice(0, 1) })).toThrow(refused('too few'));
   const twice = [ann, { ...ann, name: 'ann-again' }].map(({ name, key }) => ({ name, key }));
-  expect(() => keysText({ ...readKeys(held), keys: twice })).toThrow(/a key twice/);
+  expect(() => keysText({ ...readKeys(held), keys: twice })).toThrow(/duplicate key/);
 });

@@ -5,19 +5,20 @@ import { ClusterError } from '../../errors.ts';
 import { type Signed, signedBy, signedSchema, signersOf } from './envelope.ts';
 import { chainSchema, firstKeys, type Keys, keysText, nextKeys, readKeys } from './keys.ts';
 
+/** The signers' keys.json: every version of the key set, and the pending version that still needs signatures. */
 export const ringSchema = z.object({ chain: chainSchema, next: signedSchema.nullable() });
 export type KeyRing = z.infer<typeof ringSchema>;
 
-/** The newest document that is signed by enough. Throws ClusterError 'usage' when there is none. */
+/** The newest key set with enough signatures. Throws ClusterError 'usage' if there is none. */
 export function newestOf({ chain }: KeyRing): { signed: Signed; keys: Keys } {
   const signed = chain.at(-1);
   if (signed !== undefined) return { signed, keys: readKeys(signed) };
-  throw new ClusterError('usage', 'this keys.json names no keys', {
-    next: 'claudecluster keys init NAME… makes one that does',
+  throw new ClusterError('usage', 'this keys.json contains no keys', {
+    next: 'create keys: claudecluster keys init NAME…',
   });
 }
 
-/** The document that waits belongs to the others as soon as enough have signed it. */
+/** Appends the pending version to the chain once it has enough signatures. */
 function settled({ chain, next }: KeyRing): KeyRing {
   const last = chain.at(-1);
   if (next === null) return { chain, next };
@@ -31,19 +32,21 @@ function settled({ chain, next }: KeyRing): KeyRing {
   }
 }
 
-/** A next version, signed by these. One that waited is dropped for it. Throws ClusterError 'usage' for keys that cannot be. */
+/** Creates and signs the next version, replacing a pending one. Throws ClusterError 'usage' for an invalid key set. */
 export function propose(ring: KeyRing, keys: Omit<Keys, 'type' | 'version'>, signers: KeyObject[]): KeyRing {
   const text = keysText({ ...keys, type: 'keys', version: ring.chain.length + 1 });
   return settled({ chain: ring.chain, next: signedBy({ text, signatures: [] }, signers) });
 }
 
-/** Adds signatures to the version that waits. Throws ClusterError 'usage' when none does. */
+/** Adds signatures to the pending version. Throws ClusterError 'usage' if there is none. */
 export function signNext(ring: KeyRing, signers: KeyObject[]): KeyRing {
   if (ring.next !== null) return settled({ chain: ring.chain, next: signedBy(ring.next, signers) });
-  throw new ClusterError('usage', 'no version of the keys waits for signatures', { next: 'claudecluster keys --help' });
+  throw new ClusterError('usage', 'no version of the key set is waiting for signatures', {
+    next: 'claudecluster keys --help',
+  });
 }
 
-/** What the waiting version lacks, for people; null: none waits. */
+/** Describes the signatures that the pending version has and still needs. Returns null if there is none. */
 export function waitingFor(ring: KeyRing): { version: number; signed: string[]; wanted: string[] } | null {
   const { next, chain } = ring;
   if (next === null) return null;

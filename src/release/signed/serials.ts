@@ -12,7 +12,9 @@ const schema = z.looseObject({ serials: z.record(z.string(), z.int().min(0)) });
 /** More than any node remembers as committed. */
 const entriesMost = 100;
 
-/** By buildHash; none where it cannot be read: the signatures themselves are asked, too. Never throws. */
+/**
+ * The recorded serials by buildHash. Empty if the file is unreadable; the signatures are checked as well. Never throws.
+ */
 export function notedSerials(base: string): Record<string, number> {
   try {
     const parsed = parseAs(readTextOrNull(nodePaths(base).signedSerials) ?? '', schema);
@@ -22,7 +24,10 @@ export function notedSerials(base: string): Record<string, number> {
   }
 }
 
-/** Throws errno errors. */
+/**
+ * Records the serial of an admitted release, so that an old release does not pass as new after a key rotation. Throws
+ * errno errors.
+ */
 export function noteSerial(base: string, hash: string, serial: number): void {
   const known = notedSerials(base);
   if (known[hash] === serial) return;
@@ -30,6 +35,6 @@ export function noteSerial(base: string, hash: string, serial: number): void {
   const serials = Object.fromEntries([...others, [hash, serial]].slice(-entriesMost));
   const path = nodePaths(base).signedSerials;
   writeJsonAtomic(path, { v: 1, serials });
-  // Whatever umask root has: the daemon's user reads it.
+  // The daemon's user must be able to read it, regardless of root's umask.
   chmodSync(path, 0o644);
 }

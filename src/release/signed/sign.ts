@@ -12,16 +12,16 @@ export interface SignRequest {
   ring: KeyRing;
   signers: KeyObject[];
   nowMs: number;
-  /** Given, they begin a new signature; without them a key is added to the one that is there, if that is still good. */
+  /** Either option starts a new signature. Without them, the keys are added to an existing valid signature. */
   serial?: number | undefined;
   days?: number | undefined;
 }
 
-/** Good for so long where nobody says otherwise, days. */
+/** Default validity of a signature, in days. */
 export const defaultDays = 365;
 const dayMs = 86_400_000;
 
-/** What others have signed already, as long as it says of this release what is so. */
+/** The existing signature, if it matches this release and has not expired. */
 function begun({ stamp, hash, nowMs, serial, days }: SignRequest): Signed | null {
   if (serial !== undefined || days !== undefined) return null;
   try {
@@ -34,11 +34,13 @@ function begun({ stamp, hash, nowMs, serial, days }: SignRequest): Signed | null
       Date.parse(said.value.expires) > nowMs;
     return fits ? { text, signatures } : null;
   } catch {
-    return null; // Not signed, or not by a whole signature: a new one begins.
+    return null; // The signature is missing or damaged, so start a new one.
   }
 }
 
-/** The text of the signed version.json. Throws ClusterError 'usage' while there are no keys. */
+/**
+ * Signs a release offline and returns the new text of version.json. Throws ClusterError 'usage' if there are no keys.
+ */
 export function signRelease(request: SignRequest): string {
   const { stamp, hash, ring, signers, nowMs } = request;
   newestOf(ring);
@@ -50,6 +52,6 @@ export function signRelease(request: SignRequest): string {
     expires: new Date(nowMs + (request.days ?? defaultDays) * dayMs).toISOString(),
   };
   const signed = signedBy(begun(request) ?? { text: JSON.stringify(fresh), signatures: [] }, signers);
-  // The first version comes to a node by hand only; the others come with the release.
+  // An operator installs the first version of the key set. Later versions travel with the release.
   return withSignature(stamp, { ...signed, keys: ring.chain.slice(1) });
 }

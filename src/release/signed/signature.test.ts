@@ -25,7 +25,7 @@ const altered = (change: (signature: ReturnType<typeof signatureOf>) => object):
 };
 
 describe('a release that enough keys signed', () => {
-  it('is taken, also when they signed it one after the other', () => {
+  it('is accepted even if they signed separately', () => {
     expect(() => judge(signed())).not.toThrow();
     const secrets = [cid.secret];
     const both = signRelease({ stamp: signed([ann]), hash, ring, signers: secrets, nowMs: nowMs + 5000 });
@@ -37,7 +37,7 @@ describe('a release that enough keys signed', () => {
     expect(stampHash(signed())).toBe(before);
   });
 
-  it('may have the very serial that was committed here', () => {
+  it('may have the same serial as the committed release', () => {
     expect(() => judge(signed(), { serial: 7 })).not.toThrow();
   });
 });
@@ -45,17 +45,17 @@ describe('a release that enough keys signed', () => {
 const value = (of: string): string => signatureOf(of, hash).signatures[0]?.value ?? '';
 const otherText = (text: string): string => text.replace('"serial":7', '"serial":8');
 const refusals: [what: string, stamp: () => string, more: Partial<Judged>, words: string][] = [
-  ['that nobody signed', () => unsigned, {}, 'is not signed'],
+  ['without a signature', () => unsigned, {}, 'is not signed'],
   [
-    'whose signature was cut',
+    'whose signature was truncated',
     () =>
       altered(({ signatures }) => ({
         signatures: signatures.map((one) => ({ ...one, value: one.value.slice(0, 40) })),
       })),
     {},
-    'cut or damaged',
+    'truncated or damaged',
   ],
-  ['whose signatures are half there', () => altered(() => ({ signatures: undefined })), {}, 'cut or damaged'],
+  ['whose signatures are missing', () => altered(() => ({ signatures: undefined })), {}, 'truncated or damaged'],
   ['signed by too few', () => signed([ann]), {}, 'signed by too few'],
   [
     'signed twice by the same key',
@@ -63,12 +63,12 @@ const refusals: [what: string, stamp: () => string, more: Partial<Judged>, words
     {},
     'signed by too few',
   ],
-  ['signed by strangers', () => signed([person('ann'), person('bob')]), {}, 'signed by too few'],
+  ['signed by untrusted keys', () => signed([person('ann'), person('bob')]), {}, 'signed by too few'],
   [
     'whose signatures are of another text',
     () => altered(({ text }) => ({ text: otherText(text) })),
     {},
-    'wrongly signed',
+    'invalid signature',
   ],
   [
     'with the signature of another key under its name',
@@ -77,31 +77,31 @@ const refusals: [what: string, stamp: () => string, more: Partial<Judged>, words
         signatures: signatures.map(({ key }) => ({ key, value: value(signed([cid])) })),
       })),
     {},
-    'wrongly signed',
+    'invalid signature',
   ],
   [
     'with the signature of another build',
     () => signed([ann, bob], { hash: 'b'.repeat(64) }),
     {},
-    'is of another build',
+    'belongs to another build',
   ],
   [
     'whose version.json was changed afterwards',
     () => signed().replace('1.2.3', '1.2.4'),
     {},
-    'is not as it was signed',
+    'was modified after it was signed',
   ],
   ['whose signature has expired', () => signed([ann, bob], { days: 1 }), { nowMs: nowMs + 86_400_000 }, 'has expired'],
-  ['that is replayed', () => signed(), { serial: 8 }, 'is older than what was committed here'],
+  ['that is replayed', () => signed(), { serial: 8 }, 'is older than a release committed on this node'],
   [
-    'with a document of keys for a signature',
+    'with a key set as its signature',
     () => withSignature(unsigned, { ...newestOf(ring).signed, keys: [] }),
     {},
-    'of something else than a release',
+    'does not describe a release',
   ],
 ];
 
-describe('refused is a release', () => {
+describe('signature verification refuses a release', () => {
   it.each(refusals)('%s', (_what, stamp, more, words) => {
     const refused = expect.objectContaining({ code: 'refused', message: expect.stringContaining(words) });
     expect(() => judge(stamp(), more)).toThrow(refused);

@@ -15,22 +15,22 @@ export const statementSchema = z.object({
   buildHash: z.string(),
   /** SHA-256 of version.json without its signature. */
   version: z.string(),
-  /** Grows from release to release: a lower one is an old release brought again. */
+  /** Increases with each release. A lower serial indicates a replay of an old release. */
   serial: z.int().min(0),
   expires: z.iso.datetime(),
 });
 export type Statement = z.infer<typeof statementSchema>;
 
-/** What version.json has as `signature`: the versions of the keys come with it, for nodes that hold an older one. */
+/** The `signature` field of version.json. It includes the key set versions, for nodes that trust an older one. */
 const signatureSchema = signedSchema.extend({ keys: chainSchema });
 type Signature = z.infer<typeof signatureSchema>;
 
-const signAgain = 'sign it with enough keys: claudecluster release sign DIR --key FILE…; then bring it in again';
+const signAgain = 'sign it with enough keys: claudecluster release sign DIR --key FILE…; then try again';
 
 const refused = (message: string, seen: string, wanted: string, next = signAgain): ClusterError =>
   new ClusterError('refused', message, { seen, wanted, next });
 
-/** The text of version.json without its signature, as scripts/write-version.js writes it, and that signature. */
+/** Splits version.json into its signature and the fields that scripts/write-version.js wrote. */
 function taken(stamp: string): { plain: object; signature: unknown } {
   const { signature, ...plain } = JSON.parse(stamp) as Record<string, unknown>;
   return { plain, signature };
@@ -38,7 +38,7 @@ function taken(stamp: string): { plain: object; signature: unknown } {
 
 const stampText = (stamp: object): string => `${JSON.stringify(stamp, null, 2)}\n`;
 
-/** SHA-256 of version.json as it is, or was, without a signature. `stamp`: its text, which is JSON. */
+/** The SHA-256 of version.json without its signature. `stamp` is the JSON text of the file. */
 export function stampHash(stamp: string): string {
   return createHash('sha256')
     .update(stampText(taken(stamp).plain))
@@ -50,44 +50,36 @@ export function withSignature(stamp: string, signature: Signature): string {
   return stampText({ ...taken(stamp).plain, signature });
 }
 
-/** Throws ClusterError 'refused' where there is none, or only a part of one. */
+/** Throws ClusterError 'refused' if the signature is missing or incomplete. */
 export function signatureOf(stamp: string, hash: string): Signature {
   const { signature } = taken(stamp);
   const name = `release ${hash.slice(0, 12)}`;
   if (signature === undefined) {
-    throw refused(
-      `${name} is not signed`,
-      'no signature in its version.json',
-      'releases that are signed (releases.require)',
-    );
+    throw refused(`${name} is not signed`, 'no signature in its version.json', 'a signed release (releases.require)');
   }
   const parsed = signatureSchema.safeParse(signature);
   if (parsed.success) return parsed.data;
   const issue = parsed.error.issues[0];
   throw refused(
-    `the signature of ${name} is cut or damaged`,
+    `the signature of ${name} is truncated or damaged`,
     `${issue?.path.join('.')}: ${issue?.message}`,
-    'a whole signature',
+    'a complete signature',
   );
 }
 
-/** What enough of the keys say of a release. Throws ClusterError 'refused'. */
+/** Returns the signed statement if enough keys signed it. Throws ClusterError 'refused'. */
 export function statementOf(signed: Signed, { keys, threshold }: Keys): Statement {
   const { good, bad } = signersOf(signed, keys);
   const all = `${threshold} of ${keys.map(({ name }) => name).join(', ')}`;
   if (good.length < threshold && bad.length > 0) {
-    throw refused('the release is wrongly signed', `a signature that is not of ${bad.join(', ')}`, all);
+    throw refused('the release has an invalid signature', `the signature of ${bad.join(', ')} does not verify`, all);
   }
   if (good.length < threshold) {
-    throw refused(
-      'the release is signed by too few keys',
-      good.length === 0 ? 'none that is trusted' : good.join(', '),
-      all,
-    );
+    throw refused('the release is signed by too few keys', good.length === 0 ? 'no trusted key' : good.join(', '), all);
   }
   const parsed = parseAs(signed.text, statementSchema);
   if ('value' in parsed) return parsed.value;
-  throw refused('the signature is of something else than a release', parsed.problem, 'the signature of a release');
+  throw refused('the signed document does not describe a release', parsed.problem, 'the signature of a release');
 }
 
 export interface Judged {
@@ -96,18 +88,20 @@ export interface Judged {
   hash: string;
   keys: Keys;
   nowMs: number;
-  /** The highest serial of what was committed here. */
+  /** The highest serial among the releases committed on this node. */
   serial: number;
 }
 
-/** Its serial. Throws ClusterError 'refused', in words for each reason, for a release that is not signed as it must be. */
+/**
+ * Verifies the signature of a release and returns its serial. Throws ClusterError 'refused' with the specific reason.
+ */
 export function needSignature({ stamp, hash, keys, nowMs, serial }: Judged): number {
   const said = statementOf(signatureOf(stamp, hash), keys);
   const name = `release ${hash.slice(0, 12)}`;
-  if (said.buildHash !== hash) throw refused(`the signature of ${name} is of another build`, said.buildHash, hash);
+  if (said.buildHash !== hash) throw refused(`the signature of ${name} belongs to another build`, said.buildHash, hash);
   if (said.version !== stampHash(stamp)) {
     throw refused(
-      `${name} is not as it was signed`,
+      `${name} was modified after it was signed`,
       'version.json was changed afterwards',
       'the version.json that was signed',
     );
@@ -115,24 +109,29 @@ export function needSignature({ stamp, hash, keys, nowMs, serial }: Judged): num
   if (Date.parse(said.expires) <= nowMs) {
     throw refused(
       `the signature of ${name} has expired`,
-      `it was good until ${said.expires}`,
+      `it was valid until ${said.expires}`,
       new Date(nowMs).toISOString(),
     );
   }
   if (said.serial < serial) {
     throw refused(
-      `${name} is older than what was committed here`,
+      `${name} is older than a release committed on this node`,
       `serial ${said.serial}`,
       `${serial} or higher, or a release that was committed here before`,
-      'take a newer release; if you want this one, sign it again: that gives it a new serial',
+      'use a newer release, or sign this one again to give it a new serial',
     );
   }
   return said.serial;
 }
 
-/** Throws ClusterError 'refused' for a build that was taken back for good. */
+/** Throws ClusterError 'refused' if the release is revoked. */
 export function needNotRevoked(hash: string, { revoked, version }: Keys): void {
   if (!revoked.includes(hash)) return;
-  const seen = `it is revoked in version ${version} of the keys`;
-  throw refused(`release ${hash.slice(0, 12)} is revoked`, seen, 'a release that is not', 'take another release');
+  const seen = `it is revoked in version ${version} of the key set`;
+  throw refused(
+    `release ${hash.slice(0, 12)} is revoked`,
+    seen,
+    'a release that is not revoked',
+    'use another release',
+  );
 }

@@ -5,8 +5,9 @@ import { firstKeys, followKeys, type Keys, readKeys } from './keys.ts';
 import { type KeyRing, newestOf } from './ring.ts';
 
 /**
- * Has the node at `base` believe the newest keys of the ring. Throws ClusterError 'refused' where they do not follow on those
- * that it holds, 'disk' where they cannot be written.
+ * Makes the node at `base` trust the newest key set of the ring. Operators use it for the first key set, and for
+ * versions that no release has delivered yet. Throws ClusterError 'refused' if the ring does not continue the trusted
+ * key set, or 'disk' if the write fails.
  */
 export function trustKeys(base: string, ring: KeyRing): Keys {
   const held = trustedKeys(base);
@@ -20,8 +21,8 @@ export function trustKeys(base: string, ring: KeyRing): Keys {
   if (!ring.chain.some(({ text }) => text === held.text)) {
     throw new ClusterError('refused', 'this node trusts other keys', {
       seen: `version ${version}, which is not in that file`,
-      wanted: 'a keys.json that goes on from what is trusted here',
-      next: `if these keys shall take their place, remove trusted-keys.json in ${base} first, as root, on every host`,
+      wanted: 'a keys.json that includes the key set this node trusts',
+      next: `to replace the trusted keys, first remove trusted-keys.json in ${base}, as root, on every host`,
     });
   }
   const next = followKeys(held, ring.chain);
