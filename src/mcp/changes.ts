@@ -6,14 +6,14 @@ import { clusterUri, updateUri } from './resources.ts';
 const lookMs = 2_000;
 
 export interface Listeners {
-  /** Does anybody want to know? */
+  /** Whether any client has subscribed. */
   any(): boolean;
   updated(uri: string): void;
-  /** There is one update more. */
+  /** A new update has started. */
   listChanged(): void;
 }
 
-/** What of the status is worth a notice: not how many milliseconds ago somebody was heard. */
+/** The parts of the status whose change triggers a notification. Heartbeat ages are left out. */
 function essence({ cluster, nodes, update, release }: ClusterStatus): string {
   const rows = nodes.map(({ nodeId, status, healthy, release: runs, trial }) => [
     ...[nodeId, status, healthy, runs?.buildHash],
@@ -22,7 +22,7 @@ function essence({ cluster, nodes, update, release }: ClusterStatus): string {
   return JSON.stringify([cluster.leader, cluster.healthyVoters, cluster.voters, rows, update?.id, release]);
 }
 
-/** Until `signal` aborts. Never rejects: a cluster that does not answer has not changed. */
+/** Polls until `signal` aborts. A cluster that does not respond counts as unchanged. Never rejects. */
 export async function tellChanges(
   ctx: Context,
   config: string,

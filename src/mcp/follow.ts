@@ -8,12 +8,13 @@ import type { Progress } from './progress.ts';
 
 export interface Watched {
   followed: Followed;
-  /** What was known when the watching ended. */
+  /** The state of the update when watching stopped. */
   view: View;
 }
 
 /**
- * Events of `record`'s update after number `after`, to its end or until `signal` aborts. Never throws for the cluster's sake.
+ * Reports the update's events after number `after` as progress, until it ends or `signal` aborts. Cluster errors do not
+ * throw.
  */
 export async function followWithProgress(
   ctx: Context,
@@ -24,13 +25,13 @@ export async function followWithProgress(
   progress: Progress,
 ): Promise<Watched> {
   let view: View = startView(record.id, record, ctx.clock.nowMs());
-  progress.whenQuiet(() => waitingText(view, ctx.clock.nowMs()) || `update ${record.id} goes on`);
+  progress.whenQuiet(() => waitingText(view, ctx.clock.nowMs()) || `update ${record.id} is running`);
   const followed = await followUpdate(ctx, session, record.id, after, signal, {
     event: async (event) => {
       view = seeEvent(view, event, ctx.clock.nowMs());
-      await progress.say(eventText(event));
+      await progress.send(eventText(event));
     },
-    looking: (why) => void progress.say(`looking for the leader: ${why}`),
+    looking: (why) => void progress.send(`looking for the leader: ${why}`),
   });
   return { followed, view };
 }

@@ -22,7 +22,7 @@ async function serve() {
   const world = {
     tls: await certify(ca),
     revoked: [] as string[],
-    /** What the cluster says instead of a verdict. */
+    /** The error that the cluster returns instead of a result. */
     silence: null as ClusterError | null,
   };
   const session = fakeSession({
@@ -34,7 +34,7 @@ async function serve() {
   const { ctx, err } = fakeWorld(session);
   const served = await serveMcpHttp(ctx, 'agent.yaml', { listen: '127.0.0.1:0', tls: () => world.tls, version: '1' });
   open.push(served);
-  /** The answer to who shows that certificate, by a connection of its own; 0: there was none. */
+  /** Sends a request with this certificate on a new connection. The status is 0 if there was no response. */
   const knock = ({ cert, key }: Tls): Promise<number> =>
     new Promise((done) => {
       const options = { ca: world.tls.ca, cert, key, agent: false, method: 'POST' };
@@ -47,7 +47,7 @@ async function serve() {
 
 const heard = expect.toSatisfy((code: number) => code !== 0 && code !== 403);
 
-it('hears no certificate that the cluster has revoked, though another one of that name is valid', async () => {
+it('MCP over HTTP rejects a revoked certificate even if another one with that name is valid', async () => {
   const { ca, world, knock, pass } = await serve();
   const [mine, lost] = [await certify(ca), await certify(ca)];
   expect([await knock(mine), await knock(lost)]).toEqual([heard, heard]);
@@ -56,19 +56,19 @@ it('hears no certificate that the cluster has revoked, though another one of tha
   expect([await knock(mine), await knock(lost)]).toEqual([heard, 403]);
 });
 
-it('trusts the CAs that its configuration names at each connection', async () => {
+it('MCP over HTTP reloads the trusted CAs at each connection', async () => {
   const { world, knock } = await serve();
   const old = world.tls;
   world.tls = await certify(await createCa('c'));
   expect([await knock(world.tls), await knock(old)]).toEqual([heard, 0]);
 });
 
-it('hears no session with the page, which may do less than this server', async () => {
+it('MCP over HTTP rejects page sessions, which have fewer rights', async () => {
   const { ca, knock } = await serve();
   expect(await knock(await certify(ca, true))).toBe(403);
 });
 
-it('keeps its last verdict while no voter answers, and has none of who is new', async () => {
+it('MCP over HTTP uses cached results and rejects new certificates while no voter responds', async () => {
   const { ca, world, knock, pass } = await serve();
   const [known, fresh] = [await certify(ca), await certify(ca)];
   await knock(known);
@@ -79,9 +79,9 @@ it('keeps its last verdict while no voter answers, and has none of who is new', 
   expect(await knock(known)).toBe(403);
 });
 
-it('compares names where the cluster is of a release that cannot judge certificates, and says so once', async () => {
+it('MCP over HTTP checks names only, and warns once, if the cluster cannot check certificates', async () => {
   const { ca, world, knock, err } = await serve();
   world.silence = new ClusterError('internal', 'no', {}, { code: 12, details: 'UNIMPLEMENTED' });
   expect([await knock(await certify(ca)), await knock(await certify(ca))]).toEqual([heard, heard]);
-  expect(err().match(/judged by their name/g)).toHaveLength(1);
+  expect(err().match(/checked by name only/g)).toHaveLength(1);
 });

@@ -1,6 +1,7 @@
 /**
- * The same server over streamable HTTP, for agents that are not started here. It acts with the certificate of its configuration,
- * and hears only who shows one of the same name and role: it lends nobody a right that he has not, and `certs revoke` ends both.
+ * Serves MCP over streamable HTTP, for remote agents. The server acts with the certificate of its configuration and
+ * accepts only clients whose certificate has the same name and role. It therefore grants no additional rights, and
+ * `certs revoke` applies to both.
  */
 
 import { X509Certificate } from 'node:crypto';
@@ -22,9 +23,11 @@ import { createMcpServer } from './server.ts';
 export interface McpHttpOptions {
   /** HOST:PORT; port 0 takes a free one. */
   listen: string;
-  /** What its configuration says now: whom the cluster knows it as, and whom it trusts. Asked at each connection; may throw. */
+  /** Reads the current identity and trusted CAs from the configuration. Called at each connection; may throw. */
   tls: () => Tls;
-  /** PEM: what it shows its callers. Default: the same certificate, which is good for this machine's own name. */
+  /**
+   * The server certificate and key (PEM). Default: the certificate from `tls`, which is valid for this machine's name.
+   */
   shows?: () => { cert: string; key: string };
   version: string;
 }
@@ -36,10 +39,10 @@ export interface McpHttp {
 
 const path = '/mcp';
 const connectionsMost = 64;
-/** Certificates of one name: there are few. */
+/** Size of the cache of certificate checks. One name has only a few certificates. */
 const verdictsMost = 256;
 
-/** Throws ClusterError 'unavailable' when the address cannot be had. */
+/** Throws ClusterError 'unavailable' if it cannot listen on the address. */
 export async function serveMcpHttp(ctx: Context, config: string, options: McpHttpOptions): Promise<McpHttp> {
   const { listen, shows = options.tls, version } = options;
   let tls = options.tls();
@@ -58,7 +61,7 @@ export async function serveMcpHttp(ctx: Context, config: string, options: McpHtt
     const isHere = (request.url ?? '').split('?')[0] === path;
     if (refused === null && isHere) return void answer(request as Parameters<typeof answer>[0], response);
     response.writeHead(refused === null ? 404 : 403, { 'content-type': 'text/plain; charset=utf-8' });
-    response.end(`${refused ?? `there is only ${path}`}\n`);
+    response.end(`${refused ?? `not found: the MCP endpoint is ${path}`}\n`);
   };
   const contextOf = (): { ca: Buffer; cert: string | Buffer; key: string | Buffer } => {
     const { cert, key } = shows();
@@ -68,17 +71,19 @@ export async function serveMcpHttp(ctx: Context, config: string, options: McpHtt
     { ...contextOf(), requestCert: true, rejectUnauthorized: true },
     (request, response) => void serve(request, response).catch(() => response.destroy()),
   );
-  // Before the server's own listener, which begins the handshake: a renewal, and new CAs, hold from the next connection on.
+  // This runs before the handshake, so a renewal or a CA rotation applies from the next connection on.
   server.prependListener('connection', () => {
     try {
       tls = options.tls();
       server.setSecureContext(contextOf());
     } catch (thrown) {
-      void ctx.stderr.write(`claudecluster mcp: ${asClusterError(thrown).message}; what was read before is used\n`);
+      void ctx.stderr.write(
+        `claudecluster mcp: ${asClusterError(thrown).message}; using the previously loaded certificates\n`,
+      );
     }
   });
   server.maxConnections = connectionsMost;
-  const port = await listenAt(server, listen, 'another one: --listen HOST:PORT');
+  const port = await listenAt(server, listen, 'choose another address with --listen HOST:PORT');
   const ending = new AbortController();
   const listeners = {
     any: () => bus.listenerCount > 0,
@@ -97,17 +102,19 @@ export async function serveMcpHttp(ctx: Context, config: string, options: McpHtt
   };
 }
 
-/** A browser that has this certificate must not be led here by somebody else's page. null: no page of others asks. */
+/** Rejects cross-origin requests, so that another site cannot use a browser's certificate. Returns null if allowed. */
 function pageOf({ headers: { origin } }: IncomingMessage, host: string): string | null {
   const from = origin !== undefined && URL.canParse(origin) ? new URL(origin).hostname.replace(/^\[|\]$/g, '') : '';
   const isOwn = origin === undefined || isLoopback(from) || from === host;
-  return isOwn ? null : `pages of ${origin} have no business here`;
+  return isOwn ? null : `requests from origin ${origin} are not allowed`;
 }
 
-/** For so long a verdict stands, ms; and where no voter answers, as while an update restarts them. */
+/** How long a result is cached: normally, and while no voter responds (such as during an update). */
 const verdictMs = { usual: 5_000, silent: 600_000 };
 
-/** Whether the cluster hears who shows that certificate (DER), for it knows which ones were revoked, and which CAs are old. null: it does. */
+/**
+ * Asks the cluster about a certificate (DER), because only it knows revocations and retired CAs. Null means accepted.
+ */
 function createJudge(ctx: Context, config: string): (der: Buffer) => Promise<string | null> {
   const verdicts = new Map<string, { refused: string | null; atMs: number }>();
   let told = false;
@@ -127,22 +134,23 @@ function createJudge(ctx: Context, config: string): (der: Buffer) => Promise<str
     } catch (thrown) {
       const error = asClusterError(thrown);
       if (isUnknownCall(error)) {
-        const said =
-          'this release of the cluster cannot say which certificates are revoked: callers are judged by their name alone';
-        if (!told) await ctx.stderr.write(`claudecluster mcp: ${said}, until it is updated\n`);
+        const said = "the cluster's release cannot report revoked certificates: clients are checked by name only";
+        if (!told) await ctx.stderr.write(`claudecluster mcp: ${said} until the cluster is updated\n`);
         told = true;
         return null;
       }
       if (known !== undefined && ageMs < verdictMs.silent) return known.refused;
-      return `the cluster does not say whether your certificate is valid: ${error.message}. Try again`;
+      return `cannot verify your certificate with the cluster: ${error.message}. Try again`;
     }
   };
 }
 
-/** null: the same person or program as this server, and no session with a voter's page, which may do less. */
+/** Returns null if the client has this server's identity and is not a page session, which has fewer rights. */
 function refusalOf(socket: TLSSocket, { identity }: Tls): string | null {
   const caller = identityOfAltName(socket.getPeerCertificate().subjectaltname);
   const [seen, wanted] = [caller, identity].map((one) => one && `${one.clusterId} ${one.role}/${one.name}`);
-  if (caller?.isPageSession) return 'a session with the page is not heard here';
-  return seen === wanted ? null : `this server acts as ${identity.role}/${identity.name}, and hears nobody else`;
+  if (caller?.isPageSession) return 'page session certificates are not accepted';
+  return seen === wanted
+    ? null
+    : `this server acts as ${identity.role}/${identity.name} and accepts only clients with that identity`;
 }

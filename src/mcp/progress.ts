@@ -2,13 +2,13 @@
 import type { ServerContext } from '@modelcontextprotocol/server';
 import type { Clock } from '../ports/clock.ts';
 
-/** Clients give up after 60 s without a sign by default. */
+/** By default, clients time out after 60 s without a message. */
 const quietMs = 5000;
 
 export interface Progress {
-  /** Sends one line; nothing when the caller did not ask for progress. Never rejects. */
-  say(message: string): Promise<void>;
-  /** What to say whenever nothing was said for five seconds. */
+  /** Sends one line if the client requested progress. Never rejects. */
+  send(message: string): Promise<void>;
+  /** Sets the keep-alive message, which is sent after five seconds without progress. */
   whenQuiet(message: () => string): void;
   end(): void;
 }
@@ -18,21 +18,21 @@ export function createProgress(clock: Clock, request: ServerContext): Progress {
   const ended = new AbortController();
   let count = 0;
   let saidMs = clock.nowMs();
-  const say = async (message: string): Promise<void> => {
+  const send = async (message: string): Promise<void> => {
     if (token === undefined || ended.signal.aborted || request.mcpReq.signal.aborted) return;
     saidMs = clock.nowMs();
-    // The protocol wants a number that grows with each notification; how many there will be, nobody knows.
+    // The protocol requires an increasing number. The total is unknown.
     count += 1;
     const params = { progressToken: token, progress: count, message };
     await request.mcpReq.notify({ method: 'notifications/progress', params }).catch(() => undefined);
   };
   return {
-    say,
+    send,
     whenQuiet(message) {
       const beat = async (): Promise<void> => {
         while (!ended.signal.aborted && token !== undefined) {
           await clock.sleep(1000, ended.signal);
-          if (clock.nowMs() - saidMs >= quietMs) await say(message());
+          if (clock.nowMs() - saidMs >= quietMs) await send(message());
         }
       };
       void beat();

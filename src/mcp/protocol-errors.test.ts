@@ -1,4 +1,4 @@
-/** What the protocol answers with a code of its own, asked as a client asks it over HTTP. */
+/** The error codes that MCP defines, requested over HTTP as a client would. */
 import { CLIENT_CAPABILITIES_META_KEY, createMcpHandler } from '@modelcontextprotocol/server';
 import { expect, it } from 'vitest';
 import { ClusterError } from '../errors.ts';
@@ -37,7 +37,7 @@ async function ask(method: string, name: string, params: object, capabilities: o
   return JSON.parse(/^data: (.*)$/m.exec(text)?.[1] ?? text);
 }
 
-it('an update that is not there is a resource that is not there', async () => {
+it('reading an unknown update returns the MCP error for a missing resource', async () => {
   const read = (uri: string) => ask('resources/read', uri, { uri });
   expect((await read('claudecluster://updates/u-1')).result.contents).toHaveLength(1);
   for (const uri of ['claudecluster://updates/u-9', 'claudecluster://nothing']) {
@@ -45,9 +45,12 @@ it('an update that is not there is a resource that is not there', async () => {
   }
 });
 
-it.each(['tasks/get', 'tasks/cancel', 'tasks/update'])('%s is for clients that declare tasks', async (method) => {
-  const extensions = { [tasksExtension]: {} };
-  const { error } = await ask(method, 'u-1', { taskId: 'u-1' });
-  expect(error).toMatchObject({ code: -32021, data: { requiredCapabilities: { extensions } } });
-  expect(await ask(method, 'u-1', { taskId: 'u-1' }, { extensions })).toHaveProperty('result');
-});
+it.each(['tasks/get', 'tasks/cancel', 'tasks/update'])(
+  '%s requires a client that declares the tasks extension',
+  async (method) => {
+    const extensions = { [tasksExtension]: {} };
+    const { error } = await ask(method, 'u-1', { taskId: 'u-1' });
+    expect(error).toMatchObject({ code: -32021, data: { requiredCapabilities: { extensions } } });
+    expect(await ask(method, 'u-1', { taskId: 'u-1' }, { extensions })).toHaveProperty('result');
+  },
+);

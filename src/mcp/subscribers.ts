@@ -3,15 +3,16 @@ import { Transform } from 'node:stream';
 import type { McpServer } from '@modelcontextprotocol/server';
 import type { Listeners } from './changes.ts';
 
+/** The subscriptions of a stdio client, in both the legacy and the modern protocol. */
 export interface Subscribers extends Listeners {
-  /** Its client may subscribe. Returns the server. */
+  /** Enables subscriptions on a server, and returns it. */
   add(server: McpServer, era: 'legacy' | 'modern'): McpServer;
-  /** What the client says goes through this; until it speaks of subscriptions nobody asks the cluster for changes. */
+  /** A pass-through for the client's input. The cluster is polled only after the input mentions a subscription. */
   hear(): Transform;
 }
 
 export function createSubscribers(): Subscribers {
-  /** What each client wants to hear of; null: whoever serves the connection knows (the era from 2026-07-28 on). */
+  /** The URIs that each client subscribed to. Null if the transport tracks them (protocol 2026-07-28 and later). */
   const servers = new Map<McpServer, Set<string> | null>();
   let asked = false;
   const each = (tell: (server: McpServer, uris: Set<string> | null) => unknown): void => {

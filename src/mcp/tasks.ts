@@ -1,6 +1,6 @@
 /**
- * An update as a task of the protocol's extension (SEP-2663), for clients that declare it: they have their answer at once, and ask later
- * how it went. The task is the update itself, named by its id: no server keeps anything for it, and any of them can be asked.
+ * Exposes an update as an MCP task (SEP-2663). Clients that declare the extension get an immediate response and poll
+ * for the result. The task id is the update id, so servers keep no state and any of them can answer.
  */
 import {
   type CallToolResult,
@@ -13,6 +13,7 @@ import {
 } from '@modelcontextprotocol/server';
 import { z } from 'zod';
 import type { UpdateRecord } from '../cluster/update/record.ts';
+import { describeWait } from '../cluster/update/waits.ts';
 import { asClusterError } from '../errors.ts';
 import { type Context, withSession } from '../front/context.ts';
 
@@ -24,19 +25,19 @@ const declared = z.looseObject({
   }),
 });
 const taskId = z.looseObject({ taskId: z.string().min(1).max(200) });
-/** Between two questions of a client, ms. */
+/** The poll interval suggested to clients. */
 const pollIntervalMs = 2_000;
 
-/** Does who called say that he takes a task for an answer? Then he need not wait. */
+/** Whether the client accepts a task as the response, instead of waiting for the result. */
 export const takesTasks = ({ mcpReq }: ServerContext): boolean => declared.safeParse(mcpReq.envelope).success;
 
-/** Throws -32021 for a client that has to say with each request what it takes, and did not name tasks. */
+/** Throws -32021 if the client sends its capabilities with each request and did not declare tasks. */
 function refuseUndeclared(context: ServerContext): void {
   if (context.mcpReq.envelope === undefined || takesTasks(context)) return;
   throw new MissingRequiredClientCapabilityError({ requiredCapabilities: { extensions: { [tasksExtension]: {} } } });
 }
 
-/** The answer to a call whose work goes on. `said` is for who reads it all the same. */
+/** The response to a call whose update is still running. It includes the ordinary result for clients that read it. */
 export const asTask = (record: UpdateRecord, said: CallToolResult, nowIso: string): CallToolResult => ({
   ...said,
   resultType: 'task',
@@ -45,20 +46,20 @@ export const asTask = (record: UpdateRecord, said: CallToolResult, nowIso: strin
 
 function taskOf(record: UpdateRecord, nowIso: string) {
   const { id, state, startedAt, endedAt, waiting, operatorMust } = record;
-  const waits = waiting === null ? state : `waits for ${waiting.what}: ${waiting.seen}`;
+  const waits = waiting === null ? state : `waiting for ${describeWait(waiting)}: ${waiting.seen}`;
   return {
     taskId: id,
     status: endedAt === '' ? ('working' as const) : ('completed' as const),
     statusMessage: operatorMust ?? record.outcome ?? waits,
     createdAt: startedAt,
     lastUpdatedAt: endedAt || nowIso,
-    /** As long as the cluster keeps its record. */
+    /** The task exists as long as the cluster keeps the record. */
     ttlMs: null,
     pollIntervalMs,
   };
 }
 
-/** @param resultOf what the call would have answered, had its caller waited */
+/** @param resultOf builds the result that the call would have returned if the client had waited */
 export function registerTasks(
   { server }: McpServer,
   ctx: Context,
@@ -78,12 +79,12 @@ export function registerTasks(
     const task = taskOf(record, ctx.clock.wallIso());
     return record.endedAt === '' ? task : { ...task, result: { ...resultOf(record), resultType: 'complete' } };
   });
-  // As with a call that is cut off, only the watching ends: what stops an update are tools of its own, which say so.
+  // Like a cancelled call, this only stops watching. Stopping an update requires one of the dedicated tools.
   server.setRequestHandler('tasks/cancel', { params: taskId }, async ({ taskId: id }, context) => {
     await look(id, context);
     return {};
   });
-  // An update asks its watcher nothing: answers to that are heard, and change nothing.
+  // An update never requests input, so responses are accepted and ignored.
   server.setRequestHandler('tasks/update', { params: taskId }, async ({ taskId: id }, context) => {
     await look(id, context);
     return {};

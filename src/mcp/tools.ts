@@ -1,6 +1,7 @@
 /** The tools that AI agents see: initiate_rolling_update and its siblings. */
 import type { CallToolResult, McpServer } from '@modelcontextprotocol/server';
 import type { ControlAction } from '../cluster/control/control-api.ts';
+import { describeWait } from '../cluster/update/waits.ts';
 import { type Context, withSession } from '../front/context.ts';
 import { recordHead, reportLines } from '../front/render/report.ts';
 import { statusLines } from '../front/render/status.ts';
@@ -23,7 +24,7 @@ import {
 import { initiateRollingUpdate } from './update-tool.ts';
 import { defaultWaitSeconds, waitUpdate } from './wait-tool.ts';
 
-/** A session for each call: what is wrong with the configuration or the cluster is that call's error, not the server's end. */
+/** Opens a session per call, so that a configuration or cluster error fails that call and not the server. */
 function inSession(
   ctx: Context,
   config: string,
@@ -45,12 +46,12 @@ function registerUpdate(server: McpServer, ctx: Context, config: string): void {
     {
       title: 'Rolling update of the cluster',
       description:
-        'Walks a release through the cluster, one voter at a time, while the Raft quorum is kept; every node proves ' +
-        'itself on the new build or goes back by itself. dryRun: true only checks (quorum, versions, health, disk, ' +
-        'timing) and returns the plan; so does a call without `plan`. Give the planHash that was returned as `plan` to ' +
-        'run exactly what was shown. That call lasts until the update ended (minutes) and reports progress per step per ' +
-        'node. Cancelling it, or giving up on it, stops the watching only; the update goes on by itself: follow it with ' +
-        'wait_update (it finds the running one without an id), or look at it with get_update.',
+        'Rolls out a release to the cluster, one voter at a time, while keeping the Raft quorum. Each node passes its ' +
+        'health checks on the new release or rolls back automatically. With dryRun: true, or without `plan`, the call only ' +
+        'runs preflight (quorum, versions, health, disk, timing) and returns the plan. Pass the returned planHash as `plan` ' +
+        'to run exactly that plan. That call lasts until the update ends (minutes) and reports each step of each node. ' +
+        'If it is cancelled or times out, the update continues: follow it with wait_update (which finds the running ' +
+        'update without an id), or read its record with get_update.',
       inputSchema: updateInput,
       outputSchema: updateOutput,
       annotations: { readOnlyHint: false, destructiveHint: true, idempotentHint: false, openWorldHint: false },
@@ -67,7 +68,7 @@ function registerReaders(server: McpServer, ctx: Context, config: string): void 
     {
       title: 'Status of the cluster',
       description:
-        'Quorum, leader, Raft leader, every node with its release, health and trial, and the update that runs.',
+        'Returns the quorum, leader, Raft leader, running update, and the release, health and trial of every node.',
       inputSchema: noInput,
       outputSchema: statusOutput,
       annotations: reading,
@@ -84,7 +85,7 @@ function registerReaders(server: McpServer, ctx: Context, config: string): void 
     {
       title: 'One update',
       description:
-        'The record of an update: where each node stands, what is waited for, what failed and why, the outcome.',
+        'Returns the record of an update: the phase of each node, the current wait, any failure, and the outcome.',
       inputSchema: getUpdateInput,
       outputSchema: recordOutput,
       annotations: reading,
@@ -93,7 +94,9 @@ function registerReaders(server: McpServer, ctx: Context, config: string): void 
       inSession(ctx, config, async (session) => {
         const record = await session.control.getUpdate(updateId ?? (await runningOrLast(session)));
         const tookMs = record.endedAt ? Date.parse(record.endedAt) - Date.parse(record.startedAt) : 0;
-        const waiting = record.waiting ? [line(`waits for ${record.waiting.what}: ${record.waiting.seen}`)] : [];
+        const waiting = record.waiting
+          ? [line(`waiting for ${describeWait(record.waiting)}: ${record.waiting.seen}`)]
+          : [];
         const rows = [...recordHead(record), ...waiting, [], ...reportLines(reportOf(record, 0, tookMs))];
         return toolResult(rows, record);
       }),
@@ -106,8 +109,8 @@ function registerWait(server: McpServer, ctx: Context, config: string): void {
     {
       title: 'Wait for an update',
       description:
-        `Waits until an update has ended, for at most atMostSeconds (default ${defaultWaitSeconds}), and returns its state, what it ` +
-        'waits for, for how much longer at most, and whether it ended. Call it again until it has.',
+        `Waits up to atMostSeconds (default ${defaultWaitSeconds}) for an update to end. Returns its state, its current wait ` +
+        'with the time left, and whether it has ended. Call it again until it has.',
       inputSchema: waitInput,
       outputSchema: waitOutput,
       annotations: reading,
@@ -122,19 +125,19 @@ function registerWait(server: McpServer, ctx: Context, config: string): void {
 const controls: Record<ControlAction, { title: string; description: string; destructive: boolean }> = {
   pause: {
     title: 'Pause an update',
-    description: 'Stops the update between two nodes. A node on trial is finished first: none is left in between.',
+    description: 'Pauses the update before the next node. A node on trial finishes its trial first.',
     destructive: false,
   },
-  resume: { title: 'Resume an update', description: 'Goes on with an update that was paused.', destructive: false },
+  resume: { title: 'Resume an update', description: 'Resumes a paused update.', destructive: false },
   abort: {
     title: 'Abort an update',
-    description: 'Ends the update now: a node on trial goes back, nodes that were updated stay on the new release.',
+    description: 'Ends the update now. A node on trial rolls back; updated nodes stay on the new release.',
     destructive: true,
   },
   revert: {
     title: 'Revert an update',
     description:
-      'Walks the updated nodes back to the release that each of them had, in reverse order, under the same gates.',
+      'Returns the updated nodes to their previous releases, in reverse order and with the same safety checks.',
     destructive: true,
   },
 };
@@ -154,7 +157,10 @@ function registerControl(server: McpServer, ctx: Context, config: string, action
       inSession(ctx, config, async (session) => {
         const id = updateId ?? (await running(session, action));
         const record = await session.control.controlUpdate(id, action, `mcp:${ctx.user}`, why ?? '');
-        return toolResult([line(`${action} taken for ${record.id} (${record.state}).`), ...recordHead(record)], record);
+        return toolResult(
+          [line(`${action} accepted for ${record.id} (${record.state}).`), ...recordHead(record)],
+          record,
+        );
       }),
   );
 }

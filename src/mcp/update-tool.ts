@@ -30,7 +30,7 @@ export async function initiateRollingUpdate(
   const startedMs = ctx.clock.nowMs();
   const progress = createProgress(ctx.clock, request);
   try {
-    const target = await bringRelease(ctx, session, input.release, (text) => progress.say(text));
+    const target = await bringRelease(ctx, session, input.release, (text) => progress.send(text));
     const start: StartRequest = { by: `mcp:${ctx.user}` };
     if (target.buildHash) start.buildHash = target.buildHash;
     if (input.plan) start.planHash = input.plan;
@@ -39,13 +39,13 @@ export async function initiateRollingUpdate(
     if (input.dryRun) return dryRunResult(plan, target.bytesTransferred, elapsedMs());
     if (plan.refusals.length > 0) return refusedResult(plan, target.bytesTransferred, elapsedMs());
     if (!input.plan) return planFirstResult(plan, input, target.bytesTransferred, elapsedMs());
-    if (request.mcpReq.signal.aborted) throw new ClusterError('usage', 'the call was cancelled: nothing was begun');
+    if (request.mcpReq.signal.aborted) throw new ClusterError('usage', 'the call was cancelled: nothing was started');
     const record = await startOrRefuse(session, start);
     if (takesTasks(request)) {
       const said = toolResult([line(howToFollow(record.id))], goesOnOutput(plan, record, elapsedMs()));
       return asTask(record, said, ctx.clock.wallIso());
     }
-    await progress.say(howToFollow(record.id));
+    await progress.send(howToFollow(record.id));
     const { followed } = await followWithProgress(ctx, session, record, 0, request.mcpReq.signal, progress);
     if (followed.kind !== 'ended') return goesOnResult(ctx, request, plan, record, followed, elapsedMs());
     return endedResult(followed.record, plan, target.bytesTransferred, elapsedMs());
@@ -59,7 +59,7 @@ function endedResult(record: UpdateRecord, plan: UpdatePlan | null, bytes: numbe
   return toolResult(reportLines(report), outputOf(report, plan, false), exitOfRecord(record) !== 0);
 }
 
-/** What the call that began an update would have answered, for who did not wait. */
+/** The result of a finished update, for a client that did not wait for it. */
 export const endedUpdate = (record: UpdateRecord): CallToolResult =>
   endedResult(record, null, 0, Date.parse(record.endedAt) - Date.parse(record.startedAt));
 
@@ -74,15 +74,15 @@ async function startOrRefuse(session: Session, start: StartRequest): Promise<Upd
   } catch (thrown) {
     const error = asClusterError(thrown);
     if (error.code !== 'update-running' || error.detail.next) throw error;
-    const next = 'call cluster_status to see the update that runs; wait for it, or pause_update / abort_update';
+    const next = 'call cluster_status to see the running update; wait for it, or call pause_update or abort_update';
     throw new ClusterError(error.code, error.message, { ...error.detail, next }, error);
   }
 }
 
-/** The first thing that is heard of a running update: a client that lets go of the call must not lose it. */
+/** The first progress message. It lets a client find the update again if the call is interrupted. */
 function howToFollow(updateId: string): string {
   return (
-    `update ${updateId} began. It goes on when this call is cut off: ` +
+    `update ${updateId} started. It continues if this call is interrupted: ` +
     `follow it with wait_update {"updateId":"${updateId}"} or get_update`
   );
 }
@@ -92,13 +92,13 @@ function dryRunResult(plan: UpdatePlan, bytes: number, elapsedMs: number): CallT
   return toolResult(planLines(plan), outputOf(report, plan, true));
 }
 
-/** Nothing begins that nobody has seen (docs/adr/0017): the plan is the answer, and its hash the agreement. */
+/** An update starts only from a reviewed plan (docs/adr/0017). The client confirms the plan by sending its hash. */
 function planFirstResult(plan: UpdatePlan, { release }: Input, bytes: number, elapsedMs: number): CallToolResult {
-  // By its hash, so that the second call has nothing to push.
+  // Name the release by its hash, so that the second call does not push it again.
   const again = { ...(release ? { release: plan.target.buildHash } : {}), plan: plan.planHash };
   const next = `initiate_rolling_update ${JSON.stringify(again)}`;
   const report = { ...refusedReport(plan, bytes, elapsedMs), outcome: null };
-  const said = line(`Nothing was started: an update runs by the plan that was seen. To run this one: ${next}`);
+  const said = line(`Nothing was started: an update requires a confirmed plan. To run this one: ${next}`);
   return toolResult([...planLines(plan), [], said], { ...outputOf(report, plan, true), next });
 }
 
@@ -106,7 +106,7 @@ function refusedResult(plan: UpdatePlan, bytes: number, elapsedMs: number): Call
   return toolResult(planLines(plan), outputOf(refusedReport(plan, bytes, elapsedMs), plan, false), true);
 }
 
-/** The watching ended before the update did: cancelled by the caller, or no node answered. The update is not touched. */
+/** The result when the client cancelled or no node responded before the update ended. The update continues. */
 async function goesOnResult(
   ctx: Context,
   request: ServerContext,
@@ -117,15 +117,15 @@ async function goesOnResult(
 ): Promise<CallToolResult> {
   const why = followed.kind === 'stopped' ? 'the call was cancelled' : followed.why.message;
   const said =
-    `${why}: this call watches no longer, update ${record.id} goes on by itself. ` +
+    `${why}: stopped watching, but update ${record.id} continues. ` +
     `Follow it with wait_update {"updateId":"${record.id}"} or get_update; stop it with pause_update, abort_update or revert_update.`;
-  // The protocol sends no result for a cancelled call: the log and the log message are what is left to say it with.
+  // The protocol sends no result for a cancelled call, so also report it on stderr and as a log message.
   await ctx.stderr.write(`${said}\n`);
   await request.mcpReq.log('notice', said).catch(() => undefined);
   return toolResult([line(said)], goesOnOutput(plan, record, elapsedMs), followed.kind === 'lost');
 }
 
-/** What fits `updateOutput`; the SDK checks that it does. */
+/** Builds the output. The SDK validates it against `updateOutput`. */
 function outputOf(report: UpdateReport, plan: UpdatePlan | null, dryRun: boolean): object {
   const { outcome, updateId, nodes, raftLeaderChanges, bytesTransferred, elapsedMs, failure, operatorMust } = report;
   const rest = { nodes, raftLeaderChanges, bytesTransferred, elapsedMs, failure, operatorMust };

@@ -1,4 +1,4 @@
-/** wait_update: one bounded wait for an update's end. A client that gives up on long calls makes it again and again. */
+/** wait_update: waits a limited time for an update to end. Clients that time out on long calls call it repeatedly. */
 
 import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server';
 import { withSignals } from '../base/signals.ts';
@@ -13,13 +13,13 @@ import { followWithProgress } from './follow.ts';
 import { createProgress } from './progress.ts';
 import { toolResult } from './results.ts';
 
-/** Clients give up on a call after 60 s by default; the wait and the last look stay below that. */
+/** By default, clients time out after 60 s. The wait and the final read together stay below that. */
 export const defaultWaitSeconds = 45;
 export const mostWaitSeconds = 55;
-/** For the last look at the record when the time is over, in ms: without an answer what was heard before is good enough. */
+/** Timeout of the final read of the record. If it expires, the earlier record is used. */
 const lastLookMs = 3000;
 
-/** @param updateId of an update that there is; @param atMostSeconds from now on */
+/** Waits up to `atMostSeconds` for an existing update to end. */
 export async function waitUpdate(
   ctx: Context,
   session: Session,
@@ -46,7 +46,7 @@ export async function waitUpdate(
   }
 }
 
-/** The record as it is now; null when nobody says so in time. */
+/** Reads the current record. Returns null if no node responds in time. */
 async function lastLook(ctx: Context, session: Session, updateId: string): Promise<UpdateRecord | null> {
   const answered = new AbortController();
   const late = ctx.clock.sleep(lastLookMs, answered.signal).then(() => null);
@@ -59,21 +59,21 @@ function endedResult(record: UpdateRecord): CallToolResult {
   return toolResult(reportLines(reportOf(record, 0, tookMs)), outputOf(record, null, 0));
 }
 
-/** @param lost why no node answers; null: the time was over */
+/** @param lost the reason why no node responds, or null if the wait timed out */
 function goesOnResult(record: UpdateRecord, view: View, nowMs: number, lost: string | null): CallToolResult {
   if (record.outcome !== null) return endedResult(record);
   const seen: Pick<View, 'waiting'> = view.waiting ? view : startView(record.id, record, nowMs);
   const output = outputOf(record, seen, nowMs);
   const rows: Line[] = [
-    ...(lost === null ? [] : [line(`${lost}: the update goes on by itself.`)]),
+    ...(lost === null ? [] : [line(`${lost}: the update continues.`)]),
     ...recordHead(record),
     ...(seen.waiting ? [line(waitingText(seen, nowMs))] : []),
-    line(`not ended yet: ${output.next}`),
+    line(`still running: ${output.next}`),
   ];
   return toolResult(rows, output, lost !== null);
 }
 
-/** What fits `waitOutput`; the SDK checks that it does. */
+/** Builds the output. The SDK validates it against `waitOutput`. */
 function outputOf(record: UpdateRecord, view: Pick<View, 'waiting'> | null, nowMs: number) {
   const { id, state, outcome, tasks, failure, operatorMust } = record;
   const ended = outcome !== null;
@@ -84,11 +84,12 @@ function outputOf(record: UpdateRecord, view: Pick<View, 'waiting'> | null, nowM
     ended,
     outcome,
     waitsFor: view?.waiting?.what.what ?? null,
+    waitCode: view?.waiting?.what.code,
     seen: view?.waiting?.what.seen ?? null,
     atMostSecondsMore: leftMs === null ? null : Math.ceil(leftMs / 1000),
     nodes: tasks.map(({ nodeId, phase }) => ({ nodeId, phase })),
     failure,
     operatorMust,
-    next: ended ? 'nothing: it has ended' : `call wait_update {"updateId":"${id}"} again`,
+    next: ended ? 'no action required: the update has ended' : `call wait_update {"updateId":"${id}"} again`,
   };
 }
