@@ -261,7 +261,7 @@ describe('wait_update', () => {
   };
   const waiting = {
     nodeId: 'n2',
-    code: 'stable',
+    code: 'stability',
     what: 'n2 to be stable',
     seen: '1 of 3 heartbeats',
     waitedMs: 5000,
@@ -306,7 +306,7 @@ describe('wait_update', () => {
       ended: false,
       outcome: null,
       waitsFor: 'n2 to be stable',
-      waitCode: 'stable',
+      waitCode: 'stability',
       seen: '1 of 3 heartbeats',
       next: 'call wait_update {"updateId":"u-1"} again',
     });
