@@ -1,4 +1,4 @@
-/** Callers that mean harm, and what a host gives away: a voter, a worker, and a second voter that joins while the others are attacked. */
+/** Hostile callers and secret leaks, with a voter, a worker, and a second voter that joins during an attack. */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -23,7 +23,7 @@ const { at, fleet } = useHosts(3, { voters: 0 });
 let secrets: string[] = [];
 /** For the second voter. */
 let token = '';
-/** What any process of this machine, and so of the hosts, had as arguments and environment while they were set up. */
+/** The arguments and environments of all processes on this machine, including the hosts', during setup. */
 const told = new Set<string>();
 const pidOf = (host: Host): Promise<string> => property(host, 'claudecluster.service', 'MainPID');
 
@@ -60,7 +60,7 @@ function lookAtProcesses(): void {
   }
 }
 
-/** Does `attack` while it looks again and again: nobody restarted, and no heartbeat was missed. */
+/** Runs `attack` and checks throughout that no node restarts or misses a heartbeat. */
 async function unmoved<T>(attack: () => Promise<T>): Promise<T> {
   const before = await Promise.all([at(0), at(1)].map(pidOf));
   let isOver = false;
@@ -83,8 +83,8 @@ async function unmoved<T>(attack: () => Promise<T>): Promise<T> {
   return outcome;
 }
 
-describe('somebody without a certificate', () => {
-  it('hears nothing on any port but the alert of TLS, whatever 10,000 frames he sends', async () => {
+describe('a client without a certificate', () => {
+  it('receives only TLS alerts on every port for 10,000 malformed frames', async () => {
     const ports = ['7420', '7421', '2379', '2380'];
     const attack = (port: string) => run(fleet().nodeInLan, [stranger, 'frames', at(0).address, port, '10000']);
     const heard = await unmoved(() => Promise.all(ports.map(attack)));
@@ -94,7 +94,7 @@ describe('somebody without a certificate', () => {
     }
   });
 
-  it('keeps nobody out with 1,000 handshakes that he never ends: not even a host that joins', async () => {
+  it('cannot block clients or a joining host with 1,000 unfinished handshakes', async () => {
     const holders: ChildProcess[] = ['7420', '7421'].map((port) =>
       spawn(fleet().nodeInLan, [stranger, 'half-open', at(0).address, port, '1000'], {
         stdio: ['pipe', 'pipe', 'ignore'],
@@ -119,10 +119,10 @@ describe('a certificate', () => {
   const ann = { role: 'operator', name: 'ann', days: 1 } as const;
   const twoDaysAgo = new Date(Date.now() - 2 * 86_400_000);
   const uri = (role: string): string => `claudecluster://${ca().clusterId}/${role}/ann`;
-  /** What it is, who makes it, and how a call for the status ends with it: by its handshake, or gRPC's PERMISSION_DENIED. */
+  /** Description, issuer, and the result of a status call: a failed handshake or gRPC's PERMISSION_DENIED. */
   const made: [string, () => Promise<{ certPem: string; keyPem: string }>, string][] = [
     ['of another CA', async () => issueCert(await createCa('c'), ann), 'none'],
-    ['that has run out', () => issueCert(ca(), { ...ann, now: twoDaysAgo }), 'none'],
+    ['that has expired', () => issueCert(ca(), { ...ann, now: twoDaysAgo }), 'none'],
     ['for another cluster', () => issueCert({ ...ca(), clusterId: 'other' }, ann), '7'],
     ['with two identities', () => certificateWith(ca(), [uri('viewer'), uri('operator')]), '7'],
     ['for etcd', () => issueCert(readIssuingCas(state(at(0), 'node/data')).etcd, ann), 'none'],
@@ -136,7 +136,7 @@ describe('a certificate', () => {
     return JSON.parse(stdout);
   };
 
-  it.each(made)('%s gets no byte', async (_what, issue, ended) => {
+  it.each(made)('%s receives no data', async (_what, issue, ended) => {
     expect(await ask(await issue())).toEqual({ ended, bytes: 0 });
   });
 
@@ -155,34 +155,34 @@ describe('the key of a node', () => {
     return host.run(['claudecluster', command, '--config', '/root/as-node.yaml', ...argv]);
   };
 
-  it('that leads gives orders in its own epoch, and in no other', async () => {
+  it('allows node commands only from the leader, in its own epoch', async () => {
     const { epoch } = (await statusOf(at(0))).cluster;
     const runs = installedOn(at(1));
-    /** Done already where it is allowed. */
+    /** Activates the current release, which changes nothing if it is allowed. */
     const order = async (by: Host, of: number): Promise<[number, string]> => {
       const verb = ['claudecluster', 'node', 'activate', runs, '--update', 'by-a-thief', '--epoch', String(of)];
       const { code, stdout, stderr } = await asNodeOf(by, 'exec', 'host2', '--', ...verb);
       return [code, stdout + stderr];
     };
     const before = await pidOf(at(1));
-    expect(await order(at(0), epoch)).toEqual([0, expect.stringContaining('installed and committed already')]);
-    const never = `nobody ever led this cluster under epoch ${epoch + 1}`;
+    expect(await order(at(0), epoch)).toEqual([0, expect.stringContaining('already installed and committed')]);
+    const never = `this cluster never had a leader with epoch ${epoch + 1}`;
     expect(await order(at(0), epoch + 1)).toEqual([3, expect.stringContaining(never)]);
-    const former = `this command is of epoch ${epoch - 1}`;
+    const former = `this command has epoch ${epoch - 1}`;
     expect(await order(at(0), epoch - 1)).toEqual([3, expect.stringContaining(former)]);
-    // A worker can do nothing about that; another voter could come to lead.
+    // The refusal is final for a worker, but another voter could become the leader.
     const others = [
       [at(1), 1],
       [at(2), 3],
     ] as const;
     for (const [other, code] of others) {
-      expect(await order(other, epoch)).toEqual([code, expect.stringContaining('it does not lead')]);
+      expect(await order(other, epoch)).toEqual([code, expect.stringContaining('it is not the leader')]);
     }
     expect(await pidOf(at(1))).toBe(before);
     expect([installedOn(at(1)), existsSync(state(at(1), 'trial.json'))]).toEqual([runs, false]);
   });
 
-  longer('of a worker brings no build that waits for its update', async () => {
+  longer('does not let a worker fetch a release before its update starts', async () => {
     await at(0).ok(['sh', '-c', 'mkdir /root/waits && tar -xpzf /packages/good-1.tar.gz -C /root/waits']);
     await at(0).ok(['/usr/lib/claudecluster/helper', 'seed', '/root/waits']);
     const { buildHash } = readVersion(join(at(0).root, 'root/waits'));
@@ -194,7 +194,7 @@ describe('the key of a node', () => {
   });
 });
 
-describe('what a host gives away', () => {
+describe('secrets on a host', () => {
   it('no process had a secret in its arguments or its environment, and none leaves a core dump', async () => {
     lookAtProcesses();
     expect([...told].some((text) => text.includes('claudecluster\0join'))).toBe(true);
@@ -206,7 +206,7 @@ describe('what a host gives away', () => {
     }
   });
 
-  it('a key that others can read keeps the daemon from starting, which says how to mend it', async () => {
+  it('a world-readable key stops the daemon from starting, and the log shows the fix', async () => {
     const key = join(state(at(1)), 'node/data/tls/node.key');
     chmodSync(key, 0o644);
     await at(1).run(['systemctl', 'restart', '--no-block', 'claudecluster.service']);

@@ -1,4 +1,4 @@
-/** The audit of a host that somebody has tampered with, or whose disk is full: it says so, and nothing is changed that it cannot keep. */
+/** A host detects tampering with its audit log, and refuses changes that it cannot record on a full disk. */
 import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect } from 'vitest';
@@ -12,7 +12,7 @@ const makeToken = () => at(0).run(['claudecluster', 'token', 'create', '--role',
 const dir = (): string => state(at(0), 'node/data/audit');
 const kept = (): string => join(at(0).root, 'root/audit-kept');
 
-/** The newest of its files, line by line. */
+/** Edits the lines of the newest audit file. */
 function edit(change: (lines: string[]) => string[]): void {
   const file =
     readdirSync(dir())
@@ -23,7 +23,7 @@ function edit(change: (lines: string[]) => string[]): void {
   writeFileSync(path, `${change(readFileSync(path, 'utf8').trimEnd().split('\n')).join('\n')}\n`);
 }
 
-describe('an audit in which', () => {
+describe('an audit log in which', () => {
   beforeEach(async () => {
     for (let made = 0; made < 3; made += 1) expect((await makeToken()).code).toBe(0);
     const isSeen = async (): Promise<boolean> => {
@@ -51,9 +51,9 @@ describe('an audit in which', () => {
       'a line was changed',
       (lines: string[]) => lines.map((line, number) => (number === 1 ? line.replace('"who":"', '"who":"x') : line)),
     ],
-    ['a line was taken out', (lines: string[]) => lines.filter((_, number) => number !== 1)],
+    ['a line was removed', (lines: string[]) => lines.filter((_, number) => number !== 1)],
     ['the end was cut off', (lines: string[]) => lines.slice(0, -3)],
-  ])('%s is told for what it is', async (_, change) => {
+  ])('%s fails verification', async (_, change) => {
     edit(change);
     const { code, stdout, stderr } = await verify();
     expect([code, stdout + stderr]).toEqual([5, expect.stringContaining('was tampered with')]);
@@ -61,7 +61,7 @@ describe('an audit in which', () => {
 });
 
 describe('a full disk', () => {
-  longest('takes no change that the audit cannot keep, and the node goes on; with room again it does', async () => {
+  longest('blocks audited changes until space is free, and the node keeps running', async () => {
     await at(0).run(['sh', '-c', 'cat /dev/zero > /var/lib/claudecluster/ballast']);
     const refused = await makeToken();
     expect([refused.code, refused.stderr]).toEqual([3, expect.stringContaining('audit')]);

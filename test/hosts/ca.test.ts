@@ -1,4 +1,4 @@
-/** All CAs of a cluster are replaced while it runs, as after the theft of a voter: what the thief has opens nothing any more. */
+/** CA rotation in a running cluster, as after a voter is stolen: the stolen keys no longer grant access. */
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -26,7 +26,7 @@ const unit = 'claudecluster.service';
 const workerToken = async (): Promise<string> =>
   (await at(0).ok(['claudecluster', 'token', 'create', '--role', 'worker'])).trim();
 
-/** Whenever the cluster is at another step, the daemon of who leads then is killed. Returns at how many, when `work` has ended. */
+/** Kills the leader's daemon at each rotation step until `work` ends. Returns the steps seen. */
 async function killingLeaders(work: Promise<unknown>): Promise<string[]> {
   const seen: string[] = [];
   let over = false;
@@ -34,7 +34,7 @@ async function killingLeaders(work: Promise<unknown>): Promise<string[]> {
     over = true;
   });
   while (!over) {
-    // Of the store itself: a step may be over before a command of ours has started.
+    // Read the store directly, because a step may end before the CLI has started.
     const value = await storeValue(at(2), keys.cas).catch(() => null);
     const { step = 'done' } = JSON.parse(value ?? '{}') as { step?: string };
     if (step !== 'done' && !seen.includes(step)) {
@@ -49,7 +49,7 @@ async function killingLeaders(work: Promise<unknown>): Promise<string[]> {
   return seen;
 }
 
-/** Whom a host trusts and what it shows, by its own disk: to nodes and people, to etcd, and among etcd's members. */
+/** The CAs and certificates on a host's disk: for the API, for etcd clients and for Raft peers. */
 const certificatesOn = (host: Host): { ca: string; cert: string }[] =>
   ['node', 'etcd/etcd', 'peer/peer'].map((name) => {
     const cert = state(host, `node/data/tls/${name}.pem`);
@@ -58,13 +58,13 @@ const certificatesOn = (host: Host): { ca: string; cert: string }[] =>
 const voters = (): Host[] => [at(0), at(1), at(2)];
 const trustedOn = (hosts: Host[]): string[] => hosts.flatMap((host) => certificatesOn(host).map(({ ca }) => ca));
 
-/** Starts that command, and ends it when the cluster is at that step. Returns what it had to say. */
+/** Starts the command, signals it when the rotation reaches `step`, and returns its result. */
 async function interruptedAt(step: string, signal: 'INT' | 'KILL', ...argv: string[]): Promise<Ran> {
   const command = startCommand(at(0), argv);
   const isThere = async (): Promise<boolean> =>
     (JSON.parse((await storeValue(at(0), keys.cas)) ?? '{}') as { step?: string }).step === step;
   const gaveUp = command.ended.then(async ({ code, stderr }) => {
-    // A slow test finds a quick command at its end, which is as good.
+    // On a slow machine the command may succeed before the test sees the step.
     if (code !== 0) throw new Error(`it ended before "${step}": ${stderr}${await logs()}`);
   });
   await Promise.race([gaveUp, waitFor(`"${step}"`, isThere, { timeoutMs: 100_000, everyMs: 20 })]);
@@ -72,14 +72,14 @@ async function interruptedAt(step: string, signal: 'INT' | 'KILL', ...argv: stri
   return command.ended;
 }
 
-/** What the product says last that one should do. */
+/** The last `ca rotate` command that the output suggests. */
 const advised = (said: string): string[] =>
   said
     .match(/claudecluster ca rotate( --continue)?$/gm)
     ?.at(-1)
     ?.split(' ') ?? [];
 
-/** What the cluster says of it; voters may be starting anew. */
+/** The output of `ca status`. Retries, because voters may be restarting. */
 const toldByStatus = (): Promise<string> =>
   waitFor(
     'the cluster to name a command',
@@ -90,8 +90,8 @@ const toldByStatus = (): Promise<string> =>
     { timeoutMs: 60_000, everyMs: 300 },
   );
 
-describe('a change of the CAs', () => {
-  longest('that is called off after voters have started anew leaves every host as it was', async () => {
+describe('an interrupted CA rotation', () => {
+  longest('leaves every host unchanged if it is aborted after voters have restarted', async () => {
     const before = trustedOn(voters());
     await interruptedAt('trust', 'INT', 'claudecluster', 'ca', 'rotate', '--root-key', '/root/none.key');
     await waitFor('a host to trust others', () => trustedOn(voters()).some((ca) => !before.includes(ca)), {
@@ -99,24 +99,24 @@ describe('a change of the CAs', () => {
     });
     const callOff = async (): Promise<boolean> =>
       (await at(1).run(['claudecluster', 'ca', 'rotate', '--abort'])).code === 0;
-    await waitFor('it to be called off', callOff, { timeoutMs: 60_000, everyMs: 300 });
-    await waitFor('all to trust whom they trusted', () => trustedOn(voters()).join() === before.join(), {
+    await waitFor('the abort to succeed', callOff, { timeoutMs: 60_000, everyMs: 300 });
+    await waitFor('all voters to trust only the old CAs', () => trustedOn(voters()).join() === before.join(), {
       timeoutMs: 60_000,
     });
-    // The last one that starts anew for it gives its place back then: an update may begin.
+    // An update can start once the last voter to restart has released the voter hold.
     const plan = ['claudecluster', 'update', '/packages/good-1.tar.gz', '--dry-run'];
     await waitFor('an update to be possible', async () => (await at(0).run(plan)).code === 0, { timeoutMs: 90_000 });
     await allWell(at(0), 3);
   });
 
-  longest('that is interrupted again and again ends by the commands that its own words name', async () => {
+  longest('completes with the commands suggested after each interruption', async () => {
     const before = trustedOn(voters());
     const ann = await at(0).ok(['claudecluster', 'operator', 'create', 'ann', '--role', 'operator']);
     await at(1).ok(['tee', '/root/ann.yaml'], { input: ann });
     const begins = ['claudecluster', 'ca', 'rotate', '--root-key', '/root/first.key'];
     const first = await interruptedAt('trust', 'INT', ...begins);
     expect([first.code === 0, advised(first.stderr)], first.stderr).toEqual([false, ['claudecluster', 'ca', 'rotate']]);
-    // Who is killed says nothing: the cluster does.
+    // A killed command prints no advice, so ask the cluster.
     await interruptedAt('people', 'KILL', ...advised(first.stderr));
     const told = await toldByStatus();
     expect(told).toContain('claudecluster operator renew');
@@ -142,77 +142,66 @@ describe('a change of the CAs', () => {
   });
 });
 
-describe('new CAs', () => {
-  longest(
-    'come in turn under a client that writes, whoever leads dies at each step; a worker that was off comes back with a token',
-    async () => {
-      const joined = await join2(at(3), at(0), await workerToken());
-      expect(joined.code, joined.stderr).toBe(0);
-      await allWell(at(0), 4);
-      await at(3).ok(['systemctl', 'stop', unit]);
-      await at(0).ok(['cp', '-a', '/etc/claudecluster', '/root/stolen']);
-      await at(0).ok(['cp', '-a', '/var/lib/claudecluster/node/data/tls/etcd', '/root/stolen-etcd']);
-      const tls = state(at(0), 'node/data/tls/etcd');
-      const files = { ca: join(tls, 'ca.pem'), cert: join(tls, 'etcd.pem'), key: join(tls, 'etcd.key') };
-      const endpoints = [at(0), at(1), at(2)].map(({ address }) => `${address}:2379`);
-      const probe = await startWriteProbe({ endpoints, tls: files }, {}, fleet().nodeInLan);
-      const begins = at(0).run(['claudecluster', 'ca', 'rotate', '--root-key', '/root/ca.key'], { timeoutMs: 200_000 });
-      expect(await killingLeaders(begins)).toContain('trust');
-      const first = await begins;
-      const { lost, acknowledged } = await probe.stop();
-      expect([first.code, lost], first.stderr + (await logs())).toEqual([0, 0]);
-      expect(acknowledged).toBeGreaterThan(100);
-      for (const host of [at(1), at(2)]) await host.ok(['claudecluster', 'operator', 'renew']);
-      const early = await at(0).run(['claudecluster', 'token', 'create', '--role', 'worker']);
-      expect([early.code, early.stderr]).toEqual([
-        3,
-        expect.stringContaining('the CAs of the cluster are being changed'),
-      ]);
+describe('a CA rotation', () => {
+  longest('loses no writes when the leader dies at each step, and an offline worker rejoins with a token', async () => {
+    const joined = await join2(at(3), at(0), await workerToken());
+    expect(joined.code, joined.stderr).toBe(0);
+    await allWell(at(0), 4);
+    await at(3).ok(['systemctl', 'stop', unit]);
+    await at(0).ok(['cp', '-a', '/etc/claudecluster', '/root/stolen']);
+    await at(0).ok(['cp', '-a', '/var/lib/claudecluster/node/data/tls/etcd', '/root/stolen-etcd']);
+    const tls = state(at(0), 'node/data/tls/etcd');
+    const files = { ca: join(tls, 'ca.pem'), cert: join(tls, 'etcd.pem'), key: join(tls, 'etcd.key') };
+    const endpoints = [at(0), at(1), at(2)].map(({ address }) => `${address}:2379`);
+    const probe = await startWriteProbe({ endpoints, tls: files }, {}, fleet().nodeInLan);
+    const begins = at(0).run(['claudecluster', 'ca', 'rotate', '--root-key', '/root/ca.key'], { timeoutMs: 200_000 });
+    expect(await killingLeaders(begins)).toContain('trust');
+    const first = await begins;
+    const { lost, acknowledged } = await probe.stop();
+    expect([first.code, lost], first.stderr + (await logs())).toEqual([0, 0]);
+    expect(acknowledged).toBeGreaterThan(100);
+    for (const host of [at(1), at(2)]) await host.ok(['claudecluster', 'operator', 'renew']);
+    const early = await at(0).run(['claudecluster', 'token', 'create', '--role', 'worker']);
+    expect([early.code, early.stderr]).toEqual([3, expect.stringContaining('no host can join during a CA rotation')]);
 
-      const ends = at(1).run(['claudecluster', 'ca', 'rotate', '--continue'], { timeoutMs: 200_000 });
-      expect(await killingLeaders(ends)).toEqual(expect.arrayContaining(['reissue', 'drop']));
-      const rest = await ends;
-      expect([rest.code, rest.stdout], rest.stderr + (await logs())).toEqual([0, expect.stringContaining('new CAs')]);
-      const { cluster, nodes } = await statusOf(at(2));
-      expect([cluster.healthyVoters, nodes.find(({ nodeId }) => nodeId === 'host4')?.status]).toEqual([3, 'offline']);
+    const ends = at(1).run(['claudecluster', 'ca', 'rotate', '--continue'], { timeoutMs: 200_000 });
+    expect(await killingLeaders(ends)).toEqual(expect.arrayContaining(['reissue', 'drop']));
+    const rest = await ends;
+    expect([rest.code, rest.stdout], rest.stderr + (await logs())).toEqual([0, expect.stringContaining('new CAs')]);
+    const { cluster, nodes } = await statusOf(at(2));
+    expect([cluster.healthyVoters, nodes.find(({ nodeId }) => nodeId === 'host4')?.status]).toEqual([3, 'offline']);
 
-      const thief = await at(0).run(['claudecluster', 'status', '--config', '/root/stolen/operator/config.yaml']);
-      expect(thief.code, thief.stdout).not.toBe(0);
-      const asked = [
-        '--cacert=ca.pem',
-        '--cert=etcd.pem',
-        '--key=etcd.key',
-        `--endpoints=https://${at(1).address}:2379`,
-      ];
-      const store = await at(0).run([
-        'sh',
-        '-c',
-        'cd /root/stolen-etcd && ETCDCTL_API=3 exec etcdctl "$@" get --prefix /',
-        'sh',
-        ...asked,
-      ]);
-      expect([store.code, store.stdout]).toEqual([1, '']);
+    const thief = await at(0).run(['claudecluster', 'status', '--config', '/root/stolen/operator/config.yaml']);
+    expect(thief.code, thief.stdout).not.toBe(0);
+    const asked = ['--cacert=ca.pem', '--cert=etcd.pem', '--key=etcd.key', `--endpoints=https://${at(1).address}:2379`];
+    const store = await at(0).run([
+      'sh',
+      '-c',
+      'cd /root/stolen-etcd && ETCDCTL_API=3 exec etcdctl "$@" get --prefix /',
+      'sh',
+      ...asked,
+    ]);
+    expect([store.code, store.stdout]).toEqual([1, '']);
 
-      await at(3).ok(['systemctl', 'start', unit]);
-      const back = await join2(at(3), at(0), await workerToken());
-      expect([back.code, back.stdout], back.stderr + (await logs())).toEqual([
-        0,
-        expect.stringContaining('host4 is a healthy worker'),
-      ]);
-      await allWell(at(0), 4);
+    await at(3).ok(['systemctl', 'start', unit]);
+    const back = await join2(at(3), at(0), await workerToken());
+    expect([back.code, back.stdout], back.stderr + (await logs())).toEqual([
+      0,
+      expect.stringContaining('host4 is a healthy worker'),
+    ]);
+    await allWell(at(0), 4);
 
-      // The cluster was updated while it was off: it is brought up first, and no change of the CAs begins meanwhile.
-      const isUpToDate = async (): Promise<boolean> =>
-        installedOn(at(3)) === installedOn(at(0)) && (await statusOf(at(0))).update === null;
-      await waitFor('the worker to be brought up', isUpToDate, { timeoutMs: 90_000, everyMs: 300 });
-      // With a file that still names the old CAs beside the new ones.
-      const again = await at(1).run(['claudecluster', 'ca', 'rotate', '--root-key', '/root/ca.key'], {
-        timeoutMs: 200_000,
-      });
-      expect([again.code, again.stderr], again.stderr + (await logs())).toEqual([
-        0,
-        expect.stringContaining('1 of 3: done'),
-      ]);
-    },
-  );
+    // The worker missed an update, and no CA rotation can start until it has caught up.
+    const isUpToDate = async (): Promise<boolean> =>
+      installedOn(at(3)) === installedOn(at(0)) && (await statusOf(at(0))).update === null;
+    await waitFor('the worker to be updated', isUpToDate, { timeoutMs: 90_000, everyMs: 300 });
+    // With a file that still names the old CAs beside the new ones.
+    const again = await at(1).run(['claudecluster', 'ca', 'rotate', '--root-key', '/root/ca.key'], {
+      timeoutMs: 200_000,
+    });
+    expect([again.code, again.stderr], again.stderr + (await logs())).toEqual([
+      0,
+      expect.stringContaining('1 of 3: done'),
+    ]);
+  });
 });

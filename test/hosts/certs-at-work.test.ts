@@ -1,4 +1,4 @@
-/** Certificates that are renewed while an update runs, and taken back while whoever has them is at it. */
+/** Certificate renewal during an update, and revocation of certificates that are in use. */
 import { join } from 'node:path';
 import { describe, expect } from 'vitest';
 import { nowMs, waitFor } from '../support/wait.ts';
@@ -8,11 +8,11 @@ import { longest } from './support/longer.ts';
 
 const { at, fleet, hosts, logs } = useHosts(3);
 
-/** From when it is taken back until nobody is served by it any more, ms. */
+/** The time in which a revocation must take effect. */
 const withinMs = 5_000;
 const callers = 6;
 
-longest('the certificates of all nodes are renewed while an update runs, and it goes on', async () => {
+longest('an update commits while the certificates of all nodes are renewed', async () => {
   const pem = '/var/lib/claudecluster/node/data/tls/node.pem';
   const serials = (): Promise<string[]> =>
     Promise.all(hosts.map((host) => host.ok(['openssl', 'x509', '-noout', '-serial', '-in', pem])));
@@ -29,8 +29,8 @@ longest('the certificates of all nodes are renewed while an update runs, and it 
   expect(after.filter((serial, number) => serial === before[number])).toEqual([]);
 });
 
-describe('a certificate that is taken back', () => {
-  longest('serves nobody any more within seconds, whoever is calling; the others notice nothing', async () => {
+describe('a revoked certificate', () => {
+  longest('is rejected within seconds under load, without affecting other clients', async () => {
     const file = await at(0).ok(['claudecluster', 'operator', 'create', 'ann', '--role', 'viewer']);
     await at(1).ok(['tee', '/root/ann.yaml'], { input: file });
     const as = (...argv: string[]) => at(1).run(['claudecluster', '--config', '/root/ann.yaml', ...argv]);
@@ -65,7 +65,7 @@ describe('a certificate that is taken back', () => {
     await allWell(at(0), 3);
   });
 
-  longest('of a voter takes it out of the cluster, and out of the store', async () => {
+  longest('of a voter removes it from the cluster and the store', async () => {
     const { leader } = (await statusOf(at(0))).cluster;
     const stolen = hosts.find(({ name }) => name !== leader && name !== 'host1') ?? at(2);
     const tls = '/var/lib/claudecluster/node/data/tls/etcd';

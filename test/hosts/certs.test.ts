@@ -1,4 +1,4 @@
-/** Certificates that live for a minute and a half, on real hosts: renewed under a client, ended on a worker, ended everywhere. */
+/** Certificates with a lifetime of 90 seconds on real hosts: renewal under load, and expiry on one node or all. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect } from 'vitest';
@@ -16,7 +16,7 @@ const pids = () => Promise.all(hosts.map((host) => property(host, unit, 'MainPID
 const allEnded = () => new Promise((done) => setTimeout(done, lifeMs + 2_000));
 
 describe('certificates', () => {
-  longest('are renewed under a client that writes, and no daemon starts anew', async () => {
+  longest('are renewed without lost writes or daemon restarts', async () => {
     const { code, stderr } = await join2(at(2), at(0), await token());
     expect(code, stderr + (await logs())).toBe(0);
     await allWell(at(0), 3);
@@ -33,32 +33,26 @@ describe('certificates', () => {
     expect(await pids()).toEqual(before);
   });
 
-  longest(
-    'that have ended everywhere: the voters are back by themselves, and the worker under its name, with a token',
-    async () => {
-      const config = (): string => readFileSync(join(at(2).root, 'etc/claudecluster/config.yaml'), 'utf8');
-      const [incarnation, was] = [await property(at(2), unit, 'MainPID'), config()];
-      await Promise.all(hosts.map((host) => host.ok(['systemctl', 'stop', unit])));
-      await allEnded();
-      await Promise.all(hosts.map((host) => host.ok(['systemctl', 'start', unit])));
-      const voters = async (): Promise<boolean> => (await statusOf(at(0))).cluster.healthyVoters === 2;
-      await waitFor('both voters', voters, { timeoutMs: 60_000, everyMs: 500 });
-      // Its last record is on a lease that a new Raft leader makes longer.
-      const isMissed = async (): Promise<boolean> =>
-        (await statusOf(at(0))).nodes.some(({ nodeId, status }) => nodeId === 'host3' && status === 'offline');
-      await waitFor('the worker to be missed', isMissed, { timeoutMs: 60_000, everyMs: 500 });
-      const { code, stdout, stderr } = await join2(at(2), at(0), await token());
-      expect([code, stdout], stderr + (await logs())).toEqual([
-        0,
-        expect.stringContaining('host3 is a healthy worker'),
-      ]);
-      await allWell(at(0), 3);
-      expect(config()).toBe(was);
-      expect(await property(at(2), unit, 'MainPID')).not.toBe(incarnation);
-    },
-  );
+  longest('expire on all nodes: voters recover automatically, and the worker rejoins with a token', async () => {
+    const config = (): string => readFileSync(join(at(2).root, 'etc/claudecluster/config.yaml'), 'utf8');
+    const [incarnation, was] = [await property(at(2), unit, 'MainPID'), config()];
+    await Promise.all(hosts.map((host) => host.ok(['systemctl', 'stop', unit])));
+    await allEnded();
+    await Promise.all(hosts.map((host) => host.ok(['systemctl', 'start', unit])));
+    const voters = async (): Promise<boolean> => (await statusOf(at(0))).cluster.healthyVoters === 2;
+    await waitFor('both voters', voters, { timeoutMs: 60_000, everyMs: 500 });
+    // Its last record is on a lease that a new Raft leader makes longer.
+    const isMissed = async (): Promise<boolean> =>
+      (await statusOf(at(0))).nodes.some(({ nodeId, status }) => nodeId === 'host3' && status === 'offline');
+    await waitFor('the worker to be offline', isMissed, { timeoutMs: 60_000, everyMs: 500 });
+    const { code, stdout, stderr } = await join2(at(2), at(0), await token());
+    expect([code, stdout], stderr + (await logs())).toEqual([0, expect.stringContaining('host3 is a healthy worker')]);
+    await allWell(at(0), 3);
+    expect(config()).toBe(was);
+    expect(await property(at(2), unit, 'MainPID')).not.toBe(incarnation);
+  });
 
-  longest('of one voter that have ended while it was off: it is back by itself', async () => {
+  longest('expire on an offline voter: it recovers automatically', async () => {
     await at(1).ok(['systemctl', 'stop', unit]);
     await allEnded();
     await at(1).ok(['systemctl', 'start', unit]);

@@ -1,4 +1,4 @@
-/** Installing and removing, by apt and from the tarball: nothing runs that nobody started, and nothing stays that nobody wants. */
+/** Installation and removal with apt and the tarball: no node starts unasked, and no files are left behind. */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {
@@ -28,11 +28,11 @@ beforeAll(async () => {
 });
 afterAll(() => fleet?.stop());
 
-/** What may differ: the user stays, as Debian wants it, and what dpkg, systemd and logs keep of everything. */
+/** Files that may differ: user accounts, which Debian keeps, logs, and the state of dpkg and systemd. */
 const others =
   /^(etc\/(passwd|group|shadow|gshadow|subuid|subgid)-?|etc\/\.pwd\.lock|etc\/machine-id|var\/(log|cache|lib\/(dpkg|apt|systemd|ucf))\/.*|var\/lib\/(dpkg|apt)|root\/.*|tmp\/.*|run\/.*|etc\/ld.so.cache|etc\/apt\/.*)$/;
 
-/** Each with what is in it. */
+/** Lists the host's files with their content hashes. */
 function filesOf({ root }: Host): string[] {
   return ['etc', 'usr', 'lib', 'var', 'opt', 'srv', 'home', 'root'].flatMap((dir) =>
     readdirSync(join(root, dir), { recursive: true, encoding: 'utf8' })
@@ -50,17 +50,17 @@ function contentOf(path: string): string {
     return 'not a file that can be read'; // Of the kernel, say.
   }
 }
-/** What was not there before, is not there any more, or is another. */
+/** The files that were added, removed or modified. */
 const changedOn = (host: Host, before: string[]): string[] => {
   const [then, now] = [new Set(before), new Set(filesOf(host))];
   return [...[...now].filter((one) => !then.has(one)), ...before.filter((one) => !now.has(one))];
 };
 
-longer('lintian has no error to tell of', () => {
+longer('lintian reports no errors', () => {
   execFileSync('lintian', ['--allow-root', '--fail-on', 'error', join(inject('packages'), 'this.deb')]);
 });
 
-longer('the same source gives the same bytes', async () => {
+longer('packages are reproducible', async () => {
   const out = tempDir('again');
   const arch = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim();
   const [, deb = '', tarball = ''] = await makePackages({ out, archs: [arch] });
@@ -99,95 +99,98 @@ const ways = [
   },
 ];
 
-describe.each(ways.map((way, at) => ({ ...way, at })))('by $name', ({ install, remove, purge, at, tries }) => {
-  let before: string[] = [];
-  const host = (): Host => fleet.hosts[at] as Host;
-  const it = tries;
+describe.each(ways.map((way, at) => ({ ...way, at })))(
+  'installed with $name',
+  ({ install, remove, purge, at, tries }) => {
+    let before: string[] = [];
+    const host = (): Host => fleet.hosts[at] as Host;
+    const it = tries;
 
-  it('a host has the release, and starts nothing', async () => {
-    before = filesOf(host());
-    await install(host());
-    expect(readlinkSync(state(host(), 'dist'))).toContain('releases/');
-    expect(await property(host(), 'claudecluster.service', 'ActiveState')).toBe('inactive');
-    await install(host()); // Once more: nothing to do.
-    expect(await host().ok(['claudecluster', 'version'])).toContain('0.');
-  });
-
-  it('a founding that is interrupted, or finds a port taken, leaves the host as it was, and the next one works', async () => {
-    const asInstalled = filesOf(host());
-    const config = join(host().root, 'etc/claudecluster/config.yaml');
-    const init = ['claudecluster', 'init', '--advertise', host().address];
-    const isUndone = async ({ code, stderr }: Ran): Promise<void> => {
-      expect([code === 0, stderr]).toEqual([false, expect.stringContaining('this host is no node, as before')]);
-      // The guard's notes of how starts of the release went are not the node's.
-      const left = changedOn(host(), asInstalled).filter((one) => !/(data\/starts|run\/last-exit)\.json/.test(one));
-      expect(left).toEqual([]);
-      expect((await host().run(['pgrep', '-lu', 'claudecluster'])).stdout).toBe('');
-      expect((await host().run(['systemctl', 'is-enabled', 'claudecluster.service'])).stdout).toBe('disabled\n');
-    };
-    const early = startCommand(host(), init);
-    await waitFor('its configuration', () => existsSync(config), { timeoutMs: 60_000, everyMs: 5 });
-    await early.signal('INT');
-    // Whoever is impatient does not end what puts all back.
-    await early.signal('INT').catch(() => undefined);
-    await isUndone(await early.ended);
-
-    const listen = `require('node:net').createServer().listen(2380, '0.0.0.0')`;
-    const other = startCommand(host(), ['/usr/lib/claudecluster/node', '-e', listen]);
-    const late = startCommand(host(), init);
-    await waitFor('the daemon to say so', async () => (await journal(host())).includes('address already in use'), {
-      timeoutMs: 60_000,
-      everyMs: 300,
+    it('a host has the release, and starts nothing', async () => {
+      before = filesOf(host());
+      await install(host());
+      expect(readlinkSync(state(host(), 'dist'))).toContain('releases/');
+      expect(await property(host(), 'claudecluster.service', 'ActiveState')).toBe('inactive');
+      await install(host()); // Once more: nothing to do.
+      expect(await host().ok(['claudecluster', 'version'])).toContain('0.');
     });
-    await late.signal('INT');
-    await isUndone(await late.ended);
-    await other.signal('KILL');
-    await other.ended;
 
-    // Nothing can undo itself after this: the next one does it.
-    const killed = startCommand(host(), init);
-    await waitFor('its configuration', () => existsSync(config), { timeoutMs: 60_000, everyMs: 5 });
-    await killed.signal('KILL');
-    await killed.ended;
-    await found(host());
-  });
+    it('an init that is interrupted or finds a port in use is undone, and the next one works', async () => {
+      const asInstalled = filesOf(host());
+      const config = join(host().root, 'etc/claudecluster/config.yaml');
+      const init = ['claudecluster', 'init', '--advertise', host().address];
+      const isUndone = async ({ code, stderr }: Ran): Promise<void> => {
+        expect([code === 0, stderr]).toEqual([false, expect.stringContaining('all changes to this host were undone')]);
+        // The guard's start records are not node state.
+        const left = changedOn(host(), asInstalled).filter((one) => !/(data\/starts|run\/last-exit)\.json/.test(one));
+        expect(left).toEqual([]);
+        expect((await host().run(['pgrep', '-lu', 'claudecluster'])).stdout).toBe('');
+        expect((await host().run(['systemctl', 'is-enabled', 'claudecluster.service'])).stdout).toBe('disabled\n');
+      };
+      const early = startCommand(host(), init);
+      await waitFor('its configuration', () => existsSync(config), { timeoutMs: 60_000, everyMs: 5 });
+      await early.signal('INT');
+      // A second Ctrl-C must not interrupt the cleanup.
+      await early.signal('INT').catch(() => undefined);
+      await isUndone(await early.ended);
 
-  it('a node runs, is not restarted by another install, and is not removed from under a trial', async () => {
-    const pid = await property(host(), 'claudecluster.service', 'MainPID');
-    await install(host());
-    expect(await property(host(), 'claudecluster.service', 'MainPID'), await journal(host())).toBe(pid);
-    // The guard would end such a trial at once.
-    await host().ok(['systemctl', 'stop', 'claudecluster-guard.path']);
-    writeFileSync(state(host(), 'trial.json'), '{}');
-    const refused = await remove(host());
-    expect(refused.code).not.toBe(0);
-    expect(refused.stderr + refused.stdout).toContain('a release is on trial on this host');
-    await host().ok(['rm', '/var/lib/claudecluster/trial.json']);
-  });
+      const listen = `require('node:net').createServer().listen(2380, '0.0.0.0')`;
+      const other = startCommand(host(), ['/usr/lib/claudecluster/node', '-e', listen]);
+      const late = startCommand(host(), init);
+      await waitFor('the daemon to say so', async () => (await journal(host())).includes('address already in use'), {
+        timeoutMs: 60_000,
+        everyMs: 300,
+      });
+      await late.signal('INT');
+      await isUndone(await late.ended);
+      await other.signal('KILL');
+      await other.ended;
 
-  it('a node whose guard is missing starts all the same', async () => {
-    const guard = join(host().root, 'usr/lib/claudecluster/host-guard.js');
-    renameSync(guard, `${guard}.away`);
-    await host().ok(['systemctl', 'restart', 'claudecluster.service']);
-    expect(await property(host(), 'claudecluster.service', 'ActiveState'), await journal(host())).toBe('active');
-    renameSync(`${guard}.away`, guard);
-  });
+      // A killed init cannot clean up, so the next one does.
+      const killed = startCommand(host(), init);
+      await waitFor('its configuration', () => existsSync(config), { timeoutMs: 60_000, everyMs: 5 });
+      await killed.signal('KILL');
+      await killed.ended;
+      await found(host());
+    });
 
-  it('a removal leaves the data, another install says how the node goes on, and a purge leaves the host as it was', async () => {
-    const removed = await remove(host());
-    expect(removed.code, removed.stderr).toBe(0);
-    expect(await property(host(), 'claudecluster.service', 'ActiveState')).toBe('inactive');
-    expect(readlinkSync(state(host(), 'dist'))).toContain('releases/');
-    expect(await install(host())).toContain('systemctl enable --now claudecluster');
-    await host().ok(['systemctl', 'enable', '--now', 'claudecluster']);
-    expect(await install(host())).not.toContain('systemctl enable');
-    // It runs, and is the last voter.
-    expect(await purge(host())).toContain('removing /var/lib/claudecluster');
-    expect(changedOn(host(), before)).toEqual([]);
-  });
-});
+    it('reinstalling does not restart the node, and removal is refused during a trial', async () => {
+      const pid = await property(host(), 'claudecluster.service', 'MainPID');
+      await install(host());
+      expect(await property(host(), 'claudecluster.service', 'MainPID'), await journal(host())).toBe(pid);
+      // The guard would end such a trial at once.
+      await host().ok(['systemctl', 'stop', 'claudecluster-guard.path']);
+      writeFileSync(state(host(), 'trial.json'), '{}');
+      const refused = await remove(host());
+      expect(refused.code).not.toBe(0);
+      expect(refused.stderr + refused.stdout).toContain('a release is on trial on this host');
+      await host().ok(['rm', '/var/lib/claudecluster/trial.json']);
+    });
 
-it('a new guard judges only after its rehearsal, also where an upgrade ends half-way', async () => {
+    it('a node starts even if its guard is missing', async () => {
+      const guard = join(host().root, 'usr/lib/claudecluster/host-guard.js');
+      renameSync(guard, `${guard}.away`);
+      await host().ok(['systemctl', 'restart', 'claudecluster.service']);
+      expect(await property(host(), 'claudecluster.service', 'ActiveState'), await journal(host())).toBe('active');
+      renameSync(`${guard}.away`, guard);
+    });
+
+    it('removal keeps the data, reinstalling shows how to start the node, and a purge restores the host', async () => {
+      const removed = await remove(host());
+      expect(removed.code, removed.stderr).toBe(0);
+      expect(await property(host(), 'claudecluster.service', 'ActiveState')).toBe('inactive');
+      expect(readlinkSync(state(host(), 'dist'))).toContain('releases/');
+      expect(await install(host())).toContain('systemctl enable --now claudecluster');
+      await host().ok(['systemctl', 'enable', '--now', 'claudecluster']);
+      expect(await install(host())).not.toContain('systemctl enable');
+      // It runs, and is the last voter.
+      expect(await purge(host())).toContain('removing /var/lib/claudecluster');
+      expect(changedOn(host(), before)).toEqual([]);
+    });
+  },
+);
+
+it('a new guard becomes active only after its rehearsal, even if the upgrade is interrupted', async () => {
   const host = fleet.hosts[0] as Host;
   const former = join(host.root, 'usr/lib/claudecluster/previous/in-charge');
   await host.ok(['apt-get', 'install', '-qq', '-y', `/packages/${withUnitsInLib()}`]);
@@ -201,7 +204,7 @@ it('a new guard judges only after its rehearsal, also where an upgrade ends half
   );
 });
 
-/** This package as those up to 0.4.0 are: with its units below /lib. Returns its name. */
+/** Repacks this package with its units below /lib, as in 0.4.0. Returns the file name. */
 function withUnitsInLib(): string {
   const [packages, name] = [inject('packages'), 'units-in-lib.deb'];
   const root = tempDir('units-in-lib');
@@ -213,14 +216,14 @@ function withUnitsInLib(): string {
   return name;
 }
 
-it('the tarball does not go onto a host whose files apt owns', async () => {
+it('the tarball refuses to install over the Debian package', async () => {
   const host = fleet.hosts[0] as Host;
   const unpack = 'cd /root && tar -xzf /packages/this-install.tar.gz && claudecluster-*/claudecluster install';
   const refused = await host.run(['sh', '-c', unpack]);
   expect([refused.code, refused.stderr]).toEqual([3, expect.stringContaining('use apt')]);
 });
 
-it("where etcd comes along with the package, Debian's own unit of it is masked without a word of failure, until a purge", async () => {
+it('installing etcd with the package silently masks etcd.service until a purge', async () => {
   const host = fleet.hosts[1] as Host;
   const unit = (): Promise<string> =>
     host.run(['systemctl', 'is-enabled', 'etcd.service']).then(({ stdout }) => stdout.trim());

@@ -1,4 +1,4 @@
-/** A host that is to vote and cannot catch up: it takes five minutes until it is given up, so it has a file of its own. */
+/** A joining voter that cannot catch up. The timeout is five minutes, so this test has its own file. */
 import { expect } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { allWell, etcdMembers, join2, useHosts } from './support/cluster.ts';
@@ -8,7 +8,7 @@ const { at, fleet, logs } = useHosts(3, { voters: 2 });
 const names = async (): Promise<string[]> => (await etcdMembers(at(0))).map(({ name }) => name).sort();
 
 longest(
-  'a learner that cannot catch up never votes, is taken out again, and may join anew',
+  'a learner that cannot catch up never votes, is removed, and can join again',
   async () => {
     const token = (await at(0).ok(['claudecluster', 'token', 'create', '--role', 'voter', '--uses', '2'])).trim();
     fleet().shut(at(2), 2380);
@@ -19,7 +19,7 @@ longest(
     await waitFor('it to learn', async () => (await etcdMembers(at(0))).some((one) => one.isLearner), {
       timeoutMs: 60_000,
     });
-    await waitFor('it to be taken out', async () => (await names()).length === 2, {
+    await waitFor('it to be removed', async () => (await names()).length === 2, {
       timeoutMs: 360_000,
       everyMs: 2_000,
     });

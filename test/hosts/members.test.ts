@@ -1,4 +1,4 @@
-/** Who gets in, as what, and how one gets out again: tokens, workers, voters that leave, and one that died. All by IPv6. */
+/** Membership and permissions over IPv6: tokens, workers, voters that leave, and a voter that dies. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
@@ -35,15 +35,23 @@ describe('a token', () => {
   };
 
   it.each([
-    ['that is none', () => 'CC1.abc', 'this is no token'],
-    ['with another secret', () => voters.replace(/.{4}$/, 'ffff'), 'this token is wrong'],
-    ['of another cluster', () => voters.replace(/^CC1\..{8}/, 'CC1.00000000'), 'not the cluster of the token'],
-    ['that nobody made', () => voters.replace(/\.[0-9a-f]{12}\./, '.000000000000.'), 'or never was one'],
-  ])('%s lets nobody in, and says why', async (_, text, why) => {
+    ['that is malformed', () => 'CC1.abc', 'the input is not a join token'],
+    ['with another secret', () => voters.replace(/.{4}$/, 'ffff'), 'this token is invalid'],
+    [
+      'of another cluster',
+      () => voters.replace(/^CC1\..{8}/, 'CC1.00000000'),
+      "the token does not match this cluster's root CA",
+    ],
+    [
+      'that is unknown',
+      () => voters.replace(/\.[0-9a-f]{12}\./, '.000000000000.'),
+      'or does not belong to this cluster',
+    ],
+  ])('%s is rejected with the reason', async (_, text, why) => {
     expect(await refusedWith(text())).toContain(why);
   });
 
-  it('for one name lets in no other, and one that has expired lets in nobody', async () => {
+  it('is rejected for another node name or after it expires', async () => {
     const named = await token('--role', 'worker', '--node', 'w9', '--ttl', '15s');
     expect(await refusedWith(named)).toContain('this token is for w9, not for host2');
     const short = await token('--ttl', '10s');
@@ -51,7 +59,7 @@ describe('a token', () => {
     expect(await refusedWith(short)).toContain('expired');
   });
 
-  it('that was revoked lets in nobody, and says so', async () => {
+  it('is rejected after it is revoked', async () => {
     const lost = await token('--role', 'worker');
     const [, , id = ''] = lost.split('.');
     expect(await at(0).ok(['claudecluster', 'token', 'list'])).toContain(id);
@@ -59,7 +67,7 @@ describe('a token', () => {
     expect(await refusedWith(lost)).toContain('this token was revoked');
   });
 
-  it('makes a host what it says: two voters, one worker', async () => {
+  it('determines the role: two voters, one worker', async () => {
     for (const next of [at(1), at(2)]) {
       const { code, stderr } = await join2(next, at(0), voters);
       expect(code, stderr + (await journal(next))).toBe(0);
@@ -77,9 +85,9 @@ describe('a token', () => {
     expect(keys.stdout).toBe('');
   });
 
-  it('is not needed any more, and then nobody is let in', async () => {
+  it('that is used up closes the join listener', async () => {
     await waitFor(
-      'the door to close',
+      'the join listener to close',
       async () => {
         const { code } = await at(1).run(['curl', '-gsk', '--max-time', '2', `https://${at(0).address}:7421/v1/trust`]);
         return code !== 0;
@@ -92,8 +100,8 @@ describe('a token', () => {
 /** By the worker's certificate and key, copied from its disk. */
 const stolen = (...argv: string[]) => at(3).run(['claudecluster', '--config', '/root/stolen.yaml', ...argv]);
 
-describe('who may do what', () => {
-  /** As somebody with that file, on a host that is not of the matter. */
+describe('permissions', () => {
+  /** Runs a command on the worker with a new client configuration for `role`. */
   const as = async (role: string, ...argv: string[]): Promise<[number, string]> => {
     const file = await at(0).ok(['claudecluster', 'operator', 'create', `ann-${role}`, '--role', role]);
     await at(3).ok(['tee', '/root/ann.yaml'], { input: file });
@@ -101,17 +109,17 @@ describe('who may do what', () => {
     return [code, stderr];
   };
 
-  it('a viewer looks, and does nothing', async () => {
+  it('a viewer has read-only access', async () => {
     expect((await as('viewer', 'status'))[0]).toBe(0);
     expect(await as('viewer', 'update', '--yes')).toEqual([1, expect.stringContaining('may not call')]);
   });
 
-  it('a deployer updates, and lets nobody in', async () => {
+  it('a deployer can update but cannot create tokens', async () => {
     expect((await as('deployer', 'update', '/packages/good-2.tar.gz', '--dry-run'))[0]).toBe(0);
     expect(await as('deployer', 'token', 'create')).toEqual([1, expect.stringContaining('may not call')]);
   });
 
-  it("a worker's root looks, and does nothing: who finds a token for workers becomes no operator", async () => {
+  it('root on a worker has read-only access, so a worker token grants no operator rights', async () => {
     expect((await at(3).run(['claudecluster', 'status'])).code).toBe(0);
     for (const argv of [
       ['update', '--yes'],
@@ -124,12 +132,12 @@ describe('who may do what', () => {
     await at(3).ok(['claudecluster', 'operator', 'renew']);
   });
 
-  it('nobody has commands run on a host that does not allow it', async () => {
+  it('remote commands are refused unless the node enables them', async () => {
     const [code, said] = await as('operator', 'exec', 'host2', '--', 'id');
-    expect([code === 0, said]).toEqual([false, expect.stringContaining('runs no commands for others')]);
+    expect([code === 0, said]).toEqual([false, expect.stringContaining('remote commands are disabled on host2')]);
   });
 
-  it('what was taken back serves nobody any more, and the audit knows who did it', async () => {
+  it('a revoked certificate is rejected, and the audit log shows who revoked it', async () => {
     expect((await as('viewer', 'status'))[0]).toBe(0);
     await at(1).ok(['claudecluster', 'certs', 'revoke', 'ann-viewer', '--why', 'laptop lost']);
     const isRefused = async (): Promise<boolean> => {
@@ -141,14 +149,14 @@ describe('who may do what', () => {
     await at(1).ok(['claudecluster', 'audit', 'verify']);
   });
 
-  it('a backup is whole, and nobody founds the cluster anew while it has a quorum', async () => {
+  it('a backup verifies, and recovery is refused while the cluster has a quorum', async () => {
     const { id } = JSON.parse(await at(0).ok(['claudecluster', 'backup', 'save', '--json'])) as { id: string };
     await at(0).ok(['claudecluster', 'backup', 'verify', id]);
     const { code } = await at(0).run(['claudecluster', 'recover', '--from-survivor', '--yes']);
     expect(code).toBe(3);
   });
 
-  it('whoever knows one voter only gets to the leader from there, by his own certificate', async () => {
+  it('a client that knows only a follower reaches the leader with its own certificate', async () => {
     const { leader } = (await statusOf(at(0))).cluster;
     const follower = hosts.slice(0, 3).find(({ name }) => name !== leader) as Host;
     const file = await at(0).ok(['claudecluster', 'operator', 'create', 'bea', '--role', 'deployer']);
@@ -160,7 +168,7 @@ describe('who may do what', () => {
     expect(code, stderr).toBe(0);
   });
 
-  it('a file for somebody elsewhere says who may answer: at an altered address nobody else does', async () => {
+  it('a client configuration rejects nodes that it does not list', async () => {
     const file = await at(0).ok(['claudecluster', 'operator', 'create', 'eve', '--role', 'viewer']);
     const altered = file.replace(/addresses:\n(?: +- .*\n)+/, `addresses: ["${at(3).address}:7420"]\n`);
     await at(2).ok(['tee', '/root/eve.yaml'], { input: altered });
@@ -168,16 +176,16 @@ describe('who may do what', () => {
     const { code, stderr } = await at(2).run(status);
     expect([code === 0, stderr]).toEqual([
       false,
-      expect.stringMatching(/host4 answers there, not host\d or host\d or host\d/),
+      expect.stringMatching(/the server is host4, not host\d or host\d or host\d/),
     ]);
-    // As files had it before: any node will do, and a worker says who the voters are.
+    // An older file without `nodes` accepts any node, and a worker refers the client to the voters.
     await at(2).ok(['tee', '/root/eve.yaml'], { input: altered.replace(/nodes:\n(?: +- .*\n)+/, '') });
     expect((await at(2).run(status)).code).toBe(0);
-    // A worker knows from its first start on whom it may hear.
+    // A worker knows the voters' names from its first start.
     expect(await at(3).ok(['cat', '/etc/claudecluster/config.yaml'])).toMatch(/voterIds:\n +- host\d/);
   });
 
-  it("a worker's key gives no orders to anybody, and opens no etcd", async () => {
+  it("a worker's key cannot run commands or access etcd", async () => {
     const tls = '/root/stolen';
     await at(3).ok(['cp', '-r', '/var/lib/claudecluster/node/data/tls', tls]);
     const own = `addresses: ["${at(0).address}:7420"]\ntls: {ca: ${tls}/ca.pem, cert: ${tls}/node.pem, key: ${tls}/node.key}\n`;
@@ -260,16 +268,16 @@ describe('a node', () => {
   it('that died is removed, and another host takes its place', async () => {
     await at(1).cutPower();
     await waitFor(
-      'it to be missed',
+      'it to be offline',
       async () => {
         const { nodes } = await statusOf(at(0));
         return nodes.find(({ nodeId }) => nodeId === 'host2')?.status === 'offline';
       },
       { timeoutMs: 30_000 },
     );
-    // While a dead member is listed nobody is added: that has cost others their clusters.
+    // Adding a voter while a dead member is listed would risk the quorum.
     await at(3).ok(['claudecluster', 'leave']);
-    // Its certificate is good for years still: the cluster says at every call that it is not.
+    // Its certificate has not expired, but the cluster checks membership on every call.
     expect(await stolen('status')).toMatchObject({
       code: 1,
       stderr: expect.stringMatching(/does not belong|was revoked/),

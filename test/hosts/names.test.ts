@@ -34,7 +34,7 @@ describe('hosts that know each other by name', () => {
     expect(nodes.map(({ address }) => address).sort()).toEqual(hosts.map(({ address }) => `${address}:7420`));
   });
 
-  longest("ask each other's etcd by name, and have noted no address", async () => {
+  longest('reach etcd by name and store no IP address', async () => {
     for (const asked of hosts.slice(0, 3)) {
       const members = await etcdMembers(at(1), asked);
       expect(members.flatMap(({ peerURLs }) => peerURLs).sort()).toEqual(
@@ -47,7 +47,7 @@ describe('hosts that know each other by name', () => {
     }
   });
 
-  longest('take an update, under a client that writes by name', async () => {
+  longest('are updated without losing writes', async () => {
     const tls = state(at(0), 'node/data/tls/etcd');
     const files = { ca: join(tls, 'ca.pem'), cert: join(tls, 'etcd.pem'), key: join(tls, 'etcd.key') };
     const endpoints = hosts.slice(0, 3).map(({ address }) => `${address}:2379`);
@@ -62,11 +62,11 @@ describe('hosts that know each other by name', () => {
     await allWell(at(0), 4);
   });
 
-  longest('find one again that got another address, with nothing said to the cluster', async () => {
+  longest('find a host whose IP address changed, without reconfiguration', async () => {
     await renumber(at(2), '10.77.0.3', '10.77.0.103');
     const isMissed = async (): Promise<boolean> =>
       (await statusOf(at(0))).nodes.some(({ nodeId, status }) => nodeId === 'host3' && status === 'offline');
-    await waitFor('host3 to be missed', isMissed, { timeoutMs: 60_000 });
+    await waitFor('host3 to be offline', isMissed, { timeoutMs: 60_000 });
     for (const host of hosts) {
       const names = join(host.root, 'etc/hosts');
       writeFileSync(names, readFileSync(names, 'utf8').replace('10.77.0.3 ', '10.77.0.103 '));

@@ -10,20 +10,20 @@ import { longer } from './support/longer.ts';
 const { hosts, fleet, roles, logs } = useHosts(3, { diskMiB: 1_200 });
 
 describe('a host that is cut off', () => {
-  longer('while it is on trial goes back by itself, and is brought up when it is there again', async () => {
+  longer('during a trial rolls back automatically and is healthy after it reconnects', async () => {
     const { leads, victim, other } = await roles();
     const before = installedOn(victim);
     const running = update(leads, 'good-1', '--only', victim.name);
     await waitFor('the trial', () => installedOn(victim) !== before, { timeoutMs: 120_000, everyMs: 20 });
     fleet().cut(victim, leads);
     fleet().cut(victim, other);
-    await waitFor('its way back', () => installedOn(victim) === before, { timeoutMs: 90_000 });
+    await waitFor('the rollback', () => installedOn(victim) === before, { timeoutMs: 90_000 });
     fleet().heal(victim);
     expect((await running).outcome, await logs()).toBe('rolled-back');
     await allWell(leads, 3);
   });
 
-  longer('from the leader alone keeps nobody from an update afterwards', async () => {
+  longer('from the leader blocks updates only until it reconnects', async () => {
     const { leads, victim } = await roles();
     fleet().cut(victim, leads);
     const { outcome } = await update(leads, 'good-2');
@@ -61,24 +61,21 @@ longer('a host whose rsync fails ends the update with nothing switched, and the 
   expect(new Set(hosts.map(installedOn)).size).toBe(1);
 });
 
-longer(
-  'a host whose disk is full in a trial goes back, runs what it ran before, and is well when there is room',
-  async () => {
-    const { leads, victim } = await roles();
-    const before = installedOn(victim);
-    const running = update(leads, 'hang', '--only', victim.name);
-    await waitFor('the trial', () => installedOn(victim) !== before, { timeoutMs: 120_000, everyMs: 20 });
-    const filler = '/var/lib/claudecluster/filler';
-    const { stderr } = await victim.run(['dd', 'if=/dev/zero', `of=${filler}`, 'bs=64k']);
-    expect(stderr).toContain('No space left');
-    await waitFor('its way back', () => installedOn(victim) === before, { timeoutMs: 90_000 });
-    const runsBefore = async (): Promise<boolean> => {
-      const pid = await property(victim, 'claudecluster.service', 'MainPID');
-      return (await victim.run(['cat', `/proc/${pid}/cmdline`])).stdout.includes(before);
-    };
-    await waitFor('the release before to run', runsBefore, { timeoutMs: 60_000 });
-    await victim.ok(['rm', filler]);
-    expect((await running).outcome, await logs()).toBe('rolled-back');
-    await allWell(leads, 3);
-  },
-);
+longer('a host whose disk fills up during a trial rolls back and is healthy once space is free', async () => {
+  const { leads, victim } = await roles();
+  const before = installedOn(victim);
+  const running = update(leads, 'hang', '--only', victim.name);
+  await waitFor('the trial', () => installedOn(victim) !== before, { timeoutMs: 120_000, everyMs: 20 });
+  const filler = '/var/lib/claudecluster/filler';
+  const { stderr } = await victim.run(['dd', 'if=/dev/zero', `of=${filler}`, 'bs=64k']);
+  expect(stderr).toContain('No space left');
+  await waitFor('the rollback', () => installedOn(victim) === before, { timeoutMs: 90_000 });
+  const runsBefore = async (): Promise<boolean> => {
+    const pid = await property(victim, 'claudecluster.service', 'MainPID');
+    return (await victim.run(['cat', `/proc/${pid}/cmdline`])).stdout.includes(before);
+  };
+  await waitFor('the previous release to run', runsBefore, { timeoutMs: 60_000 });
+  await victim.ok(['rm', filler]);
+  expect((await running).outcome, await logs()).toBe('rolled-back');
+  await allWell(leads, 3);
+});

@@ -1,4 +1,4 @@
-/** A host that loses its power, or all others, at each point of its update. One cluster of three, case after case. */
+/** Power loss and network partitions at each point of a node's update. The tests share one cluster of three. */
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { expect } from 'vitest';
 import type { UpdateEvent } from '../../src/cluster/update/event.ts';
@@ -47,7 +47,7 @@ const faults: Fault[] = [
     points: always,
   },
   {
-    what: 'is heard by nobody',
+    what: 'loses all outgoing packets',
     begin: (victim) => cutFromAll(victim, 'out'),
     end: later,
     points: ['activate', 'trial'],
@@ -62,7 +62,7 @@ const faults: Fault[] = [
 
 const each = faults.flatMap((fault) => fault.points.map((point) => [fault.what, point, fault] as const));
 const isUsual = ([what, point]: (typeof each)[number]): boolean => what === 'loses its power' || point === 'trial';
-const title = 'a host that %s at "%s" is soon whole again, on one release or the other';
+const title = 'a host that %s at "%s" recovers on the old or the new release';
 longer.each(each.filter(isUsual))(title, isSoonWhole);
 longest.each(each.filter((one) => !isUsual(one)))(title, isSoonWhole);
 

@@ -1,4 +1,4 @@
-/** The quorum is lost for good: one voter founds the cluster anew, the others join it again, and a former majority serves nobody. */
+/** Permanent quorum loss: one voter recovers the cluster, the others rejoin, and the former majority stops serving. */
 import { copyFileSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
@@ -27,36 +27,36 @@ interface Recovered {
   recoveryKey: string;
 }
 
-/** Whether it works is the question here, on a machine that may be busy, and not how soon a bad build is found. */
+/** Long timeouts, because the machine may be busy and these tests do not measure failure detection. */
 const patient = ['--health-timeout', '60s', '--trial', '120s', '--rollback-timeout', '180s'];
 
 const recover = (host: Host, ...from: string[]): Promise<Ran> =>
   host.run(['claudecluster', 'recover', ...from, '--yes', '--json'], { timeoutMs: 200_000 });
 
-/** It says where its cluster goes on, and runs no etcd. */
+/** Waits until the host reports where the recovered cluster runs and has stopped its etcd. */
 const stoodDown = (host: Host): Promise<true> =>
   waitFor(
-    `${host.name} to stand down`,
+    `${host.name} to be excluded`,
     async () => {
       const says = await property(host, 'claudecluster.service', 'StatusText');
       const { code } = await host.run(['pgrep', '-x', 'etcd']);
-      return says.includes('was founded anew without this node, and goes on at host1') && code !== 0;
+      return says.includes('was recovered without this node and now runs on host1') && code !== 0;
     },
     { timeoutMs: 90_000, everyMs: 500 },
   );
 
-const joinAnew = async (host: Host, token: string): Promise<void> => {
-  const { code, stderr } = await join2(host, at(0), token, '--anew');
+const joinAnew = async (host: Host, token: string, flag = '--rejoin'): Promise<void> => {
+  const { code, stderr } = await join2(host, at(0), token, flag);
   expect(code, stderr + (await logs())).toBe(0);
-  expect(stderr).toContain('of the former cluster is in /var/lib/claudecluster/node.former-');
+  expect(stderr).toContain(`moved the previous data of ${host.name} to /var/lib/claudecluster/node.former-`);
 };
 
-longest('as long as the quorum is there nobody founds anything', async () => {
+longest('recovery is refused while the cluster has a quorum', async () => {
   const { code, stdout } = await recover(at(0), '--from-survivor');
-  expect([code, stdout]).toEqual([3, expect.stringContaining('the quorum is there')]);
+  expect([code, stdout]).toEqual([3, expect.stringContaining('the cluster still has a quorum')]);
 });
 
-/** What the store says of CAs is true of this founding only. */
+/** Leaves a CA rotation record in the store, which must not apply after a recovery. */
 async function rotateCas(): Promise<void> {
   const rotate = (...how: string[]): Promise<string> =>
     at(0).ok(['claudecluster', 'ca', 'rotate', ...how], { timeoutMs: 200_000 });
@@ -66,7 +66,7 @@ async function rotateCas(): Promise<void> {
   await allWell(at(0), 3);
 }
 
-longest('a voter that survived founds the cluster anew, and what it had is put aside; also after new CAs', async () => {
+longest('a surviving voter recovers the cluster after a CA rotation and keeps its old data', async () => {
   await rotateCas();
   await Promise.all([at(1).cutPower(), at(2).cutPower()]);
   const ran = await recover(at(0), '--from-survivor');
@@ -76,20 +76,20 @@ longest('a voter that survived founds the cluster anew, and what it had is put a
   expect(existsSync(join(at(0).root, done.aside, 'etcd/member/wal'))).toBe(true);
   expect((await etcdMembers(at(0))).map(({ name }) => name)).toEqual(['host1']);
 
-  // The former majority comes back, and hears of it before it serves anybody.
+  // The former majority returns and learns of the recovery before it serves requests.
   await Promise.all([at(1).boot(), at(2).boot()]);
   await Promise.all([stoodDown(at(1)), stoodDown(at(2))]);
-  // Whoever asks there is sent on.
+  // An excluded node redirects clients.
   expect((await statusOf(at(1))).cluster).toMatchObject({ leader: 'host1', voters: 1 });
 
   await joinAnew(at(1), done.token);
-  await joinAnew(at(2), done.token);
+  await joinAnew(at(2), done.token, '--anew'); // The flag's former name.
   await allWell(at(0), 3);
   const { outcome, ran: updated } = await update(at(0), 'good-1', ...patient);
   expect(outcome, updated.stderr + (await logs())).toBe('committed');
 });
 
-longest('from a backup; and a former majority that served all the while stands down when it hears of it', async () => {
+longest('recovery from a backup excludes a running former majority when it reconnects', async () => {
   const { id } = JSON.parse(await at(0).ok(['claudecluster', 'backup', 'save', '--json'])) as { id: string };
   for (const other of [at(1), at(2)]) fleet().cut(other, at(0));
   const leads = async (): Promise<boolean> => ['host2', 'host3'].includes((await statusOf(at(1))).cluster.leader ?? '');
@@ -104,7 +104,7 @@ longest('from a backup; and a former majority that served all the while stands d
   expect(existsSync(state(at(1), 'node/data/stood-down.json'))).toBe(false);
 });
 
-longest('from a backup on a host that was never there, under the name of one that is lost', async () => {
+longest('recovery from a backup works on a new host with the name of a lost node', async () => {
   const { id } = JSON.parse(await at(0).ok(['claudecluster', 'backup', 'save', '--json'])) as { id: string };
   const { cluster } = JSON.parse(await at(0).ok(['claudecluster', 'status', '--json'])) as { cluster: { id: string } };
   copyFileSync(state(at(0), `node/data/backups/${id}.db`), join(at(3).root, 'root/kept.db'));

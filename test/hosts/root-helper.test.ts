@@ -1,6 +1,6 @@
 /**
- * What the daemon's user can do to root, tried as that user: everything that was seen to work against simpler ways of doing
- * this (links, pipes, descriptors kept open), and that nothing asked of the helper is lost. One host, one voter.
+ * The root helper resists privilege escalation by the daemon's user (links, pipes, open descriptors) and loses no
+ * request. The tests use one host with one voter.
  */
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -51,22 +51,22 @@ describe('the request directory', () => {
     ['two requests in one', 'printf \'{"verb":"verify"}\\n{"verb":"verify"}\\n\' > .t && mv .t "$1"'],
     ['a path for a release', 'echo \'{"verb":"take-in","release":"../../../../etc"}\' > .t && mv .t "$1"'],
     ['an option for an update', 'echo \'{"verb":"commit","updateId":"--help","epoch":1}\' > .t && mv .t "$1"'],
-    ['a field that there is none of', 'echo \'{"verb":"verify","unit":"ssh.service"}\' > .t && mv .t "$1"'],
+    ['an unknown field', 'echo \'{"verb":"verify","unit":"ssh.service"}\' > .t && mv .t "$1"'],
     ['no JSON', 'head -c 200 /dev/urandom > .t && mv .t "$1"'],
   ];
 
-  it.each(hostile.map((one, at) => [...one, at] as const))('refuses %s, and goes on', async (_, script, at) => {
+  it.each(hostile.map((one, at) => [...one, at] as const))('refuses %s, and continues', async (_, script, at) => {
     const id = name(at + 1);
     const made = await asDaemon(script, id);
     expect(made.code, made.stderr).toBe(0);
     const answer = await answerTo(id);
-    expect(answer, await journal(host)).toContain('not a request of this helper');
+    expect(answer, await journal(host)).toContain('invalid root helper request');
     expect(answer).not.toContain('root:');
     await asDaemon('rm -f .real .other .t');
     await emptied();
   });
 
-  it('leaves what a link in it leads to, and takes what has another name away', async () => {
+  it('is cleared of invalid names without following links', async () => {
     const before = readdirSync(join(host.root, 'etc')).length;
     await asDaemon('mkdir out && ln -s /etc out/etc && touch "not a request"');
     await emptied();
@@ -86,7 +86,7 @@ describe('the request directory', () => {
   });
 });
 
-it('a helper that cannot start is not given up, and does what it is asked as soon as it can', async () => {
+it('a root helper that cannot start is retried until it serves the request', async () => {
   const [helper, id] = ['/usr/lib/claudecluster/helper', name(150)];
   await host.ok(['chmod', '0644', helper]);
   await asDaemon('echo \'{"verb":"verify"}\' > .t && mv .t "$1"', id);
@@ -97,7 +97,7 @@ it('a helper that cannot start is not given up, and does what it is asked as soo
   expect(await answerTo(id), await journal(host)).toContain('"whole":true');
 });
 
-it('a request from before a reboot is done by nobody', async () => {
+it('a root helper request from before a reboot is discarded', async () => {
   await host.ok(['systemctl', 'stop', 'claudecluster-helper.path']);
   await asDaemon('echo \'{"verb":"verify"}\' > .t && mv .t "$1"', name(160));
   await host.reboot();
@@ -112,13 +112,13 @@ describe('a release that the daemon hands over', () => {
     return answerTo(id);
   };
 
-  it('is not taken for what it calls itself', async () => {
+  it('is rejected if it does not match its hash', async () => {
     await asDaemon(`mkdir -p ../releases/${hash} && echo 1 > ../releases/${hash}/index.js`);
     expect(await take(name(200), hash)).toMatch(/"code":"(verify-failed|release-invalid|refused)"/);
     expect(readdirSync(state(host, 'releases'))).toEqual([installedOn(host)]);
   });
 
-  it('gives nothing away through a link in it', async () => {
+  it('cannot expose files through links', async () => {
     await asDaemon(`rm -rf ../releases/${hash} && mkdir -p ../releases && ln -s /etc ../releases/${hash}`);
     expect(await take(name(201), hash)).toContain('"error"');
     await asDaemon(
@@ -128,7 +128,7 @@ describe('a release that the daemon hands over', () => {
     expect(readdirSync(state(host, 'releases'))).toEqual([installedOn(host)]);
   });
 
-  it('cannot be changed afterwards through what was open before', async () => {
+  it('cannot be modified later through an open descriptor', async () => {
     // A copy of what runs, under a name of its own: with one file more its hash is another one.
     const release = installedOn(host);
     const script = `

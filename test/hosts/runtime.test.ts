@@ -1,4 +1,4 @@
-/** A release brings its Node, and takes it away again when it is a bad one. What runs is asked of the kernel. One cluster, case after case. */
+/** A release's Node.js runtime is installed and rolled back with it. The tests share one cluster. */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -18,7 +18,7 @@ afterAll(() => removeDir(scratch));
 
 const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
-/** An archive of this release with that Node, which it calls `named`. */
+/** Packs this release with the binary `node`, declared with the hash `named`. */
 async function archiveWith(name: string, node: Buffer, named = sha256(node)): Promise<string> {
   const whole = join(scratch, name);
   const from = join(inject('packages'), 'scratch/release');
@@ -33,7 +33,7 @@ async function archiveWith(name: string, node: Buffer, named = sha256(node)): Pr
   return named;
 }
 
-/** What the daemon of each host runs on, by the kernel's own word. */
+/** The executable of each host's daemon, according to /proc. */
 const nodes = (): Promise<string[]> =>
   Promise.all(
     hosts.map(async (host) => {
@@ -47,7 +47,7 @@ const packagesNode = (): Buffer => readFileSync(join(at(0).root, 'usr/lib/claude
 const badFor = (what: string): Buffer =>
   Buffer.from(`#!/bin/sh\n[ "$2" != daemon ] || ${what}\nexec /usr/lib/claudecluster/node "$@"\n`);
 
-describe('the Node of a release', () => {
+describe('the Node.js runtime of a release', () => {
   longer('is what the daemon runs on, from the first release on', async () => {
     expect(new Set(await nodes())).toEqual(new Set([program(sha256(packagesNode()))]));
   });
@@ -61,7 +61,7 @@ describe('the Node of a release', () => {
     await allWell(at(0), 3);
   });
 
-  longer('goes back with it, when the daemon cannot start on it', async () => {
+  longer('is rolled back if the daemon cannot start on it', async () => {
     const before = await nodes();
     const releases = hosts.map(installedOn);
     await archiveWith('crashing-node', badFor('exit 1'));
@@ -72,7 +72,7 @@ describe('the Node of a release', () => {
     expect(await nodes()).toEqual(before);
   });
 
-  longest('goes back with it, when the daemon hangs on it', async () => {
+  longest('is rolled back if the daemon hangs on it', async () => {
     const before = await nodes();
     await archiveWith('hanging-node', badFor('exec sleep 1000000'));
     const { outcome } = await update(at(0), 'hanging-node');
@@ -81,7 +81,7 @@ describe('the Node of a release', () => {
     expect(await nodes()).toEqual(before);
   });
 
-  longest('that was lost has the daemon run on the one of the package, until it is staged again', async () => {
+  longest("falls back to the package's runtime if it is missing, until it is staged again", async () => {
     const victim = at(2);
     const restart = async (): Promise<string> => {
       await victim.ok(['systemctl', 'restart', 'claudecluster']);
@@ -97,11 +97,14 @@ describe('the Node of a release', () => {
     expect(await restart()).toBe(before);
   });
 
-  longer('is refused where its bytes are not what the release says, before anything is switched', async () => {
+  longer('is refused before activation if it does not match its hash', async () => {
     const before = await Promise.all(hosts.map((host) => property(host, 'claudecluster.service', 'MainPID')));
     const named = await archiveWith('forged-node', packagesNode(), 'a'.repeat(64));
     const { ran } = await update(at(0), 'forged-node');
-    expect([ran.code === 0, ran.stdout + ran.stderr]).toEqual([false, expect.stringContaining('this is not the Node')]);
+    expect([ran.code === 0, ran.stdout + ran.stderr]).toEqual([
+      false,
+      expect.stringContaining('the Node.js runtime does not match its hash'),
+    ]);
     const after = await Promise.all(hosts.map((host) => property(host, 'claudecluster.service', 'MainPID')));
     expect(after).toEqual(before);
     for (const host of hosts) {

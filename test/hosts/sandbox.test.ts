@@ -1,6 +1,5 @@
 /**
- * What runs code of others on a host, or reads their bytes, has nothing to take: operators' commands, the self-tests of builds,
- * and both ends of rsync. Two voters; who tries is the command itself.
+ * Sandboxes for untrusted code and data: remote commands, self-tests and both ends of rsync. The tests use two voters.
  */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -79,7 +78,7 @@ describe('a command of an operator', () => {
     expect(all.map(({ code, stderr }) => `${code} ${stderr}`)).toEqual(all.map(() => '0 '));
   });
 
-  it('ends with its time, and with its caller', async () => {
+  it('is killed when it times out or its caller dies', async () => {
     const argv = ['sh', '-c', 'trap "" TERM; setsid sleep 424241 & while :; do sleep 424241; done'];
     expect((await exec(argv, '--timeout', '1s')).code).toBe(124);
     expect(await left('sleep 42424[1]')).toBe('');
@@ -91,7 +90,7 @@ describe('a command of an operator', () => {
     });
   });
 
-  // Kernel and cgroups of the test machine hold no memory for a unit: what is seen here are the limits of its processes.
+  // The test machine's cgroups do not enforce a unit's memory limit, so this tests the per-process limits.
   longer('that forks without end, or eats memory, does not disturb the daemon', async () => {
     const pid = await daemonPid();
     const bomb = exec(['sh', '-c', 'f() { f | f & }; f; sleep 5'], '--timeout', '5s');
@@ -105,12 +104,12 @@ describe('a command of an operator', () => {
       expect(await property(at(1), 'claudecluster-task@x.service', name)).toMatch(/^\d+$/);
   });
 
-  it('gets no node verb with anything of its own in it', async () => {
+  it('cannot pass an environment or configuration to a node command', async () => {
     const verb = ['claudecluster', 'node', 'status'];
     expect((await exec(verb)).code).toBe(0);
     const refused = async (argv: string[], ...flags: string[]): Promise<void> => {
       const { code, stderr } = await exec(argv, ...flags);
-      expect([code, stderr]).toEqual([1, expect.stringContaining('takes nothing from its caller')]);
+      expect([code, stderr]).toEqual([1, expect.stringContaining('accepts only its own options from a remote caller')]);
     };
     await refused(verb, '--env', 'NODE_OPTIONS=--import=data:text/javascript,console.log(1)');
     await refused([...verb, '--config', '/tmp/mine.yaml']);
@@ -120,7 +119,7 @@ describe('a command of an operator', () => {
 describe('an update', () => {
   const spy = '/run/spy';
 
-  longer('has its self-tests and both ends of rsync run apart', async () => {
+  longer('sandboxes its self-tests and both ends of rsync', async () => {
     const { outcome, ran } = await update(at(0), 'good-1', '--accept-downtime');
     expect(outcome, ran.stderr + (await logs())).toBe('committed');
     expect(installedOn(at(1))).toBe(installedOn(at(0)));
@@ -130,7 +129,7 @@ describe('an update', () => {
     for (const unit of ['self-test', 'send', 'receive']) expect(said.join()).toContain(`claudecluster-${unit}@`);
   });
 
-  it('with a build that looks for the key of the node in its self-test gets nothing, and comes to no host', async () => {
+  it("rejects a build whose self-test tries to read the node's keys, and leaks none", async () => {
     const before = readdirSync(state(at(0), 'releases'));
     const { ran } = await update(at(0), 'spies', '--accept-downtime');
     const said = ran.stdout + ran.stderr;
@@ -146,7 +145,7 @@ describe('the rsync that writes what a peer sends', () => {
   const waiting = '/var/lib/claudecluster/node/releases';
   const partial = `${waiting}/${'a'.repeat(64)}.partial`;
   const asDaemon = ['setpriv', '--reuid=claudecluster', '--regid=claudecluster', '--clear-groups'];
-  /** What somebody could do who has taken it over. */
+  /** Runs a script in place of rsync, to simulate a compromised receiver. */
   const instead = async (script: string): Promise<string> => {
     const request = JSON.stringify({ argv: ['sh', '-c', script], cwd: partial, stdin: false });
     const ask = `use Socket; socket(S, AF_UNIX, SOCK_STREAM, 0); connect(S, pack_sockaddr_un('/run/claudecluster/receive.sock')) or exit 9;
@@ -187,7 +186,7 @@ describe('the rsync that writes what a peer sends', () => {
   });
 });
 
-it('each of them has no more rights than it needs, and only the daemon asks, or root for a self-test', async () => {
+it('sandbox units have minimal privileges and accept only the daemon, or root for a self-test', async () => {
   for (const unit of ['task', 'self-test', 'send', 'receive']) {
     const said = await at(0).ok(['systemd-analyze', 'security', '--no-pager', `claudecluster-${unit}@x.service`]);
     expect(Number(/Overall exposure level for \S+: ([\d.]+)/.exec(said)?.[1]), unit).toBeLessThanOrEqual(2);

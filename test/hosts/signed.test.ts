@@ -1,4 +1,4 @@
-/** Hosts that take only what their operator's keys have signed, tried at each door: push, stage, switch, and the guard's way back. */
+/** Hosts that require signed releases, tested at push, staging, activation and rollback. */
 import { execFileSync } from 'node:child_process';
 import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -33,7 +33,7 @@ interface Signed {
 
 const keysIn = (ring: string): string => join(packages, 'scratch', ring);
 
-/** Makes a build and signs it; `by: []`: nobody does. Returns its name for `update`, and its buildHash. */
+/** Makes and signs a build (`by: []` leaves it unsigned). Returns its name for `update` and its buildHash. */
 async function build(name: string, how: Signed = {}): Promise<{ name: string; hash: string }> {
   const { ring = 'keys', by = ['ann', 'bob'], agoMs = 0, serial, alter = (stamp) => stamp, behaviour } = how;
   const dir = join(packages, 'scratch', name);
@@ -88,20 +88,24 @@ describe('a release that is pushed', () => {
     ['unsigned', { by: [] }, 'is not signed'],
     ['signed by one of two', { by: ['ann'] }, 'is signed by too few keys'],
     ["signed by a stranger's keys", { ring: 'strangers-keys' }, 'is signed by too few keys'],
-    ['with a signature that was cut', { alter: (stamp) => stamp.replace(/("value": ".{20})[^"]+"/, '$1"') }, 'is cut'],
+    [
+      'with a signature that was cut',
+      { alter: (stamp) => stamp.replace(/("value": ".{20})[^"]+"/, '$1"') },
+      'is truncated or damaged',
+    ],
     [
       'with a signature that was altered',
       { alter: (stamp) => stamp.replace(/\\"serial\\":1/, '\\"serial\\":2') },
-      'wrongly',
+      'has an invalid signature',
     ],
     [
       'changed after it was signed',
       { alter: (stamp) => stamp.replace(/"version": "/, '"version": "9') },
-      'as it was signed',
+      'was modified after it was signed',
     ],
     ['with a signature that has expired', { agoMs: 2 * dayMs }, 'has expired'],
-    ['of before what runs here', { serial: 1 }, 'is older than what was committed here'],
-  ])('%s comes to no host', async (what, how, why) => {
+    ['with an older serial', { serial: 1 }, 'is older than a release committed on this node'],
+  ])('%s is rejected', async (what, how, why) => {
     const { name, hash } = await build(`refused-${what.replaceAll(/\W+/g, '-')}`, how);
     const before = runs();
     const { ran } = await update(at(0), name);
@@ -113,7 +117,7 @@ describe('a release that is pushed', () => {
   });
 });
 
-describe('an unsigned release that root has put onto the host that leads', () => {
+describe('an unsigned release that root imported on the leader', () => {
   const requests = '/var/lib/claudecluster/node/requests';
   let hash = '';
   let there: Host;
@@ -126,13 +130,13 @@ describe('an unsigned release that root has put onto the host that leads', () =>
     await there.ok(['/usr/lib/claudecluster/helper', 'seed', '/root/there']);
   });
 
-  longer('is staged on no other', async () => {
+  longer('cannot be staged on another node', async () => {
     const { code, stdout } = await other.run(['claudecluster', 'node', 'stage', hash, '--from', there.name]);
     expect([code, stdout]).toEqual([3, expect.stringContaining('is not signed')]);
     expect((await other.run(['test', '-e', `/var/lib/claudecluster/releases/${hash}`])).code).toBe(1);
   });
 
-  longer('nor on a host that joins later: it got the rule and the keys from who let it in', async () => {
+  longer('cannot be staged on a new node, which inherits the policy and the keys', async () => {
     // A worker would not be served it at all.
     const token = (await at(0).ok(['claudecluster', 'token', 'create', '--role', 'voter'])).trim();
     const joined = await join2(at(3), at(0), token);
@@ -146,14 +150,14 @@ describe('an unsigned release that root has put onto the host that leads', () =>
     await at(3).ok(['claudecluster', 'leave']);
   });
 
-  longer('is no update', async () => {
+  longer('is refused by update', async () => {
     const before = runs();
     const ran = await there.run(['claudecluster', 'update', hash, '--yes']);
     expect([ran.code === 0, ran.stdout + ran.stderr]).toEqual([false, expect.stringContaining('is not signed')]);
     expect(runs()).toEqual(before);
   });
 
-  longer('is not switched to, though the user of the daemon asks root himself', async () => {
+  longer('is not activated by a direct request to the root helper', async () => {
     const before = installedOn(there);
     const id = 'f'.repeat(16);
     const { cluster } = JSON.parse(await at(0).ok(['claudecluster', 'status', '--json'])) as {
@@ -169,8 +173,8 @@ describe('an unsigned release that root has put onto the host that leads', () =>
   });
 });
 
-describe("the guard's way back", () => {
-  longest('asks for no signature: it leads to what ran, though that one has expired since', async () => {
+describe('a rollback by the guard', () => {
+  longest('restores the previous release even if its signature has expired', async () => {
     const soon = 90_000;
     const expiring = await build('expires-soon', { agoMs: dayMs - soon, serial: Math.floor(Date.now() / 1_000) });
     const { outcome, ran } = await update(at(0), expiring.name);

@@ -1,4 +1,4 @@
-/** What docs/install.md promises: from bare hosts to an update, and what a bad night does to it. One cluster, case after case. */
+/** The steps of docs/install.md, from bare hosts to an update, then common failures. The tests share one cluster. */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
@@ -24,12 +24,12 @@ import { nextVersion } from './support/packages.ts';
 const { hosts, at, roles, logs, fleet } = useHosts(3, { voters: 0 });
 
 describe('a cluster of hosts', () => {
-  it('is founded by one, and two join with its token', async () => {
+  it('is created on one host, and two more join with its token', async () => {
     const [one, two, three] = hosts as [Host, Host, Host];
     const token = await found(one);
     for (const next of [two, three]) {
       const { code, stderr } = await join2(next, one, token);
-      expect([code, stderr], await logs()).toMatchObject([0, expect.stringContaining('was let in as a voter')]);
+      expect([code, stderr], await logs()).toMatchObject([0, expect.stringContaining('was admitted as a voter')]);
     }
     await allWell(one, 3);
     expect(await etcdMembers(two)).toEqual(
@@ -49,7 +49,7 @@ describe('a cluster of hosts', () => {
     expect(await property(at(0), 'claudecluster.service', 'User')).toBe('claudecluster');
   });
 
-  it('every voter shows the page, on its own host, to who has logged in with his certificate', async () => {
+  it("serves the page on a voter's loopback address, after login only", async () => {
     const voter = at(1);
     const page = 'http://127.0.0.1:7425';
     const curl = (...words: string[]): Promise<string> =>
@@ -61,7 +61,7 @@ describe('a cluster of hosts', () => {
     expect(elsewhere.code).not.toBe(0);
   });
 
-  it('takes a release from an archive, under a client that writes from elsewhere', async () => {
+  it('updates from an archive without losing writes', async () => {
     const tls = state(at(0), 'node/data/tls/etcd');
     const endpoints = hosts.map(({ address }) => `${address}:2379`);
     const files = { ca: join(tls, 'ca.pem'), cert: join(tls, 'etcd.pem'), key: join(tls, 'etcd.key') };
@@ -76,7 +76,7 @@ describe('a cluster of hosts', () => {
     expect(now.has(before)).toBe(false);
   });
 
-  it("what came with an update is everybody's command, but never root's", async () => {
+  it('runs the updated CLI for every user except root', async () => {
     const as = ['setpriv', '--reuid=nobody', '--regid=nogroup', '--clear-groups'];
     const build = async (...who: string[]): Promise<string> =>
       (JSON.parse(await at(0).ok([...who, 'claudecluster', 'version', '--json'])) as { buildHash: string }).buildHash;
@@ -92,24 +92,21 @@ describe('a cluster of hosts', () => {
     for (const each of hosts) expect(readdirSync(state(each))).not.toContain('trial.json');
     await allWell(at(0), 3);
   };
-  it('goes back from a build that is bad: crash', () => goesBackFrom('crash'));
-  longer.each(['hang', 'dies-after'])('goes back from a build that is bad: %s', goesBackFrom);
+  it('rolls back a bad build: crash', () => goesBackFrom('crash'));
+  longer.each(['hang', 'dies-after'])('rolls back a bad build: %s', goesBackFrom);
 
-  longer(
-    'goes back from a build that stays when it is to go, leaves processes behind and writes where it can',
-    async () => {
-      const { leads, victim } = await roles();
-      const before = installedOn(victim);
-      const { outcome } = await update(leads, 'hostile', '--only', victim.name);
-      expect([outcome, installedOn(victim)], await logs()).toEqual(['rolled-back', before]);
-      await allWell(leads, 3);
-      expect((await victim.run(['pgrep', '-f', 'sleep 424242'])).stdout).toBe('');
-      expect(existsSync(state(victim, 'node/spoiled'))).toBe(false);
-      expect((await hashRelease(state(victim, `releases/${before}`))).hash).toBe(before);
-    },
-  );
+  longer('rolls back a build that ignores SIGTERM, leaves processes behind and tries to modify files', async () => {
+    const { leads, victim } = await roles();
+    const before = installedOn(victim);
+    const { outcome } = await update(leads, 'hostile', '--only', victim.name);
+    expect([outcome, installedOn(victim)], await logs()).toEqual(['rolled-back', before]);
+    await allWell(leads, 3);
+    expect((await victim.run(['pgrep', '-f', 'sleep 424242'])).stdout).toBe('');
+    expect(existsSync(state(victim, 'node/spoiled'))).toBe(false);
+    expect((await hashRelease(state(victim, `releases/${before}`))).hash).toBe(before);
+  });
 
-  longer("a release's own limits hold on its trial, and go back with it", async () => {
+  longer("applies a release's unit limits during its trial and rolls them back with it", async () => {
     const { leads, victim } = await roles();
     const ofDaemon = async (): Promise<string> => {
       const pid = await property(victim, 'claudecluster.service', 'MainPID');
@@ -132,8 +129,8 @@ describe('a cluster of hosts', () => {
   it.each([
     ['knows-no-hosts', 'cannot run on an installed host'],
     ['needs-newer-package', 'needs a newer package on this host'],
-    ['wants-to-be-root', 'sets User, which no release may'],
-  ])('does not begin with a release that its package cannot watch: %s', async (what, why) => {
+    ['wants-to-be-root', 'sets User, which is not allowed'],
+  ])('refuses a release that the package does not support: %s', async (what, why) => {
     if (what === 'wants-to-be-root') await bring(what, { files: { 'unit.conf': '[Service]\nUser=root\n' } });
     const before = hosts.map(installedOn);
     const { ran } = await update(at(0), what);
@@ -153,12 +150,12 @@ describe('a cluster of hosts', () => {
     expect(await at(2).ok(['claudecluster', 'version'])).toContain(nextVersion);
   });
 
-  longer('a package with a broken guard leaves the one before in charge, and that one takes a host back', async () => {
+  longer('keeps the previous guard for rollbacks if a package has a broken one', async () => {
     const { leads, victim } = await roles();
     const previous = join(victim.root, 'usr/lib/claudecluster/previous');
     expect(existsSync(join(previous, 'in-charge'))).toBe(false);
     const { stdout, stderr } = await victim.run(['apt-get', 'install', '-qq', '-y', '/packages/broken-guard.deb']);
-    expect(stdout + stderr).toContain('the one before stays in charge');
+    expect(stdout + stderr).toContain('the previous guard stays active');
     expect(existsSync(join(previous, 'in-charge'))).toBe(true);
     const before = installedOn(victim);
     const { outcome } = await update(leads, 'crash-2', '--only', victim.name);
@@ -166,7 +163,7 @@ describe('a cluster of hosts', () => {
     await allWell(leads, 3);
   });
 
-  it('a host without power in the middle of its trial goes back by itself, whoever watches', async () => {
+  it('resolves a trial automatically after a power loss', async () => {
     const { leads, victim } = await roles();
     const before = installedOn(victim);
     const running = update(leads, 'good-2', '--only', victim.name);
@@ -180,7 +177,7 @@ describe('a cluster of hosts', () => {
     expect({ trial, on: installedOn(victim) === before }).toEqual({ trial: false, on: outcome !== 'committed' });
   });
 
-  longer('the guard that is killed in a trial comes back, and ends it', async () => {
+  longer('restarts a guard that is killed during a trial, and rolls back', async () => {
     const { leads, victim } = await roles();
     const before = installedOn(victim);
     const running = update(leads, 'hang-2', '--only', victim.name);

@@ -1,4 +1,4 @@
-/** What else happens to a host while a release is on trial there. One cluster of three, case after case; none of it in CI's short run. */
+/** Failures on a host during a trial. The tests share one cluster of three; CI's short run skips them. */
 import { chmodSync, existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
@@ -23,7 +23,7 @@ const runs = async (host: Host, release: string): Promise<boolean> => {
 };
 const trialIsOpen = (host: Host): boolean => existsSync(state(host, 'trial.json'));
 
-longer('a package that is upgraded in the middle of a trial changes nothing of it', async () => {
+longer('a package upgrade does not affect a running trial', async () => {
   const { leads, victim } = await roles();
   const { running } = await putOnTrial(victim, leads, 'upgraded-meanwhile');
   const onTrial = installedOn(victim);
@@ -34,7 +34,7 @@ longer('a package that is upgraded in the middle of a trial changes nothing of i
   await allWell(leads, 3);
 });
 
-longer('a voter that leads hands over, and goes back from a build that gets healthy and dies', async () => {
+longer('the leader hands over and rolls back a build that crashes after becoming healthy', async () => {
   const { leads, other } = await roles();
   const before = installedOn(leads);
   const { outcome } = await update(
@@ -47,7 +47,7 @@ longer('a voter that leads hands over, and goes back from a build that gets heal
   await allWell(other, 3);
 });
 
-longer('a host whose memory a build eats up goes back', async () => {
+longer('a host rolls back a build that exhausts its memory', async () => {
   const { leads, victim } = await roles();
   const eats = 'const held = []; setInterval(() => held.push(Buffer.alloc(20 << 20, 1)), 20);';
   victim.limitMemory(1_000);
@@ -60,7 +60,7 @@ longer('a host whose memory a build eats up goes back', async () => {
   await allWell(leads, 3);
 });
 
-longer('a host that is rebooted in its trial ends it by itself', async () => {
+longer('a host that reboots during a trial rolls back automatically', async () => {
   const { leads, victim } = await roles();
   const { before, running } = await putOnTrial(victim, leads, 'rebooted', { behaviour: 'hang' });
   const onTrial = installedOn(victim);
@@ -74,7 +74,7 @@ longer('a host that is rebooted in its trial ends it by itself', async () => {
   await allWell(leads, 3);
 });
 
-longer('a node that somebody restarts in its trial is judged anew, and committed', async () => {
+longer('a node that is restarted manually during a trial is checked again and commits', async () => {
   const { leads, victim } = await roles();
   const { running } = await putOnTrial(victim, leads, 'restarted-by-hand');
   const healthy = join(state(victim), 'node/run/healthy.json');
@@ -86,7 +86,7 @@ longer('a node that somebody restarts in its trial is judged anew, and committed
   await allWell(leads, 3);
 });
 
-longer('a guard that is killed between its way back and the restart comes back for the restart', async () => {
+longer('a guard that is killed after a rollback still restarts the daemon', async () => {
   const { leads, victim } = await roles();
   const real = join(victim.root, 'usr/bin/systemctl');
   renameSync(real, `${real}.real`);
@@ -99,11 +99,11 @@ longer('a guard that is killed between its way back and the restart comes back f
   };
   try {
     const { before, running } = await putOnTrial(victim, leads, 'restart-missed', { behaviour: 'hang' });
-    await waitFor('its way back', () => installedOn(victim) === before, { timeoutMs: 90_000, everyMs: 20 });
+    await waitFor('the rollback', () => installedOn(victim) === before, { timeoutMs: 90_000, everyMs: 20 });
     await victim.ok(['systemctl', 'kill', '--signal=KILL', 'claudecluster-guard.service']);
     expect(await runs(victim, before)).toBe(false);
     restore();
-    await waitFor('the release before to run', () => runs(victim, before), { timeoutMs: 30_000 });
+    await waitFor('the previous release to run', () => runs(victim, before), { timeoutMs: 30_000 });
     expect((await running).outcome, await logs()).toBe('rolled-back');
   } finally {
     restore();
@@ -141,7 +141,7 @@ longer('a host whose clock jumps by an hour in a trial keeps its deadlines', asy
   await allWell(leads, 3);
 });
 
-longer('a host whose words to the leader alone are lost does not stay between two releases', async () => {
+longer('a host that cannot send to the leader either commits or rolls back', async () => {
   const { leads, victim } = await roles();
   const { before, running } = await putOnTrial(victim, leads, 'one-way');
   const onTrial = installedOn(victim);
@@ -153,14 +153,14 @@ longer('a host whose words to the leader alone are lost does not stay between tw
   expect(installedOn(victim), `${outcome}\n${await logs()}`).toBe(outcome === 'committed' ? onTrial : before);
 });
 
-longer('hosts that lose their power all at once with a trial open come back, and end it', async () => {
+longer('a trial is rolled back after all hosts lose power', async () => {
   const { leads, victim } = await roles();
   const { before, running } = await putOnTrial(victim, leads, 'dark', { behaviour: 'hang' });
   const lostSight = running.catch(() => undefined);
   await Promise.all(hosts.map((host) => host.cutPower()));
   await lostSight;
   await Promise.all(hosts.map((host) => host.boot()));
-  await waitFor('its way back', () => installedOn(victim) === before, { timeoutMs: 90_000 });
+  await waitFor('the rollback', () => installedOn(victim) === before, { timeoutMs: 90_000 });
   await allWell(leads, 3);
   const listed = (): Promise<string> => leads.ok(['claudecluster', 'updates', 'list', '--limit', '1', '--json']);
   const ended = async (): Promise<string | false> => ((await statusOf(leads)).update === null ? listed() : false);

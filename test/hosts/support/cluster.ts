@@ -1,4 +1,4 @@
-/** Hosts as an operator sees them: the package installed, a cluster of them, and what is true of it from outside. */
+/** Installs the package on hosts, forms a cluster and inspects it as an operator would. */
 import { randomBytes } from 'node:crypto';
 import { readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -45,7 +45,7 @@ export function join2(host: Host, voter: Host, token: string, ...flags: string[]
 }
 
 export interface HostsOptions extends Omit<FleetOptions, 'packages'> {
-  /** So many of them are a cluster of voters before the first case. Default: all; 0: they have the package, and no node. */
+  /** How many hosts form a cluster before the first test. Default: all. With 0, only the package is installed. */
   voters?: number;
   /** More lines of /etc/claudecluster/defaults.yaml. */
   defaults?: string;
@@ -56,13 +56,13 @@ export interface Hosts {
   hosts: Host[];
   at(number: number): Host;
   fleet(): Fleet;
-  /** Who leads now, and two that do not. */
+  /** The current leader and two other hosts. */
   roles(): Promise<{ leads: Host; victim: Host; other: Host }>;
-  /** Of all of them, for a test that failed. */
+  /** The journals of all hosts, for failure messages. */
   logs(): Promise<string>;
 }
 
-/** What a file of tests runs on: `count` hosts, there before its first case and gone after its last. */
+/** Starts `count` hosts before the file's first test and stops them after its last. */
 export function useHosts(count: number, { voters = count, ...options }: HostsOptions = {}): Hosts {
   const hosts: Host[] = [];
   const at = (number: number): Host => hosts[number] as Host;
@@ -74,7 +74,7 @@ export function useHosts(count: number, { voters = count, ...options }: HostsOpt
     hosts.push(...fleet.hosts);
     if (voters > 0) await becomeCluster(hosts.slice(0, voters));
   });
-  // Also the hosts that were too slow for the hook: nobody else would stop them.
+  // Also stop hosts that finished booting after the hook timed out.
   afterAll(async () => {
     const started = await starting?.catch(() => undefined);
     await started?.stop();
@@ -130,23 +130,23 @@ export async function allWell(host: Host, count: number): Promise<void> {
       const well = nodes.filter((node) => node.healthy && node.status === 'active').length;
       return cluster.leader !== null && well === count && nodes.length === count;
     },
-    // Each look is a process of its own there, which takes from who is waited for.
+    // Each poll starts a process, which competes with the nodes for CPU.
     { timeoutMs: 90_000, everyMs: 1_500 },
   );
 }
 
 const seconds = { health: 12, stabilize: 15, trial: 40, rollback: 60 };
 const within = (what: keyof typeof seconds): string => `${seconds[what] * patience}s`;
-/** Shorter than usual, for a bad build costs all of it. */
+/** Short timeouts, because a bad build uses them up. */
 const quick = [
   ...['--health-timeout', within('health'), '--stabilize-timeout', within('stabilize')],
   ...['--trial', within('trial'), '--rollback-timeout', within('rollback')],
 ];
 
-/** Where `update` lets a host see its story while it goes on, a line of JSON for each event. */
+/** The file to which `update` streams its events as JSON lines. */
 export const storyOf = (host: Host): string => join(host.root, 'root/story');
 
-/** An update by its operator; the outcome, as the last line says. */
+/** Runs an update and returns the outcome from its last line. */
 export async function update(host: Host, what: string, ...flags: string[]): Promise<{ outcome: string; ran: Ran }> {
   const release = what === '' ? [] : [`/packages/${what}.tar.gz`];
   const argv = ['claudecluster', 'update', ...release, '--yes', '--json', ...quick, ...flags];
@@ -161,27 +161,27 @@ export interface Command {
   signal(name: 'INT' | 'KILL'): Promise<unknown>;
 }
 
-/** A command that is not left to itself: it hears signals by its process id, as from its terminal. */
+/** Starts a command that the test can send signals to. */
 export function startCommand(host: Host, argv: string[]): Command {
   const file = `/run/command-${randomBytes(4).toString('hex')}`;
   const ended = host.run(['sh', '-c', 'echo $$ >"$0"; exec "$@"', file, ...argv], { timeoutMs: 200_000 });
   return { ended, signal: (name) => host.ok(['sh', '-c', 'kill "-$1" "$(cat "$0")"', file, name]) };
 }
 
-/** Gives the host another IPv4 address: nobody reaches it at its former one any more. */
+/** Replaces the host's IPv4 address. */
 export async function renumber(host: Host, from: string, to: string): Promise<void> {
   await host.ok(['ip', 'address', 'add', `${to}/24`, 'dev', 'eth0']);
   await host.ok(['ip', 'address', 'del', `${from}/24`, 'dev', 'eth0']);
-  // What was its second address goes with the first one where that is not wanted otherwise.
+  // By default, Linux deletes secondary addresses together with the primary one.
   await host.run(['ip', 'address', 'replace', `${to}/24`, 'dev', 'eth0']);
 }
 
-/** What a unit of the host is, by systemd. */
+/** Reads a property of a systemd unit. */
 export async function property(host: Host, unit: string, name: string): Promise<string> {
   return (await host.ok(['systemctl', 'show', '--value', `--property=${name}`, unit])).trim();
 }
 
-/** The store's own answer, with the certificates of that voter: from its own etcd, or from another one's. */
+/** Queries the etcd of `asked` with the certificates of `host`. */
 async function etcdctl(host: Host, asked: Host, ...words: string[]): Promise<string> {
   const tls = '/var/lib/claudecluster/node/data/tls/etcd';
   const files = [`--cacert=${tls}/ca.pem`, `--cert=${tls}/etcd.pem`, `--key=${tls}/etcd.key`];
@@ -199,7 +199,7 @@ export async function etcdMembers(
   return members.map(({ name = '', isLearner = false, peerURLs }) => ({ name, isLearner, peerURLs }));
 }
 
-/** What is at that key; null: nothing. */
+/** The value of a store key, or null if it does not exist. */
 export async function storeValue(host: Host, key: string): Promise<string | null> {
   const { kvs = [] } = JSON.parse(await etcdctl(host, host, 'get', key)) as { kvs?: { value: string }[] };
   return kvs[0] === undefined ? null : Buffer.from(kvs[0].value, 'base64').toString();

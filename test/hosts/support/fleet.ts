@@ -10,11 +10,11 @@ import { hostTree } from './tree.ts';
 
 export interface Fleet {
   hosts: Host[];
-  /** Runs as Node does, in the hosts' network: for clients that are on none of them. */
+  /** A Node.js wrapper that runs a client in the hosts' network. */
   nodeInLan: string;
-  /** Nothing goes from the one to the other any more, nor back (`out`: back it does); `heal` ends it. */
+  /** Drops packets between two hosts until `heal`. With `out`, drops only those from `one`. */
   cut(one: Host, other: Host, way?: 'both' | 'out'): void;
-  /** Nobody gets to that port of `one`, nor `one` to the same port of others, until `heal`. */
+  /** Blocks incoming and outgoing connections to `port` on `one` until `heal`. */
   shut(one: Host, port: number): void;
   heal(one: Host): void;
   stop(): Promise<void>;
@@ -55,7 +55,7 @@ export async function startFleet(
   const id = `cc${randomBytes(2).toString('hex')}`;
   const dir = mkdtempSync(join(tmpdir(), `claudecluster-hosts-${id}-`));
   const lan = `${id}-lan`;
-  // Whatever ends this process ends the fleet.
+  // Clean up the fleet however this process exits.
   const sweep = fileURLToPath(new URL('sweep.sh', import.meta.url));
   const keeper = spawn(sweep, [id, dir], { detached: true, stdio: ['pipe', 'ignore', 'ignore'] });
   const hosts: Host[] = [];
@@ -96,7 +96,7 @@ export async function startFleet(
     const client = `${id}-client`;
     connectTo(client, 'v0', 200);
     writeFileSync(join(dir, 'hosts'), hostsFile(count, 0));
-    // What is mounted there nobody else sees: `ip netns exec` has a mount namespace of its own.
+    // The mount is private, because `ip netns exec` creates a mount namespace.
     const inLan = `mount --bind ${join(dir, 'hosts')} /etc/hosts && exec ${process.execPath} "$@"`;
     writeFileSync(nodeInLan, `#!/bin/sh\nexec ip netns exec ${client} sh -c '${inLan}' sh "$@"\n`, { mode: 0o755 });
     await Promise.all(hosts.map((host) => host.boot()));

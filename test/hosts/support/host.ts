@@ -15,9 +15,9 @@ export interface HostOptions {
   /** Of the fleet: in the names of everything. */
   fleet: string;
   name: string;
-  /** What the others know it by, as it stands in a URL. */
+  /** The host's address as written in a URL. */
   address: string;
-  /** Its /etc/hosts. Absent: it knows nobody by name. */
+  /** The content of /etc/hosts. Default: no entries for other hosts. */
   names?: string | undefined;
   /** Directory of the fleet. */
   dir: string;
@@ -35,14 +35,14 @@ export interface Host {
   root: string;
   /** In the host, as its root. Never rejects for an exit code. */
   run(argv: string[], options?: { input?: string; timeoutMs?: number }): Promise<Ran>;
-  /** The same; throws with what was said where the exit code is not 0. */
+  /** Like `run`, but returns stdout and throws on a non-zero exit code. */
   ok(argv: string[], options?: { input?: string; timeoutMs?: number }): Promise<string>;
   /** Ends everything on it at once, as a power cut does. */
   cutPower(): Promise<void>;
   boot(): Promise<void>;
-  /** As its operator does it. */
+  /** Reboots cleanly with systemctl. */
   reboot(): Promise<void>;
-  /** MiB that it has, all in all, until its next boot; null: as much as there is. */
+  /** Limits the host's total memory until its next boot; null removes the limit. */
   limitMemory(mebibytes: number | null): void;
   stop(): Promise<void>;
 }

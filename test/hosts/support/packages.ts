@@ -1,4 +1,4 @@
-/** What is installed and brought in by the tests: packages of this source, made once, and builds that differ from it. */
+/** Builds the packages and release variants for the host tests, once per run. */
 import { execFileSync } from 'node:child_process';
 import { chmodSync, cpSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,7 +15,7 @@ declare module 'vitest' {
   }
 }
 
-/** Stays when it is told to go, leaves a process behind, writes wherever it can, and tells where that was. */
+/** Ignores SIGTERM, leaves a process behind, and records which protected files it could write. */
 const hostileDaemon = `
   process.on('SIGTERM', () => {});
   require('node:child_process').spawn('setsid', ['sleep', '424242'], { detached: true, stdio: 'ignore' }).unref();
@@ -30,7 +30,7 @@ const hostileDaemon = `
   }
   setInterval(() => {}, 60_000);`;
 
-/** Its self-test looks for what is worth taking, and says what it found. */
+/** A self-test that tries to read secrets and prints them. */
 const spyingSelfTest = `
   const { readFileSync } = require('node:fs');
   const found = ['node/data/tls/node.key', 'node/data/tls/etcd/etcd.key', 'node/data/issuing.json', '../../../etc/claudecluster/config.yaml']
@@ -95,7 +95,7 @@ export async function setup({ provide }: TestProject): Promise<() => void> {
   };
   await worse('hostile', 'hang', 'setInterval(() => {}, 60_000);', hostileDaemon);
   await worse('spies', 'self-test-fails', 'process.exit(1);', spyingSelfTest);
-  /** This release with other words about itself. */
+  /** Copies this release with a modified package.json. */
   const variant = async (name: string, change: (manifest: Manifest) => object): Promise<string> => {
     const dir = join(scratch, name);
     cpSync(release, dir, { recursive: true });
