@@ -1,4 +1,7 @@
-/** The audit of a real cluster: an update and a refused viewer are in it, the cluster has seen its lines, and a changed one is found. */
+/**
+ * The audit log of a real cluster: it records an update and a denied viewer, and `audit verify` detects a modified
+ * line.
+ */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect } from 'vitest';
@@ -29,7 +32,7 @@ const audit = (nodeId: string, ...words: string[]): Promise<CliResult> =>
 const linesOf = async (nodeId: string): Promise<AuditLine[]> =>
   (await audit(nodeId, 'tail', '--lines', '1000')).json as AuditLine[];
 
-/** When the cluster has seen the last line of the node, too. */
+/** Waits until the cluster has also recorded the node's last audit line. */
 const verified = (nodeId: string): Promise<unknown> =>
   waitFor(
     `the cluster to have seen the audit of ${nodeId}`,
@@ -52,7 +55,7 @@ async function viewer(): Promise<string> {
 }
 
 longer(
-  'has the update, by whom and how it went, and the viewer who was refused; and a changed line is found',
+  'the audit log records an update and a denied viewer, and verification detects a modified line',
   async () => {
     const { dir, version } = await makeBuild({ to: join(work, 'next'), note: 'next' });
     expect((await cluster.cli(['update', dir, '--yes', '--json'])).code).toBe(0);

@@ -1,4 +1,4 @@
-/** Backups of a real store: made by hand and before an update, read by etcd's own tool, and found damaged. */
+/** Backups of a real store: manual and pre-update backups, a restore with etcd's own tool, and damage detection. */
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -25,7 +25,7 @@ const backup = (...argv: string[]): Promise<CliResult> =>
   cli(['backup', ...argv, '--json', '--config', join(base(), 'config.yaml')]);
 const listed = async (): Promise<BackupManifest[]> => (await backup('list')).json.at(-1) as BackupManifest[];
 
-itWithOwnEtcd('one made by hand is listed, verified, and restored by etcd', async () => {
+itWithOwnEtcd('a manual backup is listed, verified, and restored by etcd', async () => {
   const saved = await backup('save');
   expect(saved.code, saved.stderr).toBe(0);
   const [made] = await listed();
@@ -39,7 +39,7 @@ itWithOwnEtcd('one made by hand is listed, verified, and restored by etcd', asyn
   execFileSync('etcdctl', restore, { stdio: 'ignore', env: { ...process.env, ETCDCTL_API: '3' } });
 });
 
-itWithOwnEtcd('one that changed on the disk is found', async () => {
+itWithOwnEtcd('`backup verify` detects a backup that changed on disk', async () => {
   const [made] = await listed();
   const file = join(base(), 'data', 'backups', made?.file ?? '');
   const good = readFileSync(file);
@@ -53,7 +53,7 @@ itWithOwnEtcd('one that changed on the disk is found', async () => {
 });
 
 itWithOwnEtcd(
-  'before an update one is made by itself, and the cluster knows which',
+  'an update starts with an automatic backup, and the status names it',
   async () => {
     const next = await makeBuild({ to: join(work, 'next'), note: 'next' });
     const updated = await cluster.cli(['update', next.dir, '--yes', '--accept-downtime', '--json']);

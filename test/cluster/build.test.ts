@@ -128,7 +128,7 @@ describe('a build', () => {
     expect(statSync(join(other, 'dist/guard.js')).mode & 0o777).toBe(0o444);
   });
 
-  it('that fails leaves the one before as it was', async () => {
+  it('that fails leaves the previous build unchanged', async () => {
     const broken = scratchRepo(join(scratch, 'broken'));
     await run(process.execPath, [script('build.js'), '--repo', broken]);
     const before = await readVersion(join(broken, 'dist'));
@@ -147,7 +147,7 @@ describe('a build', () => {
   });
 
   it.each(['build.js', 'make-build.js', 'write-version.js'])(
-    '%s has help, and exit code 2 for what it does not know',
+    '%s prints help, and exits with 2 on an unknown option',
     async (name) => {
       expect(await exitOf([script(name), '--help'])).toMatchObject({
         code: 0,
@@ -173,7 +173,7 @@ describe('write-version', () => {
     expect(readdirSync(dir).filter((name) => name.endsWith('.tmp'))).toEqual([]);
   });
 
-  it('keeps what a build says of itself: its package.json, then its earlier stamp', async () => {
+  it("takes metadata from the build's package.json, then from its earlier stamp", async () => {
     const dir = join(scratch, 'another tree');
     await makeRelease(dir);
     const earlier = JSON.parse(readFileSync(join(dir, 'version.json'), 'utf8'));
@@ -191,7 +191,7 @@ describe('write-version', () => {
     });
   });
 
-  it('says what the build needs of the others, where its package.json does', async () => {
+  it("copies the build's requirements from its package.json", async () => {
     const dir = join(scratch, 'a tree with needs');
     await makeRelease(dir);
     const needs = { protocol: 2, from: '>=0.2.0', through: '0.2.0' };
@@ -200,7 +200,7 @@ describe('write-version', () => {
     expect(await readVersion(dir)).toMatchObject({ version: '0.3.0', needs });
   });
 
-  it('refuses by name what a release must not hold, and leaves no stamp', async () => {
+  it('names a file that a release must not contain, and writes no stamp', async () => {
     const dir = join(scratch, 'bad tree');
     await makeRelease(dir);
     rmSync(join(dir, 'version.json'));
@@ -230,7 +230,7 @@ describe('a variant', () => {
     return to;
   };
 
-  it('differs from what it was made of, by its note', async () => {
+  it('gets a different hash for each note', async () => {
     const one = await readVersion(await make('v1', '--note', 'one'));
     const two = await readVersion(await make('v2', '--note', 'two'));
     expect(new Set([one.buildHash, two.buildHash, (await readVersion(from)).buildHash]).size).toBe(3);
@@ -271,7 +271,7 @@ describe('a variant', () => {
     await new Promise((done) => child.once('close', done));
   });
 
-  it('that dies runs the real daemon until it was healthy for so long', async () => {
+  it('that dies runs the real daemon until it has been healthy for the given time', async () => {
     const dir = await make('dies', '--behaviour', 'dies-after=100');
     const base = join(scratch, 'a base');
     mkdirSync(join(base, 'run'), { recursive: true });

@@ -1,4 +1,6 @@
-/** Node verbs at an operator's hand on a real cluster: one voter at a time (P1), and epochs that the cluster has (P6). */
+/**
+ * Manual node commands on a real cluster: only one voter stops at a time (P1), and only real epochs are accepted (P6).
+ */
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -52,42 +54,45 @@ const statusWhen = (what: string, holds: (status: ClusterStatus) => boolean): Pr
 const allWell = ({ cluster: { voters, healthyVoters }, nodes }: ClusterStatus): boolean =>
   voters === 3 && healthyVoters === 3 && nodes.every((node) => node.healthy && node.trial === null);
 
-describe('verbs by hand', () => {
-  it('an epoch that nobody led under is refused on every verb, and the present one is taken afterwards', async () => {
+describe('manual node commands', () => {
+  it('refuse an epoch that never existed, and accept the current epoch afterwards', async () => {
     const [first] = followers as [DevNode];
     const refused = await activate(first, 'typo-1', mistyped);
     expect([refused.code, errorOf(refused)]).toMatchObject([3, { code: 'refused', seen: `epoch ${mistyped}` }]);
     const commit = await verb(first, 'commit', '--update', 'typo-1', '--epoch', String(mistyped));
     expect(errorOf(commit)).toMatchObject({ code: 'refused' });
-    // One that an older build kept: the node lets go of it when the present leader's command comes.
+    // The node discards an invalid epoch that an older build stored when a command of the current leader arrives.
     writeFileSync(nodePaths(first.base).epoch, `{"epoch":${Number.MAX_SAFE_INTEGER}}`);
     expect((await verb(first, 'commit', '--update', 'none-1', '--epoch', String(epoch))).code).toBe(0);
     expect(keptBy(first)).toEqual({ epoch });
   });
 
-  // Elsewhere a voter that stops costs the store nothing, and needs no place.
+  // With external etcd, a stopped voter does not affect the store and needs no voter hold.
   itWithOwnEtcd(
-    'of two voters activated at once one is refused, no update begins meanwhile, and a commit frees the place',
+    'refuse one of two concurrent voter activations, block updates, and release the voter hold on commit',
     async () => {
       const both = await Promise.all(followers.map((node, at) => activate(node, `hand-${at}`)));
       expect(both.map(({ code }) => code).sort(), JSON.stringify(both)).toEqual([0, 3]);
       const won = followers[both.findIndex(({ code }) => code === 0)] as DevNode;
       const lost = both.find(({ code }) => code === 3) as CliResult;
       expect(errorOf(lost)).toMatchObject({ code: 'quorum-unsafe' });
-      const held = await statusWhen('the one on trial to be well', ({ nodes }) =>
+      const held = await statusWhen('the node on trial to be healthy', ({ nodes }) =>
         nodes.some((node) => node.nodeId === won.nodeId && node.healthy && node.trial?.bootsUsed === 1),
       );
       expect(held.byHand).toMatchObject({ nodeId: won.nodeId });
       const update = await cluster.cli(['update', build.dir, '--dry-run', '--json']);
-      expect([update.code, update.stdout]).toEqual([3, expect.stringContaining(`${won.nodeId} holds it for hand-`)]);
+      expect([update.code, update.stdout]).toEqual([
+        3,
+        expect.stringContaining(`${won.nodeId} has the voter hold for hand-`),
+      ]);
       const name = held.byHand?.updateId ?? '';
       const commit = await verb(won, 'commit', '--update', name, '--epoch', String(held.cluster.epoch));
       expect(commit.code, commit.stdout).toBe(0);
-      await statusWhen('the place to be free', (status) => status.byHand === undefined && allWell(status));
+      await statusWhen('the voter hold to be released', (status) => status.byHand === undefined && allWell(status));
     },
   );
 
-  itWithOwnEtcd('a rollback frees the place when the node is well again', async () => {
+  itWithOwnEtcd('release the voter hold after a rollback, once the node is healthy', async () => {
     const status = await cluster.status();
     const next = cluster.nodes.find(
       ({ nodeId }) =>
@@ -96,11 +101,11 @@ describe('verbs by hand', () => {
     ) as DevNode;
     expect((await activate(next, 'back-1', status.cluster.epoch)).code).toBe(0);
     expect((await verb(next, 'rollback', '--why', 'a test')).code).toBe(0);
-    await statusWhen('the place to be free', (now) => now.byHand === undefined && allWell(now));
+    await statusWhen('the voter hold to be released', (now) => now.byHand === undefined && allWell(now));
   });
 
-  it('the place of a voter that is gone is given up at the word of an operator who names it', async () => {
+  it('`clear-hold` changes nothing if the named voter has no hold', async () => {
     const [one, two] = cluster.nodes as [DevNode, DevNode];
-    expect(await verb(one, 'release-hold', two.nodeId)).toMatchObject({ code: 0, json: [{ changed: false }] });
+    expect(await verb(one, 'clear-hold', two.nodeId)).toMatchObject({ code: 0, json: [{ changed: false }] });
   });
 });

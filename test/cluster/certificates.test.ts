@@ -1,4 +1,4 @@
-/** Certificates of a real cluster that live for a minute: they are renewed under its clients, and no process starts anew. */
+/** A real cluster with one-minute certificates: nodes renew them while clients write, and no process restarts. */
 import { X509Certificate } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -39,7 +39,7 @@ const well = async (): Promise<boolean> => {
   return group.healthyVoters === 3;
 };
 
-it('every node renews its certificates before they end; a client writes on, and nothing has started anew', async () => {
+it('every node renews its certificates before they expire, without a restart or a lost write', async () => {
   const all = async () => (await ends()).every(Number.isFinite);
   await waitFor('every node to be seen', all, { timeoutMs: 30_000 });
   const [before, first] = [processes(), await ends()];
@@ -47,31 +47,35 @@ it('every node renews its certificates before they end; a client writes on, and 
   const started = await incarnations();
   probe = await startWriteProbe(cluster);
   const firstEnded = async (): Promise<boolean> => Date.now() > Math.max(...first) + 2_000;
-  await waitFor('the first certificates to end', firstEnded, { timeoutMs: 2 * lifeMs, everyMs: 500 });
+  await waitFor('the first certificates to expire', firstEnded, { timeoutMs: 2 * lifeMs, everyMs: 500 });
   const now = await ends();
   expect(now.map((end, at) => end > (first[at] ?? 0) && end > Date.now())).toEqual(now.map(() => true));
-  await waitFor('all to be well', well, { timeoutMs: 60_000, everyMs: 250 });
+  await waitFor('all nodes to be healthy', well, { timeoutMs: 60_000, everyMs: 250 });
   expect([processes(), await incarnations()]).toEqual([before, started]);
   const { acknowledged, lost } = (await probe?.stop()) ?? { acknowledged: 0, lost: -1 };
   expect({ lost, wrote: acknowledged > 100 }).toEqual({ lost: 0, wrote: true });
   if (!hasOwnEtcd) return;
-  // The members' own connections are made anew with what is there now.
+  // The restarted etcd member must connect with the renewed certificates.
   const voter = cluster.nodes[0];
   killHard(etcdOf(voter?.base ?? '')?.pid);
-  await waitFor('its member to be with the others again', well, { timeoutMs: 60_000, everyMs: 250 });
+  await waitFor('its etcd member to rejoin', well, { timeoutMs: 60_000, everyMs: 250 });
 });
 
-it('`certs renew` does it at once, whoever is asked', async () => {
+it('`certs renew` renews the certificates of all nodes immediately', async () => {
   const before = await ends();
   const { code, stdout, stderr } = await cluster.cli(['certs', 'renew', '--json']);
   expect(code, stdout + stderr + cluster.logs()).toBe(0);
   expect(stdout.trim().split('\n')).toHaveLength(cluster.nodes.length);
-  await waitFor('all to say so', async () => (await ends()).every((end, at) => end > (before[at] ?? 0)), {
-    timeoutMs: 30_000,
-  });
+  await waitFor(
+    'all nodes to report new certificates',
+    async () => (await ends()).every((end, at) => end > (before[at] ?? 0)),
+    {
+      timeoutMs: 30_000,
+    },
+  );
 });
 
-it('a revoked file is refused by every node, the worker too, and the others are heard as before', async () => {
+it('voters and workers refuse a revoked certificate and still accept the others', async () => {
   const { stdout } = await cluster.cli(['operator', 'create', 'ann', '--role', 'viewer']);
   const file = join(tempDir('ann'), 'ann.yaml');
   writeFileSync(file, stdout);
@@ -81,12 +85,12 @@ it('a revoked file is refused by every node, the worker too, and the others are 
       cluster.nodes.map(async ({ address }) => {
         const look = pool.getConnection(address).healthCheck(5_000);
         return look.then(
-          () => 'heard',
+          () => 'accepted',
           ({ code }: { code: string }) => code,
         );
       }),
     );
-  await waitFor('ann to be heard', async () => (await looks()).every((said) => said === 'heard'), {
+  await waitFor('ann to be accepted', async () => (await looks()).every((said) => said === 'accepted'), {
     timeoutMs: 30_000,
   });
   const revoked = await cluster.cli(['certs', 'revoke', 'ann', '--json']);
@@ -95,14 +99,14 @@ it('a revoked file is refused by every node, the worker too, and the others are 
     timeoutMs: 30_000,
   });
   pool.closeAll();
-  await waitFor('all to be well', well, { timeoutMs: 60_000, everyMs: 250 });
+  await waitFor('all nodes to be healthy', well, { timeoutMs: 60_000, everyMs: 250 });
 });
 
-itWithOwnEtcd("a revoked voter's certificates open no etcd any more, and the others' do", async () => {
+itWithOwnEtcd("etcd refuses a revoked voter's certificates and accepts the others", async () => {
   const [n1, , n3] = cluster.nodes.map(({ base }) => loadNodeConfig(join(base, 'config.yaml')));
   const endpoint = n1?.etcd !== undefined && 'client' in n1.etcd ? n1.etcd.client : '';
   const tlsOf = (config: typeof n1) => loadPems(etcdTlsPaths(config as NonNullable<typeof n1>));
-  /** By a connection of its own. */
+  /** Uses a new connection for each call. */
   const ask = async <T>(tls: ReturnType<typeof tlsOf>, what: (store: Store) => Promise<T>): Promise<T | null> => {
     const store = createEtcdStore({ endpoints: [endpoint], tls, clock: systemClock });
     return what(store)

@@ -1,4 +1,7 @@
-/** The CLI by its real binary, against a real cluster. One story: each test finds what the one before it left. */
+/**
+ * The real CLI binary against a real cluster. The tests run in order: each starts from the state that the previous one
+ * left.
+ */
 import { appendFileSync, chmodSync, cpSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -31,7 +34,7 @@ afterAll(async () => {
 
 const last = (result: CliResult): Record<string, unknown> => result.json.at(-1) as Record<string, unknown>;
 
-/** A cluster as everybody wants it: all healthy, nobody on trial, no update. */
+/** Waits until all nodes are healthy on this release, with no trial and no update. */
 async function settledOn(buildHash: string): Promise<ClusterStatus> {
   return waitFor(
     `every node to be healthy on ${buildHash.slice(0, 10)}`,
@@ -46,7 +49,7 @@ async function settledOn(buildHash: string): Promise<ClusterStatus> {
   );
 }
 
-describe('a cluster that nobody updated yet', () => {
+describe('a cluster before its first update', () => {
   it('status --json has what machines need', async () => {
     const status = await cluster.status();
     expect(status.cluster).toMatchObject({ voters: 3, healthyVoters: 3, quorum: 2 });
@@ -93,7 +96,7 @@ describe('a cluster that nobody updated yet', () => {
     expect(code).toBe(7);
   });
 
-  it('a release gets to the leader through another voter, and so does the question for a plan', async () => {
+  it('a release and a plan request reach the leader through another voter', async () => {
     const { leader } = (await cluster.status()).cluster;
     const via = cluster.nodes.find(({ nodeId }) => nodeId !== leader)?.nodeId ?? '';
     const planned = await cluster.cli(['update', second.dir, '--via', via, '--dry-run', '--json']);
@@ -101,7 +104,7 @@ describe('a cluster that nobody updated yet', () => {
     expect(planned.stderr).toContain(`to ${leader}, the leader`);
   });
 
-  it('exec ends what takes too long, and everything that it started', async () => {
+  it('exec kills a command and its children at the timeout', async () => {
     const { code, stderr } = await cluster.cli([
       'exec',
       'n1',
@@ -116,7 +119,7 @@ describe('a cluster that nobody updated yet', () => {
     expect(stderr).toContain('--timeout');
   });
 
-  it('a node can be asked about itself, through the cluster or on its own disk', async () => {
+  it('node status works through the cluster and locally', async () => {
     const there = await cluster.cli(['exec', 'n3', '--', 'claudecluster', 'node', 'status', '--json']);
     const config = join(cluster.nodes[2]?.base ?? '', 'config.yaml');
     const here = await cli(['node', 'status', '--json', '--config', config]);
@@ -137,7 +140,7 @@ describe('a cluster that nobody updated yet', () => {
     expect((await cluster.cli(['updates', 'pause'])).code).toBe(2);
   });
 
-  it('an unknown command, flag, file or certificate is told from a cluster that is away', async () => {
+  it('an unknown command, flag or file exits with 2, unlike an unreachable cluster', async () => {
     expect((await cluster.cli(['updaet'])).code).toBe(2);
     expect((await cluster.cli(['status', '--colour'])).code).toBe(2);
     expect((await cli(['status', '--config', '/nonexistent', '--json'])).code).toBe(2);
@@ -171,7 +174,7 @@ describe('update --dry-run', () => {
     expect(last(await cluster.cli(['updates', 'list', '--json']))).toEqual([]);
   });
 
-  it('numbers that cannot work together are refused with the sum', async () => {
+  it('refuses inconsistent timeouts', async () => {
     const { code, stdout } = await cluster.cli(['update', second.dir, '--dry-run', '--trial', '20s']);
     expect(code).toBe(3);
     expect(stdout).toContain('timing');
@@ -187,7 +190,7 @@ describe('update --dry-run', () => {
     expect(last(result)).toMatchObject({ outcome: 'refused', updateId: null, error: { code: 'release-invalid' } });
   });
 
-  it('a plan that is not the present one any more is not run', async () => {
+  it('refuses an outdated plan', async () => {
     const result = await cluster.cli(['update', second.dir, '--json', '--plan', 'abcdef'.repeat(10)]);
     expect(result.code).toBe(3);
     expect(last(result)).toMatchObject({ outcome: 'refused' });
@@ -195,7 +198,7 @@ describe('update --dry-run', () => {
 });
 
 describe('update', () => {
-  it('with --json tells every step, and ends with the report', async () => {
+  it('with --json prints every event, then the report', async () => {
     const result = await cluster.cli(['update', second.dir, '--yes', '--json'], { timeoutMs: 180_000 });
     expect(result.code).toBe(0);
     expect(result.stderr).not.toContain('Error');
@@ -226,7 +229,7 @@ describe('update', () => {
     expect((await settledOn(second.version.buildHash)).release).toBe(second.version.buildHash);
   });
 
-  it('begins for nobody who did not say so: without a terminal an n on standard input is no agreement', async () => {
+  it('does not start without a terminal unless --yes or --plan is given', async () => {
     const before = last(await cluster.cli(['updates', 'list', '--json']));
     const result = await cluster.cli(['update', third.dir], { stdin: 'n\n' });
     expect(result.code).toBe(2);
@@ -236,13 +239,13 @@ describe('update', () => {
     expect(rows.map(({ buildHash }) => buildHash)).not.toContain(third.version.buildHash);
   });
 
-  it('to what runs already is refused', async () => {
+  it('to the running release is refused', async () => {
     const result = await cluster.cli(['update', second.dir, '--yes', '--json']);
     expect(result.code).toBe(3);
     expect(last(result)).toMatchObject({ outcome: 'refused', refusals: [{ code: 'already-at-target' }] });
   });
 
-  it('can be read again afterwards, from any event on', async () => {
+  it('can be replayed from any event', async () => {
     const { id, lastEvent } = await cluster.record();
     const replay = await cluster.cli(['updates', 'watch', id, '--from', String(lastEvent - 2), '--json']);
     expect(replay.code).toBe(0);
@@ -256,7 +259,7 @@ describe('update', () => {
     expect((await cluster.cli(['updates', 'show', 'u-none'])).code).toBe(2);
   });
 
-  it('goes on when the one who watches presses Ctrl-C, and can be watched again', async () => {
+  it('continues after Ctrl-C, and can be watched again', async () => {
     const child = spawnCli(['update', third.dir, '--yes', '--json'], { config: cluster.config });
     let stdout = '';
     let stderr = '';
@@ -269,7 +272,7 @@ describe('update', () => {
       stdout += chunk.toString();
     });
     expect(await ended).toBe(6);
-    expect(stderr).toContain('the update goes on without this view');
+    expect(stderr).toContain('the update continues in the cluster');
     expect(stderr).toMatch(/claudecluster updates watch \S+ --from \d+/);
     expect(jsonLines(stdout).at(-1)).toMatchObject({ outcome: null, updateId: expect.any(String) });
 
@@ -317,10 +320,10 @@ describe('dev', () => {
     expect(last(await cluster.cli(['updates', 'list', '--json']))).toHaveLength(2);
   });
 
-  it('up of another size in the same directory is refused, and nothing happens to what runs', async () => {
+  it('up refuses a different size in the same directory, and leaves the running cluster alone', async () => {
     const { code, stderr } = await cli(['dev', 'up', '--dir', cluster.dir, '--nodes', '5', '--detach']);
     expect(code).toBe(2);
-    expect(stderr).toContain('made with 3');
+    expect(stderr).toContain('created with 3');
     expect((await cluster.status()).cluster.healthyVoters).toBe(3);
   });
 

@@ -1,6 +1,6 @@
 /**
- * Code that is not what its name says, on a real cluster (P7): a build that reaches into files beside it, and known-good
- * releases that rot while another build is on trial. One cluster serves all cases, for each must leave it well.
+ * Releases that do not match their hash, on a real cluster (P7): a build that modifies its own files, and known-good
+ * releases that are damaged during a trial. All cases share one cluster, because each must leave it healthy.
  */
 import { appendFileSync, chmodSync, lstatSync, readFileSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
@@ -17,7 +17,7 @@ import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 import { longer } from './support/longer.ts';
 
-/** Short, and still in proportion: preflight checks the sums. */
+/** Short timeouts that still pass the timing check of preflight. */
 const quick = ['--health-timeout', '12s', '--stabilize-timeout', '15s', '--trial', '40s', '--rollback-timeout', '60s'];
 
 let scratch: string;
@@ -52,10 +52,10 @@ const inPlace = (path: string, change: () => void): void => {
   chmodSync(path, mode);
 };
 
-/** Every node well and undamaged, and every release that a node runs whole on its disk. */
+/** Waits until every node is healthy and reports no damage, then verifies each running release. */
 async function allWell(): Promise<void> {
   await waitFor(
-    'every node to be well',
+    'every node to be healthy',
     async () => {
       const { nodes, update: running } = await cluster.status();
       const calm = running === null && nodes.every((one) => one.healthy && one.status === 'active' && !one.trial);
@@ -68,7 +68,10 @@ async function allWell(): Promise<void> {
   for (const { base } of cluster.nodes) await verifyRelease(base, readInstalled(base) ?? '');
 }
 
-/** Spoils the known-good release of a follower as soon as the build is on trial there. Returns the node, once the update has ended. */
+/**
+ * Damages a follower's known-good release as soon as the build is on trial there. Returns the node after the update
+ * ends.
+ */
 async function spoilDuringTrial(dir: string, spoil: (node: DevNode, knownGood: string) => void): Promise<DevNode> {
   const node = await follower();
   const ends = update(dir, '--only', node.nodeId);
@@ -82,7 +85,7 @@ async function spoilDuringTrial(dir: string, spoil: (node: DevNode, knownGood: s
 }
 
 describe('a build that truncates guard.js beside it and exits', () => {
-  it('goes back, and the known-good release has every file that it had', async () => {
+  it('is rolled back, and the known-good release stays intact', async () => {
     const good = readVersion(dist).buildHash;
     const { dir } = await build('spoils-guard');
     const result = await update(dir);
@@ -95,74 +98,64 @@ describe('a build that truncates guard.js beside it and exits', () => {
   });
 });
 
-describe('a known-good release that rots during a trial', () => {
-  it('with no other committed release: runs marked damaged, and is staged again and healthy by itself', async () => {
+describe('a known-good release that is damaged during a trial', () => {
+  it('runs marked as damaged if no other release was committed, and is repaired automatically', async () => {
     const good = readVersion(dist).buildHash;
     const { dir } = await build('crash');
     const node = await spoilDuringTrial(dir, (on, knownGood) => {
-      // A byte behind the last statement: it runs as before, and is not what it was.
+      // A trailing byte changes the hash but not the behaviour.
       inPlace(file(on, knownGood, 'index.js'), () => appendFileSync(file(on, knownGood, 'index.js'), '\n'));
     });
-    expect(readLastRollback(node.base)?.why).toContain('runs all the same');
+    expect(readLastRollback(node.base)?.why).toContain('runs anyway');
     await allWell();
     expect(readInstalled(node.base)).toBe(good);
   });
 
-  longer(
-    'with another committed release: that one runs, the damaged one is staged again, and the node is brought up to it',
-    async () => {
-      const before = readVersion(dist).buildHash;
-      const second = await build();
-      expect(outcomeOf(await update(second.dir))).toBe('committed');
-      const after = second.version.buildHash;
-      for (const { base } of cluster.nodes) {
-        expect(committedHere(base), readFileSync(join(base, committedFile), 'utf8')).toEqual([after, before]);
-      }
-      const { dir } = await build('crash');
-      const node = await spoilDuringTrial(dir, (on, knownGood) => {
-        inPlace(file(on, knownGood, 'guard.js'), () => truncateSync(file(on, knownGood, 'guard.js')));
-      });
-      expect(readLastRollback(node.base)).toMatchObject({ knownGood: before });
-      expect(readLastRollback(node.base)?.why).toContain(`releases/${after} is not whole`);
-      await waitFor(
-        'the node to be brought up',
-        () => readInstalled(node.base) === after && readTrial(node.base) === null,
-        {
-          timeoutMs: 90_000,
-        },
-      );
-      await allWell();
-    },
-  );
+  longer('is replaced by another committed release, then repaired, and the node is updated to it again', async () => {
+    const before = readVersion(dist).buildHash;
+    const second = await build();
+    expect(outcomeOf(await update(second.dir))).toBe('committed');
+    const after = second.version.buildHash;
+    for (const { base } of cluster.nodes) {
+      expect(committedHere(base), readFileSync(join(base, committedFile), 'utf8')).toEqual([after, before]);
+    }
+    const { dir } = await build('crash');
+    const node = await spoilDuringTrial(dir, (on, knownGood) => {
+      inPlace(file(on, knownGood, 'guard.js'), () => truncateSync(file(on, knownGood, 'guard.js')));
+    });
+    expect(readLastRollback(node.base)).toMatchObject({ knownGood: before });
+    expect(readLastRollback(node.base)?.why).toContain(`releases/${after} is damaged`);
+    await waitFor('the node to be updated', () => readInstalled(node.base) === after && readTrial(node.base) === null, {
+      timeoutMs: 90_000,
+    });
+    await allWell();
+  });
 });
 
-describe('a committed release that rots where it starts', () => {
-  longer(
-    'makes room for the one committed before it; it is staged again, and the node is brought up to it',
-    async () => {
-      const node = await follower();
-      const [rotten = '', before = ''] = committedHere(node.base);
-      expect(readInstalled(node.base)).toBe(rotten);
-      // Its time is not waited for: while it lasts, the starts are the probation's to count.
-      endProbation(node.base);
-      inPlace(file(node, rotten, 'index.js'), () => truncateSync(file(node, rotten, 'index.js')));
-      const { pid } = JSON.parse(readFileSync(join(node.base, 'run/daemon.json'), 'utf8')) as { pid: number };
-      process.kill(pid, 'SIGKILL');
-      const seen: string[] = [];
-      await waitFor(
-        'the node to fall back and to be brought up',
-        () => {
-          const now = readInstalled(node.base) ?? '';
-          if (seen.at(-1) !== now) seen.push(now);
-          return seen.length >= 3 && now === rotten && readTrial(node.base) === null;
-        },
-        { timeoutMs: 75_000, everyMs: 20 },
-      ).catch((cause: unknown) => {
-        throw new Error(`${node.nodeId} ran ${seen.join(', then ')}\n${cluster.logs()}`, { cause });
-      });
-      expect(seen).toEqual([rotten, before, rotten]);
-      expect(readLastRollback(node.base)?.release).not.toBe(rotten);
-      await allWell();
-    },
-  );
+describe('a committed release with a damaged entry point', () => {
+  longer('is replaced by the previous release, then repaired, and the node is updated to it again', async () => {
+    const node = await follower();
+    const [rotten = '', before = ''] = committedHere(node.base);
+    expect(readInstalled(node.base)).toBe(rotten);
+    // End the probation early, because it would otherwise count the failed starts.
+    endProbation(node.base);
+    inPlace(file(node, rotten, 'index.js'), () => truncateSync(file(node, rotten, 'index.js')));
+    const { pid } = JSON.parse(readFileSync(join(node.base, 'run/daemon.json'), 'utf8')) as { pid: number };
+    process.kill(pid, 'SIGKILL');
+    const seen: string[] = [];
+    await waitFor(
+      'the node to roll back and be updated again',
+      () => {
+        const now = readInstalled(node.base) ?? '';
+        if (seen.at(-1) !== now) seen.push(now);
+        return seen.length >= 3 && now === rotten && readTrial(node.base) === null;
+      },
+      { timeoutMs: 75_000, everyMs: 20 },
+    ).catch((cause: unknown) => {
+      throw new Error(`${node.nodeId} ran ${seen.join(', then ')}\n${cluster.logs()}`, { cause });
+    });
+    expect(seen).toEqual([rotten, before, rotten]);
+    expect(readLastRollback(node.base)?.release).not.toBe(rotten);
+    await allWell();
+  });
 });

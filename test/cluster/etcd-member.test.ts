@@ -59,7 +59,7 @@ describe('the etcd process of a node', { timeout: 40_000 }, () => {
     return member;
   };
 
-  it('founds once, serves, and writes down who it is', async () => {
+  it('creates the cluster once, serves, and records its process identity', async () => {
     const member = make({ stopGraceMs: 30_000 });
     await member.start();
     await member.ready();
@@ -68,14 +68,14 @@ describe('the etcd process of a node', { timeout: 40_000 }, () => {
     const pid = member.state().pid ?? 0;
     const log = join(dir, 'log', 'etcd.log');
     expect(JSON.parse(readFileSync(join(dir, 'run', 'etcd.pid'), 'utf8'))).toEqual(identify(pid));
-    // Its settings beside the flags, as it tells them itself.
+    // etcd logs the settings that are not passed as flags.
     expect(readFileSync(log, 'utf8')).toMatch(/"snapshot-count":\s*10000\b/);
     const store = createEtcdStore({ endpoints: [client], tls: tls(), clock });
     await store.put('/kept', 'x');
     await store.close();
     await member.stop();
     expect(identify(pid)).toBeNull();
-    expect(readFileSync(log, 'utf8')).toContain('closed etcd server'); // by itself: it was not killed
+    expect(readFileSync(log, 'utf8')).toContain('closed etcd server'); // a clean shutdown: it was not killed
     expect(member.state().phase).toBe('stopped');
   });
 
@@ -98,7 +98,7 @@ describe('the etcd process of a node', { timeout: 40_000 }, () => {
     await member.stop();
   });
 
-  it('ends an etcd that was left over on its data, and no other process', async () => {
+  it('stops a leftover etcd that uses its data, and no other process', async () => {
     const bystander = spawn('sleep', ['60']);
     writeFileSync(join(dir, 'run', 'etcd.pid'), JSON.stringify({ pid: bystander.pid, startTime: '1' }));
     const leftOver = spawn('etcd', argv(), { stdio: 'ignore' });
@@ -114,7 +114,7 @@ describe('the etcd process of a node', { timeout: 40_000 }, () => {
     await member.stop();
   });
 
-  it('gives up starting at once after five crashes, says so, and goes on trying slowly', async () => {
+  it('is reported as failing after five crashes, and is retried slowly', async () => {
     const options = { binary: '/bin/false', backoffMs: { first: 5, most: 10 }, retryMs: 3_000 };
     const member = make(options);
     await member.start();
@@ -132,7 +132,7 @@ describe('the etcd process of a node', { timeout: 40_000 }, () => {
     await member.stop();
   });
 
-  it('never founds again when the data is removed: it waits and says what to do', async () => {
+  it('never creates a new cluster when its data is removed, but waits and reports why', async () => {
     rmSync(bootstrapPaths(dir).etcd, { recursive: true });
     const member = make();
     await member.start();

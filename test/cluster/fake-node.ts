@@ -1,4 +1,7 @@
-/** A node's base with fake releases: the guard is the real one, bundled; the daemon is a few lines that behave as told. */
+/**
+ * A node's base directory with fake releases. The guard is the real bundle; the daemon is a short script with
+ * configurable behaviour.
+ */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {
@@ -64,7 +67,7 @@ const stamp = {
   node: '>=20',
 };
 
-/** How a guard or another program of ours becomes one file. */
+/** Options that bundle the guard or another program into one file. */
 const bundling = { bundle: true, platform: 'node', format: 'cjs', target: 'node20' } as const;
 const guardText =
   buildSync({
@@ -73,7 +76,10 @@ const guardText =
     write: false,
   }).outputFiles[0]?.text ?? '';
 
-/** The files of the release of that letter; what its daemon does is told to it from outside, so that its hash stays. */
+/**
+ * The files of the release with this letter. The daemon's behaviour is configured outside the release, so the hash
+ * stays the same.
+ */
 const filesOf = (letter: string): Record<string, string> => ({
   'guard.js': guardText,
   'index.js': daemonSource,
@@ -99,7 +105,7 @@ Object.assign(process.env, { FAKE_BAD: bad, FAKE_OLD: old });
 
 export type Behaviour = 'good' | 'crash' | 'hang' | 'quits' | 'dies-healthy' | 'with-child';
 
-/** Bundles a program of ours for plain Node. */
+/** Bundles a program for plain Node.js. */
 export function bundle(entry: string, into: string): string {
   const outfile = join(into, `${entry.replaceAll(/\W/g, '-')}.js`);
   buildSync({ ...bundling, entryPoints: [join(here, entry)], outfile });
@@ -131,7 +137,9 @@ export interface FakeNode {
   remove(): void;
 }
 
-/** A base with the releases `good` (installed), `bad` and `old`, all good-natured. `dir`: where (default: a new directory). */
+/**
+ * Creates a base directory in `dir` (default: a new one) with the working releases `good` (installed), `bad` and `old`.
+ */
 export function fakeNode(guardFile: string, dir: string = mkdtempSync(join(tmpdir(), 'node-'))): FakeNode {
   const at = (name: string): string => join(dir, name);
   const node: FakeNode = {
@@ -186,7 +194,7 @@ export function fakeNode(guardFile: string, dir: string = mkdtempSync(join(tmpdi
       const file = at(`releases/${from}/guard.js`);
       const done = spawnSync(process.execPath, [file, verb, '--base', dir, '--json'], { encoding: 'utf8' });
       const ms = monotonicMs() - before;
-      if (done.stdout === '') throw new Error(`the guard said nothing: ${done.stderr}`);
+      if (done.stdout === '') throw new Error(`the guard printed nothing: ${done.stderr}`);
       return { code: done.status, result: JSON.parse(done.stdout) as Record<string, unknown>, ms };
     },
     remove: () => removeDir(dir),

@@ -1,4 +1,4 @@
-/** The wire with real TLS, real processes and real connections: what P9 says, and what breaks on networks. */
+/** gRPC with real TLS, processes and connections: authentication (P9) and network failures. */
 import { createHash, randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { connect as connectTcp, createServer as createTcpServer, type Socket } from 'node:net';
@@ -43,7 +43,7 @@ function poolFor(tls: Tls): GrpcClientPool {
 const task = (argv: string[], timeoutMs = 10_000) => ({ argv, timeoutMs });
 const until = (condition: () => boolean) => expect.poll(condition, { timeout: 20_000, interval: 10 }).toBe(true);
 const elapsedMs = (sinceNs: bigint): number => Number(process.hrtime.bigint() - sinceNs) / 1e6;
-/** For a poll: true when the number has not changed since the last look, a quarter of a second ago or more. */
+/** Returns a condition that is true once the value has not changed for 250 ms. */
 const standsStill = (value: () => number): (() => boolean) => {
   let before = -1;
   let sinceNs = process.hrtime.bigint();
@@ -102,7 +102,7 @@ describe('mutual TLS (P9)', () => {
   it('refuses a certificate of another cluster under the same CA, and dials no node of it', async () => {
     const { address } = await fixture.serve();
     const other = await tlsFor({ ...fixture.ca, clusterId: 'c2' }, 'node', 'n1');
-    // The caller's own check would stop it before the server has its say, so it is taken out here.
+    // Disable the client's own check, which would fail before the server's check runs.
     const careless = new Client(address, channelCredentials({ ...other, identity: fixture.node.identity }));
     closers.push(() => careless.close());
     const method = loadProto().agent.HealthCheck;
@@ -123,7 +123,7 @@ describe('mutual TLS (P9)', () => {
     );
   });
 
-  it('lets a viewer look and not act; nothing of a denied task is run', async () => {
+  it('gives a viewer read-only access, and does not run a denied task', async () => {
     const { address } = await fixture.serve();
     const viewer = poolFor(await tlsFor(fixture.ca, 'viewer', 'tv')).getConnection(address);
     await expect(viewer.healthCheck(3000)).resolves.toEqual(health);
@@ -146,7 +146,7 @@ describe('mutual TLS (P9)', () => {
 });
 
 describe('ExecuteTask', () => {
-  it('gives back exit code, signal, timeout and what could not start', async () => {
+  it('returns the exit code, signal, timeout or start error', async () => {
     const { address } = await fixture.serve();
     const agent = poolFor(fixture.operator).getConnection(address);
     expect(await agent.executeTask(task(['sh', '-c', 'echo o; echo e >&2; exit 3']))).toEqual({
@@ -264,7 +264,7 @@ describe('ExecuteTask', () => {
 });
 
 describe('errors', () => {
-  it('come through whole, from a handler to the caller', async () => {
+  it('reach the caller with all their details', async () => {
     const detail = { nodeId: 'n2', seen: 'epoch 4 “ü”', wanted: 'epoch 5', next: 'nothing:\nthe newer leader goes on' };
     const { address } = await fixture.serve({
       agent: {
@@ -289,7 +289,7 @@ describe('errors', () => {
     await expect(client.status()).rejects.toMatchObject({ code: 'refused', detail });
   });
 
-  it('say what was wrong with hostile requests, and the server lives on', async () => {
+  it('report invalid requests, and the server keeps running', async () => {
     const { address } = await fixture.serve();
     const channel = createChannel(address, fixture.operator);
     const leader = createChannel(address, fixture.node);
@@ -334,7 +334,7 @@ describe('errors', () => {
 });
 
 describe('connections', () => {
-  it('are dialled anew after closeConnection, by a client that was taken before', async () => {
+  it('are reopened after closeConnection, also by an existing client', async () => {
     const { address } = await fixture.serve();
     const pool = poolFor(fixture.operator);
     const agent = pool.getConnection(address);
@@ -386,7 +386,7 @@ describe('connections', () => {
   });
 
   it.each(['', 'n1', 'unix:/tmp/x', 'http://n1:1', 'n1:port', 'n1:1:2'])(
-    'to %j are refused as no address',
+    'to %j are refused as invalid addresses',
     (address) => {
       expect(() => poolFor(fixture.operator).getConnection(address)).toThrow(
         expect.objectContaining({ code: 'usage' }),
@@ -442,7 +442,7 @@ describe('connections', () => {
     pool.closeConnection(proxy.address);
     expect(await running).toMatchObject({ code: 'unavailable' });
     await until(() => proxy.open() === 0);
-    expect(elapsedMs(closedNs)).toBeLessThan(5000); // by us, not by keepalive
+    expect(elapsedMs(closedNs)).toBeLessThan(5000); // by closeConnection, not by keepalive
     await expect(agent.healthCheck(5000)).resolves.toMatchObject({ healthy: true });
     await until(() => proxy.open() === 1);
   });
@@ -489,7 +489,7 @@ describe('standard services', () => {
     await expect(check('nothing')).rejects.toMatchObject({ code: 'not-found' });
     const startedNs = process.hrtime.bigint();
     await server.stop(30_000);
-    expect(elapsedMs(startedNs)).toBeLessThan(15_000); // it does not wait for whoever watches
+    expect(elapsedMs(startedNs)).toBeLessThan(15_000); // it does not wait for watchers
     expect(seen).toEqual(['NOT_SERVING', 'SERVING', 'NOT_SERVING']);
   });
 
@@ -549,7 +549,7 @@ describe('the transfer pipe', () => {
     return Buffer.concat(chunks);
   }
 
-  it('carries 20 MB each way at once and gives back how the other side ended', async () => {
+  it('carries 20 MB each way at once and returns the remote exit status', async () => {
     const toNode = randomBytes(20_000_000);
     const fromNode = randomBytes(20_000_000);
     const asked: unknown[] = [];
@@ -710,7 +710,7 @@ describe('the transfer pipe', () => {
     await expect(pipe.end).rejects.toMatchObject({ code: 'usage' });
   });
 
-  it('refuses a stream that does not begin with what it wants', async () => {
+  it('refuses a stream that does not begin with a request', async () => {
     const { address } = await fixture.serve();
     const channel = createChannel(address, fixture.operator);
     closers.push(channel.close);
@@ -760,7 +760,7 @@ describe('control and watch', () => {
     });
   });
 
-  it('names the field when a document is not what it should be', async () => {
+  it('names the invalid field of a document', async () => {
     const { address } = await fixture.serve({ control: { getUpdate: async () => ({ id: 'u1' }) as never } });
     const client = createControlClient({ addresses: [address], tls: fixture.operator });
     closers.push(client.close);

@@ -1,4 +1,4 @@
-/** The guard as it runs on a host: a bundle of its own, in a process of its own, on a real disk that fails as told. */
+/** The guard as it runs on a host: its own bundle and process, on a real disk with injected failures. */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, unlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -48,15 +48,15 @@ function onProbation(on: FakeNode): void {
 }
 
 describe('the guard', () => {
-  it('imports nothing but Node', () => {
+  it('imports only Node.js builtins', () => {
     const wanted = [...readFileSync(guardFile, 'utf8').matchAll(/require\("([^"]+)"\)/g)].map((match) => match[1]);
     expect(wanted.length).toBeGreaterThan(0);
     expect(wanted.filter((name) => name?.startsWith('node:') !== true)).toEqual([]);
   });
 
-  it('costs less than Node itself does to start', () => {
+  it('uses less CPU time than Node.js needs to start', () => {
     node.putOnTrial();
-    // Processor time, and of two that share whatever else the machine does: the figure itself is the benchmark's.
+    // Compare CPU times under the same load. The benchmark measures the absolute figure.
     const meter = join(bundles, 'meter.cjs');
     writeFileSync(
       meter,
@@ -76,7 +76,7 @@ describe('the guard', () => {
     expect(Math.min(...rounds.map(({ guard }) => guard))).toBeLessThan(2 * bareMs);
   });
 
-  it('starts what is there, and ends with 0', () => {
+  it('starts the installed release and exits with 0', () => {
     const { code, result } = node.guard('start');
     expect(code).toBe(0);
     expect(result).toMatchObject({
@@ -87,13 +87,13 @@ describe('the guard', () => {
     });
   });
 
-  it('says how it is used', () => {
+  it('exits with 2 on invalid arguments', () => {
     for (const args of [[], ['start'], ['stop', '--base', '/x'], ['start', '--base', '']]) {
       expect(spawnSync(process.execPath, [guardFile, ...args]).status).toBe(2);
     }
   });
 
-  it('gives a release three starts, and goes back at the fourth with the evidence kept (P3)', () => {
+  it('gives a release three starts, and rolls back at the fourth with the evidence kept (P3)', () => {
     node.putOnTrial();
     writeFileSync(
       join(node.base, 'run/last-exit.json'),
@@ -122,7 +122,7 @@ describe('the guard', () => {
   it.each([
     ['healthy', { healthTimeoutMs: 1 }, 'healthy-deadline'],
     ['commit', { healthTimeoutMs: 1, trialMs: 1 }, 'commit-deadline'],
-  ])('at a check past the %s deadline goes back and asks for a restart (10)', (_, limits, cause) => {
+  ])('at a check past the %s deadline rolls back and asks for a restart (10)', (_, limits, cause) => {
     node.putOnTrial({ ...limits, startedAtMs: monotonicMs() - 1000 });
     const { code, result } = node.guard('check');
     expect([code, result.action, result.release]).toEqual([10, 'rolled-back', good]);
@@ -131,14 +131,14 @@ describe('the guard', () => {
     expect(node.guard('check')).toMatchObject({ code: 0, result: { action: 'nothing' } });
   });
 
-  it('after a reboot starts the deadlines anew', () => {
+  it('restarts the deadlines after a reboot', () => {
     node.putOnTrial({ bootId: 'an earlier boot', startedAtMs: 5, healthTimeoutMs: 30_000 });
     expect(node.guard('start').result).toMatchObject({ release: bad, trial: { bootsUsed: 1 } });
     const { trial } = node.guard('check').result as { trial: { healthyInMs: number } };
     expect(trial.healthyInMs).toBeGreaterThan(20_000);
   });
 
-  it('goes back from a trial file that is garbage, and keeps that', () => {
+  it('rolls back if the trial file is corrupt, and keeps a copy', () => {
     node.putOnTrial();
     writeFileSync(join(node.base, 'trial.json'), '{"v":1,"upd');
     expect(node.guard('start').result).toMatchObject({ action: 'rolled-back', release: good });
@@ -147,7 +147,7 @@ describe('the guard', () => {
     noTrialLeft();
   });
 
-  it('goes back where dist.bak points nowhere', () => {
+  it('rolls back if dist.bak is a dangling link', () => {
     node.putOnTrial({ bootsMax: 1 });
     unlinkSync(join(node.base, 'dist.bak'));
     symlinkSync(`releases/${'e'.repeat(64)}`, join(node.base, 'dist.bak'));
@@ -156,7 +156,7 @@ describe('the guard', () => {
     noTrialLeft();
   });
 
-  it('goes to another complete release where the known-good one is gone', () => {
+  it('rolls back to another complete release if the known-good release is missing', () => {
     node.putOnTrial({ bootsMax: 1 });
     rmSync(join(node.base, 'releases', good), { recursive: true });
     node.guard('start', old);
@@ -164,7 +164,7 @@ describe('the guard', () => {
     expect(node.runs()).toBe(old);
   });
 
-  it('keeps what runs, and says so, where there is nothing to go back to', () => {
+  it('keeps the running release and reports it if there is no rollback target', () => {
     node.putOnTrial({ bootsMax: 1 });
     node.guard('start');
     for (const hash of [good, old]) rmSync(join(node.base, 'releases', hash), { recursive: true });
@@ -183,7 +183,7 @@ describe('the guard', () => {
     expect([good, bad, old]).toContain(node.runs());
   });
 
-  it('gives a committed build three starts without becoming healthy, then goes to the one before, once', () => {
+  it('rolls a committed release back once, after three unhealthy starts', () => {
     onProbation(node);
     const starts = (): unknown => node.json('probation.progress.json').starts;
     node.guard('start');
@@ -203,7 +203,7 @@ describe('the guard', () => {
     for (let boot = 0; boot < 5; boot += 1) expect(node.guard('start').result.release).toBe(good);
   });
 
-  it('starts what is committed where the probation is garbage, and keeps that', () => {
+  it('starts the committed release if the probation file is corrupt, and keeps a copy', () => {
     onProbation(node);
     writeFileSync(join(node.base, 'probation.json'), '{"v":1,"upd');
     expect(node.guard('start').result).toMatchObject({ action: 'start', release: bad });
@@ -218,7 +218,7 @@ describe('the guard', () => {
     noProbationLeft();
   });
 
-  it('says that it is stuck, and ends with 1, where there is no release at all', () => {
+  it('reports that it is stuck and exits with 1 if there is no release', () => {
     const out = spawnSync(process.execPath, [guardFile, 'start', '--base', join(node.base, 'data')], {
       encoding: 'utf8',
     });
@@ -227,7 +227,7 @@ describe('the guard', () => {
   });
 });
 
-describe('a disk that fails', () => {
+describe('the guard on a failing disk', () => {
   const start = (disk: ReturnType<typeof createDisk>, laterMs = 0) => {
     const now = { bootId: 'b', nowMs: 1000 + laterMs, wallIso: 'now' };
     return runGuard({ base: node.base, reason: laterMs > 0 ? 'tick' : 'start', ...now, disk });
@@ -237,7 +237,7 @@ describe('a disk that fails', () => {
       if (changes.includes(change)) throw Object.assign(new Error('refused'), { code: 'EROFS' });
     });
 
-  it('that takes no new file: the trial cannot be counted, so the node goes back', () => {
+  it('rolls back if it cannot create the file that counts starts', () => {
     node.putOnTrial({ bootId: 'b', startedAtMs: 1000 });
     expect(start(refusing('create'))).toMatchObject({ action: 'rolled-back', release: good });
     expect(node.runs()).toBe(good);
@@ -246,7 +246,7 @@ describe('a disk that fails', () => {
     expect(status.lastRollback).toMatchObject({ updateId: 'u1', release: bad });
   });
 
-  it('that takes nothing at all: the known-good release is run without the switch', () => {
+  it('runs the known-good release without switching dist if all writes fail', () => {
     node.putOnTrial({ bootId: 'b', startedAtMs: 1000 });
     const nothing = refusing('create', 'rename', 'unlink', 'symlink', 'link', 'mkdir', 'fsyncDir');
     expect(start(nothing)).toMatchObject({
@@ -258,7 +258,7 @@ describe('a disk that fails', () => {
     expect(start(createDisk(), 200_000)).toMatchObject({ action: 'rolled-back', release: good });
   });
 
-  it('that takes nothing at all: a committed build is started, or the one before it when it is out of starts', () => {
+  it('starts the committed release if all writes fail, or the previous one if no starts are left', () => {
     const nothing = refusing('create', 'rename', 'unlink', 'symlink', 'link', 'mkdir', 'fsyncDir');
     onProbation(node);
     expect(start(nothing)).toMatchObject({ action: 'disk-refused', release: bad });
@@ -268,7 +268,7 @@ describe('a disk that fails', () => {
     noProbationLeft();
   });
 
-  it('that keeps what a commit was to clear: the committed release runs', () => {
+  it('runs the committed release if leftover files cannot be removed', () => {
     writeFileSync(join(node.base, 'trial.progress.json'), '{}');
     writeFileSync(join(node.base, 'probation.json'), '{');
     expect(start(refusing('unlink', 'create'))).toMatchObject({
@@ -278,7 +278,7 @@ describe('a disk that fails', () => {
     expect(start(refusing('unlink'), 1)).toMatchObject({ release: good });
   });
 
-  it('full, for real: counting fails, going back does not', (context) => {
+  it('rolls back on a full file system', (context) => {
     const small = mountSmall(join(node.base, 'small'), '1m');
     if (small === null) return context.skip('needs the right to mount a tmpfs');
     try {
@@ -294,7 +294,7 @@ describe('a disk that fails', () => {
     }
   });
 
-  it('read-only, for real: the guard tells what to run', (context) => {
+  it('reports the release to run on a read-only file system', (context) => {
     const small = mountSmall(join(node.base, 'small'), '4m');
     if (small === null) return context.skip('needs the right to mount a tmpfs');
     try {
@@ -326,7 +326,7 @@ describe('a power cut at every change of the disk', () => {
     return { died: done.signal === 'SIGKILL', out: done.stdout };
   }
 
-  /** What the next start, or a check after every deadline, makes of it; `offAt`: the power goes again at that change. */
+  /** Runs the guard for the next start, or for a check after all deadlines. The power fails again at change `offAt`. */
   function guard(reason: 'start' | 'late', offAt = 0): { release: string | null; off: boolean } {
     let changes = 0;
     const disk = createDisk(() => {
@@ -357,12 +357,12 @@ describe('a power cut at every change of the disk', () => {
     }
   }
 
-  it('of an activation: a complete release is behind dist, and a bad one goes back (P2, P3)', () => {
+  it('of an activation: a complete release is behind dist, and a bad one is rolled back (P2, P3)', () => {
     const changes = atEvery(
       'activate',
       () => {},
       (k) => {
-        // As found after the cut, before anybody repaired anything.
+        // The state right after the power cut, before any repair.
         expect([good, bad]).toContain(node.runs());
         const switched = node.runs() === bad;
         for (let boot = 0; boot < 3; boot += 1) expect(guard('start').release, `k=${k}`).toBe(switched ? bad : good);
@@ -374,7 +374,7 @@ describe('a power cut at every change of the disk', () => {
     expect(changes).toBeGreaterThan(12);
   });
 
-  it('of a commit: committed or on trial, and what is on trial goes back', () => {
+  it('of a commit: the release is committed, or stays on trial and is rolled back', () => {
     const healthy = (): void => {
       onTrial();
       node.markHealthy(bad);
@@ -382,7 +382,7 @@ describe('a power cut at every change of the disk', () => {
     const changes = atEvery('commit', healthy, (k) => {
       const committed = !node.has('trial.json');
       expect(node.runs()).toBe(bad);
-      // There is no committed build without its probation, and none of a trial that went back.
+      // A committed release always has a probation, and a rolled-back one never does.
       if (committed) expect(node.json('probation.json'), `k=${k}`).toMatchObject({ release: bad, previous: good });
       guard('late');
       expect(node.runs(), `k=${k}`).toBe(committed ? bad : good);
@@ -400,7 +400,7 @@ describe('a power cut at every change of the disk', () => {
     for (let boot = 0; boot < 3; boot += 1) expect(guard('start').release).toBe(bad);
   };
 
-  /** The next start ends it, on the release before, with this cause. */
+  /** Expects the next start to complete the rollback to the previous release, with this cause. */
   const backFor =
     (cause: string) =>
     (k: number): void => {
@@ -413,11 +413,11 @@ describe('a power cut at every change of the disk', () => {
       expect(guard('start').release).toBe(good);
     };
 
-  it('of a way back from a probation: the release before, whatever the instant', () => {
+  it('of a probation rollback: the previous release runs', () => {
     expect(atEvery('start', outOfStarts, backFor('probation'))).toBeGreaterThan(9);
   });
 
-  it('of a way back from a probation on which the release rotted: nothing is said against the build, whatever the instant', () => {
+  it('of a probation rollback of a damaged release: the build is not blamed', () => {
     const rotten = (): void => {
       outOfStarts();
       writeFileSync(join(node.base, 'releases', bad, 'index.js'), '#!');
@@ -425,7 +425,7 @@ describe('a power cut at every change of the disk', () => {
     expect(atEvery('start', rotten, backFor('damaged'))).toBeGreaterThan(9);
   });
 
-  it('of a way back from a probation, and one more of its recovery', () => {
+  it('of a probation rollback, with another cut during recovery', () => {
     let cases = 0;
     for (let first = 1, off = true; off; first += 1) {
       for (let second = 1, again = true; again; second += 1) {
@@ -460,7 +460,7 @@ describe('a power cut at every change of the disk', () => {
     expect(changes).toBeGreaterThan(2);
   });
 
-  it('of an activation that ends a probation: what ran is the way back', () => {
+  it('of an activation that ends a probation: the running release is the rollback target', () => {
     const changes = atEvery(
       'activate-old',
       () => {
@@ -481,7 +481,7 @@ describe('a power cut at every change of the disk', () => {
     expect(changes).toBeGreaterThan(12);
   });
 
-  it.each(['rollback', 'late'])('of a way back (%s): the known-good release, whatever the instant', (operation) => {
+  it.each(['rollback', 'late'])('of a rollback (%s): the known-good release runs', (operation) => {
     const changes = atEvery(operation, onTrial, (k) => {
       expect([good, bad]).toContain(node.runs());
       guard('late');
@@ -492,7 +492,7 @@ describe('a power cut at every change of the disk', () => {
     expect(changes).toBeGreaterThan(7);
   });
 
-  it('of a way back, and two more of its recoveries', () => {
+  it('of a rollback, with another cut during recovery', () => {
     let cases = 0;
     for (let first = 1, off = true; off; first += 1) {
       for (let second = 1, again = true; again; second += 1) {

@@ -42,7 +42,7 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
     for (let round = 0; round < 5; round += 1) {
       const leader = leaderOf();
       const epoch = leader.leadership.epoch();
-      // Somebody removes the key: both campaign at once.
+      // Removing the key makes both nodes campaign at once.
       await leader.any.txn([], [{ remove: keys.leader }]);
       await until('a leader with a higher epoch', () => {
         const leading = nodes.filter((node) => node.leadership.isLeader());
@@ -56,7 +56,7 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
   });
 
   it('is handed over in one transaction: next epoch, on the lease of the target, seen at once', async () => {
-    // Seen by the watch: the next poll comes after the test's own time.
+    // Only the watch can see the handover: the poll interval exceeds the test timeout.
     await startAll([0, 1], { pollMs: 120_000 });
     const from = leaderOf();
     const to = otherThan(from);
@@ -153,7 +153,7 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
   });
 
   it('an earlier run of the same node is no obstacle', async () => {
-    // A lease that outlives the test: only the node's own name can open the way.
+    // The lease outlives the test, so the node can take over only because the key has its name.
     await startAll([0], { leaseMs: 120_000 });
     const epoch = leaderOf().leadership.epoch();
     const [first] = nodes;
@@ -194,10 +194,10 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
     const { any: store, raft } = leaderOf();
     await expect(quorumCheck({ store, raft, clock }, 'n1')).resolves.toBeUndefined();
     await etcd.members[2]?.member.stop();
-    // Silence is no leave to stop, and no answer either (ADR 15).
+    // A voter that does not respond makes the result unknown, which does not permit a stop (ADR 15).
     await expect(quorumCheck({ store, raft, clock }, 'n1')).rejects.toMatchObject({
       code: 'unavailable',
-      message: expect.stringContaining('no answer from n3: n1 does not stop'),
+      message: expect.stringContaining('no answer from n3: cannot confirm that n1 is safe to stop'),
     });
     await etcd.members[2]?.startAgain();
     await expect(quorumCheck({ store, raft, clock }, 'n1')).resolves.toBeUndefined();

@@ -1,4 +1,4 @@
-/** The MCP tools by the SDK's own client, over stdio, against a real cluster. */
+/** Tests the MCP tools with the SDK's client, over stdio, against a real cluster. */
 import { join } from 'node:path';
 import { Client } from '@modelcontextprotocol/client';
 import { StdioClientTransport } from '@modelcontextprotocol/client/stdio';
@@ -54,13 +54,13 @@ interface Waited {
   atMostSecondsMore: number | null;
 }
 
-/** The hash of the present plan for a build, pushed if it must be. */
+/** Returns the hash of the current plan for a build, and pushes the build if needed. */
 async function planOf(build: Build): Promise<string> {
   const dry = await call('initiate_rolling_update', { dryRun: true, release: build.dir });
   return structured<{ plan: UpdatePlan }>(dry).plan.planHash;
 }
 
-describe('an agent at a cluster', () => {
+describe('an MCP client', () => {
   it('finds the tools, and sees the cluster', async () => {
     expect((await client.listTools()).tools.map(({ name }) => name)).toContain('initiate_rolling_update');
     const result = await call('cluster_status');
@@ -101,7 +101,7 @@ describe('an agent at a cluster', () => {
     expect((await cluster.status()).release).toBe(second.version.buildHash);
   });
 
-  it('a refusal tells what to do, and touches nothing', async () => {
+  it('a refusal names the next step and changes nothing', async () => {
     const again = await call('initiate_rolling_update', { release: second.version.buildHash });
     expect(again.isError).toBe(true);
     expect(structured(again)).toMatchObject({
@@ -114,7 +114,7 @@ describe('an agent at a cluster', () => {
     expect((await call('pause_update')).isError).toBe(true);
   });
 
-  it('without a plan starts nothing, and says which call runs what it shows', async () => {
+  it('starts nothing without a plan hash, and gets the call that runs the plan', async () => {
     const result = await call('initiate_rolling_update', { release: third.dir });
     expect(result.isError).toBeFalsy();
     expect(structured(result)).toMatchObject({ dryRun: true, running: false, updateId: null, outcome: null });
@@ -126,18 +126,23 @@ describe('an agent at a cluster', () => {
     });
   });
 
-  longer('a cancelled call stops watching and leaves the update to go on', { timeout: 240_000 }, async () => {
+  longer('a cancelled call stops watching, and the update continues', { timeout: 240_000 }, async () => {
     const cancel = new AbortController();
     const cancelled = client.callTool(
       { name: 'initiate_rolling_update', arguments: { release: third.dir, plan: await planOf(third) } },
-      { signal: cancel.signal, onprogress: ({ message }) => message?.includes('began') && cancel.abort() },
+      {
+        signal: cancel.signal,
+        onprogress: ({ message }) => message?.includes('started. It continues') && cancel.abort(),
+      },
     );
     await expect(cancelled).rejects.toThrow();
-    await waitFor('the server to say so', () => stderr.includes('goes on by itself'), { timeoutMs: 10_000 });
+    await waitFor('the server to log it', () => /stopped watching, but update \S+ continues/.test(stderr), {
+      timeoutMs: 10_000,
+    });
     const running = structured<UpdateRecord>(await call('get_update'));
     expect(running).toMatchObject({ outcome: null, target: { buildHash: third.version.buildHash } });
 
-    // A second one meanwhile is refused, by name.
+    // A second update is refused with the id of the running one.
     const other = await call('initiate_rolling_update', { release: third.version.buildHash });
     expect(other.isError).toBe(true);
     expect(textOf(other)).toContain(running.id);
@@ -154,7 +159,7 @@ describe('an agent at a cluster', () => {
   });
 
   longer('a client that gives up on a long call follows the update with short ones', { timeout: 240_000 }, async () => {
-    // Whichever it does not run.
+    // Choose the build that the cluster does not run.
     const build = (await cluster.status()).release === second.version.buildHash ? third : second;
     const plan = await planOf(build);
     let first = '';
@@ -185,7 +190,7 @@ describe('an agent at a cluster', () => {
     expect((await cluster.status()).release).toBe(build.version.buildHash);
   });
 
-  it('the server ends by itself when its client goes away', async () => {
+  it('the server exits when its client disconnects', async () => {
     const other = new StdioClientTransport({
       command: process.execPath,
       args: [join(dist, 'index.js'), 'mcp'],
@@ -193,7 +198,7 @@ describe('an agent at a cluster', () => {
     });
     const guest = new Client({ name: 'guest', version: '1' });
     await guest.connect(other);
-    // A configuration that cannot be used is an error of the call: the server is there to say so.
+    // An invalid configuration fails the call but not the server, so that the client sees the error.
     const result = await guest.callTool({ name: 'cluster_status', arguments: {} });
     expect(result.isError).toBe(true);
     const { pid } = other;

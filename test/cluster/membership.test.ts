@@ -26,7 +26,7 @@ describe('membership on three voters', { timeout: 40_000 }, () => {
   const seen = async (by: TestNode, nodeId: string): Promise<NodeInfo | undefined> =>
     (await by.membership.getAllNodes()).find((node) => node.nodeId === nodeId);
 
-  it('sees every node beat with one incarnation and a growing number', async () => {
+  it('sees heartbeats with one incarnation and an increasing sequence number', async () => {
     const n1 = await start(0, 1);
     await until('n2 active', async () => (await seen(n1, 'n2'))?.status === 'active');
     const first = await seen(n1, 'n2');
@@ -51,7 +51,7 @@ describe('membership on three voters', { timeout: 40_000 }, () => {
     );
   });
 
-  it('has a node offline at once after a graceful stop, and within the lease after a death', async () => {
+  it('marks a node offline at once after a graceful stop, and within the lease after a crash', async () => {
     const n1 = await start(0, 1, 2);
     const [, n2, n3] = nodes;
     await until('all active', async () =>
@@ -64,7 +64,7 @@ describe('membership on three voters', { timeout: 40_000 }, () => {
     await until('n3 offline', async () => (await seen(n1, 'n3'))?.status === 'offline');
   });
 
-  it('keeps beating through its own member only, and with a new lease after the member came back (P4)', async () => {
+  it('sends heartbeats only through the local etcd member, with a new lease after it restarts (P4)', async () => {
     const n1 = await start(0, 1);
     const n2 = nodes[1];
     const member = etcd.members[1];
@@ -79,7 +79,7 @@ describe('membership on three voters', { timeout: 40_000 }, () => {
     expect(n2.heartbeat.lease()?.id).not.toBe(lease);
   });
 
-  it('has a newcomer wait for approval, and keeps what an operator decided', async () => {
+  it('keeps a new node pending until it is approved, and remembers the approval', async () => {
     const n1 = await start(0);
     const newcomer = { nodeId: 'w1', address: 'w1:1', role: 'worker' as const, approved: false, release: null };
     await registerMember(n1.any, { ...newcomer, protocol: { min: 1, max: 1 } });

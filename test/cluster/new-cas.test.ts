@@ -1,4 +1,6 @@
-/** A cluster that an older build made, without what voters need to certify anybody, gets all of it, and then new CAs. */
+/**
+ * CA rotation in a cluster that an older build created, whose voters initially lack the files to issue certificates.
+ */
 import { copyFileSync, cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect } from 'vitest';
@@ -25,9 +27,9 @@ const allWell = (): Promise<unknown> =>
     everyMs: 300,
   });
 
-describe('a cluster of before', () => {
+describe('a cluster created by an older build', () => {
   longer(
-    'gets new CAs for nodes and for etcd; what the old ones certified opens nothing',
+    'rotates the node and etcd CAs, and then refuses the old certificates',
     async () => {
       expect((await cluster.cli(['dev', 'down', '--dir', cluster.dir])).code).toBe(0);
       for (const { base } of cluster.nodes) {

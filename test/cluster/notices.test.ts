@@ -1,4 +1,4 @@
-/** Somebody who is not looking is told of a whole update, though his receiver fails, hangs and redirects, and though the leader dies. */
+/** Notifications about an update arrive even if the receiver fails, hangs and redirects, and the leader dies. */
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -21,9 +21,9 @@ let cluster: DevCluster;
 let server: Server;
 let url: string;
 let secret = '';
-/** What was taken, in order. */
+/** The accepted notifications, in order. */
 const heard: Heard[] = [];
-/** How the next calls go, before all is well. */
+/** Faulty responses for the next requests. */
 const trouble: ((response: ServerResponse) => void)[] = [];
 
 beforeAll(async () => {
@@ -54,8 +54,8 @@ afterAll(async () => {
 const notify = (...words: string[]) => cluster.cli(['notify', ...words]);
 const typesOf = (): string[] => heard.map(({ type }) => type.replace('claudecluster.', ''));
 
-describe('notices', () => {
-  it('reach an address that an operator names, with a signature that it can check', async () => {
+describe('notifications', () => {
+  it('reach the configured URL with a valid signature', async () => {
     const added = await notify('add', 'chat', url, '--only', 'update', 'test');
     expect(added.code, added.stderr).toBe(0);
     secret = added.stdout.trim();
@@ -70,7 +70,7 @@ describe('notices', () => {
     expect(listed.json[0]).toEqual([expect.objectContaining({ name: 'chat', secrets: 1 })]);
   });
 
-  it('of an update are lost neither with its leader nor by a bad receiver', { timeout: 300_000 }, async () => {
+  it('of an update survive a leader crash and a failing receiver', { timeout: 300_000 }, async () => {
     heard.length = 0;
     trouble.push(
       (response) => void response.writeHead(503).end(),
@@ -92,15 +92,15 @@ describe('notices', () => {
     killHard(daemon?.pid);
     const { code, stdout, stderr } = await running;
     expect(code, stdout + stderr + cluster.logs(20)).toBe(0);
-    await waitFor('the end to be told', () => typesOf().includes('update.ended'), { timeoutMs: 120_000 });
+    await waitFor('the update.ended notification', () => typesOf().includes('update.ended'), { timeoutMs: 120_000 });
     const once = heard.filter(({ id }, at) => heard.findIndex((other) => other.id === id) === at);
     expect(once.map(({ type }) => type.replace('claudecluster.', ''))).toEqual(['update.started', 'update.ended']);
     expect(once.at(-1)?.data.outcome).toBe('committed');
   });
 
-  it('end with the receiver', async () => {
+  it('stop when the receiver is removed', async () => {
     expect((await notify('remove', 'chat')).code).toBe(0);
     const gone = await notify('test', 'chat');
-    expect([gone.code === 0, gone.stderr]).toEqual([false, expect.stringContaining('no receiver is called chat')]);
+    expect([gone.code === 0, gone.stderr]).toEqual([false, expect.stringContaining('receiver chat not found')]);
   });
 });

@@ -1,4 +1,4 @@
-/** Installed by npm, somewhere else than in this checkout: what people who want the command alone type. */
+/** Installs the CLI with npm outside this checkout, as a user would. */
 import { execFile } from 'node:child_process';
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** The store of a lost cluster becomes that of a new one: by etcd's own tool, on the files of an installed host, without the host. */
+/** Recovers a lost cluster's store into a new cluster. Uses etcd's own tool on the file layout of an installed host. */
 import { generateKeyPairSync } from 'node:crypto';
 import { copyFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -48,7 +48,7 @@ beforeAll(async () => {
   const owner = { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
   writeNodeFiles(places, owner, (await foundCluster('c1', addresses)).files);
   const config = loadNodeConfig(places.nodeConfig);
-  if (config.etcd === undefined || 'endpoints' in config.etcd) throw new Error('no member of its own');
+  if (config.etcd === undefined || 'endpoints' in config.etcd) throw new Error('the node has no etcd member');
   const tool = (): Promise<SnapshotTool> => needSnapshotTool({ path: 'etcd', version: null });
   const say = async (text: string): Promise<void> => void said.push(text);
   deps = { config, etcd: config.etcd, places, owner, id: 'first', foundingId: 'aaaaaaaa', tool, say };
@@ -61,7 +61,7 @@ interface Served {
   members: RaftMember[];
 }
 
-/** As the daemon runs it, for as long as `work` takes. */
+/** Runs etcd as the daemon does, until `work` finishes. */
 async function serving<T>(work: (served: Served) => Promise<T>): Promise<T> {
   const { config, etcd } = deps;
   const files = etcdTlsPaths(config);
@@ -94,7 +94,7 @@ async function serving<T>(work: (served: Served) => Promise<T>): Promise<T> {
   }
 }
 
-it("from a survivor's own data: the same keys, and a group and certificates that no former member knows", async () => {
+it("recovery from a survivor's data keeps the keys, and creates a new Raft group and new certificates", async () => {
   const value = JSON.stringify({ clusterId: 'c1', createdAt: '2026-02-17T15:00:00Z' });
   const before = await serving(async ({ store, tls, members }) => {
     await store.put(keys.cluster, value);
@@ -115,8 +115,9 @@ it("from a survivor's own data: the same keys, and a group and certificates that
   });
   writeFileSync(database, behind);
   await makeFresh(deps, { kind: 'survivor' });
-  expect(said).toEqual(['taking over 2 writes that only the log of etcd has']);
-  // The former group is gone from the database, which 3.6 believes: 3.4 restores it without any, and later versions with the new one.
+  expect(said).toEqual(["replaying 2 writes from etcd's write-ahead log"]);
+  // The old members must be gone from the database, because etcd 3.6 relies on it. 3.4 restores it with no members,
+  // later versions with the new member.
   const copy = join(root, 'restored.db');
   copyFileSync(join(freshDir(data), 'etcd/member/snap/db'), copy);
   expect(forgetMembers(copy)).toBe(minorOf((await deps.tool()).version) >= 3005);
@@ -136,7 +137,7 @@ it("from a survivor's own data: the same keys, and a group and certificates that
   });
 });
 
-it('from a sealed backup: what was written after it is gone, and a store of another cluster is refused', async () => {
+it('recovery from an encrypted backup drops later writes, and refuses a backup of another cluster', async () => {
   const { config, etcd } = deps;
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'prime256v1' });
   const key = join(root, 'backup.key');
@@ -157,7 +158,7 @@ it('from a sealed backup: what was written after it is gone, and a store of anot
   });
   const file = join(data, 'backups', made.file);
   const again = { ...deps, id: 'second', foundingId: 'bbbbbbbb' };
-  await expect(makeFresh(again, { kind: 'snapshot', file })).rejects.toThrow('no whole snapshot');
+  await expect(makeFresh(again, { kind: 'snapshot', file })).rejects.toThrow('is not an intact snapshot');
   await makeFresh(again, { kind: 'snapshot', file, key });
   await switchOver(again);
   expect(readFounding(data)).toBe('3-bbbbbbbb');
@@ -170,6 +171,6 @@ it('from a sealed backup: what was written after it is gone, and a store of anot
     await foundCluster('c2', { nodeId: 'n1', node: '127.0.0.1:1', join: '', etcdClient: '', etcdPeer: '' })
   ).files;
   writeNodeFiles({ ...places, own: other.config.own, nodeConfig: join(root, 'other.yaml') }, deps.owner, files);
-  await expect(makeFresh(other, { kind: 'snapshot', file, key })).rejects.toThrow('is not of c2');
+  await expect(makeFresh(other, { kind: 'snapshot', file, key })).rejects.toThrow('does not belong to cluster c2');
   expect(readFileSync(join(data, 'trust.json'), 'utf8')).toBe(trust);
 });

@@ -1,4 +1,4 @@
-/** The rehearsal with the real guard in a process of its own: nothing that counts may change, and nothing may stay behind. */
+/** A rollback rehearsal with the real guard in its own process must not change the node or leave files behind. */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, unlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -55,7 +55,7 @@ describe('a rehearsal', () => {
       ['known-good', 'release', 'guard', 'space', 'write', 'service-manager'].map((name) => [name, true]),
     );
     expect(result).toMatchObject({ ok: true, verb: 'rehearse', nodeId: 'n1', release: bad });
-    expect(result.checks[2]?.seen).toBe(`the guard answered rolled-back, releases/${good}; dist -> ${good}`);
+    expect(result.checks[2]?.seen).toBe(`the guard reported rolled-back, releases/${good}; dist -> ${good}`);
     expect(picture(node.base)).toBe(before);
   });
 
@@ -75,16 +75,16 @@ describe('a rehearsal', () => {
   const broken: [string, string[], () => void][] = [
     ['the guard does nothing', ['guard'], () => guardOf(good, 'console.log(JSON.stringify({ action: "start" }))')],
     [
-      'the guard only says so',
+      'the guard reports a rollback without doing it',
       ['guard'],
       () => guardOf(good, `console.log('{"action":"rolled-back","release":"${good}"}')`),
     ],
     ['the guard crashes', ['guard'], () => guardOf(good, 'throw new Error("cannot start")')],
     ['the guard hangs', ['guard'], () => guardOf(good, 'setInterval(() => {}, 1000)')],
     ['the known-good release has no guard', ['known-good', 'guard'], () => unlinkSync(inRelease(good, 'guard.js'))],
-    ['dist is no link to a release', ['known-good', 'guard'], () => unlinkSync(join(node.base, 'dist'))],
-    ['what is staged is not complete', ['release'], () => unlinkSync(inRelease(bad, 'index.js'))],
-    ['data is no directory', ['write'], () => replaceByFile('data')],
+    ['dist is not a link to a release', ['known-good', 'guard'], () => unlinkSync(join(node.base, 'dist'))],
+    ['the staged release is incomplete', ['release'], () => unlinkSync(inRelease(bad, 'index.js'))],
+    ['data is not a directory', ['write'], () => replaceByFile('data')],
   ];
   const inRelease = (hash: string, name: string): string => join(node.base, 'releases', hash, name);
   const guardOf = (hash: string, source: string): void => writeFileSync(inRelease(hash, 'guard.js'), source);
@@ -104,7 +104,7 @@ describe('a rehearsal', () => {
     expect(picture(node.base)).toBe(before);
   });
 
-  it('tells a tampered release, no room and a service manager that is gone', async () => {
+  it('reports a tampered release, low disk space and an unreachable service manager', async () => {
     const no = (seen: string) => async (): Promise<never> => {
       throw new ClusterError('verify-failed', 'no', { seen });
     };
@@ -116,7 +116,7 @@ describe('a rehearsal', () => {
     );
   });
 
-  it('on a disk that takes no changes says so', async (context) => {
+  it('reports a read-only disk', async (context) => {
     const small = mountSmall(join(node.base, 'small'), '4m');
     if (small === null) return context.skip('needs the right to mount a tmpfs');
     try {
@@ -135,7 +135,7 @@ describe('a rehearsal', () => {
     expect(readFileSync(inRelease(good, 'guard.js'), 'utf8')).toBe(readFileSync(guardFile, 'utf8'));
   });
 
-  it('of what is no hash is a mistake in the call', async () => {
+  it('of an invalid hash is a usage error', async () => {
     await expect(rehearse(deps, { release: '../x' })).rejects.toMatchObject({ code: 'usage' });
   });
 });

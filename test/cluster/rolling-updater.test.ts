@@ -1,4 +1,4 @@
-/** The methods of RollingUpdater that were asked for, each on real ports: daemons, etcd, rsync and certificates of a cluster. */
+/** The public methods of RollingUpdater on real ports: the daemons, etcd, rsync and certificates of a cluster. */
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -37,7 +37,10 @@ afterAll(async () => {
   removeDir(scratch);
 });
 
-/** A new build on the disk of the worker, and of a voter: a leader looks for a source among those; and the worker leads. */
+/**
+ * Imports a new build on the worker and on a voter, because the leader uses voters as sources. Then makes the worker
+ * the leader.
+ */
 async function leadWithBuild(note: string): Promise<{ leader: ActingLeader; buildHash: string }> {
   await acting?.stop();
   acting = null;
@@ -103,7 +106,7 @@ describe('RollingUpdater on real ports', () => {
     expect(nodes.map((node) => node.release?.buildHash)).toEqual(nodes.map(() => buildHash));
   });
 
-  it('execute walks until a node in flight is rolled back, and ends there with every node on what it knew', async () => {
+  it('execute stops when a node on trial is rolled back, with every node on its known-good release', async () => {
     const before = (await cluster.status()).nodes.map((node) => node.release?.buildHash);
     const { leader, buildHash } = await leadWithBuild('second');
     const { updater, journal } = leader;

@@ -1,4 +1,4 @@
-/** Our supervisor keeps what every service manager owes a node; systemd does in test/hosts/root-helper.test.ts. */
+/** Runs the service manager contract against the supervisor. test/hosts/root-helper.test.ts runs it against systemd. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll } from 'vitest';

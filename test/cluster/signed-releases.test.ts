@@ -1,4 +1,4 @@
-/** A cluster that takes signed releases only, by the real binary: keys and signatures are made as operators make them. */
+/** A cluster that accepts only signed releases. The tests create keys and signatures with the real CLI. */
 import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
@@ -32,7 +32,7 @@ afterAll(async () => {
   removeDir(work);
 }, 60_000);
 
-it('refuses a build that is not signed, or by too few, when it is pushed, and says what to do', async () => {
+it('a cluster refuses a pushed build with too few signatures, and names the next step', async () => {
   const unsigned = await cluster.cli(['update', build.dir, '--yes', '--json']);
   expect(unsigned.code, unsigned.stderr).toBe(3);
   expect(unsigned.json.at(-1)).toMatchObject({
@@ -42,15 +42,15 @@ it('refuses a build that is not signed, or by too few, when it is pushed, and sa
       next: expect.stringContaining('claudecluster release sign'),
     },
   });
-  await cliOk(['release', 'sign', build.dir, ...keyOf('ann')]);
+  await cliOk(['releases', 'sign', build.dir, ...keyOf('ann')]);
   const half = await cluster.cli(['update', build.dir, '--yes']);
   expect(half.code).toBe(3);
   expect(half.stderr).toContain('signed by too few keys');
 });
 
-it('takes it once enough have signed it, on every node', { timeout: 320_000 * patience }, async () => {
+it('every node accepts a build with enough signatures', { timeout: 320_000 * patience }, async () => {
   await cliOk(['release', 'sign', build.dir, ...keyOf('bob')]);
-  await cliOk(['release', 'verify', build.dir, '--keys', keys]);
+  await cliOk(['releases', 'verify', build.dir, '--keys', keys]);
   const updated = await cluster.cli(['update', build.dir, '--yes', '--json'], { timeoutMs: 300_000 });
   expect(updated.code, updated.stderr).toBe(0);
   const { nodes } = await cluster.status();

@@ -31,7 +31,7 @@ describe('the store on three real etcd members', { timeout: 40_000 }, () => {
     await etcd?.stop();
   });
 
-  it('takes other members from any address of their hosts, as long as they have a certificate', async () => {
+  it('accepts peers from any source address if they have a certificate', async () => {
     const asFrom = (localAddress: string, tls: object): Promise<number | undefined> =>
       new Promise((resolve, reject) => {
         const [host, port] = at(etcd.members, 0).peer.split(':');
@@ -89,7 +89,7 @@ describe('the store on three real etcd members', { timeout: 40_000 }, () => {
     expect(await store.get('/c2')).toBeNull();
   });
 
-  it('tells what changed since a revision, and by the count that something is gone', async () => {
+  it('reports changes since a revision, and deletions through the count', async () => {
     const put = (key: string) => store.txn([], [{ put: key, value: 'x' }]);
     await Promise.all(['/d/1', '/d/2', '/d/3', '/da'].map(put));
     const all = await store.changes('/d/', 0);
@@ -131,7 +131,7 @@ describe('the store on three real etcd members', { timeout: 40_000 }, () => {
     await lease.revoke();
   });
 
-  it('notices at the next keepalive that a lease was ended by somebody else', async () => {
+  it('detects at the next keepalive that another client revoked a lease', async () => {
     const lease = await store.grantLease(2);
     const other = connectEndpoint(at(etcd.endpoints, 0), etcd.tls);
     await other.client.leaseClient.leaseRevoke({ ID: leaseToDecimal(lease.id) });
@@ -142,14 +142,14 @@ describe('the store on three real etcd members', { timeout: 40_000 }, () => {
   it('counts a lease as lost before the server can have ended it when its member is frozen', async () => {
     const frozen = at(etcd.members, 2);
     const own = createEtcdStore({ endpoints: [frozen.client], tls: etcd.tls, clock });
-    // The server counts a tenth more: here a second, for a busy machine to look again before it is over.
+    // The server's TTL is 10 % longer. That gives a busy machine one second for the read below.
     const lease = await own.grantLease(10);
     await own.put('/frozen', 'x', lease.id);
     const pid = frozen.member.state().pid ?? 0;
     process.kill(pid, 'SIGSTOP');
     try {
       await until('the loss to be noticed', () => lease.lost.aborted);
-      // Our own view ends first: the key is still there for everybody else.
+      // The lease expires locally first: other clients still see the key.
       expect(await store.get('/frozen')).not.toBeNull();
     } finally {
       process.kill(pid, 'SIGCONT');
@@ -169,7 +169,7 @@ describe('the store on three real etcd members', { timeout: 40_000 }, () => {
     }
   });
 
-  it('says unavailable in time, with the endpoints, when nobody answers', async () => {
+  it('fails with unavailable if no endpoint responds', async () => {
     const nobody = createEtcdStore({ endpoints: ['127.0.0.1:1'], tls: etcd.tls, clock, requestTimeoutMs: 400 });
     await expect(nobody.get('/a')).rejects.toMatchObject({ code: 'unavailable' });
     await expect(nobody.put('/a', 'x')).rejects.toMatchObject({ code: 'unavailable' });
@@ -218,12 +218,12 @@ describe('the store on three real etcd members', { timeout: 40_000 }, () => {
   });
 });
 
-it('a full store takes writes again after one call, and loses none that was said to be done', async () => {
+it('a full store accepts writes again after compaction, and loses no acknowledged write', async () => {
   const etcd = await startTestEtcd(3, [`--quota-backend-bytes=${12 * 1024 * 1024}`]);
   const store = createEtcdStore({ endpoints: etcd.endpoints, tls: etcd.tls, clock });
   const admin = createEtcdMaintenance({ endpoints: etcd.endpoints, tls: etcd.tls, clock });
   const value = 'x'.repeat(1_000_000);
-  /** The revision of the last write that was said to be done; it ends with the first that was not. */
+  /** Writes until a write fails. Returns the revision of the last acknowledged write. */
   const fill = async (): Promise<number> => {
     for (let modRevision = 0; ; ) {
       try {
@@ -247,7 +247,7 @@ it('a full store takes writes again after one call, and loses none that was said
     expect([done.disarmed, done.members.length]).toEqual([true, 3]);
     for (const { beforeBytes, afterBytes } of done.members) expect(afterBytes).toBeLessThan(beforeBytes / 2);
     await store.put('/after', 'y');
-    // Nothing is full now: who is busy is left alone.
+    // The store is no longer full, so compaction is refused while the cluster is busy.
     await expect(compactStore({ admin, clock, busy, say: async () => undefined })).rejects.toThrow('an update runs');
   } finally {
     await Promise.all([store.close(), admin.close()]);

@@ -1,4 +1,7 @@
-/** A supervisor is taken over from by the one of the release that is installed now; the daemon runs on (docs/adr/0018). */
+/**
+ * The supervisor of the installed release takes over from the previous one while the daemon keeps running
+ * (docs/adr/0018).
+ */
 import { copyFileSync, existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
@@ -20,7 +23,7 @@ import {
   update,
 } from './supervised.ts';
 
-/** Short where it is waited for in vain: a successor that works has all the time that it needs. */
+/** Short timeouts for successors that are expected to fail. A working successor gets the defaults. */
 const inVain = { readyMs: 3000, takeOverMs: 2000 };
 
 let lab: SupervisorLab;
@@ -64,7 +67,7 @@ const supervisedBy = (node: FakeNode, what: Partial<SupervisorStatus>): Promise<
     { timeoutMs: 25_000, everyMs: 20 },
   );
 
-/** Committed, past its probation, and taken over from. */
+/** Commits a release, ends its probation, and waits until its supervisor has taken over. */
 async function takenOver(): Promise<Supervised & { daemon: number; successor: number }> {
   const supervised = await begin({ script: lab.driver });
   await updateTo(supervised);
@@ -75,7 +78,7 @@ async function takenOver(): Promise<Supervised & { daemon: number; successor: nu
 }
 
 describe('the supervisor of the installed release', () => {
-  it('takes over from the one before it; daemon and log go on, and not one request meets a closed door', async () => {
+  it('takes over from the previous supervisor without a daemon restart or a failed request', async () => {
     const supervised = await begin({ script: lab.driver });
     const { node, child } = supervised;
     await updateTo(supervised);
@@ -95,44 +98,44 @@ describe('the supervisor of the installed release', () => {
     expect([starts(node), child.exitCode]).toEqual(['ab', null]);
   });
 
-  it('waits for the end of trial and probation, for until then the known-good side watches', async () => {
+  it('does not take over before trial and probation end', async () => {
     const supervised = await begin({ script: lab.driver });
     const { node, child } = supervised;
     await updateTo(supervised);
     const looks = { timeoutMs: 1500 };
     await expect(waitFor('nothing', async () => (await status(node)).code === bad, looks)).rejects.toThrow();
     expect(await status(node)).toMatchObject({ pid: child.pid, code: good });
-    expect(supervised.output()).not.toContain('starting the supervisor of the release');
+    expect(supervised.output()).not.toContain('starting the supervisor of the installed release');
   });
 
-  it('learns how the daemon ended that it never started, and starts it again', async () => {
+  it('records the exit of an inherited daemon, and restarts it', async () => {
     const { node, daemon } = await takenOver();
     process.kill(daemon, 'SIGKILL');
     await waitFor('another start', () => starts(node) === 'abb', { timeoutMs: 20_000 });
     expect(node.json('run/last-exit.json')).toMatchObject({ release: bad, pid: daemon, signal: 'SIGKILL' });
   });
 
-  it('watches the deadlines of the next trial, and goes back', async () => {
+  it('watches the deadlines of the next trial, and rolls back', async () => {
     const { node, deps, successor } = await takenOver();
     node.addRelease(old, 'hang');
     await activate(deps, { ...update, release: old, updateId: 'u2', healthTimeoutMs: 4000, trialMs: 60_000 });
-    await waitFor('the way back', () => starts(node) === 'abcb', { timeoutMs: 40_000 });
+    await waitFor('the rollback', () => starts(node) === 'abcb', { timeoutMs: 40_000 });
     await healthyOn(node, bad);
     expect(node.json('data/last-rollback.json')).toMatchObject({ updateId: 'u2', cause: 'healthy-deadline' });
     expect((await status(node)).pid).toBe(successor);
   });
 
-  it('restarts the daemon at a word', async () => {
+  it('restarts the daemon on request', async () => {
     const { node } = await takenOver();
     await createSupervisorServiceManager(node.base).requestRestart('test');
     await waitFor('another start', () => starts(node) === 'abb', { timeoutMs: 20_000 });
   });
 
-  it.each(['a word', 'SIGTERM to the first one', 'SIGTERM to itself'])(
-    'ends with the one before it at %s',
+  it.each(['a stop request', 'SIGTERM to the previous supervisor', 'SIGTERM to itself'])(
+    'exits together with the previous supervisor on %s',
     async (how) => {
       const { node, child, daemon, successor } = await takenOver();
-      if (how === 'a word') await createSupervisorClient(node.base).stop();
+      if (how === 'a stop request') await createSupervisorClient(node.base).stop();
       else process.kill(how === 'SIGTERM to itself' ? successor : (child.pid ?? 0), 'SIGTERM');
       expect(await ended(child)).toBe(0);
       expect([daemon, successor].map(alive)).toEqual([false, false]);
@@ -144,7 +147,7 @@ describe('the supervisor of the installed release', () => {
     },
   );
 
-  it('gives way to that of the next release', async () => {
+  it('hands over to the supervisor of the next release', async () => {
     const supervised = await takenOver();
     const { node, child, successor } = supervised;
     await updateTo(supervised, old, 'u2');
@@ -155,7 +158,7 @@ describe('the supervisor of the installed release', () => {
     expect([starts(node), child.exitCode]).toEqual(['abc', null]);
   });
 
-  it('goes on when the one before it is killed, and is the one whom a second supervisor finds', async () => {
+  it('keeps running and holds the lock when the previous supervisor is killed', async () => {
     const { node, child, daemon, successor } = await takenOver();
     child.kill('SIGKILL');
     await ended(child);
@@ -172,18 +175,18 @@ const ready = `process.send({ t: 'ready' });`;
 const beat = `process.send({ t: 'beat', withinMs: 1000, daemon: null, starts: 2 });`;
 const onGo = (then: string): string => `process.on('message', (word) => { if (word.t === 'go') { ${then} } });`;
 
-describe('a release whose supervisor is no good', () => {
+describe('a faulty new supervisor', () => {
   it.each([
     [
-      'does not know the words of a hand-over',
+      'does not support the handover protocol',
       `console.error("error: unknown option '--take-over'"); process.exit(2);`,
     ],
     ['hangs before it is ready', 'setInterval(() => {}, 1000);'],
-    ['ends at its first word', `${ready} ${onGo('process.exit(0);')}`],
+    ['exits on the first message', `${ready} ${onGo('process.exit(0);')}`],
     ['never takes over', `${ready} ${onGo('')} setInterval(() => {}, 1000);`],
-    ['takes over and ends, as if all were well', `${ready} ${onGo(`${beat} setTimeout(() => process.exit(0), 300);`)}`],
+    ['takes over and exits with 0', `${ready} ${onGo(`${beat} setTimeout(() => process.exit(0), 300);`)}`],
     ['takes over and hangs', `${ready} ${onGo(beat)} setInterval(() => {}, 1000);`],
-  ])('that %s changes nothing: the one before it supervises on', async (_, source) => {
+  ])('that %s leaves the previous supervisor in charge', async (_, source) => {
     const supervised = await begin({ source });
     const { node, child, output } = supervised;
     await updateTo(supervised);
@@ -204,7 +207,7 @@ describe('a release whose supervisor is no good', () => {
     expect(await ended(child)).toBe(0);
   });
 
-  it('that was killed is followed by the one before it, with the daemon that it had started', async () => {
+  it('that is killed leaves its daemon to the previous supervisor', async () => {
     const { node, child, daemon, successor } = await takenOver();
     process.kill(daemon, 'SIGKILL');
     await waitFor('another start', () => starts(node) === 'abb', { timeoutMs: 20_000 });
@@ -215,7 +218,7 @@ describe('a release whose supervisor is no good', () => {
     expect(starts(node)).toBe('abb');
     killHard(its);
     await waitFor('another start', () => starts(node) === 'abbb', { timeoutMs: 20_000 });
-    // Whose child it was is gone: how it ended is not known, and nothing is made up.
+    // The daemon's parent is gone, so its exit status is recorded as unknown.
     expect(node.json('run/last-exit.json')).toMatchObject({ pid: its, exitCode: null, signal: null });
   });
 });

@@ -1,4 +1,4 @@
-/** The supervisor with real processes: fake daemons that behave as told, the real guard, the real socket. */
+/** The supervisor with real processes: configurable fake daemons, the real guard and the real socket. */
 import { spawn } from 'node:child_process';
 import {
   appendFileSync,
@@ -44,7 +44,7 @@ const supervise = (node: FakeNode, options: object = {}): Supervised => lab.supe
 const start: SupervisorLab['start'] = (behaviour, options = {}) => lab.start(behaviour, options);
 
 describe('a probation under the supervisor', () => {
-  it('of a committed build that cannot stay up ends on the release before it, with the evidence', async () => {
+  it('rolls back a committed build that keeps crashing, and keeps the evidence', async () => {
     const { node, deps, output } = await start('good');
     await activate(deps, update);
     await healthyOn(node, bad);
@@ -52,7 +52,7 @@ describe('a probation under the supervisor', () => {
     expect(starts(node)).toBe('ab');
     node.addRelease(bad, 'crash');
     killHard(daemonPid(node));
-    await waitFor('the way back', () => starts(node) === 'abbbba', { timeoutMs: 30_000, everyMs: 10 });
+    await waitFor('the rollback', () => starts(node) === 'abbbba', { timeoutMs: 30_000, everyMs: 10 });
     await healthyOn(node, good);
     expect(node.runs(), output()).toBe(good);
     const last = node.json('data/last-rollback.json');
@@ -62,7 +62,7 @@ describe('a probation under the supervisor', () => {
     await expect(activate(deps, update)).rejects.toMatchObject({ code: 'quarantined' });
   });
 
-  it('has its guard from the release before it, so that a build whose guard is broken goes back, too', async () => {
+  it("uses the previous release's guard, so a build with a broken guard is also rolled back", async () => {
     const { node, deps, output } = await start('good');
     await activate(deps, update);
     await healthyOn(node, bad);
@@ -75,8 +75,8 @@ describe('a probation under the supervisor', () => {
   });
 });
 
-describe('a committed release that rots at rest', () => {
-  it('so that it does not start makes room for the one committed before it, with nobody asked (P2, P7)', async () => {
+describe('a committed release that is damaged on disk', () => {
+  it('is replaced automatically by the previous release if it does not start (P2, P7)', async () => {
     const { node, output } = await start('good');
     for (const hash of [old, good]) noteCommitted(node.base, hash, 'x');
     truncateSync(join(node.base, `releases/${good}/index.js`));
@@ -92,7 +92,7 @@ describe('a trial under the supervisor', () => {
   it('of a build that crashes at start ends after three starts on the known-good release, with the evidence', async () => {
     const { node, deps, output } = await start('crash');
     await activate(deps, update);
-    await waitFor('the way back', () => starts(node) === 'abbba', { timeoutMs: 30_000, everyMs: 10 });
+    await waitFor('the rollback', () => starts(node) === 'abbba', { timeoutMs: 30_000, everyMs: 10 });
     await healthyOn(node, good);
     expect(node.runs(), output()).toBe(good);
     expect(node.json('data/last-rollback.json')).toMatchObject({
@@ -106,10 +106,10 @@ describe('a trial under the supervisor', () => {
     await expect(activate(deps, update)).rejects.toMatchObject({ code: 'quarantined' });
   });
 
-  it('of a build that hangs, deaf to SIGTERM, ends at the healthy deadline', async () => {
+  it('of a build that hangs and ignores SIGTERM ends at the healthy deadline', async () => {
     const { node, deps } = await start('hang', { rollbackGraceMs: 300 });
     await activate(deps, { ...update, healthTimeoutMs: 5000, trialMs: 60_000 });
-    await waitFor('the way back', () => starts(node) === 'aba', { timeoutMs: 30_000, everyMs: 10 });
+    await waitFor('the rollback', () => starts(node) === 'aba', { timeoutMs: 30_000, everyMs: 10 });
     await healthyOn(node, good);
     expect(node.json('data/last-rollback.json').cause).toBe('healthy-deadline');
     expect(node.json('run/last-exit.json')).toMatchObject({ release: bad, signal: 'SIGKILL' });
@@ -118,7 +118,7 @@ describe('a trial under the supervisor', () => {
   it('of a build that does not start ends at the healthy deadline, however long the next start would be put off', async () => {
     const { node, deps } = await start('crash', { backoffMinMs: 600_000, backoffMaxMs: 600_000 });
     await activate(deps, { ...update, healthTimeoutMs: 4000, trialMs: 60_000 });
-    await waitFor('the way back', () => starts(node) === 'aba', { timeoutMs: 30_000, everyMs: 10 });
+    await waitFor('the rollback', () => starts(node) === 'aba', { timeoutMs: 30_000, everyMs: 10 });
     await healthyOn(node, good);
     expect(node.json('data/last-rollback.json').cause).toBe('healthy-deadline');
   });
@@ -126,7 +126,7 @@ describe('a trial under the supervisor', () => {
   it('of a build that is healthy and never committed ends at the commit deadline', async () => {
     const { node, deps } = await start('good');
     await activate(deps, { ...update, healthTimeoutMs: 6000, trialMs: 6000 });
-    await waitFor('the way back', () => starts(node) === 'aba', { timeoutMs: 30_000, everyMs: 10 });
+    await waitFor('the rollback', () => starts(node) === 'aba', { timeoutMs: 30_000, everyMs: 10 });
     await healthyOn(node, good);
     expect(node.json('data/last-rollback.json').cause).toBe('commit-deadline');
   });
@@ -134,7 +134,7 @@ describe('a trial under the supervisor', () => {
   it('of a build that gets healthy and dies ends after three starts', async () => {
     const { node, deps } = await start('dies-healthy');
     await activate(deps, update);
-    await waitFor('the way back', () => starts(node) === 'abbba', { timeoutMs: 30_000, everyMs: 10 });
+    await waitFor('the rollback', () => starts(node) === 'abbba', { timeoutMs: 30_000, everyMs: 10 });
     expect(node.json('data/last-rollback.json')).toMatchObject({ cause: 'boots', signal: 'SIGKILL' });
   });
 
@@ -149,7 +149,7 @@ describe('a trial under the supervisor', () => {
     expect([node.runs(), starts(node), node.has('dist.bak')]).toEqual([bad, 'ab', false]);
   });
 
-  it('is rolled back at a word, and a second word changes nothing', async () => {
+  it('is rolled back on request, and a second request changes nothing', async () => {
     const { node, deps } = await start('good');
     await activate(deps, update);
     await healthyOn(node, bad);
@@ -162,22 +162,22 @@ describe('a trial under the supervisor', () => {
     expect(node.json('data/last-rollback.json')).toMatchObject({ cause: 'leader', why: 'join failed' });
   });
 
-  it('with a file that turns to garbage goes back within the poll', async () => {
+  it('is rolled back at the next poll if its file is corrupt', async () => {
     const { node, deps } = await start('good');
     await activate(deps, update);
     await healthyOn(node, bad);
     writeFileSync(join(node.base, 'trial.json'), 'garbage');
-    await waitFor('the way back', () => starts(node) === 'aba', { timeoutMs: 30_000 });
+    await waitFor('the rollback', () => starts(node) === 'aba', { timeoutMs: 30_000 });
     expect(node.runs()).toBe(good);
   });
 
-  it('goes back though the guard of the known-good release is broken', async () => {
+  it('is rolled back even if the guard of the known-good release is broken', async () => {
     const { node, deps, output } = await start('crash');
     for (const hash of [good, bad]) writeFileSync(join(node.base, `releases/${hash}/guard.js`), '');
     await activate(deps, update);
-    await waitFor('the way back', () => starts(node).startsWith('abbba'), { timeoutMs: 40_000 });
+    await waitFor('the rollback', () => starts(node).startsWith('abbba'), { timeoutMs: 40_000 });
     expect(node.runs()).toBe(good);
-    expect(output()).toContain('a guard whose release is not whole is not asked');
+    expect(output()).toContain('skipped the guard of a damaged release');
   });
 
   it('whose known-good release is changed meanwhile ends on the one committed before it, and the evidence says so (P7)', async () => {
@@ -185,27 +185,27 @@ describe('a trial under the supervisor', () => {
     for (const hash of [old, good]) noteCommitted(node.base, hash, 'x');
     appendFileSync(join(node.base, `releases/${good}/letter.txt`), ' ');
     await activate(deps, update);
-    await waitFor('the way back', () => starts(node).startsWith('abbbc'), { timeoutMs: 40_000 });
+    await waitFor('the rollback', () => starts(node).startsWith('abbbc'), { timeoutMs: 40_000 });
     await healthyOn(node, old);
     expect(node.runs(), output()).toBe(old);
     expect(node.json('data/last-rollback.json')).toMatchObject({ release: bad, knownGood: old });
-    expect(node.json('data/last-rollback.json').why).toContain(`releases/${good} is not whole`);
+    expect(node.json('data/last-rollback.json').why).toContain(`releases/${good} is damaged`);
     expect(node.json('data/damaged.json')).toMatchObject({ releases: [{ release: good }] });
   });
 
-  it('whose known-good release is changed, and no other one is whole, ends on it marked damaged (P7)', async () => {
+  it('whose known-good release is changed, and no other one is intact, ends on it marked damaged (P7)', async () => {
     const { node, deps } = await start('crash');
     appendFileSync(join(node.base, `releases/${good}/guard.js`), ' ');
     await activate(deps, update);
-    await waitFor('the way back', () => starts(node).startsWith('abbba'), { timeoutMs: 40_000 });
+    await waitFor('the rollback', () => starts(node).startsWith('abbba'), { timeoutMs: 40_000 });
     await healthyOn(node, good);
     expect(node.json('data/damaged.json')).toMatchObject({ releases: [{ release: good }] });
-    expect(node.json('data/last-rollback.json').why).toContain('runs all the same');
+    expect(node.json('data/last-rollback.json').why).toContain('runs anyway');
   });
 });
 
 describe('the supervisor', () => {
-  it('starts a daemon again that ended with 0 unasked, and slows down', async () => {
+  it('restarts a daemon that exits unexpectedly with 0, with backoff', async () => {
     const node = fakeNode(guardFile);
     node.addRelease(good, 'quits');
     supervise(node);
@@ -213,7 +213,7 @@ describe('the supervisor', () => {
     expect(starts(node)).toMatch(/^a+$/);
   });
 
-  it('tells what it runs, restarts and stops at a word, and ends with 0', async () => {
+  it('reports its status, restarts and stops on request, and exits with 0', async () => {
     const { node, child } = await start('good');
     const client = createSupervisorClient(node.base);
     const before = await client.status();
@@ -250,7 +250,7 @@ describe('the supervisor', () => {
     expect(alive(orphan)).toBe(false);
   });
 
-  it('ends what a killed supervisor left behind before it starts anything', async () => {
+  it('stops the processes that a killed supervisor left before it starts a daemon', async () => {
     const node = fakeNode(guardFile);
     node.addRelease(good, 'with-child');
     const first = supervise(node);
@@ -264,7 +264,7 @@ describe('the supervisor', () => {
     expect(left.map(alive)).toEqual([false, false]);
   });
 
-  it('leaves a stranger alone who has the pid of an old daemon', async () => {
+  it('does not kill an unrelated process that has the pid of an old daemon', async () => {
     const node = fakeNode(guardFile);
     const stranger = spawn('sleep', ['60'], { detached: true, stdio: 'ignore' });
     writeFileSync(
@@ -277,7 +277,7 @@ describe('the supervisor', () => {
     stranger.kill('SIGKILL');
   });
 
-  it('refuses a base that has one, and says who', async () => {
+  it('refuses a base directory that is already supervised, and names the process', async () => {
     const { node, child } = await start('good');
     const second = supervise(node);
     expect(await ended(second.child)).toBe(3);
@@ -285,7 +285,7 @@ describe('the supervisor', () => {
     expect((await createSupervisorClient(node.base).status()).pid).toBe(child.pid);
   });
 
-  it('can be spoken to below a path longer than a socket address', async () => {
+  it('is reachable under a path longer than a socket address', async () => {
     const root = mkdtempSync(join(tmpdir(), 'long-'));
     const base = join(root, 'x'.repeat(120));
     mkdirSync(base);
@@ -298,7 +298,7 @@ describe('the supervisor', () => {
     rmSync(root, { recursive: true });
   });
 
-  it('arms nothing where there is no trial, and does not say that it did', async () => {
+  it('refuses to arm a trial that does not exist', async () => {
     const { node } = await start('good');
     await expect(createSupervisorServiceManager(node.base).armTrial()).rejects.toMatchObject({
       code: 'service-manager',
@@ -306,11 +306,11 @@ describe('the supervisor', () => {
     await createSupervisorServiceManager(node.base).disarmTrial();
   });
 
-  it('waits, and says so, on a base with nothing to run, and starts what is put there', async () => {
+  it('reports that it is stuck without a release, and starts one when it appears', async () => {
     const node = fakeNode(guardFile);
     rmSync(join(node.base, 'releases'), { recursive: true });
     supervise(node);
-    await waitFor('its word', async () => (await createSupervisorClient(node.base).status()).state === 'stuck', {
+    await waitFor('the stuck state', async () => (await createSupervisorClient(node.base).status()).state === 'stuck', {
       timeoutMs: 20_000,
     });
     node.addRelease(good, 'good');
@@ -318,7 +318,7 @@ describe('the supervisor', () => {
   });
 });
 
-/** A supervised node whose supervisor cannot read what is named. */
+/** Starts a supervised node. `fail` names the files that its supervisor cannot read. */
 async function withFailingReads(behaviour: Parameters<FakeNode['addRelease']>[1]) {
   const node = fakeNode(guardFile);
   node.addRelease(bad, behaviour);
@@ -333,8 +333,8 @@ async function withFailingReads(behaviour: Parameters<FakeNode['addRelease']>[1]
   return { ...supervised, fail };
 }
 
-describe('on a disk that fails', () => {
-  it('a trial file that gives EIO is no end of the supervisor: it says so, and arms nothing that it cannot see', async () => {
+describe('the supervisor on a failing disk', () => {
+  it('survives EIO on the trial file, reports it, and does not arm the trial', async () => {
     const { node, child, fail, output } = await withFailingReads('good');
     fail('trial.json');
     await expect(createSupervisorServiceManager(node.base).armTrial()).rejects.toMatchObject({
@@ -346,19 +346,19 @@ describe('on a disk that fails', () => {
     expect([starts(node), child.exitCode]).toEqual(['a', null]);
   });
 
-  it('a trial whose progress gives EIO still ends: the guard is asked, and the supervisor stays', async () => {
+  it('runs the guard to end a trial whose progress file gives EIO', async () => {
     const { node, child, deps, fail, output } = await withFailingReads('hang');
     await activate(deps, { ...update, healthTimeoutMs: 5000, trialMs: 60_000 });
     await waitFor('the start', () => starts(node) === 'ab', { timeoutMs: 20_000 });
     fail('trial.progress.json');
-    await waitFor('the way back', () => starts(node) === 'aba', { timeoutMs: 30_000 });
+    await waitFor('the rollback', () => starts(node) === 'aba', { timeoutMs: 30_000 });
     await healthyOn(node, good);
     expect(node.json('data/last-rollback.json').cause).toBe('healthy-deadline');
     expect(child.exitCode, output()).toBeNull();
-    expect(output()).toContain('the trial of this base cannot be read');
+    expect(output()).toContain('cannot read the trial; running the guard instead');
   });
 
-  it('a full one neither keeps it from its start nor ends it', async (context) => {
+  it('starts and keeps running when the disk is full', async (context) => {
     const dir = mkdtempSync(join(tmpdir(), 'small-'));
     const mount = mountSmall(dir, '3m');
     if (mount === null) return context.skip();
@@ -373,7 +373,10 @@ describe('on a disk that fails', () => {
       for (const name of node.files('filler')) rmSync(join(base, name));
       await healthyOn(node, good);
       await waitFor('its socket', () => createSupervisorClient(base).status(), { timeoutMs: 20_000 });
-      expect([child.exitCode, output().includes('cannot be taken; the supervisor goes on')]).toEqual([null, true]);
+      expect([
+        child.exitCode,
+        output().includes('cannot lock the base directory; the supervisor keeps running'),
+      ]).toEqual([null, true]);
       child.kill('SIGTERM');
       expect(await ended(child)).toBe(0);
     } finally {
@@ -383,8 +386,8 @@ describe('on a disk that fails', () => {
   });
 });
 
-describe('without its base directory', () => {
-  it('supervisor and daemon end, and say why, and nothing is made in its place', async () => {
+describe('the supervisor without its base directory', () => {
+  it('stops the daemon, exits with the reason, and does not recreate the directory', async () => {
     const { node, child, output } = await start('good', { goneAfterMs: 1500, pollMs: 100 });
     const daemon = daemonPid(node) ?? 0;
     rmSync(node.base, { recursive: true });
@@ -394,18 +397,20 @@ describe('without its base directory', () => {
     expect(node.has('.')).toBe(false);
   });
 
-  it('that comes back in time nothing was ended', async () => {
+  it('stops nothing if the directory returns in time', async () => {
     const { node, child, output } = await start('good', { goneAfterMs: 60_000, pollMs: 100 });
     const daemon = daemonPid(node) ?? 0;
     renameSync(node.base, `${node.base}.away`);
-    await waitFor('its word', () => output().includes('the base directory is missing'), { timeoutMs: 10_000 });
+    await waitFor('the warning', () => output().includes('the base directory is missing'), { timeoutMs: 10_000 });
     renameSync(`${node.base}.away`, node.base);
-    await waitFor('its relief', () => output().includes('over: the base directory is missing'), { timeoutMs: 10_000 });
+    await waitFor('the recovery', () => output().includes('resolved: the base directory is missing'), {
+      timeoutMs: 10_000,
+    });
     expect([alive(daemon), child.exitCode, starts(node)]).toEqual([true, null, 'a']);
     expect((await createSupervisorClient(node.base).status()).daemonPid).toBe(daemon);
   });
 
-  it('in whose place somebody put another one it leaves that one alone', async () => {
+  it('does not touch another directory at the same path', async () => {
     const { node, child } = await start('good', { goneAfterMs: 1500, pollMs: 100 });
     const daemon = daemonPid(node) ?? 0;
     const moved = `${node.base}.moved`;

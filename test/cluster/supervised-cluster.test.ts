@@ -1,4 +1,7 @@
-/** What becomes of a node's processes, with real daemons and etcd: a start that fails, a base that is gone, a new supervisor. */
+/**
+ * The processes of a node with real daemons and etcd, after a failed start, a removed base directory and a supervisor
+ * handover.
+ */
 import { appendFileSync, existsSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
@@ -19,7 +22,7 @@ afterEach(async () => {
 }, 60_000);
 
 describe('dev up', () => {
-  it('that fails leaves no process and no directory behind, and has told how it failed', async () => {
+  it('that fails leaves no process and no directory behind, and reports why', async () => {
     const { dir: build } = await makeBuild({ to: join(work, 'crash'), behaviour: 'crash' });
     const top = join(work, 'top');
     const args = [
@@ -57,9 +60,9 @@ describe('a node', () => {
   itWithOwnEtcd('whose base directory is removed ends: supervisor, daemon and etcd', async () => {
     cluster = await startDevCluster({ nodes: 1 });
     const { dir } = cluster;
-    // And, some seconds after its start, a look at its releases.
+    // A process that verifies releases also runs a few seconds after the start.
     expect(processesUsing(dir).length).toBeGreaterThanOrEqual(3);
-    // What runs there writes meanwhile: a directory that is empty has a file again before it is removed.
+    // The processes keep writing, so an emptied directory may have a new file before it is removed.
     rmSync(dir, { recursive: true, maxRetries: 20, retryDelay: 20 });
     await waitFor('all of it to end', () => processesUsing(dir).length === 0, { timeoutMs: 60_000 });
     expect(existsSync(dir)).toBe(false);

@@ -1,4 +1,4 @@
-/** Real supervisors of fake nodes for the tests: started, spoken to, and all of it gone afterwards. */
+/** Starts real supervisors for fake nodes, and cleans up after them. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -67,7 +67,7 @@ export function supervisorLab(): SupervisorLab {
         await ended(child);
       }
       for (const { node } of all) {
-        // Whatever the test made of its supervisors, they and their daemon go.
+        // Kill all remaining supervisors and daemons.
         for (let round = 0; round < 20 && processesUsing(node.base).length > 0; round += 1) {
           for (const { pid } of processesUsing(node.base)) kill(pid);
           await waitFor('them to be gone', () => processesUsing(node.base).length === 0, { timeoutMs: 500 }).catch(

@@ -69,7 +69,7 @@ const stage = (hash: string, ...words: string[]) =>
   stageRelease({ transfer: rsync, base: target, hash, rshCommand: rsh(source, ...words), timeoutMs: 30_000 });
 
 describe('staging from another node', () => {
-  it('brings a release over, verified and read-only, and a second time has nothing to do', async () => {
+  it('copies a release, verified and read-only, and does nothing the second time', async () => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), { 'lib/a.txt': 'a' });
     const first = await stage(hash);
     expect(first).toMatchObject({ alreadyThere: false, version: { buildHash: hash } });
@@ -123,7 +123,7 @@ describe('staging from another node', () => {
     await expect(stage(hash)).rejects.toMatchObject({ code: 'not-found', detail: { wanted: hash } });
   });
 
-  it('goes on from what arrived when the channel is cut half-way, and leaves no release meanwhile', async () => {
+  it('resumes an interrupted transfer, and creates no release until it completes', async () => {
     const files = manyFiles(60, 50_000);
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), files);
     await expect(stage(hash, '--cut', '1500000')).rejects.toMatchObject({ code: 'transfer-failed' });
@@ -146,12 +146,12 @@ describe('staging from another node', () => {
     await verifyRelease(target, old);
   });
 
-  it('catches a source whose tree is not what its name says, removes what arrived, and names the cause', async () => {
+  it('detects a damaged source, removes the received files, and names the cause', async () => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), { 'lib/a.txt': 'a' });
     writeFileSync(join(releasePath(source, hash), 'lib/a.txt'), 'tampered');
     const failure = await stage(hash).catch((error) => error);
     expect(failure).toMatchObject({ code: 'verify-failed', detail: { wanted: hash } });
-    expect(failure.message).toContain('as the source has it');
+    expect(failure.message).toContain('the source node has the same damage');
     expect(existsSync(partialPath(target, hash))).toBe(false);
     expect(existsSync(releasePath(target, hash))).toBe(false);
   });
@@ -160,12 +160,14 @@ describe('staging from another node', () => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), { 'lib/a.txt': 'a' });
     await stage(hash);
     truncateSync(join(releasePath(target, hash), 'lib/a.txt'), 0);
-    await expect(verifyRelease(target, hash)).rejects.toThrow(/lib\/a\.txt has other content \(0 bytes, wanted 1\)/);
+    await expect(verifyRelease(target, hash)).rejects.toThrow(
+      /lib\/a\.txt has different content \(0 bytes, expected 1\)/,
+    );
     expect(await stage(hash)).toMatchObject({ alreadyThere: false });
     await verifyRelease(target, hash);
   });
 
-  it('refuses a build whose self-test fails, with its last words', async () => {
+  it('refuses a build whose self-test fails, with its last output', async () => {
     const files = { 'index.js': "console.error('no such thing as libfoo'); process.exit(7);\n" };
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), files);
     await expect(stage(hash)).rejects.toMatchObject({
@@ -182,7 +184,7 @@ describe('staging from another node', () => {
     expect(existsSync(releasePath(target, hash))).toBe(false);
   });
 
-  it('ends when it is called off, and keeps what arrived', async () => {
+  it('stops when it is cancelled, and keeps the received files', async () => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), manyFiles(10, 10_000));
     const gone = new AbortController();
     const pidFile = join(scratch, `pid ${runs}`);
@@ -197,7 +199,7 @@ describe('staging from another node', () => {
     gone.abort();
     await expect(waiting).rejects.toMatchObject({
       code: 'transfer-failed',
-      message: expect.stringContaining('called off'),
+      message: expect.stringContaining('it was cancelled'),
     });
     expect(existsSync(partialPath(target, hash))).toBe(true);
     await waitFor('the front to end', () => !alive(Number(readFileSync(pidFile, 'utf8'))), { timeoutMs: 10_000 });
@@ -217,13 +219,13 @@ function smallDisk(at: string): boolean {
 }
 
 describe('a disk that becomes full', () => {
-  it('is named as the cause, and what had arrived makes room again', async ({ skip }) => {
+  it('is named as the cause, and the received files are removed', async ({ skip }) => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), manyFiles(40, 100_000));
     if (!smallDisk(target)) return skip('no file system may be mounted here');
     try {
       await expect(stage(hash)).rejects.toMatchObject({
         code: 'disk',
-        detail: { next: expect.stringContaining('make room') },
+        detail: { next: expect.stringMatching(/free (up )?disk space/) },
       });
       expect(readdirSync(join(target, 'releases'))).toEqual([]);
       await expect(
@@ -242,13 +244,16 @@ describe('a disk that becomes full', () => {
 });
 
 describe('the reserve of a disk', () => {
-  it('is not touched: nothing is staged, and no build is taken in, however small', async () => {
+  it('blocks staging and importing, even of a small build', async () => {
     const dir = join(scratch, `build ${runs}`);
     const hash = await storeRelease(source, dir);
     const reserveBytes = Number.MAX_SAFE_INTEGER;
     const refused = {
       code: 'disk',
-      detail: { wanted: expect.stringContaining('stay free'), next: expect.stringContaining('make room') },
+      detail: {
+        wanted: expect.stringContaining('bytes reserved'),
+        next: expect.stringContaining('free up disk space'),
+      },
     };
     const staging = stageRelease({ transfer: rsync, base: target, hash, rshCommand: rsh(source), reserveBytes });
     await expect(staging).rejects.toMatchObject(refused);
@@ -256,9 +261,7 @@ describe('the reserve of a disk', () => {
     expect(existsSync(partialPath(target, hash))).toBe(false);
   });
 
-  it('is kept while a release comes in: the transfer ends before the disk is full, and makes room again', async ({
-    skip,
-  }) => {
+  it('stops a transfer before the disk is full, and the received files are removed', async ({ skip }) => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), manyFiles(10, 100_000));
     if (!smallDisk(target)) return skip('no file system may be mounted here');
     try {
@@ -276,7 +279,7 @@ describe('the reserve of a disk', () => {
 });
 
 describe('a node that is killed while a release comes in', () => {
-  it('has whole releases and nothing else under a release name, whenever that was, and ends up with it', async () => {
+  it('never has an incomplete release, and completes the import later', async () => {
     const dir = join(scratch, `build ${runs}`);
     const first = await makeRelease(dir, manyFiles(120, 5_000));
     await importDirectory({ transfer: rsync, base: target, dir });
@@ -326,10 +329,10 @@ describe('pushing a build', () => {
   });
 
   it.each([
-    ['while it comes', 60, 400_000],
-    ['that came at once', 2, 30_000],
+    ['during the transfer', 60, 400_000],
+    ['after a fast transfer', 2, 30_000],
   ])(
-    'is refused when it is larger than the node takes: %s; nothing of it stays, and a later one may be as large as that',
+    'is refused %s if it exceeds the size limit, leaves no files, and succeeds with a higher limit',
     async (_, count, bytes) => {
       const dir = join(scratch, `build ${runs}`);
       const hash = await makeRelease(dir, manyFiles(count, bytes));
@@ -356,7 +359,7 @@ describe('pushing a build', () => {
     await expect(pushRelease({ transfer: rsync, dir, hash, rshCommand })).rejects.toMatchObject({ code: 'disk' });
   });
 
-  it('tells the sender, in the code and words of the receiver, that the tree is not what its stamp says', async () => {
+  it("returns the receiver's error if the tree does not match its stamp", async () => {
     const dir = join(scratch, `build ${runs}`);
     const hash = await makeRelease(dir);
     writeFiles(dir, { 'late.txt': 'added after the stamp' });
@@ -397,7 +400,7 @@ describe('the serving end', () => {
     removeDir(releasePath(source, hash));
   });
 
-  it('does not serve a partial, nor a link in the place of a release', async () => {
+  it('serves neither a partial release nor a symbolic link', async () => {
     mkdirSync(join(source, 'releases', `${'b'.repeat(64)}.partial`), { recursive: true });
     symlinkSync('/etc', releasePath(source, 'c'.repeat(64)));
     for (const letter of ['b', 'c']) {
@@ -415,7 +418,7 @@ describe('the serving end', () => {
     expect((await serving).exitCode).not.toBe(0);
   });
 
-  it('ends its rsync also when nobody reads any more', async () => {
+  it('stops its rsync even if the output is no longer read', async () => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`));
     const gone = new AbortController();
     const output = new Writable({ highWaterMark: 1, write: () => {} });
@@ -439,7 +442,7 @@ describe('the serving end', () => {
   });
 });
 
-describe('the front', () => {
+describe('the remote shell for rsync', () => {
   it('refuses arguments that are not of rsync for one release', async () => {
     const child = spawn(process.execPath, [
       front,

@@ -1,6 +1,6 @@
 /**
- * The ways in which an update fails, with real processes: whatever goes wrong, every node ends on a complete release that it
- * knows, the quorum is whole, and the record says what happened. One cluster serves all of them, for each must leave it well.
+ * Failed updates with real processes. In every case each node ends on a complete, known release, all voters are
+ * healthy, and the record explains the failure. All cases share one cluster, because each must leave it healthy.
  */
 import { randomBytes } from 'node:crypto';
 import { appendFileSync, chmodSync, readFileSync, writeFileSync } from 'node:fs';
@@ -17,7 +17,7 @@ import { waitFor } from '../support/wait.ts';
 import { longer } from './support/longer.ts';
 
 const within = (seconds: number): string => `${seconds * patience}s`;
-/** Short, and still in proportion: preflight checks the sums. */
+/** Short timeouts that still pass the timing check of preflight. */
 const quick = [
   ...['--health-timeout', within(12), '--stabilize-timeout', within(15)],
   ...['--trial', within(40), '--rollback-timeout', within(60)],
@@ -57,10 +57,10 @@ const update = (dir: string, ...flags: string[]): Promise<CliResult> =>
 const outcomeOf = (result: CliResult): { outcome: string; updateId: string } =>
   result.json.at(-1) as { outcome: string; updateId: string };
 
-/** Every node well on a release that it knows, nobody on trial, the quorum whole. */
+/** Expects every node to be healthy on the given release, with no trial and no update. */
 async function expectWell(hashes: Record<string, string>): Promise<void> {
   const status = await waitFor(
-    'every node to be well',
+    'every node to be healthy',
     async () => {
       const now = await cluster.status();
       return now.nodes.every((node) => node.healthy && node.status === 'active') ? now : null;
@@ -92,7 +92,7 @@ async function recordOf(result: CliResult): Promise<UpdateRecord> {
 describe('a transfer that goes wrong', () => {
   const isNotBlamed = async (fault: 'fails' | 'cut' | 'corrupt', kind: string): Promise<void> => {
     const { dir } = await build();
-    // Not to be compressed, and not there yet: half of it is really half of it.
+    // New, incompressible data ensures that the cut happens in the middle of the transfer.
     writeFileSync(join(dir, 'ballast.bin'), randomBytes(4_000_000));
     chmodSync(join(dir, 'ballast.bin'), 0o644);
     const version = await stamp(dir);
@@ -125,7 +125,7 @@ describe('a build that is bad', () => {
     await expectWell(allGood());
   });
 
-  longer('crashes at start: the node goes back by itself; a second attempt is refused', async () => {
+  longer('crashes at start: the node rolls back automatically; a second attempt is refused', async () => {
     const { dir, version } = await build({ behaviour: 'crash' });
     const result = await update(dir);
     expect([outcomeOf(result).outcome, result.code]).toEqual(['rolled-back', 4]);
@@ -161,7 +161,7 @@ describe('a build that is bad', () => {
     await expectWell(allGood());
   });
 
-  it("fails on the leader's own turn: the leader goes back by itself, the others stay on what they committed", async () => {
+  it("fails on the leader's own turn: the leader rolls back automatically, the others stay on what they committed", async () => {
     const { leader } = (await cluster.status()).cluster;
     const { dir } = await build();
     failOnlyOn(dir, `/${leader}/`);

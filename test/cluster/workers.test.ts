@@ -1,4 +1,4 @@
-/** Workers of a real cluster (ADR 19): a voter hears them, whichever that is, and the store never does. */
+/** Workers in a real cluster (ADR 19) report to any voter and never connect to the store. */
 import { readdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -49,7 +49,7 @@ const seen = async (nodeId: string): Promise<NodeStatusView | undefined> =>
   (await cluster.status()).nodes.find((node) => node.nodeId === nodeId);
 const heardBy = (nodeId: string, fits: (via: string) => boolean): Promise<string> =>
   waitFor(
-    `${nodeId} to be heard`,
+    `${nodeId} to report to a voter`,
     async () => {
       const via = (await recordOf(nodeId))?.via;
       return via !== undefined && fits(via) && via;
@@ -58,7 +58,7 @@ const heardBy = (nodeId: string, fits: (via: string) => boolean): Promise<string
   );
 
 describe('a worker', () => {
-  it('is heard by a voter, and holds no connection to any etcd', async () => {
+  it('reports to a voter and has no connection to etcd', async () => {
     const via = await heardBy('w1', () => true);
     expect(await seen('w1')).toMatchObject({ status: 'active', healthy: true, via });
     const ports = wayToStore(nodeOf('n1')).endpoints.map((address) => Number(address.split(':')[1]));
@@ -69,7 +69,7 @@ describe('a worker', () => {
     expect(remote.filter((port) => ports.includes(port))).toEqual([]);
   });
 
-  it('whose voter is killed is with another one', async () => {
+  it('moves to another voter when its voter is killed', async () => {
     const via = await heardBy('w1', () => true);
     process.kill(pidOf(via), 'SIGKILL');
     await heardBy('w1', (now) => now !== via);
@@ -86,12 +86,12 @@ describe('a worker', () => {
       if (record === null) looksInVain += 1;
       return record !== null && record.via !== via;
     };
-    await waitFor('another voter to hear w1', isElsewhere, { ...long, everyMs: 1 });
+    await waitFor('w1 to report to another voter', isElsewhere, { ...long, everyMs: 1 });
     expect(looksInVain).toBe(0);
     await waitFor(`${via} to be back`, async () => (await seen(via))?.healthy, long);
   });
 
-  it('whose voter is frozen is with another one, and stays there when that voter wakes up', async () => {
+  it('moves to another voter when its voter is frozen, and stays there afterwards', async () => {
     const via = await heardBy('w1', () => true);
     const frozen = pidOf(via);
     process.kill(frozen, 'SIGSTOP');
@@ -100,7 +100,7 @@ describe('a worker', () => {
     expect(await seen('w1')).toMatchObject({ status: 'active', via: next });
   });
 
-  it('that no voter hears is offline, and back when it speaks again', async () => {
+  it('is offline while it does not report, and active when it reports again', async () => {
     const frozen = pidOf('w2');
     process.kill(frozen, 'SIGSTOP');
     await waitFor('w2 to be offline', async () => (await seen('w2'))?.status === 'offline', long).finally(() =>
@@ -117,7 +117,7 @@ describe('a worker', () => {
       const seqs = records.filter((one) => one.role === 'voter').map((one) => one.seq);
       return { revision, voters: seqs.reduce((sum, seq) => sum + seq, 0), workers: changed.slice(-2) };
     };
-    /** From one look to the other nothing was written but the heartbeats of voters. */
+    /** True if only voter heartbeats were written between two reads. */
     const still = async (): Promise<boolean> => {
       const before = await beats();
       await waitFor('ten heartbeats of voters', async () => (await beats()).voters >= before.voters + 10, long);
@@ -130,7 +130,7 @@ describe('a worker', () => {
     await store.txn([], [{ remove: keys.protocol }]);
   });
 
-  it('reports for itself only, and nobody reports who is no node (P9)', async () => {
+  it('may report only for itself, and an operator may not report at all (P9)', async () => {
     const { address } = nodeOf('n1');
     const record = await recordOf('w2');
     if (record === null) throw new Error('no record of w2');
@@ -151,7 +151,7 @@ describe('a worker', () => {
     other.close();
   });
 
-  it('that is asked about the cluster says who the voters are, and the client goes there', async () => {
+  it('redirects cluster requests to the voters', async () => {
     const config = onlyAt('w1');
     expect(await cli(['status', '--json'], { config })).toMatchObject({
       code: 0,

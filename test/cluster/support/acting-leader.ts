@@ -23,12 +23,12 @@ import { adminOf, wayToStore } from './way-to-store.ts';
 export interface ActingLeader {
   updater: RollingUpdater;
   journal: Journal;
-  /** nodeId of whoever leads now. */
+  /** The nodeId of the current leader. */
   leader(): Promise<string | null>;
   stop(): Promise<void>;
 }
 
-/** @param voter whose way into the store is used: a worker has none */
+/** @param voter provides access to the store, which a worker lacks */
 export async function actAsLeader(worker: DevNode, voter: DevNode): Promise<ActingLeader> {
   const config = loadNodeConfig(join(worker.base, 'config.yaml'));
   const { nodeId, heartbeatMs, service } = config;

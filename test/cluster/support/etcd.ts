@@ -114,11 +114,11 @@ export async function restrictToPrefix({ endpoints, tls }: TestEtcd, prefix: str
   }
 }
 
-/** Polls until the condition holds; fails with the words after `timeoutMs` (times `patience`). */
+/** Polls until the condition holds. Throws an error that names `what` after `timeoutMs` (times `patience`). */
 export async function until(what: string, holds: () => boolean | Promise<boolean>, timeoutMs = 20_000): Promise<void> {
   const endsAtMs = systemClock.nowMs() + timeoutMs * patience;
   while (!(await holds())) {
-    if (systemClock.nowMs() > endsAtMs) throw new Error(`waited ${timeoutMs} ms in vain for: ${what}`);
+    if (systemClock.nowMs() > endsAtMs) throw new Error(`timed out after ${timeoutMs} ms waiting for: ${what}`);
     await systemClock.sleep(15);
   }
 }

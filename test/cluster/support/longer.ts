@@ -1,4 +1,4 @@
 import { it } from 'vitest';
 
-/** A case that `CLUSTER_SHORT=1` leaves out: CI has its like among the faults or on real hosts, and little time for both. */
+/** A test that `CLUSTER_SHORT=1` skips to save time in CI, where the fault or host suites cover a similar case. */
 export const longer = it.skipIf(process.env.CLUSTER_SHORT === '1');

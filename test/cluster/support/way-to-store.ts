@@ -1,4 +1,4 @@
-/** The cluster's own store, the way that one of its voters gets there: to its etcd, or to one that runs already. */
+/** Connects to the cluster's store as one of its voters does, with managed or external etcd. */
 import { join } from 'node:path';
 import { createEtcdMaintenance } from '../../../src/adapters/etcd/maintenance.ts';
 import type { EtcdStoreOptions } from '../../../src/adapters/etcd/store.ts';
