@@ -18,9 +18,9 @@ export const crowdIdle: Benchmark = {
         [`leader${workers}`, { what: `idle with ${workers} workers: the leader's daemon`, unit: '% of one core' }],
       ]),
     ),
-    atLeader: { what: 'what one idle worker adds at the leader', unit: '% of one core', target: { atMost: 0.1 } },
+    atLeader: { what: 'CPU that one idle worker adds on the leader', unit: '% of one core', target: { atMost: 0.1 } },
     // Less than that cannot be told from nothing in a minute.
-    atEtcd: { what: 'what one idle worker adds at all etcds', unit: '% of one core', target: { atMost: 0.02 } },
+    atEtcd: { what: 'CPU that one idle worker adds on all etcds', unit: '% of one core', target: { atMost: 0.02 } },
   },
   async open(place) {
     return async () => {

@@ -18,7 +18,7 @@ export const crowdUpdate: Benchmark = {
   runs: 1,
   figures: {
     ratio: {
-      what: `update of 3 voters and ${workers} workers, ${atOnce} at once: its time without staging, as a multiple of its floor`,
+      what: `update of 3 voters and ${workers} workers, ${atOnce} at once: its time without staging, as a multiple of the minimum`,
       unit: 'x',
       target: { atMost: 1.5 },
     },

@@ -17,14 +17,14 @@ export const delta: Benchmark = {
   title: 'a release of 200 MB in 2,000 files, of which one small file changed',
   runs: 3,
   figures: {
-    moved: { what: 'bytes moved per node, of the size of the release', unit: '%', target: { atMost: 1 } },
+    moved: { what: 'bytes transferred per node, relative to the release size', unit: '%', target: { atMost: 1 } },
     shared: {
-      what: 'files of a release that are the same inode as one of the release before',
+      what: 'files of a release that share an inode with the previous release',
       unit: '%',
       target: { atMost: 0 },
     },
     // What a file says it takes; where the file system clones (xfs, btrfs), the blocks themselves are shared.
-    disk: { what: 'disk that a further release takes, of its size, where nothing is cloned', unit: '%' },
+    disk: { what: 'disk space per additional release, relative to its size, without file cloning', unit: '%' },
   },
   async open(place) {
     const cluster = await benchCluster(place, 1000);

@@ -12,7 +12,7 @@ export async function forkMain(place: Place, main: string, options: object): Pro
   writeFileSync(file, JSON.stringify(options));
   const load = fork(fileURLToPath(new URL(main, import.meta.url)), [file], {
     execArgv: ['--import', 'tsx'],
-    detached: true, // a Ctrl-C in the terminal is for the one who started it; it ends when that one is gone
+    detached: true, // Ctrl-C reaches only the parent; the child exits with it
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });
   place.defer(() => void load.kill('SIGKILL'));

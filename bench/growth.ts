@@ -31,13 +31,13 @@ export const growth: Benchmark = {
       unit: 'x',
     },
     ratio: {
-      what: `update of ${wave.workers} workers in waves of 10 %: its time without staging, as a multiple of its floor`,
+      what: `update of ${wave.workers} workers in waves of 10 %: its time without staging, as a multiple of the minimum`,
       unit: 'x',
       target: { atMost: 1.1 },
     },
     // A voter costs more calls than a worker, and is one of four nodes where there are 10 workers, one of 300 where there are 1,000.
     workersSpread: {
-      what: 'the same calls for each worker, those of an update of the voters alone left out: largest over smallest',
+      what: 'calls per worker, excluding those of a voters-only update: largest over smallest',
       unit: 'x',
       target: { atMost: 1.2 },
     },

@@ -14,11 +14,11 @@ const releaseBytes = 10_000_000;
 /** What every start of the service waits for before the release itself is started: the guard, and Node's own start with it. */
 export const guard: Benchmark = {
   name: 'guard',
-  title: 'the guard on a node on trial: from exec to its answer, and what it costs to go back',
+  title: 'the guard on a node on trial: from exec to its answer, and the cost of a rollback',
   runs: 20,
   figures: {
     start: { what: 'guard on a node on trial: from exec to its answer', unit: 'ms', target: { atMost: 100 } },
-    back: { what: 'guard that goes back to a release of 10 MB: processor time', unit: 'ms', target: { atMost: 100 } },
+    back: { what: 'guard rollback to a 10 MB release: CPU time', unit: 'ms', target: { atMost: 100 } },
   },
   async open(place) {
     const guardFile = bundle('../../src/trial/guard-main.ts', place.dir);
@@ -36,7 +36,7 @@ export const guard: Benchmark = {
   },
 };
 
-/** A trial that is over, each time anew; the known-good release is hashed before dist leads to it. Returns processor ms. */
+/** Rolls back a fresh expired trial, which includes verifying the known-good release. Returns processor ms. */
 function wayBack(place: Pick<Place, 'dir'>, guardFile: string): () => number {
   const meter = join(place.dir, 'meter.cjs');
   writeFileSync(
@@ -62,7 +62,8 @@ function wayBack(place: Pick<Place, 'dir'>, guardFile: string): () => number {
     const args = ['--require', meter, guardFile, 'check', '--base', base];
     const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
     const { release, damaged, action } = JSON.parse(stdout) as Record<string, unknown>;
-    if (action !== 'rolled-back' || release !== good || damaged !== null) throw new Error(`no way back: ${stdout}`);
+    if (action !== 'rolled-back' || release !== good || damaged !== null)
+      throw new Error(`the guard did not roll back: ${stdout}`);
     return Number(stderr);
   };
 }

@@ -26,7 +26,7 @@ export interface Benchmark {
 export interface Place {
   /** A directory of its own. */
   dir: string;
-  /** Aborted when somebody interrupts. */
+  /** Aborted when the user interrupts. */
   signal: AbortSignal;
   /** Done at the end in any case, the last one first. */
   defer(cleanUp: () => Promise<void> | void): void;

@@ -12,11 +12,15 @@ import { type Benchmark, benchCluster, type Place } from './harness.ts';
 /** The leader dies in mid-update, its etcd with it: when does the next one act? */
 export const leaderKilled: Benchmark = {
   name: 'leader-killed',
-  title: 'the leader killed in mid-update: until the next one acts',
+  title: 'the leader killed in mid-update: time until the next leader acts',
   runs: 3,
   figures: {
-    killed: { what: 'leader killed, and started again: the next one acts', unit: 's', target: { atMost: 8 } },
-    dark: { what: 'leader without power: the next one acts', unit: 's', target: { atMost: 8 } },
+    killed: {
+      what: 'leader killed, and started again: time until the next leader acts',
+      unit: 's',
+      target: { atMost: 8 },
+    },
+    dark: { what: 'leader without power: time until the next leader acts', unit: 's', target: { atMost: 8 } },
   },
   async open(place) {
     const cluster = await benchCluster(place, 1000);
@@ -57,7 +61,7 @@ async function untilNextActs(
     const { event } = JSON.parse(line) as { event?: UpdateEvent };
     if (event === undefined) continue;
     // On trial: the node is up again, so that the group has its quorum without the leader. (When both are away, the
-    // leader's lease begins anew once there is a quorum to count it.)
+    // leader's lease restarts once there is a quorum to count it.)
     if (fault === undefined && event.phase === 'trial') {
       fault = { atMs, epoch: event.epoch };
       kill(leader);

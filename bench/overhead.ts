@@ -10,11 +10,15 @@ const heartbeatMs = 5000;
 /** What an update takes beyond what no update can do without: restart to healthy, and three heartbeats, per node. */
 export const overhead: Benchmark = {
   name: 'overhead',
-  title: `time of an update over its floor, with a heartbeat of ${heartbeatMs} ms`,
+  title: `time of an update over its minimum, with a heartbeat of ${heartbeatMs} ms`,
   runs: 3,
   figures: {
-    overhead: { what: 'overhead of an update over its floor, staging left out', unit: '%', target: { atMost: 5 } },
-    staging: { what: 'staging, which disturbs nobody, before the first node is touched', unit: 's' },
+    overhead: {
+      what: 'overhead of an update over its minimum time, excluding staging',
+      unit: '%',
+      target: { atMost: 5 },
+    },
+    staging: { what: 'staging time, with all nodes still in service', unit: 's' },
   },
   async open(place) {
     const cluster = await benchCluster(place, heartbeatMs);

@@ -32,7 +32,7 @@ export const page: Benchmark = {
   figures: {
     paint: { what: 'page of 100 nodes: first paint, cold cache', unit: 'ms', target: { atMost: 1_000 } },
     event: {
-      what: 'from the record of an event of an update until a viewer has it, median',
+      what: 'delay from recording an update event until a viewer receives it, median',
       unit: 'ms',
       target: { atMost: 300 },
     },
@@ -42,12 +42,12 @@ export const page: Benchmark = {
       target: { atMost: 5 },
     },
     people: {
-      what: `the same of ${viewersCount} people who have logged in`,
+      what: `the same for${viewersCount} logged-in users`,
       unit: '% of one core',
       target: { atMost: 5 },
     },
-    late: { what: 'heartbeats of workers that were late under them', unit: 'heartbeats', target: { atMost: 0 } },
-    scrape: { what: '/metrics of who leads 100 nodes, median', unit: 'ms', target: { atMost: 50 } },
+    late: { what: 'late worker heartbeats with those viewers', unit: 'heartbeats', target: { atMost: 0 } },
+    scrape: { what: '/metrics response time on the leader of 100 nodes, median', unit: 'ms', target: { atMost: 50 } },
   },
   async open(place) {
     const cluster = await benchCluster(place, heartbeatMs);
@@ -111,7 +111,7 @@ async function firstPaint(browser: Browser, url: string): Promise<number> {
     const context = await browser.newContext();
     const tab = await context.newPage();
     await tab.goto(url);
-    await tab.getByRole('heading', { name: 'Now' }).waitFor();
+    await tab.getByRole('heading', { name: 'Status' }).waitFor();
     const painted = await tab.evaluate('performance.getEntriesByName("first-contentful-paint")[0]?.startTime');
     took.push(Number(painted));
     await context.close();
@@ -144,7 +144,7 @@ async function follow(url: string, signal: AbortSignal, cookie = ''): Promise<Ma
       text = text.slice(-40);
     }
   } catch {
-    // Nobody looks any more, or the node that served it starts anew.
+    // The viewer has left, or the serving node is restarting.
   }
   return seen;
 }

@@ -38,7 +38,7 @@ export function asMarkdown(machine: string[], results: Result[], all: string[], 
   });
   const isOther = machine.slice(0, 2).some((line) => !before.includes(line));
   if (results.length < all.length && isOther) {
-    throw new Error('docs/figures.md is of another machine: --write takes a run of everything here');
+    throw new Error('docs/figures.md was measured on another machine: run all benchmarks to use --write');
   }
   // What follows the table has sources of its own.
   const others = before.indexOf('\n## ');

@@ -1,4 +1,4 @@
-/** The process of those who mean harm: handshakes that never end, and viewers who ask as fast as they are answered. bench/siege.ts forks it. */
+/** The load generator: handshakes that never end, and viewers who ask as fast as they are answered. bench/siege.ts forks it. */
 import { readFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -28,7 +28,7 @@ export interface SiegeCounts {
   refused: number;
 }
 
-/** Until somebody who was thrown out is back, ms. */
+/** Delay before a dropped client reconnects, ms. */
 const backMs = 1_000;
 
 const counts: SiegeCounts = { begun: 0, answered: 0, refused: 0 };
@@ -65,7 +65,7 @@ async function ask(address: string, tls: Tls, calls: number): Promise<void> {
 }
 
 async function main({ ca: dir, voters, handshakes, viewers, calls }: SiegeOptions): Promise<void> {
-  process.on('disconnect', () => process.exit(0)); // whoever started it is gone
+  process.on('disconnect', () => process.exit(0)); // the parent has exited
   process.on('message', () => process.send?.(counts));
   const ca = await loadCa(dir);
   for (let number = 0; number < viewers; number += 1) {

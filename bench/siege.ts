@@ -22,22 +22,22 @@ const riseMs = 5_000;
 const attackers = { handshakes: 1_000, viewers: 4, calls: 16 };
 const workers = ['s1', 's2', 's3'];
 
-/** What heartbeats feel of callers that mean harm: the same cluster, first in peace. */
+/** Measures heartbeats on one cluster, first without load and then under hostile load. */
 export const siege: Benchmark = {
   name: 'siege',
   title: `three voters with ${attackers.handshakes} open handshakes and ${attackers.viewers * attackers.calls} calls of viewers on each, for ${measureMs / 1_000} s`,
   runs: 3,
   figures: {
-    peace: { what: "longest time between two heartbeats of a voter, each second's, in peace", unit: 'ms' },
+    peace: { what: 'longest time between two 1 s heartbeats of a voter, without load', unit: 'ms' },
     voters: {
-      what: 'the same under open handshakes and calls of viewers, as a multiple',
+      what: 'the same under load from pending handshakes and viewer calls, as a multiple',
       unit: 'x',
       target: { atMost: 2 },
     },
-    answered: { what: "longest time until a worker's heartbeat was answered, in peace", unit: 'ms' },
-    workers: { what: 'the same under them', unit: 'ms', target: { atMost: heartbeatMs } },
-    leaders: { what: 'changes of the leader under them', unit: 'changes', target: { atMost: 0 } },
-    calls: { what: 'calls of viewers that were answered meanwhile, by all voters', unit: 'calls a second' },
+    answered: { what: "longest time until a worker's heartbeat was answered, without load", unit: 'ms' },
+    workers: { what: 'the same under that load', unit: 'ms', target: { atMost: heartbeatMs } },
+    leaders: { what: 'leader changes under that load', unit: 'changes', target: { atMost: 0 } },
+    calls: { what: 'viewer calls answered by all voters under that load', unit: 'calls a second' },
   },
   async open(place) {
     const cluster = await benchCluster(place, heartbeatMs);

@@ -23,7 +23,7 @@ export const spread: Benchmark = {
       counts.map((nodes) => [
         `depth${nodes}`,
         {
-          what: `a release of ${payloadBytes / 1e6} MB on ${nodes} node${nodes > 1 ? 's' : ''}: transfers one after the other`,
+          what: `a release of ${payloadBytes / 1e6} MB on ${nodes} node${nodes > 1 ? 's' : ''}: sequential transfers`,
           unit: 'transfers',
           target: { atMost: Math.ceil(Math.log2(nodes)) + 1 },
         },
@@ -69,7 +69,7 @@ interface Tree {
 /** Begins an update of so many nodes, and aborts it as soon as all of them are staged: nothing else is measured. */
 async function stageOn(place: Place, cluster: DevCluster, nodes: number, n: number): Promise<Tree> {
   const leader = (await untilWell(cluster)).cluster.leader ?? '';
-  // Random anew, or a source would send only what changed.
+  // Fresh random data, or a source would send only what changed.
   const build = await buildWithPayload(join(place.dir, `build-${n}-${nodes}`), size);
   const others = cluster.nodes.map(({ nodeId }) => nodeId).filter((nodeId) => nodeId !== leader);
   const only = [leader, ...others.slice(0, nodes - 1)];
@@ -99,7 +99,7 @@ async function stageOn(place: Place, cluster: DevCluster, nodes: number, n: numb
   const bytes = new Map(tasks.map(({ nodeId, bytesTransferred }) => [nodeId, bytesTransferred]));
   const transfers = events.flatMap(({ step, number }) => {
     const to = step?.kind === 'stage' ? (step.nodes[0]?.nodeId ?? '') : '';
-    // What a node has is verified there, and comes from nobody.
+    // A node that already has the release verifies it and needs no source.
     if (step?.kind !== 'stage' || step.from === to) return [];
     return [{ from: step.from, to, began: number, ended: staged.get(to)?.number ?? number, bytes: bytes.get(to) ?? 0 }];
   });

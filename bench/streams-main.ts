@@ -52,7 +52,7 @@ async function main({ ca: dir, voters, workers, heartbeatMs, leaseMs, release }:
     const stream = await voter.attach(patientMs, lifeMs);
     const record: NodeRecord = {
       nodeId,
-      address: '127.0.0.1:1', // Nobody listens there, and nobody needs to ask a worker that is well.
+      address: '127.0.0.1:1', // Unused: voters do not call a healthy worker.
       role: 'worker',
       status: 'active',
       incarnation: `${nodeId}-1`,
@@ -87,7 +87,7 @@ async function main({ ca: dir, voters, workers, heartbeatMs, leaseMs, release }:
     void sleep((index / workers.length) * heartbeatMs).then(() => setInterval(report, heartbeatMs));
   };
 
-  process.on('disconnect', () => process.exit(0)); // whoever started it is gone
+  process.on('disconnect', () => process.exit(0)); // the parent has exited
   process.on('message', (message) => {
     if (message === 'count') Object.assign(counts, { sent: 0, late: 0, slowestMs: 0, problem: '' });
     if (message === 'tell') process.send?.(counts);

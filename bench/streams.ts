@@ -22,7 +22,7 @@ const calmMs = 15_000;
 /** More workers than one machine runs: the streams are real, what is behind them is one process. */
 export const streams: Benchmark = {
   name: 'streams',
-  title: `three voters that hear ${streamsCount} workers for a minute`,
+  title: `three voters that serve ${streamsCount} workers for a minute`,
   runs: 1,
   figures: {
     daemons: { what: `${streamsCount} streams: CPU of the three daemons together, above idle`, unit: '% of one core' },
@@ -74,7 +74,7 @@ function checkDescriptors(): void {
   );
 }
 
-/** Names them as members in the voters' own files, as a founding does: nobody has to approve them one by one. */
+/** Names them as members in the voters' own files, as cluster creation does, so that they need no approval. */
 export function letIn(cluster: DevCluster, workers: string[]): void {
   for (const { base } of cluster.nodes) {
     const { bootstrap } = bootstrapPaths(nodePaths(base).data);

@@ -21,7 +21,7 @@ export async function mustUpdate(
   return cluster.record();
 }
 
-/** Updates to a build that must fail: throws unless the cluster went back from it (exit code 4). */
+/** Updates to a build that must fail: throws unless the cluster rolled back (exit code 4). */
 export async function mustFail(cluster: DevCluster, build: Build, signal: AbortSignal): Promise<UpdateRecord> {
   const { code, stdout, stderr } = await update(cluster, build, signal);
   if (code !== 4) throw new Error(`wanted exit code 4, saw ${code}\n${stdout}${stderr}\n${cluster.logs(15)}`);
@@ -46,7 +46,7 @@ export function floorsMs(traces: NodeTrace[], build: Build, heartbeatMs: number)
   });
 }
 
-/** How long an ended update staged, which disturbs nobody, and how long it took without that, ms. */
+/** How long an ended update spent staging, and how long it took without that, ms. */
 export async function timesOf(
   cluster: DevCluster,
   record: UpdateRecord,

@@ -67,7 +67,7 @@ export async function voterCosts(cluster: DevCluster, ms: number, signal: AbortS
   };
 }
 
-/** Throws unless somebody leads and every voter is healthy. */
+/** Throws unless there is a leader and every voter is healthy. */
 async function leaderOf(cluster: DevCluster): Promise<string> {
   const { leader, voters, healthyVoters } = (await cluster.status()).cluster;
   if (leader !== null && healthyVoters === voters) return leader;

@@ -29,10 +29,14 @@ function benchmark(where: Where): Benchmark {
     figures: {
       gap: { what: 'longest gap between two acknowledged writes during an update', unit: 'ms', ...target('gap') },
       bare: {
-        what: 'longest gap while each member in turn is moved off the Raft lead and restarted, and no more',
+        what: 'longest gap during a bare rolling restart of etcd with Raft leadership transfers',
         unit: 'ms',
       },
-      ratio: { what: 'the gap during an update, as a multiple of that bare one', unit: 'x', ...target('ratio') },
+      ratio: {
+        what: 'the gap during an update, as a multiple of the gap in the bare restart',
+        unit: 'x',
+        ...target('ratio'),
+      },
       calm: { what: 'longest gap in ten seconds without an update', unit: 'ms' },
       lost: { what: 'acknowledged writes lost', unit: 'writes', target: { atMost: 0 } },
     },

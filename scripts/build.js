@@ -73,7 +73,7 @@ const forNode = ({ shebang, packageInfo, copies }) => ({
   platform: 'node',
   target: 'node20',
   format: 'cjs',
-  // A third less to parse at every start of a verb; names stay, for the stacks in a node's log.
+  // A third less to parse at every start of a node command; names stay, for the stacks in a node's log.
   minifyWhitespace: true,
   minifySyntax: true,
   define: {

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// The walls of the house (docs/architecture.md): who may import from whom. Every import of src/ and sim/ is looked at,
+// Checks the layers (docs/architecture.md): which folder may import which. Every import of src/ and sim/ is looked at,
 // types too, as the parser reads it; what breaks a rule is named with file, line and rule, and the exit code is 1.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
@@ -182,7 +182,7 @@ function main(args) {
   const broken = check(root);
   for (const line of broken) console.error(line);
   if (broken.length > 0) {
-    console.error(`${broken.length} broken: docs/architecture.md says who may import from whom`);
+    console.error(`${broken.length} broken: docs/architecture.md lists the allowed imports`);
     process.exitCode = 1;
   }
 }

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// `npm run demo`: a cluster on this machine that updates itself, and one that goes back by itself. This file only
-// prepares the clone, for it runs before node_modules exists; the story is lib/demo.ts.
+// `npm run demo`: a rolling update and an automatic rollback on a local cluster. This file only prepares the clone,
+// because it runs before node_modules exists. The demo itself is in lib/demo.ts.
 import { SetupProblem, setup } from './lib/setup.js';
 
 try {

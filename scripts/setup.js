@@ -1,6 +1,7 @@
 #!/usr/bin/env node
-// Makes a fresh clone usable: `node scripts/setup.js --for test|versions|hosts|page|demo|bench|sim|ci`. It imports nothing but Node's own
-// modules, for it runs before node_modules exists. Quiet when there is nothing to do; exit 1 says what to do by hand.
+// Prepares a fresh clone: `node scripts/setup.js --for test|versions|hosts|page|demo|bench|sim|ci`. It uses only
+// Node.js builtins, because it runs before node_modules exists. It prints nothing if there is nothing to do, and exits
+// with 1 and instructions if a manual step is needed.
 import { SetupProblem, setup } from './lib/setup.js';
 
 const purposes = ['test', 'versions', 'hosts', 'page', 'demo', 'bench', 'sim', 'ci'];

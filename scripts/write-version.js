@@ -47,7 +47,7 @@ function range(value) {
 }
 
 /**
- * Nobody may write the files of a release. Their modes are part of its name, so this is done here, once, and not on the
+ * The files of a release are read-only. Their modes are part of its name, so this is done here, once, and not on the
  * nodes: those of every version then have the same files under the same hash. Links are not followed.
  * @param {Buffer} dir
  */

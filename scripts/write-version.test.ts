@@ -27,7 +27,7 @@ async function modes(root: string): Promise<string[]> {
     .sort();
 }
 
-it('stamps a build whose files nobody may write: what may be run stays so, and the hash is of the tree as it is then', async () => {
+it('makes a build read-only, keeps executable bits, and hashes the result', async () => {
   const { buildHash } = await stamp(dir);
   expect(await modes(dir)).toEqual(['444', '555']);
   expect((await hashRelease(dir)).hash).toBe(buildHash);
@@ -43,7 +43,7 @@ it('makes them read-only on every node, for the modes are part of the name', asy
   await verifyRelease(base, buildHash);
 });
 
-it('takes builds of before, whose files may be written, as they are', async () => {
+it('accepts older builds with writable files unchanged', async () => {
   const old = join(scratch, 'old');
   const hash = await makeRelease(old);
   const base = join(scratch, 'node');

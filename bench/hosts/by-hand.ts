@@ -9,7 +9,7 @@ import { addresses, type Build, patience, type Way } from './way.ts';
 const dist = '/opt/claudecluster/dist';
 const file = (name: string): string => fileURLToPath(new URL(`ways/${name}`, import.meta.url));
 
-/** The same daemon with the same rights; nobody but systemd looks after it. */
+/** The same daemon with the same rights; only systemd supervises it. */
 const unit = `[Service]
 ExecStartPre=
 ExecStopPost=

@@ -36,7 +36,7 @@ export const claudecluster: Way = {
     const argv = ['claudecluster', '--config', '/root/ann.yaml', 'update', `${builds}/${name}`, '--yes', ...wait];
     return desk.run(argv, { timeoutMs: 300_000 });
   },
-  /** The command at the desk only watches: who drives is the daemon that leads, and both go. */
+  /** The CLI only watches and the leader runs the update, so both are killed. */
   async killController({ hosts, desk }) {
     const { cluster } = await status(hosts[0] as Host).catch(() => status(hosts[1] as Host));
     const leads = hosts.find(({ name }) => name === cluster.leader);

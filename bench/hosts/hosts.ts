@@ -22,7 +22,7 @@ export interface Ground {
 /** What one node says of itself, asked where every way asks. */
 export interface Said {
   healthy: boolean;
-  /** First 12 digits of the buildHash; '' where nobody answers. */
+  /** First 12 digits of the buildHash; '' if the node does not respond. */
   build: string;
 }
 

@@ -77,8 +77,8 @@ export const troubles: Trouble[] = [
   { name: 'a build that crashes at start', good: false, behaviour: 'crash' },
   { name: 'a build that hangs', good: false, behaviour: 'hang' },
   { name: 'a build that dies 2 s after it was healthy', good: false, behaviour: 'dies-after=2000' },
-  { name: 'who drives it killed, the build is good', good: true, strike: killController },
-  { name: 'who drives it killed, the build hangs', good: false, behaviour: 'hang', strike: killController },
+  { name: 'controller killed, the build is good', good: true, strike: killController },
+  { name: 'controller killed, the build hangs', good: false, behaviour: 'hang', strike: killController },
   { name: 'a host without power for 5 s, the build is good', good: true, strike: cutPower },
   { name: 'a host without power for 5 s, the build hangs', good: false, behaviour: 'hang', strike: cutPower },
 ];
@@ -90,14 +90,14 @@ export interface Aftermath {
   left: string;
 }
 
-/** How long nobody looks, s. */
+/** How long the hosts are left unattended, s. */
 export const limitSeconds = 90;
 /** Nothing more is to come where all have worked for so long, s. */
 const calmSeconds = 12;
-/** Whoever works for less than this has only begun to die again, s. */
+/** A host counts as recovered once it has worked for this long, s. */
 const blinkSeconds = 2.5;
 
-/** An update that goes wrong, with nobody there to help. */
+/** An unattended update with a fault. */
 export async function inTrouble(ground: Ground, way: Way, trouble: Trouble, build: Build): Promise<Aftermath> {
   const { hosts } = ground;
   let ended = false;

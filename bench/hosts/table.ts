@@ -28,9 +28,9 @@ export function asTable(measured: Measured[], troubles: Trouble[]): string {
   return [
     row('', ({ way }) => way.name),
     `|---${'|---'.repeat(measured.length)}|`,
-    row('commands to set it up, lines to keep', ({ way }) => `${way.commands.length}, ${linesOf(way)}`),
+    row('setup commands, lines to maintain', ({ way }) => `${way.commands.length}, ${linesOf(way)}`),
     row('a good update of three hosts', ({ peace }) => `${peace.total.toFixed(0)} s`),
-    row('of that neither restart nor soak', ({ peace }) => `${peace.overhead.toFixed(0)} s`),
+    row('the same, excluding restarts and soak time', ({ peace }) => `${peace.overhead.toFixed(0)} s`),
     row('longest gap between two writes', ({ peace }) => `${peace.gap.toFixed(0)} ms`),
     row('sent to the hosts', ({ peace }) => `${peace.megabytes.toFixed(1)} MB`),
     ...troubles.map(({ name }) => row(name, after(name))),
@@ -41,6 +41,6 @@ export function asTable(measured: Measured[], troubles: Trouble[]): string {
 export function writeInto(page: string, table: string): void {
   const text = readFileSync(page, 'utf8');
   const [from, to] = [text.indexOf(marks.begin), text.indexOf(marks.end)];
-  if (from < 0 || to < from) throw new Error(`${page} has no place for the table: ${marks.begin}`);
+  if (from < 0 || to < from) throw new Error(`${page} lacks the table marker: ${marks.begin}`);
   writeFileSync(page, `${text.slice(0, from + marks.begin.length)}\n${table}\n${text.slice(to)}`);
 }

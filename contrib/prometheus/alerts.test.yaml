@@ -2,7 +2,7 @@
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: an update under which the leadership moves fires nothing
+  - name: a leader change during an update fires no alert
     interval: 1m
     input_series:
       - { series: 'claudecluster_node_leads{instance="n1"}', values: "1 1 0x30" }
@@ -15,7 +15,7 @@ tests:
       - { eval_time: 10m, alertname: ClaudeclusterNoLeader, exp_alerts: [] }
       - { eval_time: 10m, alertname: ClaudeclusterNoMargin, exp_alerts: [] }
       - { eval_time: 10m, alertname: ClaudeclusterUpdateFailed, exp_alerts: [] }
-  - name: a voter that stays away costs the margin, and is named as away
+  - name: a voter that stays offline fires NoMargin and NodeAway
     interval: 1m
     input_series:
       - { series: 'claudecluster_node_leads{instance="n1"}', values: "1x30" }
@@ -28,7 +28,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: One more voter that fails costs the quorum.
+              summary: The cluster loses quorum if one more voter fails.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#no-quorum-margin
       - eval_time: 10m
         alertname: ClaudeclusterNodeAway
@@ -37,7 +37,7 @@ tests:
             exp_annotations:
               summary: 1 nodes are offline.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#node-offline-or-unhealthy
-  - name: a lost quorum is critical, for nobody leads
+  - name: a lost quorum fires NoLeader
     interval: 1m
     input_series:
       - { series: 'claudecluster_node_leads{instance="n1"}', values: "1 1 0x10" }
@@ -48,9 +48,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: Nobody leads the cluster. Its quorum may be lost, and no update goes on.
+              summary: The cluster has no leader. It may have lost quorum, and updates cannot proceed.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#no-leader
-  - name: so are nodes that are all gone
+  - name: the loss of all nodes fires NoLeader
     interval: 1m
     input_series:
       - { series: 'claudecluster_node_leads{instance="n1"}', values: "1 1 _x20" }
@@ -60,16 +60,16 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: Nobody leads the cluster. Its quorum may be lost, and no update goes on.
+              summary: The cluster has no leader. It may have lost quorum, and updates cannot proceed.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#no-leader
-  - name: a cluster of one voter has no margin, and nobody is woken for it
+  - name: a cluster of one voter does not fire NoMargin
     interval: 1m
     input_series:
       - { series: 'claudecluster_quorum_margin{instance="n1"}', values: "0x30" }
       - { series: 'claudecluster_voters{instance="n1"}', values: "1x30" }
     alert_rule_test:
       - { eval_time: 20m, alertname: ClaudeclusterNoMargin, exp_alerts: [] }
-  - name: a build that goes back is told once
+  - name: a rollback fires UpdateFailed once
     interval: 1m
     input_series:
       - { series: 'claudecluster_updates_total{instance="n1",outcome="rolled-back"}', values: "0x5 1x60" }
@@ -79,10 +79,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: An update did not end on its new release.
+              summary: An update failed, was rolled back or was reverted.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#update-failed
       - { eval_time: 40m, alertname: ClaudeclusterUpdateFailed, exp_alerts: [] }
-  - name: one voter whose writes come through is enough; none is critical
+  - name: NoWrites fires only if no voter can write
     interval: 1m
     input_series:
       - { series: 'claudecluster_probe_last_write_timestamp_seconds{instance="n1"}', values: "0x30" }
@@ -96,7 +96,7 @@ tests:
             exp_annotations:
               summary: No voter's probe has written to the store for a minute.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#no-writes
-  - name: a node that is there and not healthy is told after a while
+  - name: a node that stays unhealthy fires NodeIll
     interval: 1m
     input_series:
       - { series: 'claudecluster_nodes_unhealthy{instance="n1"}', values: "0 1x20" }
@@ -107,9 +107,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: 1 nodes are there and not healthy.
+              summary: 1 nodes are online but unhealthy.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#node-offline-or-unhealthy
-  - name: an update that waits for the same thing is told after half an hour
+  - name: an update that waits on one condition fires UpdateWaits after 30 minutes
     interval: 1m
     input_series:
       - { series: 'claudecluster_update_wait_seconds{instance="n1"}', values: "0+60x60" }
@@ -120,9 +120,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: The update has waited for the same thing for half an hour; it may be for somebody to act.
+              summary: The update has been waiting on the same condition for 30 minutes and may need an operator.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#update-waiting
-  - name: a straggler is told when nobody has brought it up, not while it comes back from a restart
+  - name: a straggler fires an alert only if it stays out of date
     interval: 1m
     input_series:
       - { series: 'claudecluster_stragglers{instance="n1"}', values: "1x10 0 2x50" }
@@ -133,9 +133,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: 2 nodes run another release than the cluster.
+              summary: 2 nodes do not run the cluster's current release.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#node-on-another-release
-  - name: a certificate that ends within a week is told with whose it is; one of eight days is not
+  - name: CertificateEnds names a node whose certificate expires within a week, but not in eight days
     interval: 1m
     input_series:
       - { series: 'claudecluster_certificate_expiry_timestamp_seconds{instance="n1"}', values: "500000x120" }
@@ -146,9 +146,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: n1 }
             exp_annotations:
-              summary: The certificate of n1 ends within a week, and should have been renewed.
+              summary: The certificate of n1 expires within a week, and its renewal is overdue.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#certificate-expires-soon
-  - name: a clock that differs is told with whose it is, also while the leadership moves
+  - name: ClockDiffers names the node and survives a leader change
     interval: 1m
     input_series:
       - { series: 'claudecluster_clock_difference_seconds{instance="n2",node="n1"}', values: "-10800x5 _x20" }
@@ -162,7 +162,7 @@ tests:
             exp_annotations:
               summary: The clock of n1 differs by 3h 0m 0s from the other nodes.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#clock-differs
-  - name: a backup that failed is told unless the next one works
+  - name: a failed backup fires BackupFailed unless the next one succeeds
     interval: 1m
     input_series:
       - { series: 'claudecluster_backup_failed{instance="n1"}', values: "1x10 0x10 1x30" }
@@ -175,7 +175,7 @@ tests:
             exp_annotations:
               summary: The last backup of the store failed.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#backup-failed
-  - name: a store that fills is told before it is full
+  - name: StoreFills fires before the store is full
     interval: 1m
     input_series:
       - { series: 'claudecluster_store_size_bytes{instance="n1"}', values: "70x10 85x20" }
@@ -187,9 +187,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: The store is at 85% of what it may have.
+              summary: The store is at 85% of its quota.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#store-nearly-full
-  - name: the links lead to where Prometheus is told that the manual is
+  - name: runbook links use the configured address of the manual
     interval: 1m
     external_labels: { claudecluster_docs: "https://docs.example" }
     input_series:

@@ -1,17 +1,17 @@
-# Alerts for a cluster whose nodes serve /metrics (`metrics.listen` in config.yaml). Only who leads tells of the whole cluster, so
-# its series move to another instance with the leadership: expressions leave `instance` out. What to do about each of them:
-# docs/troubleshooting.md, "Alerts". Links lead to the manual of the installed package; to have them lead to a copy on the web, give its address
-# to Prometheus: global: { external_labels: { claudecluster_docs: "https://…/docs" } }.
+# Alerts for a cluster whose nodes serve /metrics (`metrics.listen` in config.yaml). Only the leader exports cluster-wide
+# series, so they move between instances and the expressions drop `instance`. The runbooks are in
+# docs/troubleshooting.md, "Alerts". Links point to the installed package's manual. To use a copy on the web, configure
+# Prometheus with: global: { external_labels: { claudecluster_docs: "https://…/docs" } }.
 groups:
   - name: claudecluster
     rules:
       - alert: ClaudeclusterNoLeader
-        # No node at all that answers is the worst of it.
+        # Also fires if no node responds.
         expr: sum without (instance) (claudecluster_node_leads) == 0 or absent(claudecluster_node_leads)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: Nobody leads the cluster. Its quorum may be lost, and no update goes on.
+          summary: The cluster has no leader. It may have lost quorum, and updates cannot proceed.
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#no-leader'
       - alert: ClaudeclusterNoWrites
         expr: time() - max without (instance) (claudecluster_probe_last_write_timestamp_seconds) > 60
@@ -25,7 +25,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: One more voter that fails costs the quorum.
+          summary: The cluster loses quorum if one more voter fails.
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#no-quorum-margin'
       - alert: ClaudeclusterNodeAway
         expr: max without (instance) (claudecluster_nodes{status="offline"}) > 0
@@ -39,33 +39,33 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} nodes are there and not healthy."
+          summary: "{{ $value }} nodes are online but unhealthy."
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#node-offline-or-unhealthy'
       - alert: ClaudeclusterUpdateFailed
         expr: sum without (instance, outcome) (increase(claudecluster_updates_total{outcome=~"rolled-back|reverted|failed"}[15m])) > 0
         labels: { severity: warning }
         annotations:
-          summary: An update did not end on its new release.
+          summary: An update failed, was rolled back or was reverted.
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#update-failed'
       - alert: ClaudeclusterUpdateWaits
         expr: max without (instance) (claudecluster_update_wait_seconds) > 1800
         labels: { severity: warning }
         annotations:
-          summary: The update has waited for the same thing for half an hour; it may be for somebody to act.
+          summary: The update has been waiting on the same condition for 30 minutes and may need an operator.
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#update-waiting'
       - alert: ClaudeclusterStraggler
         expr: max without (instance) (claudecluster_stragglers) > 0
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} nodes run another release than the cluster."
+          summary: "{{ $value }} nodes do not run the cluster's current release."
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#node-on-another-release'
       - alert: ClaudeclusterCertificateEnds
         expr: claudecluster_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: The certificate of {{ $labels.instance }} ends within a week, and should have been renewed.
+          summary: The certificate of {{ $labels.instance }} expires within a week, and its renewal is overdue.
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#certificate-expires-soon'
       - alert: ClaudeclusterClockDiffers
         expr: max without (instance) (abs(claudecluster_clock_difference_seconds)) > 60
@@ -86,5 +86,5 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The store is at {{ $value | humanizePercentage }} of what it may have.
+          summary: The store is at {{ $value | humanizePercentage }} of its quota.
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#store-nearly-full'

@@ -1,4 +1,4 @@
-/** What the demo says in its own name. */
+/** The demo's own output. */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
@@ -8,7 +8,7 @@ export const say = (text: string): void => console.log(text);
 
 export const heading = (text: string): void => console.log(`\n== ${text}\n`);
 
-/** The record outlives the demo's cluster in a file of the clone. Returns its path, relative to where we are. */
+/** Saves the record in the clone, where it outlives the cluster. Returns its path relative to the working directory. */
 export async function keepRecord(record: UpdateRecord): Promise<string> {
   const dir = join(repoRoot, '.cache', 'demo');
   await mkdir(dir, { recursive: true });
@@ -27,7 +27,7 @@ export function updateReport(record: UpdateRecord, gapMs: number, file: string):
     ['outcome', record.outcome ?? record.state],
     ...record.tasks.map((task): [string, string] => [task.nodeId, `${task.phase}, ${timeOf(task.durations)}`]),
     ['longest write gap', `${gapMs.toFixed(1)} ms between two acknowledged writes`],
-    ['bytes moved', bytes.toLocaleString('en')],
+    ['bytes transferred', bytes.toLocaleString('en')],
     ['Raft leader changes', String(record.raftLeaderChanges)],
     ['record', `${file} (in a running cluster: claudecluster updates show ${record.id})`],
   ];

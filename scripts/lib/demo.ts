@@ -1,6 +1,6 @@
 /**
- * The story of `npm run demo`: three nodes, an update to a build that is good, an update to a build that crashes, while a
- * client writes all the time. The lines in between are the CLI's own: what an operator would see.
+ * `npm run demo` starts three nodes and updates them to a good build, then to one that crashes, while a client writes
+ * continuously. It shows the CLI's output as an operator would see it.
  */
 import { join, relative } from 'node:path';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
@@ -26,7 +26,7 @@ export async function main(): Promise<number> {
   problem ??= left;
   const seconds = ((nowMs() - beganMs) / 1000).toFixed(0);
   if (problem === undefined) {
-    say(`Both updates ended as they should, and everything that was started is gone. ${seconds} s.`);
+    say(`Demo finished in ${seconds} s. Both updates ended as expected, and the cluster was stopped and removed.`);
     return 0;
   }
   console.error(`\ndemo: failed after ${seconds} s: ${problem instanceof Error ? explain(problem) : String(problem)}`);
@@ -39,12 +39,12 @@ interface Stage {
 }
 
 async function play(stage: Stage, signal: AbortSignal): Promise<void> {
-  heading('Three nodes on this machine, each a daemon with its own etcd member');
+  heading('Starting three local nodes, each with a daemon and an etcd member');
   const cluster = await startDevCluster({ nodes: 3, heartbeatMs: 1000, dir: join(stage.dir, 'cluster'), signal });
   try {
     await cluster.cli(['status'], { stdio: 'inherit', signal });
     stage.probe = await startWriteProbe(cluster);
-    say('A client writes to the store from now on, without a pause.');
+    say('A client now writes to the store continuously.');
     await goodUpdate(cluster, stage.probe, stage.dir, signal);
     await badUpdate(cluster, stage.probe, stage.dir, signal);
     await accountForWrites(stage.probe);
@@ -72,14 +72,14 @@ async function badUpdate(cluster: DevCluster, probe: WriteProbe, dir: string, si
   demand(code === 4, `exit code 4 (failed, and rolled back), saw ${code}`);
   demand(record.outcome === 'rolled-back', `the outcome 'rolled-back', saw '${record.outcome}'`);
   const wentBack = record.tasks.filter((task) => task.phase === 'rolled-back').map((task) => task.nodeId);
-  demand(wentBack.length === 1, `exactly one node that tried it and went back, saw ${wentBack.join(', ') || 'none'}`);
+  demand(wentBack.length === 1, `exactly one node to roll back, saw ${wentBack.join(', ') || 'none'}`);
   demand(before !== null, 'a committed release');
   await everyNodeRuns(cluster, before);
   const page = pagePath(record);
   await cluster.cli(['updates', 'report', record.id, '--html', page]);
   say(updateReport(record, gapMs, await keepRecord(record)));
-  say(`A picture of it, for a browser: ${relative(process.cwd(), page)}`);
-  say(`${wentBack[0]} went back by itself; every node runs the good build ${before.slice(0, 12)}.`);
+  say(`HTML report: ${relative(process.cwd(), page)}`);
+  say(`${wentBack[0]} rolled back automatically. Every node runs the good build ${before.slice(0, 12)}.`);
 }
 
 /** Runs the CLI's own `update` in this terminal, and measures the longest gap between two acknowledged writes meanwhile. */
@@ -95,7 +95,7 @@ async function update(
   return { code, record: await cluster.record(), gapMs: longestGapMs };
 }
 
-/** The proof is the cluster's own status: all healthy, nobody on trial, one release. */
+/** Waits until the status shows every node healthy on that release, with no trial in progress. */
 async function everyNodeRuns(cluster: DevCluster, buildHash: string): Promise<void> {
   await waitFor(
     `every node to be healthy on ${buildHash.slice(0, 12)}`,
@@ -112,7 +112,7 @@ async function everyNodeRuns(cluster: DevCluster, buildHash: string): Promise<vo
 
 async function accountForWrites(probe: WriteProbe): Promise<void> {
   const report: ProbeReport = await probe.stop();
-  say(`The client had ${report.acknowledged} writes acknowledged; ${report.lost} of them are lost.`);
+  say(`Client writes: ${report.acknowledged} acknowledged, ${report.lost} lost.`);
   demand(report.lost === 0, `no acknowledged write to be lost, saw ${report.lost}`);
 }
 

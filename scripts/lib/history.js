@@ -1,4 +1,4 @@
-// What is taken out of this repository's history: versions of before.
+// Extracts earlier versions from this repository's history.
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 

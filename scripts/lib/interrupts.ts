@@ -3,8 +3,8 @@
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 /**
- * Runs `work` until it ends, or until somebody interrupts: then it rejects at once and `signal` is aborted. Later signals
- * are ignored, so that the caller can clean up in peace. A parent that dies (npm was killed) is an interruption too.
+ * Runs `work` until it ends, or until the user interrupts: then it rejects at once and `signal` is aborted. Later signals
+ * are ignored, so that the caller can finish its cleanup. A parent that dies (npm was killed) is an interruption too.
  */
 export async function untilInterrupted<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const controller = new AbortController();
@@ -18,7 +18,7 @@ export async function untilInterrupted<T>(work: (signal: AbortSignal) => Promise
       reject(new Error(`interrupted (${why})`));
     };
     for (const name of signals) process.on(name, () => interrupt(name));
-    process.stdout.on('error', () => interrupt('nobody reads the output any more'));
+    process.stdout.on('error', () => interrupt('standard output was closed'));
     watchParent(() => interrupt('the parent process is gone'));
   });
   return Promise.race([work(controller.signal), interrupted]);

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 
-/** Setup cannot go on: the message says what to do. */
+/** Setup cannot continue. The message explains what to do. */
 export class SetupProblem extends Error {
   constructor(message, exitCode = 1) {
     super(message);
@@ -16,8 +16,8 @@ export class SetupProblem extends Error {
 }
 
 /**
- * What is needed from the distribution: without `required` nothing works, tests make certificates of their own, CI makes
- * a clean clone, releases of before are built from the history, and without `forFaults` a few tests skip themselves (they say so).
+ * Packages from the distribution. Everything needs `required`. Tests create certificates with openssl. Git makes CI's
+ * clean clone and provides earlier releases. Without `forFaults`, a few tests are reported as skipped.
  */
 const programs = {
   required: [
@@ -78,7 +78,7 @@ const say = (line) => console.error(`setup: ${line}`);
 export function checkNode(version) {
   const [major = 0, minor = 0] = version.split('.').map(Number);
   if (major > 20 || (major === 20 && minor >= 19)) return;
-  throw new SetupProblem(`Node ${version} is too old: 20.19 or newer is needed (https://nodejs.org/en/download)`);
+  throw new SetupProblem(`Node.js ${version} is too old: 20.19 or newer is needed (https://nodejs.org/en/download)`);
 }
 
 /**
@@ -102,7 +102,7 @@ function installModules() {
   run('npm', ['ci', '--no-audit', '--no-fund', '--loglevel=error']);
 }
 
-/** What the simulation's processes run on where it can be had; a run has the same trace on any Node. */
+/** The preferred Node.js version for the simulation. A run has the same trace on every version. */
 const quickNode = '24.21.0';
 const quickNodePackage = `node-${process.platform}-${process.arch}`;
 const quickNodeRoot = join(root, 'node_modules', '.cache', `simulation-node-${quickNode}`);
@@ -117,7 +117,7 @@ export function simulationNode() {
 function installSimulationNode() {
   if (Number(process.versions.node.split('.')[0]) >= 24 || simulationNode() !== process.execPath) return;
   if (installAside(quickNodeRoot, `${quickNodePackage}@${quickNode}`, 'the simulation')) return;
-  say(`it could not be had: the simulation runs on Node ${process.versions.node}, about half as long again`);
+  say(`installation failed: the simulation will run on Node.js ${process.versions.node} and take about 50% longer`);
 }
 
 const inspector = '2.12.0';
@@ -126,14 +126,14 @@ const inspectorRoot = join(root, 'node_modules', '.cache', `mcp-inspector-${insp
 /** The MCP inspector's program, which one test runs as people run it. */
 export const inspectorFile = join(inspectorRoot, 'node_modules', '.bin', 'mcp-inspector');
 
-/** It brings a hundred packages of its own, which nobody but that test should have to install. */
+/** Installs the inspector separately, because it has a hundred dependencies and only one test needs it. */
 function installInspector() {
   if (existsSync(inspectorFile)) return;
-  if (installAside(inspectorRoot, `@modelcontextprotocol/inspector@${inspector}`, 'one test of the agents')) return;
-  say('it could not be had: that test will fail. Is the npm registry reachable?');
+  if (installAside(inspectorRoot, `@modelcontextprotocol/inspector@${inspector}`, 'one MCP test')) return;
+  say('installation failed, so that test will fail. Check that the npm registry is reachable.');
 }
 
-/** Installs a package into a directory of its own, so that package.json need not name it. False: it could not be had. */
+/** Installs a package into its own directory, so that package.json need not list it. Returns false on failure. */
 function installAside(directory, wanted, purpose) {
   say(`npm install ${wanted} (for ${purpose} only)`);
   const quiet = ['--no-save', '--no-package-lock', '--no-audit', '--no-fund', '--ignore-scripts', '--loglevel=error'];
@@ -151,7 +151,7 @@ function readJson(file) {
 
 // ------------------------------------------------------------------------------------------------ programs
 
-/** Where a program is; undefined when it is nowhere. The sbin directories are looked at too: users often lack them. */
+/** Returns a program's path, or undefined. Also searches the sbin directories, which are often missing from PATH. */
 export function findProgram(program, path = process.env.PATH ?? '') {
   const directories = [...path.split(delimiter), '/usr/local/sbin', '/usr/sbin', '/sbin'].filter(Boolean);
   return directories.map((directory) => join(directory, program)).find(isExecutable);
@@ -166,17 +166,19 @@ function isExecutable(file) {
   }
 }
 
-/** Throws SetupProblem when what `etcd --version` said is of one that is too old; what cannot be read may well do. */
+/**
+ * Throws SetupProblem if the output of `etcd --version` shows a version that is too old. Accepts unrecognised output.
+ */
 export function checkEtcd(said) {
   const [, version = '', major, minor] = /^etcd Version: ((\d+)\.(\d+)\S*)/m.exec(said ?? '') ?? [];
   if (version === '' || Number(major) > 3 || (Number(major) === 3 && Number(minor) >= 4)) return;
   throw new SetupProblem(
-    `etcd ${version} is too old: 3.4 or newer is needed, as Debian 12 and Ubuntu 24.04 have it. ` +
+    `etcd ${version} is too old: 3.4 or newer is needed (available in Debian 12 and Ubuntu 24.04). ` +
       'Put the directory of a newer one first in PATH, and try again',
   );
 }
 
-/** What a person would type, in one line. */
+/** Returns the command that installs the packages manually. */
 export function commandByHand(packages) {
   return `sudo apt-get update && sudo apt-get install -y --no-install-recommends ${packages.join(' ')}`;
 }
@@ -195,7 +197,7 @@ function installPrograms(wanted, { optional }) {
     if (packages.includes('etcd-server')) stopPackagedEtcd(apt);
     return;
   }
-  if (optional) return say(`${names} not found: what needs it is not tested, and says so`);
+  if (optional) return say(`${names} not found: dependent tests will be skipped`);
   const how = findProgram('apt-get')
     ? `run this once, then try again:\n\n  ${commandByHand(packages)}\n`
     : `install ${packages.join(' and ')} with this system's package manager, then try again`;
@@ -222,7 +224,7 @@ function aptInstall(prefix, packages) {
   return apt('update', '-q') && install();
 }
 
-/** Debian's package starts an etcd of its own at once, which nobody asked for. Only called right after we installed it. */
+/** Stops the etcd service that Debian's package starts. Called only right after setup installed that package. */
 function stopPackagedEtcd(prefix) {
   if (!existsSync('/run/systemd/system')) return;
   say('systemctl disable --now etcd (the service that the package just started; each node runs its own)');
@@ -265,7 +267,7 @@ function modifiedMs(file) {
 
 // ------------------------------------------------------------------------------------------------ running things
 
-/** Output goes to stderr: stdout belongs to whoever called setup. */
+/** Output goes to stderr: stdout belongs to the caller. */
 function tryRun([command, ...args]) {
   return spawnSync(command, args, { cwd: root, stdio: ['ignore', 2, 2] }).status === 0;
 }

@@ -1,4 +1,4 @@
-/** Transfers that break, trees that rot, disks that are full (P2, P3, P7). */
+/** Interrupted transfers, damaged releases and full disks (P2, P3, P7). */
 import { randomBytes } from 'node:crypto';
 import { appendFileSync, chmodSync, existsSync, readlinkSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -18,7 +18,7 @@ const { fault, variant } = faultRoom({
 
 const ballastBytes = 60_000_000;
 
-/** A build of which there is enough to be cut in half. */
+/** Makes a build that is large enough to interrupt half-way. */
 async function heavy(c: Case): Promise<Build> {
   const { dir } = await c.build();
   writeFileSync(join(dir, 'ballast.bin'), randomBytes(ballastBytes));
@@ -45,7 +45,7 @@ fault('rsync killed at 50 %, once', 'P2 P7', async (c) => {
   const walk = await c.update({ build, only: [c.follower] });
   await walk.reaches('stage');
   await cutHalfWay(c, c.follower, build);
-  c.note('tried again, goes on from the half');
+  c.note('the retry resumes the transfer');
   await walk.ends('committed');
 });
 
@@ -108,10 +108,10 @@ fault('disk full while a build that crashes is on trial', 'P3', async (c) => {
   });
   const full = fill(c.base(c.follower), 0);
   c.noteFault();
-  await waitFor('the guard to go back', () => basename(readlinkSync(nodePaths(c.base(c.follower)).dist)) === good, {
+  await waitFor('the guard to roll back', () => basename(readlinkSync(nodePaths(c.base(c.follower)).dist)) === good, {
     timeoutMs: 120_000,
   });
-  c.note('the guard goes back on the full disk');
+  c.note('the guard rolls back on the full disk');
   full.empty();
   await walk.ends('rolled-back');
 });

@@ -23,7 +23,7 @@ variant('follower killed while it is activated', 'P2 P3', async (c) => {
   const walk = await c.update({ only: [c.follower] });
   await walk.reaches('activate');
   c.kill(c.follower);
-  // Before the switch or behind it: a new process of the old release is taken for one that went back.
+  // On either side of the switch, a new process of the old release can count as a rollback.
   const record = await walk.ends(['committed', 'rolled-back']);
   if (record.outcome === 'rolled-back') expect(record.failure?.kind).toBe('unknown');
 });
@@ -36,14 +36,14 @@ variant('follower killed on trial', 'P3 P4', async (c) => {
   expect(record.failure).toMatchObject({ nodeId: c.follower, kind: 'stability' });
 });
 
-variant('follower killed after its commit, the next one to come', 'P1', async (c) => {
+variant('follower killed after its commit, before the next node starts', 'P1', async (c) => {
   const walk = await c.update({ only: [c.follower, c.other] });
   await walk.reaches('committed', c.follower);
   c.kill(c.follower);
   await walk.ends('committed');
 });
 
-variant('heir killed while the leader hands over to it', 'P5 P6', async (c) => {
+variant('next leader killed during the handover', 'P5 P6', async (c) => {
   const walk = await c.update({ only: [c.leader] });
   const { step } = await walk.reaches('handOver');
   if (step?.kind === 'handOver') c.kill(step.to);
@@ -77,12 +77,12 @@ variant('follower frozen for a moment on trial', 'P4', async (c) => {
   await walk.ends('committed');
 });
 
-variant('follower frozen on trial until its deadlines are over', 'P3 P4', async (c) => {
+variant('follower frozen on trial until its deadlines expire', 'P3 P4', async (c) => {
   const flags = ['--health-timeout', '20s', '--stabilize-timeout', '6s', '--trial', '36s', '--rollback-timeout', '60s'];
   const walk = await c.update({ only: [c.follower], flags });
   await walk.reaches('trial');
   c.freeze(c.follower);
-  // Nobody can ask it: its own guard ends the trial, and the frozen processes with it.
+  // The node is not responding, so its guard ends the trial and kills the frozen processes.
   const record = await walk.ends('rolled-back');
   expect(record.failure?.nodeId).toBe(c.follower);
 });

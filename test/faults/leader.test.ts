@@ -33,7 +33,7 @@ variant('leader without power while a follower is activated', 'P1 P5', async (c)
   c.powerOff(c.leader);
   // Two of three are left: the follower may not stop as well, whether the next leader sees it or the node itself.
   const record = await walk.ends('failed');
-  // The gate's own look, an answer to the node's last question, or no answer to it until the gate's time was over.
+  // Either the gate's health check fails, or the node's final check is refused or times out.
   expect(record.failure).toMatchObject({ nodeId: c.follower, kind: expect.stringMatching(/^(quorum|activate)$/) });
 });
 
@@ -71,7 +71,7 @@ variant('leader killed during a trial, and the next leader too', 'P3 P5', async 
   c.kill(c.leader);
   const next = await walk.nextLeader();
   c.kill(next);
-  // A node on trial that is killed has not proved itself (P4): it goes back.
+  // A node that is killed on trial is not stable (P4), so it rolls back.
   await walk.ends(next === c.follower ? 'rolled-back' : 'committed');
 });
 

@@ -1,4 +1,4 @@
-/** A store that is busy with somebody else's writes: nobody is dead, and everybody is late (P1, P4). */
+/** Updates while another client's writes slow the store down (P1, P4). */
 import { it } from 'vitest';
 import { type Case, type FaultTest, faultRoom } from './support/case.ts';
 import { hasEtcdctl, type LoadSize, startLoad } from './support/load.ts';
@@ -8,7 +8,7 @@ const variant: FaultTest = hasEtcdctl()
   ? room.variant
   : (title) => void it(title, (context) => context.skip('it takes etcdctl, of the package etcd-client'));
 
-/** A start of Node and etcd takes its time on cores that others keep busy; these limits are not what the cases are about. */
+/** Node.js and etcd start slowly on busy cores, and these cases do not test the timeouts. */
 const patient = [
   '--health-timeout',
   '40s',
@@ -27,8 +27,8 @@ variant('an update under `etcdctl check perf --load=s` on the same hosts', 'P1 P
   });
 });
 
-// A thousand writes a second of a kilobyte each leave little of two cores: the last question of the second node was not answered
-// within a second, and silence was taken for a no.
+// A thousand 1 kB writes per second nearly saturate two cores. A node's final check before it stops can then take over
+// a second, which must not count as a refusal.
 variant('an update of two followers under `etcdctl check perf --load=m` on the same hosts', 'P1 P4', async (c) => {
   await underLoad(c, 'm', async () => {
     const walk = await c.update({ only: [c.follower, c.other], flags: patient });

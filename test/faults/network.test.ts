@@ -1,4 +1,4 @@
-/** The network between nodes that run: nobody is dead, and somebody is not heard (P1, P3, P6). */
+/** Network partitions between running nodes (P1, P3, P6). */
 import { type DevNode, startDevCluster } from '../support/dev-cluster.ts';
 import { type Case, faultRoom } from './support/case.ts';
 import { createNetwork, inNetwork, isRoot, type Network, type Port } from './support/network.ts';
@@ -52,7 +52,7 @@ variant('gRPC port of a follower cut from its switch on, for longer than its tri
   cut(c, c.follower, 'grpc');
   await c.pause(27_000);
   network?.mend();
-  // Nobody could ask it to go back, and nobody could commit it: its own guard decided.
+  // The leader could neither commit nor roll back the node, so its guard rolled it back.
   await walk.ends('rolled-back');
 });
 

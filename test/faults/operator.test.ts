@@ -45,7 +45,7 @@ variant('aborted during a trial', 'P3', async (c) => {
   expect(record.failure?.kind).toBe('operator');
 });
 
-fault('reverted in the middle, leader killed on the way back', 'P5', async (c) => {
+fault('reverted in the middle, leader killed during the revert', 'P5', async (c) => {
   const walk = await c.update({ only: [c.follower, c.other] });
   await walk.reaches('committed', c.follower);
   await steer(c, 'revert', await walk.id());
@@ -62,7 +62,7 @@ variant('a build that crashes at start, with onFailure revert, after a node was 
   expect(record.failure).toMatchObject({ nodeId: c.other, kind: 'start' });
 });
 
-variant("a bad build as the leader's own: it crashes on the leader only", 'P3 P10', async (c) => {
+variant('a build that crashes only on the leader', 'P3 P10', async (c) => {
   const walk = await c.update({ build: await failingOn(c, c.leader), only: [c.leader] });
   await walk.reaches('activate');
   c.noteFault();

@@ -43,7 +43,7 @@ variant('power cut while a follower is on trial', 'P2 P3 P4', async (c) => {
   const walk = await c.update({ only: [c.follower] });
   await walk.reaches('trial');
   await powerCut(c);
-  // It restarted once more on trial than it may to be called stable: it goes back.
+  // The extra restart on trial makes the node unstable, so it rolls back.
   await walk.ends('rolled-back');
 });
 

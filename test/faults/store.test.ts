@@ -1,4 +1,4 @@
-/** What happens to a node's member of the Raft group, and to its memory (P1, P4). */
+/** Faults of a node's etcd member and its data (P1, P4). */
 import { renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
@@ -19,7 +19,7 @@ variant('etcd of the node on trial killed', 'P4', async (c) => {
   const walk = await c.update({ only: [c.follower] });
   await walk.reaches('trial');
   c.killEtcd(c.follower);
-  // The daemon is the same incarnation; its member has to catch up, and its heartbeats to begin anew.
+  // The daemon keeps its incarnation. Its member must catch up, and the heartbeat count restarts.
   await walk.ends('committed');
 });
 
@@ -54,11 +54,11 @@ fault('data directory of etcd removed: no update begins', 'P1 P8', async (c) => 
     },
     { timeoutMs: 120_000, everyMs: 300 },
   );
-  // It may have acknowledged writes that it no longer knows: it waits, and nobody else may go down beside it.
+  // The node may have lost writes that it acknowledged. It waits, and no other voter may stop meanwhile.
   expect(reason).toContain('is gone');
   const refused = await (await c.update({ only: [c.other] })).isRefused();
   expect(refused).toMatch(/node-unhealthy|node-offline|quorum-unsafe/);
-  c.note('it waits and says so; an update is refused');
+  c.note('the node waits and reports the loss; an update is refused');
   restore();
 });
 

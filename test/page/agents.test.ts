@@ -1,4 +1,4 @@
-/** Agents that come over HTTP: with the certificate that the server has, through the loss of a leader, and by the protocol's own tests. */
+/** Tests MCP over HTTP: client certificates, the loss of a leader, and the protocol's conformance suite. */
 import { type ChildProcess, execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -30,9 +30,9 @@ interface Certificate {
 const work = tempDir('agents');
 let cluster: DevCluster;
 let server: ChildProcess;
-/** Of the server, over TLS. */
+/** The server's TLS address. */
 let url: URL;
-/** A proxy that shows the agent's certificate: clients that can show none go through it. */
+/** Presents the agent's certificate on behalf of clients that cannot present one. */
 let proxy: Server;
 let plain: string;
 
@@ -84,7 +84,7 @@ const knock = (tls: Partial<Certificate>): Promise<number | null> =>
 
 const protocolVersion = '2026-07-28';
 
-/** One request as it stands, and its answer: the SDK's own client refuses tasks. */
+/** Sends a raw request, because the SDK's client rejects tasks. */
 async function post(method: string, params: { name?: string; taskId?: string }): Promise<JsonRpcResponse> {
   const name = params.name ?? params.taskId;
   const answer = await fetch(plain, {
@@ -104,13 +104,13 @@ async function post(method: string, params: { name?: string; taskId?: string }):
 }
 
 describe('MCP over HTTP', () => {
-  it('hears who has the same name, and nobody else', async () => {
+  it('accepts only certificates with the same name as its own', async () => {
     const other = await certified('somebody-else');
     const again = await certified('agent');
     expect([await knock({}), await knock(other.tls), (await knock(again.tls)) !== 403]).toEqual([null, 403, true]);
   });
 
-  it('takes an agent through a whole update, though who leads is lost, and tells it what has changed', async () => {
+  it('completes an update despite the loss of the leader, and serves the result as a resource', async () => {
     const { StreamableHTTPClientTransport } = await import('@modelcontextprotocol/client');
     const client = new Client({ name: 'test', version: '1' });
     await client.connect(new StreamableHTTPClientTransport(new URL(plain)));
@@ -138,7 +138,7 @@ describe('MCP over HTTP', () => {
     await client.close();
   }, 300_000);
 
-  it('gives an agent that declares tasks its answer at once, and later the end', async () => {
+  it('returns a task to a client that supports tasks, and the result later', async () => {
     const { StreamableHTTPClientTransport } = await import('@modelcontextprotocol/client');
     const { createTaskSessionFromClient, resultFromTaskOutcome } = await import(
       '@modelcontextprotocol/ext-tasks/client'
@@ -171,7 +171,7 @@ describe('MCP over HTTP', () => {
     await client.close();
   }, 300_000);
 
-  it("passes the protocol's own tests, but for those that want tools of theirs", async () => {
+  it("passes the conformance suite, except for tests that need the suite's own tools", async () => {
     const main = join(repoRoot, 'node_modules/@modelcontextprotocol/conformance/dist/index.js');
     const failures = fileURLToPath(new URL('conformance.yaml', import.meta.url));
     const argv = [main, 'server', '--url', plain, '--expected-failures', failures];
@@ -183,7 +183,7 @@ describe('MCP over HTTP', () => {
     expect(code, said.slice(-6_000)).toBe(0);
   }, 150_000);
 
-  it('speaks with the inspector over stdio, which finds no fault in what the tools declare', async () => {
+  it("passes the inspector's strict schema check over stdio", async () => {
     const { file } = await certified('inspected');
     const server = [process.execPath, join(repoRoot, 'dist/index.js'), 'mcp', '-e', `CLAUDECLUSTER_CONFIG=${file}`];
     const inspect = async (...argv: string[]) => {

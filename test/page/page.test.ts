@@ -1,4 +1,4 @@
-/** The page in Chromium, in front of a cluster that says what the case is about. */
+/** Tests the page in Chromium against a fake cluster. */
 import { mkdirSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { fileURLToPath } from 'node:url';
@@ -36,7 +36,7 @@ afterEach(async () => {
   for (const one of open.splice(0).reverse()) await one.close();
 });
 
-/** The page as that person sees it; whatever the browser complains of is a failure of the case. */
+/** Opens the page as a logged-in user, and collects the browser's errors in `problems`. */
 async function visit(
   control: Partial<Control>,
   { steers = true, changes = [] as AuditLine[], zone = 'UTC' } = {},
@@ -51,7 +51,7 @@ async function visit(
   page.on('pageerror', ({ message }) => problems.push(message));
   page.on('console', (line) => void (line.type() === 'error' && problems.push(line.text())));
   await page.goto(ui.url());
-  await page.getByRole('heading', { name: 'Now' }).waitFor();
+  await page.getByRole('heading', { name: 'Status' }).waitFor();
   return { page, ui, problems };
 }
 
@@ -79,7 +79,7 @@ const updating: Partial<Control> = {
 };
 
 describe('the page', () => {
-  it('shows an update live, counts down, and has it paused by one who was asked first', async () => {
+  it('shows an update live, counts down, and pauses it after confirmation', async () => {
     const asked: string[] = [];
     const { page, problems } = await visit({
       ...updating,
@@ -88,10 +88,10 @@ describe('the page', () => {
         return running;
       },
     });
-    const wait = page.getByText('Waits for n2 to be stable');
+    const wait = page.getByText('Waiting for n2 to be stable');
     const before = await wait.textContent();
     await expect.poll(() => wait.textContent(), { timeout: 10_000 }).not.toBe(before);
-    await page.getByRole('img', { name: /What each node does/ }).waitFor();
+    await page.getByRole('img', { name: /Timeline of u-1 by node/ }).waitFor();
     await page.screenshot({ path: `${pictures}update.png`, fullPage: true });
     page.once('dialog', (dialog) => void dialog.dismiss());
     await page.getByRole('button', { name: 'pause' }).click();
@@ -101,7 +101,7 @@ describe('the page', () => {
     expect(problems).toEqual([]);
   });
 
-  it('shows what an update would do, and begins exactly that', async () => {
+  it('shows an update plan and starts exactly that plan', async () => {
     const began: unknown[] = [];
     const row = { ...newVersion, onNodes: ['n1'], runningOn: [], committed: false, quarantine: null };
     const { page } = await visit({
@@ -111,10 +111,10 @@ describe('the page', () => {
         return running;
       },
     });
-    await page.getByRole('link', { name: 'what an update would do' }).click();
-    await page.getByRole('heading', { name: 'What an update would do' }).waitFor();
+    await page.getByRole('link', { name: 'show plan' }).click();
+    await page.getByRole('heading', { name: 'Update plan' }).waitFor();
     await page.screenshot({ path: `${pictures}plan.png`, fullPage: true });
-    const begin = page.getByRole('button', { name: 'Begin this update' });
+    const begin = page.getByRole('button', { name: 'Start this update' });
     const said = page.waitForEvent('dialog');
     const clicked = begin.click();
     await (await said).dismiss();
@@ -122,11 +122,11 @@ describe('the page', () => {
     expect(began).toEqual([]);
     page.once('dialog', (dialog) => void dialog.accept());
     await begin.click();
-    await page.getByRole('heading', { name: 'Now' }).waitFor();
+    await page.getByRole('heading', { name: 'Status' }).waitFor();
     expect(began).toEqual([{ buildHash: newVersion.buildHash, planHash, by: 'operator/ann' }]);
   });
 
-  it('shows who changed what, and why a build is in quarantine, with its last words', async () => {
+  it('shows the audit log, and the reason and last output of a quarantined release', async () => {
     const evidence = { kind: 'crash', evidence: ['panic: <b>no</b> heart'] };
     const quarantine = { why: 'crash failed on n2', at: began, by: 'u-1', evidence };
     const changes = [{ at: began, who: 'operator/ann', what: 'pause u-1', outcome: 'refused', why: 'it has ended' }];
@@ -134,14 +134,14 @@ describe('the page', () => {
       { listReleases: async () => [{ ...newVersion, onNodes: [], runningOn: [], committed: false, quarantine }] },
       { changes: changes as AuditLine[] },
     );
-    await page.getByText('Its last words').click();
+    await page.getByText('Last output', { exact: true }).click();
     await page.getByText('panic: <b>no</b> heart').waitFor();
-    await page.getByRole('link', { name: 'Who changed what' }).click();
+    await page.getByRole('link', { name: 'Audit log' }).click();
     await page.getByRole('cell', { name: 'refused, it has ended' }).first().waitFor();
     expect(problems).toEqual([]);
   });
 
-  it('shows how long updates took, in a table and drawn, and the backups that were made', async () => {
+  it('shows update durations as a table and a chart, and lists backups', async () => {
     const updates = Array.from({ length: 12 }, (_, at) => ({
       ...fakeRecord({
         id: `u-${at}`,
@@ -166,9 +166,9 @@ describe('the page', () => {
     });
     await page.locator('figure canvas').waitFor();
     expect(await page.getByRole('cell', { name: '1m 40s' }).count()).toBe(4);
-    await page.getByText('Backups before that one').click();
+    await page.getByText('Earlier backups').click();
     await page.getByText('2026-02-19 15:00 UTC on n2').waitFor();
-    // What comes live is drawn anew, in the same place.
+    // A live update redraws the existing chart.
     updates.unshift({ ...(updates[0] as (typeof updates)[0]), id: 'u-new' });
     await page.getByRole('link', { name: 'u-new' }).waitFor({ timeout: 40_000 });
     expect(await page.locator('figure canvas').count()).toBe(1);
@@ -176,7 +176,7 @@ describe('the page', () => {
     expect(problems).toEqual([]);
   });
 
-  it("has times of the reader's own zone, with UTC beside them, also in what comes later", async () => {
+  it('shows local times beside UTC, including in live updates', async () => {
     let rows = [{ ...running, nodes: 2 }];
     let runs = 'u-1';
     const { page } = await visit(
@@ -188,7 +188,7 @@ describe('the page', () => {
       { zone: 'Asia/Tokyo' },
     );
     const times = page.locator('#history time');
-    // The page's script makes them so, a moment after it is there.
+    // The page's script converts the times shortly after loading.
     const shown = () => times.allTextContents();
     await expect.poll(shown, { timeout: 10_000 }).toEqual(['2026-02-18 00:00 (15:00 UTC)']);
     rows = [{ ...running, id: 'u-2', nodes: 2 }, ...rows];
@@ -197,30 +197,30 @@ describe('the page', () => {
     expect(await shown()).toEqual(Array(2).fill('2026-02-18 00:00 (15:00 UTC)'));
   });
 
-  it('hears of a node that goes away, without a reload, and says so first', async () => {
+  it('reports an offline node without a reload', async () => {
     let status: ClusterStatus = fakeStatus();
     const { page } = await visit({ status: async () => status });
-    await page.getByText('Nothing needs anybody').waitFor();
+    await page.getByText('All healthy. No action required').waitFor();
     const nodes = status.nodes.map((node) => (node.nodeId === 'n3' ? { ...node, status: 'offline' as const } : node));
     status = fakeStatus({ nodes, cluster: { ...status.cluster, healthyVoters: 2 } });
     await page.getByText('n3 is offline').waitFor();
-    await page.getByText('One more voter that fails costs the quorum').waitFor();
+    await page.getByText('The cluster loses quorum if one more voter fails').waitFor();
   });
 
-  it('is for who has its code, and that once; and from nowhere else', async () => {
+  it('accepts a login code once, and rejects forged forms and Host headers', async () => {
     const { ui, page } = await visit(updating);
     const url = new URL(ui.url());
     const stranger = await browser.newPage();
     open.push(stranger);
     await stranger.goto(url.origin);
     await stranger.getByRole('heading', { name: 'claudecluster' }).waitFor();
-    expect(await stranger.getByRole('heading', { name: 'Now' }).count()).toBe(0);
+    expect(await stranger.getByRole('heading', { name: 'Status' }).count()).toBe(0);
     const post = (path: string, form: Record<string, string>) =>
       stranger.request.post(`${url.origin}${path}`, { form, maxRedirects: 0 });
     const code = url.hash.slice(1);
     expect((await post('/login', { code })).status()).toBe(303);
     expect((await post('/login', { code })).status()).toBe(403);
-    // Its visitor's cookie goes along, and the token does not.
+    // The request has the user's cookie but not the form token.
     const forged = await page.request.post(`${url.origin}/steer`, {
       form: { action: 'abort', update: 'u-1', token: 'x' },
     });
@@ -229,17 +229,17 @@ describe('the page', () => {
     expect(rebound.status()).toBe(421);
   });
 
-  it('needs one login for two tabs, which both go on', async () => {
+  it('keeps two tabs updated with one login', async () => {
     let status: ClusterStatus = fakeStatus();
     const { page, ui } = await visit({ status: async () => status });
     const other = await page.context().newPage();
     await other.goto(new URL(ui.url()).origin);
-    for (const tab of [page, other]) await tab.getByText('Nothing needs anybody').waitFor();
+    for (const tab of [page, other]) await tab.getByText('All healthy. No action required').waitFor();
     status = fakeStatus({ cluster: { ...status.cluster, leader: null } });
-    for (const tab of [page, other]) await tab.getByText('Nobody leads the cluster').waitFor();
+    for (const tab of [page, other]) await tab.getByText('The cluster has no leader').waitFor();
   });
 
-  it('is small: all that a browser takes for it, in less than 60 kB', async () => {
+  it('loads less than 60 kB', async () => {
     const { page } = await visit(updating);
     const asked: Response[] = [];
     page.on('response', (response) => void asked.push(response));
@@ -251,13 +251,13 @@ describe('the page', () => {
     expect((await Promise.all(sizes)).reduce((sum, size) => sum + size, 0)).toBeLessThan(60_000);
   });
 
-  it('shows no way to steer to who may not', async () => {
+  it('shows no controls to a read-only user', async () => {
     const { page } = await visit(updating, { steers: false });
-    await page.getByText('Waits for n2').waitFor();
+    await page.getByText('Waiting for n2').waitFor();
     expect(await page.getByRole('button').count()).toBe(0);
   });
 
-  it('runs nothing that a node, a build or an operator has said', async () => {
+  it('escapes text from nodes, releases and operators', async () => {
     const evil = '<img src=x onerror="document.title=1"><script>document.title=2</script>';
     const [node] = fakeStatus().nodes;
     const nodes = [{ ...node, nodeId: evil, healthy: false, reasons: [evil] }] as ClusterStatus['nodes'];
@@ -281,30 +281,27 @@ describe('the page', () => {
     expect(await page.locator('main img, main script').count()).toBe(0);
   });
 
-  it.each(['light', 'dark'] as const)(
-    'has nothing that axe objects to, %s, wide or on a phone',
-    async (colorScheme) => {
-      const { page } = await visit(updating);
-      await page.emulateMedia({ colorScheme });
-      for (const width of [1_280, 390]) {
-        await page.setViewportSize({ width, height: 800 });
-        await page.screenshot({ path: `${pictures}${colorScheme}-${width}.png`, fullPage: true });
-        // By the tool and not by the page, whose policy lets nothing in.
-        await page
-          .context()
-          .newCDPSession(page)
-          .then((tool) => tool.send('Page.setBypassCSP', { enabled: true }));
-        await page.reload();
-        await page.addScriptTag({ path: axe });
-        const found = await page.evaluate(
-          `axe.run().then(({ violations }) => violations.map(({ id, nodes }) => id + ': ' + nodes[0].html))`,
-        );
-        expect(found).toEqual([]);
-      }
-    },
-  );
+  it.each(['light', 'dark'] as const)('passes axe in %s mode at desktop and phone widths', async (colorScheme) => {
+    const { page } = await visit(updating);
+    await page.emulateMedia({ colorScheme });
+    for (const width of [1_280, 390]) {
+      await page.setViewportSize({ width, height: 800 });
+      await page.screenshot({ path: `${pictures}${colorScheme}-${width}.png`, fullPage: true });
+      // The page's content security policy would block axe.
+      await page
+        .context()
+        .newCDPSession(page)
+        .then((tool) => tool.send('Page.setBypassCSP', { enabled: true }));
+      await page.reload();
+      await page.addScriptTag({ path: axe });
+      const found = await page.evaluate(
+        `axe.run().then(({ violations }) => violations.map(({ id, nodes }) => id + ': ' + nodes[0].html))`,
+      );
+      expect(found).toEqual([]);
+    }
+  });
 
-  it('has room for a thousand nodes', async () => {
+  it('shows a thousand nodes', async () => {
     const [node] = fakeStatus().nodes;
     const nodes = Array.from({ length: 1_000 }, (_, at) => ({ ...node, nodeId: `w${at}` })) as ClusterStatus['nodes'];
     const { page } = await visit({
@@ -312,7 +309,7 @@ describe('the page', () => {
         fakeStatus({ nodes: nodes.map((one) => ({ ...one, lastSeenMsAgo: 15_000 + (Date.now() % 9_000) })) }),
     });
     const last = await page.getByRole('rowheader', { name: 'w999' }).elementHandle();
-    // What comes live meanwhile takes nothing from under a reader's hand.
+    // Live updates keep the existing elements.
     const heard = page.getByText(/ms ago|s ago/).first();
     const before = await heard.textContent();
     await expect.poll(() => heard.textContent(), { timeout: 10_000 }).not.toBe(before);

@@ -1,4 +1,7 @@
-/** What people look at while a real cluster is updated: the page in Chromium, and a real Prometheus with the alerts of contrib/. */
+/**
+ * Monitors updates of a real cluster with the page in Chromium and with a real Prometheus that runs the alerts of
+ * contrib/.
+ */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -28,7 +31,7 @@ let browser: Browser | undefined;
 let page: Page;
 let watching: NodeJS.Timeout | undefined;
 let address: string;
-/** Where a voter serves the page to whoever comes by. */
+/** The URL at which a voter serves the page with anonymous access. */
 let wall: string;
 
 beforeAll(async () => {
@@ -43,7 +46,7 @@ beforeAll(async () => {
   prometheus = startPrometheus(ports);
   const leads = async (): Promise<boolean> =>
     (await ask('query?query=claudecluster_node_leads==1')).result?.length === 1;
-  await waitFor('Prometheus to see who leads', leads, { timeoutMs: 60_000, everyMs: 500 });
+  await waitFor('Prometheus to see the leader', leads, { timeoutMs: 60_000, everyMs: 500 });
   watching = setInterval(() => void alerts().catch(() => undefined), 1_000);
   ui = spawnCli(['ui', '--json'], { config: cluster.config });
   const [line] = (await once(ui.stdout as NodeJS.ReadableStream, 'data')) as [Buffer];
@@ -62,7 +65,7 @@ afterAll(async () => {
   removeDir(work);
 }, 60_000);
 
-/** Every minute of theirs is a few seconds here: nothing that a restart brings lasts for so long. */
+/** Shortens the alerts' `for` periods to seconds that still outlast a restart. */
 function startPrometheus(ports: number[]): ChildProcess {
   const rules = readFileSync(join(repoRoot, 'contrib/prometheus/alerts.yaml'), 'utf8');
   const sooner = rules.replace(/for: (\d+)(m|h)/g, (_, count: string) => `for: ${count === '1' ? 12 : 20}s`);
@@ -103,23 +106,21 @@ const press = async (action: string): Promise<void> => {
   await page.getByRole('button', { name: action }).click();
 };
 
-describe('an update that people watch', () => {
-  it('is seen from start to end, through the restart of who leads; its canary goes on from the page', async () => {
+describe('monitoring a real cluster', () => {
+  it("the page follows an update through the leader's restart, and resumes its canary", async () => {
     const { leader } = (await cluster.status()).cluster;
     const { dir } = await makeBuild({ to: join(work, 'good'), note: 'for the page' });
     const running = cluster.cli(['update', dir, '--yes', '--json', '--canary']);
-    // Said where the update stands; what needs somebody has it first, and the timeline tells it, too.
-    await page.getByText(/^Waits for an operator to resume/).waitFor({ timeout: 120_000 });
+    // The pattern is anchored because the status section and the timeline also mention the wait.
+    await page.getByText(/^Waiting for an operator to resume/).waitFor({ timeout: 120_000 });
     await press('resume');
-    await page.getByText(/^Waits for an operator/).waitFor({ state: 'detached', timeout: 30_000 });
+    await page.getByText(/^Waiting for an operator/).waitFor({ state: 'detached', timeout: 30_000 });
     await page.evaluate('document.body.dataset.since = "the canary"');
     await page.getByText(/^u-\S+ to [^:]*: committed$/).waitFor({ timeout: 180_000 });
-    await page
-      .getByText(/^The longest time without a write to the store: .*, seen by n\d \(of 3 that probe\)/)
-      .waitFor();
-    // The last thing that its row in the history says; "-" would be that nobody knows.
+    await page.getByText(/^Longest gap between store writes: .*, seen by n\d \(probes: 3\)/).waitFor();
+    // The last cell of the history row is the write gap, or "-" if it is unknown.
     await page.getByRole('row', { name: /^u-.* committed .* [\d.]+m?s$/ }).waitFor({ timeout: 30_000 });
-    // The same page all the while, though who leads was restarted.
+    // The page did not reload, although the leader restarted.
     expect(await page.evaluate('document.body.dataset.since')).toBe('the canary');
     await page.screenshot({ path: `${pictures}whole-update.png`, fullPage: true });
     expect((await running).code).toBe(0);
@@ -127,11 +128,11 @@ describe('an update that people watch', () => {
     expect([...fired], 'alerts of an update that went well').toEqual([]);
   }, 400_000);
 
-  it('is also seen on the page of a voter, by who logged in there, before and after that voter was restarted', async () => {
+  it("a login on a voter's page survives a restart of that voter", async () => {
     const { url } = JSON.parse((await cluster.cli(['ui', '--at', wall, '--json'])).stdout) as { url: string };
     const tab = await browser?.newPage();
     await tab?.goto(url);
-    await tab?.getByText('As deployer/').waitFor();
+    await tab?.getByText('User: deployer/').waitFor();
     const [{ base, nodeId }] = cluster.nodes as [DevNode];
     const before = daemonOf(base)?.pid ?? 0;
     process.kill(before, 'SIGTERM');
@@ -141,19 +142,19 @@ describe('an update that people watch', () => {
     };
     await waitFor('that voter to be back', isBack, { timeoutMs: 30_000 });
     await tab?.reload();
-    await tab?.getByText('As deployer/').waitFor();
-    await tab?.getByRole('heading', { name: 'Now' }).waitFor();
+    await tab?.getByText('User: deployer/').waitFor();
+    await tab?.getByRole('heading', { name: 'Status' }).waitFor();
     await tab?.screenshot({ path: `${pictures}voter.png`, fullPage: true });
     await tab?.getByRole('button', { name: 'Log out' }).click();
-    await tab?.getByText('As whoever looks').waitFor();
+    await tab?.getByText('User: anonymous viewer').waitFor();
   }, 60_000);
 
-  it('that goes wrong is told with its last words, and one alert says so', async () => {
+  it('a failed update shows its last output and fires one alert', async () => {
     const { dir } = await makeBuild({ to: join(work, 'bad'), note: 'for the page', behaviour: 'crash' });
     const { code } = await cluster.cli(['update', dir, '--yes', '--json']);
     expect(code).toBe(4);
     await page.getByText('this build crashes at start').first().waitFor({ timeout: 30_000 });
-    // On the wall everybody sees that, and nobody the build's own words; and there is nothing to press.
+    // Anonymous viewers see the outcome, but neither the release's output nor any buttons.
     const passerBy = await browser?.newPage();
     await passerBy?.goto(wall);
     await passerBy?.getByText(/^u-\S+ to [^:]*: rolled-back$/).waitFor();
@@ -170,7 +171,7 @@ describe('an update that people watch', () => {
     expect([...fired]).toEqual(['UpdateFailed']);
   }, 200_000);
 
-  it('and a voter that is gone: those alerts that should, and no other', async () => {
+  it('an offline voter fires exactly the expected alerts', async () => {
     const { leader } = (await cluster.status()).cluster;
     const { nodeId, base } = cluster.nodes.find((node) => node.nodeId !== leader) ?? { nodeId: '', base: '?' };
     for (let round = 0; round < 5; round += 1) {

@@ -45,7 +45,7 @@ export function managerContract(kind: ServiceManager['kind'], node: () => Manage
       expect((await running()).pid).toBe(before.pid);
     });
 
-    it('ends a failed trial with nobody to tell it', async () => {
+    it('ends a failed trial without a command from the leader', async () => {
       const { base, manager, hangs } = node();
       const { dir, version } = await hangs();
       const { dist, releases, trial } = nodePaths(base);
@@ -58,10 +58,10 @@ export function managerContract(kind: ServiceManager['kind'], node: () => Manage
         const limits = { healthTimeoutMs, trialMs: 600_000, bootsMax: 3 };
         armTrial(base, { v: 1, ...names, ...limits, ...since }, createHostDisk());
       };
-      // The other way round than a verb does it: whoever looks now finds no trial that was never switched.
+      // The reverse of a node command's order, so that the guard never sees a trial that was never switched.
       switchTo(base, release, createHostDisk());
       arm(600_000);
-      // A verb that is repeated arms again.
+      // A node command that is repeated arms again.
       for (const _ of [1, 2]) await manager.armTrial();
       await manager.requestRestart('a trial');
       const runs = async (hash: string): Promise<boolean> => (await node().daemon())?.argv.includes(hash) === true;

@@ -5,7 +5,7 @@ import type { DevCluster } from './dev-cluster.ts';
 import { daemonOf } from './processes.ts';
 import { waitFor } from './wait.ts';
 
-/** Adds lines to the configuration of each node, and has its daemon start anew, one after the other. */
+/** Adds lines to the configuration of each node, and restarts its daemon, one after the other. */
 export async function reconfigure(cluster: DevCluster, lines: (at: number) => string): Promise<void> {
   for (const [at, { base, nodeId }] of cluster.nodes.entries()) {
     appendFileSync(join(base, 'config.yaml'), `\n${lines(at)}\n`);

@@ -1,7 +1,7 @@
 import type { Clock } from '../../src/ports/clock.ts';
 
 export interface SteppedClock extends Clock {
-  /** Lets `ms` go by, and whoever slept through them go on. */
+  /** Advances by `ms` and resolves the sleeps that are due. */
   pass(ms: number): Promise<void>;
 }
 

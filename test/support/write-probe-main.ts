@@ -177,7 +177,7 @@ async function main(options: ProbeOptions): Promise<void> {
     if (message === 'report') say({ kind: 'report', report: state.report });
     if (message === 'reset-gap') state.report.longestGapMs = 0;
   });
-  process.on('disconnect', () => process.exit(0)); // whoever started the probe is gone
+  process.on('disconnect', () => process.exit(0)); // the parent has exited
 
   const report: ProbeReport = {
     acknowledged: 0,

@@ -80,7 +80,7 @@ export async function startWriteProbe(
     ...(execPath === undefined ? {} : { execPath }),
     // Addresses are IPs, on purpose. Room for young objects, or its own garbage collection is a part of what it measures.
     execArgv: ['--disable-warning=DEP0123', '--max-semi-space-size=128', '--import', 'tsx'],
-    detached: true, // a Ctrl-C in the terminal is for the one who started it; it ends when that one is gone
+    detached: true, // Ctrl-C reaches only the parent; the child exits with it
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });
   await next(child, 'writing');

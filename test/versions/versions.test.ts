@@ -1,6 +1,6 @@
 /**
- * Every release of before and this build in one cluster (P11): up, back, and up again, by the tools of either, with faults
- * in the mixed middle. The cluster is made and started by the release of before.
+ * Runs each earlier release and this build in one cluster (P11): upgrades and downgrades with the tools of both, and
+ * faults while the versions are mixed. The earlier release creates and starts the cluster.
  */
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -17,13 +17,13 @@ import { type VersionCase, type VersionTest, versionRoom } from './support/room.
 for (const release of chosenReleases()) {
   describe(release.name, () => {
     const version = versionRoom(release);
-    /** What other cases stand for where time is short, as in CI. */
+    /** Declares a case that short runs, such as CI, skip. */
     const longer: VersionTest =
       process.env.VERSIONS_SHORT === '1'
         ? (title) => void it(title, (context) => context.skip('left out by VERSIONS_SHORT'))
         : version;
 
-    it('what dev up of this build writes on a disk, the old release starts with', async () => {
+    it('the old release starts with the files that dev up of this build writes', async () => {
       const { dir, version: old } = await buildOf(release);
       const made = await startDevCluster({ nodes: 1, release: dir });
       try {
@@ -33,7 +33,7 @@ for (const release of chosenReleases()) {
       }
     });
 
-    longer('a build that crashes, on a node of each version in the mixed middle', 'old', async (c) => {
+    longer('a crashing build rolls back on a node of each version in a mixed cluster', 'old', async (c) => {
       const mixed = await c.update('old', await c.build(), ['--only', c.follower]);
       await mixed.ends('committed');
       for (const nodeId of [c.follower, c.other]) {
@@ -44,7 +44,7 @@ for (const release of chosenReleases()) {
       await back.ends('committed');
     });
 
-    version('onFailure: revert takes the nodes that were updated back to the old release', 'old', async (c) => {
+    version('onFailure: revert returns the updated nodes to the old release', 'old', async (c) => {
       const walk = await c.update('old', await failingOn(c, c.worker), ['--on-failure', 'revert']);
       await walk.reaches('committed', c.other);
       await expectSeenByBoth(c);
@@ -53,7 +53,7 @@ for (const release of chosenReleases()) {
       await expectShownByBoth(c, await walk.id());
     });
 
-    version('forward by the old CLI, seen in the middle by the tools of both', 'old', async (c) => {
+    version('the tools of both versions show an upgrade that the old CLI runs', 'old', async (c) => {
       const walk = await c.update('old', await c.build());
       await walk.reaches('committed', c.follower);
       await expectSeenByBoth(c);
@@ -61,7 +61,7 @@ for (const release of chosenReleases()) {
       await expectShownByBoth(c, await walk.id());
     });
 
-    version('back and forward again, by the MCP server of the one against a leader of the other', 'new', async (c) => {
+    version('each MCP server updates a cluster whose leader runs the other version', 'new', async (c) => {
       const back = await (await c.agent('old')).update(c.old.dir);
       expect(new Set(Object.values(await c.runs()))).toEqual(new Set([c.old.version.buildHash]));
       await expectShownByBoth(c, back);
@@ -71,7 +71,7 @@ for (const release of chosenReleases()) {
       await expectShownByBoth(c, forward);
     });
 
-    version('back by the old CLI, the leader killed in the mixed middle', 'new', async (c) => {
+    version('a downgrade by the old CLI survives a leader killed half-way', 'new', async (c) => {
       const walk = await c.update('old', c.old);
       await walk.reaches('committed', c.follower);
       c.kill(c.leader);
@@ -79,7 +79,7 @@ for (const release of chosenReleases()) {
       await expectShownByBoth(c, await walk.id());
     });
 
-    longer('forward by the new CLI, the leader killed in the mixed middle', 'old', async (c) => {
+    longer('an upgrade by the new CLI survives a leader killed half-way', 'old', async (c) => {
       const walk = await c.update('new', await c.build());
       await walk.reaches('committed', c.follower);
       c.kill(c.leader);
@@ -87,11 +87,11 @@ for (const release of chosenReleases()) {
       await expectShownByBoth(c, await walk.id());
     });
 
-    version('a worker that is updated before any voter, and goes back after all of them', 'old', async (c) => {
+    version('a worker is upgraded before all voters and downgraded after them', 'old', async (c) => {
       const next = await c.build();
       const first = await c.update('old', next, ['--only', c.worker]);
       await first.ends('committed');
-      // Voters of protocol 1 take no worker's stream: it proves itself in the store, as it did before.
+      // Voters of protocol 1 accept no worker streams, so the worker writes its heartbeats to the store.
       const { max = 1 } = c.old.version.protocol ?? {};
       expect((await viaOf(c)) !== undefined).toBe(max >= 2);
       const others = await c.update('new', next);
@@ -102,21 +102,17 @@ for (const release of chosenReleases()) {
       expect(new Set(Object.values(await c.runs()))).toEqual(new Set([c.old.version.buildHash]));
     });
 
-    version('a straggler of the old release is brought up by leaders of this one', 'old', async (c) => {
+    version('a leader of this build updates a straggler that runs the old release', 'old', async (c) => {
       c.powerOff(c.worker);
       await offline(c, c.worker);
       const next = await c.build();
       const walk = await c.update('new', next, ['--skip-offline']);
       await walk.ends('committed');
       c.powerOn(c.worker);
-      await waitFor(
-        'the straggler to be brought up',
-        async () => (await c.runs())[c.worker] === next.version.buildHash,
-        {
-          timeoutMs: 120_000,
-          everyMs: 500,
-        },
-      );
+      await waitFor('the straggler to be updated', async () => (await c.runs())[c.worker] === next.version.buildHash, {
+        timeoutMs: 120_000,
+        everyMs: 500,
+      });
     });
 
     longer('a key of a newer build in config.yaml stays there through a rollback', 'new', async (c) => {
@@ -128,7 +124,7 @@ for (const release of chosenReleases()) {
       await good.ends('committed');
       expect(readFileSync(join(c.base(c.follower), 'log', 'daemon.log'), 'utf8')).toContain('ofANewerBuild');
       if (release.strictConfig === true) {
-        // It refuses what it does not know, and this build's guard takes the node back.
+        // The old release rejects the unknown key, and this build's guard rolls the node back.
         const back = await c.update('new', c.old, ['--only', c.follower]);
         expect((await back.ends('rolled-back')).failure).toMatchObject({ nodeId: c.follower, kind: 'start' });
         await cliOk(['releases', 'unquarantine', c.old.version.buildHash], { config: c.cluster.new.config });
@@ -141,7 +137,7 @@ for (const release of chosenReleases()) {
   });
 }
 
-/** Who hears the worker, as a voter of this build sees it. */
+/** Returns the voter that the worker is attached to, as this build reports it. */
 async function viaOf(c: VersionCase): Promise<string | undefined> {
   return (await c.cluster.new.status()).nodes.find((node) => node.nodeId === c.worker)?.via;
 }

@@ -1,5 +1,5 @@
 # A rolling update as an experienced operator writes it: one host at a time, the release that runs kept beside the new one,
-# health asked of the service itself, and a way back.
+# health asked of the service itself, and a rollback.
 - hosts: cluster
   serial: 1
   any_errors_fatal: true
@@ -54,4 +54,4 @@
           delay: 1
         - name: Go no further
           ansible.builtin.fail:
-            msg: "{{ inventory_hostname }} went back to the release before"
+            msg: "{{ inventory_hostname }} rolled back to the previous release"

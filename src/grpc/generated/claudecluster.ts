@@ -34,14 +34,13 @@ export interface ProtoGrpcType {
   claudecluster: {
     v1: {
       /**
-       * What a node does for the cluster. Roles: node (of ExecuteTask the verbs of an update, as Drain only from
-       * the leader; of Transfer PULL), operator (ExecuteTask, HealthCheck, Transfer), viewer (HealthCheck).
+       * Served by every node. Roles: node (ExecuteTask for an update's node commands and Drain, both only from the leader;
+       * Transfer with PULL), operator (ExecuteTask, HealthCheck, Transfer), viewer (HealthCheck).
        */
       AgentService: SubtypeConstructor<typeof grpc.Client, _claudecluster_v1_AgentServiceClient> & { service: _claudecluster_v1_AgentServiceDefinition }
       ApproveRequest: MessageTypeDefinition<_claudecluster_v1_ApproveRequestInput, _claudecluster_v1_ApproveRequestMessage>
       /**
-       * What the CLI and the MCP server need. Any voter answers; for what only the leader can do it names the
-       * leader in its error.
+       * Serves the CLI and the MCP server on every voter. If a call needs the leader, the error names the leader.
        */
       ClusterService: SubtypeConstructor<typeof grpc.Client, _claudecluster_v1_ClusterServiceClient> & { service: _claudecluster_v1_ClusterServiceDefinition }
       ControlRequest: MessageTypeDefinition<_claudecluster_v1_ControlRequestInput, _claudecluster_v1_ControlRequestMessage>
@@ -65,8 +64,8 @@ export interface ProtoGrpcType {
       UpdateRequest: MessageTypeDefinition<_claudecluster_v1_UpdateRequestInput, _claudecluster_v1_UpdateRequestMessage>
       WatchRequest: MessageTypeDefinition<_claudecluster_v1_WatchRequestInput, _claudecluster_v1_WatchRequestMessage>
       /**
-       * What a worker needs of its cluster, which it reaches through voters only (docs/adr/0019-workers-speak-to-voters.md). Served by
-       * voters. Role: node; each speaks for the name in its own certificate.
+       * Served by voters to workers, which reach the cluster only through them (docs/adr/0019-workers-speak-to-voters.md).
+       * Role: node. Each caller acts only for the name in its certificate.
        */
       WorkerService: SubtypeConstructor<typeof grpc.Client, _claudecluster_v1_WorkerServiceClient> & { service: _claudecluster_v1_WorkerServiceDefinition }
     }

@@ -1,6 +1,6 @@
 /**
- * A case is a runbook: what is broken, at which moment of an update, and how that ends. Around it stands what holds for
- * all of them: a client writes throughout and loses nothing that was acknowledged, and the cluster is well afterwards.
+ * Runs fault cases. Each case names a fault, its moment in an update, and the outcome. In every case a client writes
+ * throughout and must lose no acknowledged write, and the cluster must be healthy afterwards.
  */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -19,7 +19,7 @@ import { startWalk, type Walk } from './walk.ts';
 
 export interface Case extends Hands {
   cluster: DevCluster;
-  /** Who leads when the case begins; two nodes that do not. The walk takes nodes in the order of their names, the leader last. */
+  /** The leader at the start of the case, and two other nodes. An update takes nodes in name order, the leader last. */
   leader: string;
   follower: string;
   other: string;
@@ -37,11 +37,11 @@ export interface Case extends Hands {
 }
 
 export interface Room {
-  /** The cluster of this file; started anew after a case that left it unwell. */
+  /** Starts the test file's cluster. It is called again after a failed case. */
   start?: () => Promise<DevCluster>;
   /** Section of the table. */
   section: string;
-  /** Its cases take root, and are left out for anybody else. */
+  /** The cases need root and are skipped for other users. */
   root?: boolean;
 }
 

@@ -1,4 +1,4 @@
-/** What breaks a node of a local cluster: signals to its processes, found by what they are, and the way back. */
+/** Injects faults into the nodes of a local cluster by signalling their processes, and undoes them. */
 import { realpathSync } from 'node:fs';
 import { basename } from 'node:path';
 import type { DevNode as LaidOutNode } from '../../../src/cli/dev/layout.ts';
@@ -19,7 +19,7 @@ export interface Hands {
   powerOff(...nodeIds: string[]): void;
   /** Its service manager starts again, as at boot. */
   powerOn(...nodeIds: string[]): void;
-  /** Whoever is still frozen or off comes back. */
+  /** Restores all nodes that are still frozen or powered off. */
   mend(): void;
   /** When the first fault of this case was made, nowMs(); null: none yet. */
   firstFaultMs(): number | null;
@@ -70,7 +70,7 @@ export function createHands(nodes: DevNode[]): Hands {
     powerOff(...nodeIds) {
       noteFault();
       for (const nodeId of nodeIds) off.add(nodeId);
-      // Service managers first, so that none of them starts anything anew; rounds, for what was being started meanwhile.
+      // Service managers first, so that none of them restarts anything; rounds, for what was being started meanwhile.
       for (let round = 0; round < 20; round += 1) {
         const left = nodeIds.flatMap((nodeId) => processesOf(nodeOf(nodeId).base));
         if (left.length === 0) return;

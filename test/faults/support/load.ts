@@ -40,7 +40,7 @@ export function startLoad(cluster: DevCluster, size: LoadSize): Load {
   };
   const beganMs = performance.now();
   const running = run();
-  // Told by `stop`, whoever waits for it then.
+  // `stop` reports the error.
   running.catch(() => undefined);
   return {
     async stop() {

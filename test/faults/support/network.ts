@@ -20,7 +20,7 @@ export interface Network {
   close(): void;
 }
 
-/** FAULTS_AS_USER=1: as somebody would see it who is not. */
+/** FAULTS_AS_USER=1: behave as for a non-root user. */
 export const isRoot = process.getuid?.() === 0 && process.env.FAULTS_AS_USER !== '1';
 
 /**

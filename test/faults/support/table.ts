@@ -45,7 +45,7 @@ export function sectionText(section: string, rows: Row[]): string {
   return [
     `### ${section}`,
     '',
-    '| fault | what happened | until all is well | longest write gap | acknowledged writes lost | promise |',
+    '| fault | what happened | time to healthy | longest write gap | acknowledged writes lost | promise |',
     '|---|---|---|---|---|---|',
     ...lines,
     '',

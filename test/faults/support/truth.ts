@@ -1,4 +1,4 @@
-/** What must be true after every fault: every node well on a complete release that it knows, and a record that says so. */
+/** The invariants after every fault: each node is healthy on an intact release, and the update's record agrees. */
 import { existsSync, readlinkSync } from 'node:fs';
 import { basename } from 'node:path';
 import { expect } from 'vitest';
@@ -13,7 +13,7 @@ import { waitFor } from '../../support/wait.ts';
 export function untilWell(cluster: DevCluster, timeoutMs = 120_000): Promise<ClusterStatus> {
   let seen = '';
   return waitFor(
-    'the cluster to be well',
+    'the cluster to be healthy',
     async () => {
       const status = await cluster.status();
       seen = describe(status);

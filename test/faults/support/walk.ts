@@ -1,4 +1,4 @@
-/** One update as a runbook follows it: begun by the real CLI, its events read as they come, its record at its end. */
+/** Starts an update with the real CLI, follows its events, and checks its final record. */
 import type { ChildProcess } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { expect } from 'vitest';
@@ -26,7 +26,7 @@ export const quick = {
 const codes: Record<Outcome, number> = { committed: 0, refused: 3, 'rolled-back': 4, reverted: 4, failed: 4 };
 
 export interface Walk {
-  /** The build that it walks to. */
+  /** The hash of the target release. */
   to: string;
   /** The update's id, once it has begun. */
   id(): Promise<string>;
@@ -146,7 +146,7 @@ function exitOf(child: ChildProcess): Promise<number | null> {
   });
 }
 
-/** The story so far, for a failure's message. */
+/** Formats the events so far for a failure message. */
 function told(events: UpdateEvent[]): string {
   const first = Date.parse(events[0]?.at ?? '');
   return events

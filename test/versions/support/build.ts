@@ -1,5 +1,5 @@
 /**
- * A release of before, built from its own commit with its own tools and dependencies, and kept in `.cache/versions`. The
+ * An earlier release, built from its own commit with its own tools and dependencies, and kept in `.cache/versions`. The
  * source is a clone that shares this one's objects, so that the stamp names the commit; the dependencies are installed
  * once for each lock file that differs from this clone's.
  */

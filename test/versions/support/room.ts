@@ -1,6 +1,6 @@
 /**
- * The room of one release of before: a cluster that its own CLI made and started, three voters and a worker, and what
- * holds for every case in it: a client writes throughout and loses nothing, and afterwards all is well. A case says which
+ * The suite for one earlier release: a cluster that its own CLI made and started, three voters and a worker, and what
+ * holds for every case in it: a client writes throughout and loses nothing, and the cluster ends healthy. A case says which
  * build the cluster is to run when it begins; what the one before it left is used where it is that.
  */
 import { randomBytes } from 'node:crypto';
@@ -18,13 +18,13 @@ import { startWriteProbe, type WriteProbe } from '../../support/write-probe.ts';
 import { type Agent, startAgent } from './agent.ts';
 import { buildDir, type Release } from './build.ts';
 
-/** Whose CLI or MCP server: that of the release of before, or this clone's. */
+/** Whose CLI or MCP server: that of the earlier release, or this clone's. */
 export type Whose = 'old' | 'new';
 
 export interface VersionCase extends Hands {
   /** The cluster, asked with the CLI of either. */
   cluster: Record<Whose, DevCluster>;
-  /** Who leads when the case begins, and the two voters that do not. */
+  /** The leader at the start of the case, and the two other voters. */
   leader: string;
   follower: string;
   other: string;

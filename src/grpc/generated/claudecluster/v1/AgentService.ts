@@ -13,19 +13,19 @@ import type { TaskRequestInput as _claudecluster_v1_TaskRequestInput, TaskReques
 import type { TransferChunkInput as _claudecluster_v1_TransferChunkInput, TransferChunkMessage as _claudecluster_v1_TransferChunkMessage } from '../../claudecluster/v1/TransferChunk.ts';
 
 /**
- * What a node does for the cluster. Roles: node (of ExecuteTask the verbs of an update, as Drain only from
- * the leader; of Transfer PULL), operator (ExecuteTask, HealthCheck, Transfer), viewer (HealthCheck).
+ * Served by every node. Roles: node (ExecuteTask for an update's node commands and Drain, both only from the leader;
+ * Transfer with PULL), operator (ExecuteTask, HealthCheck, Transfer), viewer (HealthCheck).
  */
 export interface AgentServiceClient extends grpc.Client {
   /**
-   * Ends or begins the acceptance of new tasks. Refused with FAILED_PRECONDITION for an old epoch.
+   * Stops or resumes accepting new tasks. Refused with FAILED_PRECONDITION for an old epoch.
    */
   Drain(argument: _claudecluster_v1_DrainRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DrainReplyMessage>): grpc.ClientUnaryCall;
   Drain(argument: _claudecluster_v1_DrainRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DrainReplyMessage>): grpc.ClientUnaryCall;
   Drain(argument: _claudecluster_v1_DrainRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DrainReplyMessage>): grpc.ClientUnaryCall;
   Drain(argument: _claudecluster_v1_DrainRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DrainReplyMessage>): grpc.ClientUnaryCall;
   /**
-   * Ends or begins the acceptance of new tasks. Refused with FAILED_PRECONDITION for an old epoch.
+   * Stops or resumes accepting new tasks. Refused with FAILED_PRECONDITION for an old epoch.
    */
   drain(argument: _claudecluster_v1_DrainRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DrainReplyMessage>): grpc.ClientUnaryCall;
   drain(argument: _claudecluster_v1_DrainRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DrainReplyMessage>): grpc.ClientUnaryCall;
@@ -46,14 +46,14 @@ export interface AgentServiceClient extends grpc.Client {
   executeTask(argument: _claudecluster_v1_TaskRequestInput, options?: grpc.CallOptions): grpc.ClientReadableStream<_claudecluster_v1_TaskEventMessage>;
   
   /**
-   * How the node is, as it sees itself.
+   * Returns the node's own health report.
    */
   HealthCheck(argument: _claudecluster_v1_HealthCheckRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_HealthCheckReplyMessage>): grpc.ClientUnaryCall;
   HealthCheck(argument: _claudecluster_v1_HealthCheckRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_HealthCheckReplyMessage>): grpc.ClientUnaryCall;
   HealthCheck(argument: _claudecluster_v1_HealthCheckRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_HealthCheckReplyMessage>): grpc.ClientUnaryCall;
   HealthCheck(argument: _claudecluster_v1_HealthCheckRequestInput, callback: grpc.requestCallback<_claudecluster_v1_HealthCheckReplyMessage>): grpc.ClientUnaryCall;
   /**
-   * How the node is, as it sees itself.
+   * Returns the node's own health report.
    */
   healthCheck(argument: _claudecluster_v1_HealthCheckRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_HealthCheckReplyMessage>): grpc.ClientUnaryCall;
   healthCheck(argument: _claudecluster_v1_HealthCheckRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_HealthCheckReplyMessage>): grpc.ClientUnaryCall;
@@ -61,14 +61,14 @@ export interface AgentServiceClient extends grpc.Client {
   healthCheck(argument: _claudecluster_v1_HealthCheckRequestInput, callback: grpc.requestCallback<_claudecluster_v1_HealthCheckReplyMessage>): grpc.ClientUnaryCall;
   
   /**
-   * What people changed here last, and who was refused; of commands not their words. Roles: operator, deployer.
+   * Lists recent changes and denied calls on this node, without command arguments. Roles: operator, deployer.
    */
   ListChanges(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ListChanges(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ListChanges(argument: _claudecluster_v1_ListRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ListChanges(argument: _claudecluster_v1_ListRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * What people changed here last, and who was refused; of commands not their words. Roles: operator, deployer.
+   * Lists recent changes and denied calls on this node, without command arguments. Roles: operator, deployer.
    */
   listChanges(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   listChanges(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -76,12 +76,12 @@ export interface AgentServiceClient extends grpc.Client {
   listChanges(argument: _claudecluster_v1_ListRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * The byte pipe under rsync. The first message of the client says what is wanted.
+   * Carries rsync's byte stream. The client's first message describes the transfer.
    */
   Transfer(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage>;
   Transfer(options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage>;
   /**
-   * The byte pipe under rsync. The first message of the client says what is wanted.
+   * Carries rsync's byte stream. The client's first message describes the transfer.
    */
   transfer(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage>;
   transfer(options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage>;
@@ -89,12 +89,12 @@ export interface AgentServiceClient extends grpc.Client {
 }
 
 /**
- * What a node does for the cluster. Roles: node (of ExecuteTask the verbs of an update, as Drain only from
- * the leader; of Transfer PULL), operator (ExecuteTask, HealthCheck, Transfer), viewer (HealthCheck).
+ * Served by every node. Roles: node (ExecuteTask for an update's node commands and Drain, both only from the leader;
+ * Transfer with PULL), operator (ExecuteTask, HealthCheck, Transfer), viewer (HealthCheck).
  */
 export interface AgentServiceHandlers extends grpc.UntypedServiceImplementation {
   /**
-   * Ends or begins the acceptance of new tasks. Refused with FAILED_PRECONDITION for an old epoch.
+   * Stops or resumes accepting new tasks. Refused with FAILED_PRECONDITION for an old epoch.
    */
   Drain: grpc.handleUnaryCall<_claudecluster_v1_DrainRequestMessage, _claudecluster_v1_DrainReplyInput>;
   
@@ -105,17 +105,17 @@ export interface AgentServiceHandlers extends grpc.UntypedServiceImplementation 
   ExecuteTask: grpc.handleServerStreamingCall<_claudecluster_v1_TaskRequestMessage, _claudecluster_v1_TaskEventInput>;
   
   /**
-   * How the node is, as it sees itself.
+   * Returns the node's own health report.
    */
   HealthCheck: grpc.handleUnaryCall<_claudecluster_v1_HealthCheckRequestMessage, _claudecluster_v1_HealthCheckReplyInput>;
   
   /**
-   * What people changed here last, and who was refused; of commands not their words. Roles: operator, deployer.
+   * Lists recent changes and denied calls on this node, without command arguments. Roles: operator, deployer.
    */
   ListChanges: grpc.handleUnaryCall<_claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * The byte pipe under rsync. The first message of the client says what is wanted.
+   * Carries rsync's byte stream. The client's first message describes the transfer.
    */
   Transfer: grpc.handleBidiStreamingCall<_claudecluster_v1_TransferChunkMessage, _claudecluster_v1_TransferChunkInput>;
   

@@ -15,8 +15,7 @@ import type { UpdateRequestInput as _claudecluster_v1_UpdateRequestInput, Update
 import type { WatchRequestInput as _claudecluster_v1_WatchRequestInput, WatchRequestMessage as _claudecluster_v1_WatchRequestMessage } from '../../claudecluster/v1/WatchRequest.ts';
 
 /**
- * What the CLI and the MCP server need. Any voter answers; for what only the leader can do it names the
- * leader in its error.
+ * Serves the CLI and the MCP server on every voter. If a call needs the leader, the error names the leader.
  */
 export interface ClusterServiceClient extends grpc.Client {
   ApproveNode(argument: _claudecluster_v1_ApproveRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -29,14 +28,14 @@ export interface ClusterServiceClient extends grpc.Client {
   approveNode(argument: _claudecluster_v1_ApproveRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * Who belongs to the cluster: tokens for new nodes, removals. The document: src/members/member-request.ts.
+   * Changes membership: tokens for new nodes, removals. The document: src/members/member-request.ts.
    */
   ChangeMembers(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ChangeMembers(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ChangeMembers(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ChangeMembers(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * Who belongs to the cluster: tokens for new nodes, removals. The document: src/members/member-request.ts.
+   * Changes membership: tokens for new nodes, removals. The document: src/members/member-request.ts.
    */
   changeMembers(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   changeMembers(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -44,14 +43,14 @@ export interface ClusterServiceClient extends grpc.Client {
   changeMembers(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * Who is told of what happens: src/cluster/notices/request.ts.
+   * Configures where notifications are sent: src/cluster/notices/request.ts.
    */
   ChangeNotices(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ChangeNotices(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ChangeNotices(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ChangeNotices(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * Who is told of what happens: src/cluster/notices/request.ts.
+   * Configures where notifications are sent: src/cluster/notices/request.ts.
    */
   changeNotices(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   changeNotices(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -59,7 +58,7 @@ export interface ClusterServiceClient extends grpc.Client {
   changeNotices(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * Is this certificate of a person or program valid at this moment? For servers that hear its bearer themselves. The documents:
+   * Checks that a user's or program's certificate is valid now, for servers that authenticate clients themselves. The documents:
    * src/members/certificate-check.ts.
    */
   CheckCertificate(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -67,7 +66,7 @@ export interface ClusterServiceClient extends grpc.Client {
   CheckCertificate(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   CheckCertificate(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * Is this certificate of a person or program valid at this moment? For servers that hear its bearer themselves. The documents:
+   * Checks that a user's or program's certificate is valid now, for servers that authenticate clients themselves. The documents:
    * src/members/certificate-check.ts.
    */
   checkCertificate(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -109,14 +108,14 @@ export interface ClusterServiceClient extends grpc.Client {
   getUpdate(argument: _claudecluster_v1_GetUpdateRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * What was worth telling, the newest first.
+   * Lists notifications, newest first.
    */
   ListNotices(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ListNotices(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ListNotices(argument: _claudecluster_v1_ListRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ListNotices(argument: _claudecluster_v1_ListRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * What was worth telling, the newest first.
+   * Lists notifications, newest first.
    */
   listNotices(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   listNotices(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -142,7 +141,7 @@ export interface ClusterServiceClient extends grpc.Client {
   listUpdates(argument: _claudecluster_v1_ListRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * A certificate of eight hours for who asks, by a key of his own: what a voter's page asks with in his name. The documents:
+   * Issues an eight-hour certificate for the caller's key, which a voter's page uses on the caller's behalf. The documents:
    * src/members/page-session.ts.
    */
   OpenSession(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -150,7 +149,7 @@ export interface ClusterServiceClient extends grpc.Client {
   OpenSession(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   OpenSession(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * A certificate of eight hours for who asks, by a key of his own: what a voter's page asks with in his name. The documents:
+   * Issues an eight-hour certificate for the caller's key, which a voter's page uses on the caller's behalf. The documents:
    * src/members/page-session.ts.
    */
   openSession(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -183,14 +182,14 @@ export interface ClusterServiceClient extends grpc.Client {
   setQuarantine(argument: _claudecluster_v1_QuarantineRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * Records the update and returns its first record; the leader goes on with it by itself.
+   * Records the update and returns its first record; the leader then runs it in the background.
    */
   StartUpdate(argument: _claudecluster_v1_UpdateRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   StartUpdate(argument: _claudecluster_v1_UpdateRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   StartUpdate(argument: _claudecluster_v1_UpdateRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   StartUpdate(argument: _claudecluster_v1_UpdateRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * Records the update and returns its first record; the leader goes on with it by itself.
+   * Records the update and returns its first record; the leader then runs it in the background.
    */
   startUpdate(argument: _claudecluster_v1_UpdateRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   startUpdate(argument: _claudecluster_v1_UpdateRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -198,14 +197,14 @@ export interface ClusterServiceClient extends grpc.Client {
   startUpdate(argument: _claudecluster_v1_UpdateRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * Bytes to the gRPC address of another member and back, for a client that cannot reach it. What they mean is
-   * between those two: TLS goes from end to end, and that member sees the client's own certificate. Served by voters.
+   * Relays bytes to and from the gRPC address of a node that the client cannot reach.
+   * TLS is end-to-end, so that node sees the client's own certificate. Served by voters.
    */
   Tunnel(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TunnelChunkInput, _claudecluster_v1_TunnelChunkMessage>;
   Tunnel(options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TunnelChunkInput, _claudecluster_v1_TunnelChunkMessage>;
   /**
-   * Bytes to the gRPC address of another member and back, for a client that cannot reach it. What they mean is
-   * between those two: TLS goes from end to end, and that member sees the client's own certificate. Served by voters.
+   * Relays bytes to and from the gRPC address of a node that the client cannot reach.
+   * TLS is end-to-end, so that node sees the client's own certificate. Served by voters.
    */
   tunnel(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TunnelChunkInput, _claudecluster_v1_TunnelChunkMessage>;
   tunnel(options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TunnelChunkInput, _claudecluster_v1_TunnelChunkMessage>;
@@ -224,24 +223,23 @@ export interface ClusterServiceClient extends grpc.Client {
 }
 
 /**
- * What the CLI and the MCP server need. Any voter answers; for what only the leader can do it names the
- * leader in its error.
+ * Serves the CLI and the MCP server on every voter. If a call needs the leader, the error names the leader.
  */
 export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementation {
   ApproveNode: grpc.handleUnaryCall<_claudecluster_v1_ApproveRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * Who belongs to the cluster: tokens for new nodes, removals. The document: src/members/member-request.ts.
+   * Changes membership: tokens for new nodes, removals. The document: src/members/member-request.ts.
    */
   ChangeMembers: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * Who is told of what happens: src/cluster/notices/request.ts.
+   * Configures where notifications are sent: src/cluster/notices/request.ts.
    */
   ChangeNotices: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * Is this certificate of a person or program valid at this moment? For servers that hear its bearer themselves. The documents:
+   * Checks that a user's or program's certificate is valid now, for servers that authenticate clients themselves. The documents:
    * src/members/certificate-check.ts.
    */
   CheckCertificate: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
@@ -256,7 +254,7 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   GetUpdate: grpc.handleUnaryCall<_claudecluster_v1_GetUpdateRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * What was worth telling, the newest first.
+   * Lists notifications, newest first.
    */
   ListNotices: grpc.handleUnaryCall<_claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentInput>;
   
@@ -265,7 +263,7 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   ListUpdates: grpc.handleUnaryCall<_claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * A certificate of eight hours for who asks, by a key of his own: what a voter's page asks with in his name. The documents:
+   * Issues an eight-hour certificate for the caller's key, which a voter's page uses on the caller's behalf. The documents:
    * src/members/page-session.ts.
    */
   OpenSession: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
@@ -278,13 +276,13 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   SetQuarantine: grpc.handleUnaryCall<_claudecluster_v1_QuarantineRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * Records the update and returns its first record; the leader goes on with it by itself.
+   * Records the update and returns its first record; the leader then runs it in the background.
    */
   StartUpdate: grpc.handleUnaryCall<_claudecluster_v1_UpdateRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * Bytes to the gRPC address of another member and back, for a client that cannot reach it. What they mean is
-   * between those two: TLS goes from end to end, and that member sees the client's own certificate. Served by voters.
+   * Relays bytes to and from the gRPC address of a node that the client cannot reach.
+   * TLS is end-to-end, so that node sees the client's own certificate. Served by voters.
    */
   Tunnel: grpc.handleBidiStreamingCall<_claudecluster_v1_TunnelChunkMessage, _claudecluster_v1_TunnelChunkInput>;
   

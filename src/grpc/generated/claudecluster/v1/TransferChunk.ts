@@ -7,7 +7,7 @@ export interface TransferChunkInput {
   'open'?: (_claudecluster_v1_TransferOpenInput | null);
   'data'?: (Buffer | Uint8Array | string);
   /**
-   * From the serving side, last: how it ended.
+   * The server's last message: the result.
    */
   'end'?: (_claudecluster_v1_TransferEndInput | null);
   'chunk'?: "open"|"data"|"end";
@@ -17,7 +17,7 @@ export interface TransferChunkMessage {
   'open'?: (_claudecluster_v1_TransferOpenMessage | null);
   'data'?: (Buffer);
   /**
-   * From the serving side, last: how it ended.
+   * The server's last message: the result.
    */
   'end'?: (_claudecluster_v1_TransferEndMessage | null);
   'chunk'?: "open"|"data"|"end";

@@ -3,7 +3,7 @@
 
 export interface TunnelChunkInput {
   /**
-   * The client's first message: to whom.
+   * The client's first message: the target node.
    */
   'nodeId'?: (string);
   'data'?: (Buffer | Uint8Array | string);
@@ -12,7 +12,7 @@ export interface TunnelChunkInput {
 
 export interface TunnelChunkMessage {
   /**
-   * The client's first message: to whom.
+   * The client's first message: the target node.
    */
   'nodeId'?: (string);
   'data'?: (Buffer);

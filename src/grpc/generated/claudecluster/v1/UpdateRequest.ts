@@ -7,7 +7,7 @@ export interface UpdateRequestInput {
    */
   'buildHash'?: (string);
   /**
-   * Go only if the plan still has this hash.
+   * Start only if the plan still has this hash.
    */
   'planHash'?: (string);
   /**
@@ -15,7 +15,7 @@ export interface UpdateRequestInput {
    */
   'optionsJson'?: (string);
   /**
-   * Who asks, for the record.
+   * The requester, stored in the update record.
    */
   'by'?: (string);
 }
@@ -26,7 +26,7 @@ export interface UpdateRequestMessage {
    */
   'buildHash': (string);
   /**
-   * Go only if the plan still has this hash.
+   * Start only if the plan still has this hash.
    */
   'planHash': (string);
   /**
@@ -34,7 +34,7 @@ export interface UpdateRequestMessage {
    */
   'optionsJson': (string);
   /**
-   * Who asks, for the record.
+   * The requester, stored in the update record.
    */
   'by': (string);
 }

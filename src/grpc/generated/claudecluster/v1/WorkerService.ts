@@ -5,19 +5,19 @@ import type { MethodDefinition } from '@grpc/proto-loader'
 import type { DocumentInput as _claudecluster_v1_DocumentInput, DocumentMessage as _claudecluster_v1_DocumentMessage } from '../../claudecluster/v1/Document.ts';
 
 /**
- * What a worker needs of its cluster, which it reaches through voters only (docs/adr/0019-workers-speak-to-voters.md). Served by
- * voters. Role: node; each speaks for the name in its own certificate.
+ * Served by voters to workers, which reach the cluster only through them (docs/adr/0019-workers-speak-to-voters.md).
+ * Role: node. Each caller acts only for the name in its certificate.
  */
 export interface WorkerServiceClient extends grpc.Client {
   /**
-   * What a node asks for its own sake, as src/host/own-questions.ts has it.
+   * Answers a node's cluster queries (src/host/own-questions.ts).
    */
   Ask(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   Ask(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   Ask(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   Ask(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * What a node asks for its own sake, as src/host/own-questions.ts has it.
+   * Answers a node's cluster queries (src/host/own-questions.ts).
    */
   ask(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ask(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -27,14 +27,14 @@ export interface WorkerServiceClient extends grpc.Client {
   /**
    * The worker's heartbeat. It sends a report (NodeRecord in src/members/records.ts) at every heartbeat and when something
    * changed; each is answered (Reply in src/members/news.ts) when the cluster has it. The voter's first headers say that it
-   * has taken the stream. A worker that stops ends its half.
+   * has accepted the stream. A worker that stops closes its side.
    */
   Attach(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage>;
   Attach(options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage>;
   /**
    * The worker's heartbeat. It sends a report (NodeRecord in src/members/records.ts) at every heartbeat and when something
    * changed; each is answered (Reply in src/members/news.ts) when the cluster has it. The voter's first headers say that it
-   * has taken the stream. A worker that stops ends its half.
+   * has accepted the stream. A worker that stops closes its side.
    */
   attach(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage>;
   attach(options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage>;
@@ -42,19 +42,19 @@ export interface WorkerServiceClient extends grpc.Client {
 }
 
 /**
- * What a worker needs of its cluster, which it reaches through voters only (docs/adr/0019-workers-speak-to-voters.md). Served by
- * voters. Role: node; each speaks for the name in its own certificate.
+ * Served by voters to workers, which reach the cluster only through them (docs/adr/0019-workers-speak-to-voters.md).
+ * Role: node. Each caller acts only for the name in its certificate.
  */
 export interface WorkerServiceHandlers extends grpc.UntypedServiceImplementation {
   /**
-   * What a node asks for its own sake, as src/host/own-questions.ts has it.
+   * Answers a node's cluster queries (src/host/own-questions.ts).
    */
   Ask: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
   /**
    * The worker's heartbeat. It sends a report (NodeRecord in src/members/records.ts) at every heartbeat and when something
    * changed; each is answered (Reply in src/members/news.ts) when the cluster has it. The voter's first headers say that it
-   * has taken the stream. A worker that stops ends its half.
+   * has accepted the stream. A worker that stops closes its side.
    */
   Attach: grpc.handleBidiStreamingCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
