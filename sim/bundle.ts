@@ -14,19 +14,19 @@ const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
 const versionOf = ({ name, protocol, verbs }: Source): typeof globalThis.simVersion => ({ name, protocol, verbs });
 
-/** Which src/ a bundle is of. */
+/** The version of src/ that a bundle contains. */
 export interface Source {
   name: string;
   protocol: { min: number; max: number };
   /** Absolute path of the directory that has `src/` in it. */
   root: string;
-  /** Verbs of `claudecluster node`, each with the flags that it takes. */
+  /** Node commands of `claudecluster node`, each with the flags that it takes. */
   verbs: Record<string, string[]>;
   /** Rewrites the imports of a file of sim/, so that they lead to this version. Absent for the working tree. */
   redirect?: (file: string, text: string) => string;
 }
 
-/** Several versions in one world (sim/mixed/bundle.ts): the world itself with the bundles of its sides, or one of those. */
+/** Selects a bundle of a mixed world (sim/mixed/bundle.ts): the world with the paths of its sides, or one side. */
 export type Mixed = { sides: string[] } | { sideOf: Source };
 
 const { claudecluster } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
@@ -55,7 +55,7 @@ export async function bundle(
     format: 'cjs',
     target: 'node20',
     logLevel: 'error',
-    // Nobody looks into a mutant with a debugger, and there are many of them.
+    // Mutants are many and are not debugged, so they get no source map.
     sourcemap: replacements.length === 0 && 'inline',
     define: {
       AbortController: 'globalThis.simAbortController',
@@ -65,7 +65,7 @@ export async function bundle(
       'globalThis.simSides': JSON.stringify(mixed !== undefined && 'sides' in mixed ? mixed.sides : []),
       'globalThis.simVersion': JSON.stringify(versionOf(source)),
       'process.pid': 'globalThis.simPid',
-      // No host of the simulation is a container; and a look into the real environment at each read costs much.
+      // No simulated host is a container, and reading the real environment is slow.
       'process.env.CLAUDECLUSTER_BOOT_ID': 'undefined',
       'process.hrtime.bigint': 'globalThis.simHrtime',
       'process.kill': 'globalThis.simKill',
@@ -77,7 +77,7 @@ export async function bundle(
   if (unused !== undefined) throw new Error(`${unused.file} is not part of the simulation`);
 }
 
-/** What a side has in common with the world and the other sides is not in its bundle: sim/world/shared.ts hands it out. */
+/** Modules that all sides share with the world. sim/world/shared.ts provides them, so a side's bundle omits them. */
 const shared = ['builds', 'disk', 'fs-shim', 'network', 'scheduler', 'texts'];
 const sharedWorld: Plugin = {
   name: 'shared-world',
@@ -128,7 +128,7 @@ function simulatedDisk(source: Source, { quick, replacements, used }: Changes): 
       setup.onResolve({ filter: /^node:path$/ }, ({ importer }) =>
         isOfSrc(importer) ? { path: join(root, 'sim/world/path-shim.ts') } : undefined,
       );
-      // What zod says in sixty other languages: a quarter of all that there is to read for a bundle.
+      // Skip zod's sixty locales, which are a quarter of the bundler's input.
       setup.onLoad({ filter: /\/zod\/v4\/locales\/index\.js$/ }, () => ({ contents: 'export {}' }));
       setup.onLoad({ filter: /\/src\/.*\.[jt]s$/ }, async ({ path }) => {
         const isOf = (one: Replacement): boolean => join(source.root, one.file) === path;

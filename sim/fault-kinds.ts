@@ -1,4 +1,4 @@
-/** Each kind of fault: it begins now, and hands back what ends it. faults.ts says when. */
+/** The kinds of fault. Each starts when called and returns a function that ends it. faults.ts schedules them. */
 
 import { keys } from '../src/base/store-keys.ts';
 import { parseTrial } from '../src/trial/trial-file.ts';
@@ -62,7 +62,7 @@ export const faults: Record<string, Fault> = {
       if (!host.up) bootHost(world, host);
     };
   },
-  /** In the middle of the next verb of a kind, wherever that runs. */
+  /** In the middle of the next node command of a kind, wherever that runs. */
   crashInVerb: (world, random) => {
     const verb = random.pick(['stage', 'stage', 'activate', 'commit', 'rollback']);
     let hitHost: Host | null = null;
@@ -109,7 +109,7 @@ export const faults: Record<string, Fault> = {
     if (kv !== null) world.store.revoke(kv.leaseId);
     return undefined;
   },
-  /** No quorum for longer than a trial lasts: whoever is on trial has nobody but its guard. */
+  /** Removes the quorum for longer than a trial lasts, so a node on trial depends on its guard alone. */
   majorityAway: (world, random) => {
     const away = world.voters.slice(random.int(1, 2));
     for (const id of away) powerCut(world, world.host(id));
@@ -117,7 +117,7 @@ export const faults: Record<string, Fault> = {
       for (const id of away) if (!world.host(id).up) bootHost(world, world.host(id));
     };
   },
-  /** Commands on their way for seconds while somebody else begins to lead. */
+  /** Delays commands for seconds while the leader changes. */
   leftBehind: (world, random) => {
     Object.assign(world.net, { delay: 0.5, delayMs: 5_000, doubling: 0.5 });
     world.sched.after(nobody, random.int(50, 1_500), () => {
@@ -128,7 +128,7 @@ export const faults: Record<string, Fault> = {
       Object.assign(world.net, { delay: 0, doubling: 0 });
     };
   },
-  /** One command comes a second time when somebody else leads, and commands the same node. */
+  /** Delivers a command again after a new leader has started to command the same node. */
   lateCommand: (world, random) => {
     let over = false;
     world.net.onCommand = (command) => {
@@ -144,7 +144,7 @@ export const faults: Record<string, Fault> = {
       world.net.onCommand = null;
     };
   },
-  /** The quorum is lost between the leader's look at it and the node's own. */
+  /** The quorum is lost between the leader's check and the node's own. */
   quorumLostOnTheWay: (world, random) => {
     const away: string[] = [];
     let over = false;
@@ -271,13 +271,13 @@ function block(world: World, pairs: string[], host: Host): () => void {
   };
 }
 
-/** Between the last look at a tree and what it is about nothing can be done about what happens to it. */
+/** No code can detect damage between a command's last verification and its action, so none is injected then. */
 const verbRuns = (host: Host): boolean =>
   [...host.procs.values()].some((proc) => !proc.dead && proc.name.endsWith('/verb'));
 
 /**
- * Any file of any release that lies on the disk, in use or not, as long as another node has a good copy of it, and a voter is among
- * those: where all voters are damaged nobody leads, and mending takes a hand (seed 16233).
+ * Damages any file of any release, provided that other nodes, including a voter, have intact copies. If all voters are
+ * damaged there is no leader, and the repair is manual (seed 16233).
  */
 function rot(world: World, random: Random, host: Host): undefined {
   if (verbRuns(host) || cutOn(host)) return undefined;

@@ -1,6 +1,6 @@
 /**
- * What breaks in a run, and when; the kinds are in fault-kinds.ts. Every fault ends by `world.faultsEndMs`; from there on
- * the cluster must find its way by itself.
+ * Schedules the faults of a run; fault-kinds.ts defines them. All end by `world.faultsEndMs`, after which the cluster
+ * must recover automatically.
  */
 import { faults } from './fault-kinds.ts';
 import { planOwnFault } from './own-faults.ts';
@@ -10,10 +10,10 @@ import { nobody } from './world/scheduler.ts';
 import type { World } from './world/types.ts';
 
 const kinds = Object.keys(faults);
-/** They lie in wait for a command: most of those come early. */
+/** These faults wait for a command, and most commands come early. */
 const inWait = ['lateCommand', 'quorumLostOnTheWay', 'crashInVerb'];
 
-/** True: a fault of ours, beside which nothing else is to happen. */
+/** Returns true if the seed injects an internal error, which excludes all other faults. */
 export function planFaults(world: World): boolean {
   if (planOwnFault(world)) return true;
   const random = world.random.fork('faults');
@@ -51,7 +51,7 @@ export function planFaults(world: World): boolean {
       host.crashIn = null;
       if (!host.up) bootHost(world, host);
     }
-    // A way that spoils a build each time is a fault, too.
+    // Corrupt transfers are faults too, so they end here.
     for (const build of world.builds.values()) build.corruptOn.clear();
     world.trace.line('all faults are over');
   });

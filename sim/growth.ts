@@ -24,7 +24,7 @@ export interface Growth {
   callsPerNode: number;
   /** From the first node that was drained to the end, virtual ms. */
   tookMs: number;
-  /** What no update can do without: each node's restart to healthy, and its heartbeats, as many at once as may be. */
+  /** The lower bound: each node's restart and heartbeats, at the allowed concurrency. */
   floorMs: number;
   stagingMs: number;
 }
@@ -60,7 +60,7 @@ function watchCosts(world: World) {
 }
 
 function measure(workers: number, atOnce: number): Growth {
-  // With the numbers that people run; the lease is renewed with the heartbeat here, and by itself in a real daemon.
+  // Uses the production timings. Here the heartbeat renews the lease; a real daemon renews it separately.
   const asked = { ...defaultOptions, maxUnavailableWorkers: atOnce };
   const world = openWorld(1, false, [side], { voters: 3, workers, heartbeatMs: 5_000, leaseMs: 15_000, asked });
   const { sched } = world;
@@ -73,7 +73,7 @@ function measure(workers: number, atOnce: number): Growth {
   costs.known(world.hosts.flatMap(({ role, daemon }) => (role === 'voter' && daemon ? [daemon.proc] : [])));
   const build = world.newBuild('good', world.random);
   const leader = world.hosts.find(({ daemon }) => daemon?.leadership?.isLeader())?.daemon;
-  if (leader?.control == null) throw new Error('nobody leads');
+  if (leader?.control == null) throw new Error('there is no leader');
   const { control, proc, host } = leader;
   install(host, build.hash);
   const before = costs.calls();

@@ -12,9 +12,9 @@ const help = `npm run sim -- [options]
   --seeds N   how many seeds (default 1000)
   --seed S    the first one (default 1)
   --times T   runs of each seed; their traces must be equal (default 1)
-  --mixed     this version and those of before in one world: hosts change over as they are updated
+  --mixed     run this version and released versions in one cluster
   --before V  with --mixed: only with the versions whose name has V in it (default: all)
-  --trace     one seed, told line by line
+  --trace     print the trace of one seed
   --jobs J    processes (default: one per core)
 
 Exit code 0: no promise was broken, and every repeated seed had the same trace; 1 otherwise; 2: wrong usage.
@@ -78,7 +78,7 @@ async function main(): Promise<number> {
   process.stdout.write(`${JSON.stringify({ ...total, times: options.times, seconds })}\n`);
   const idle = ['changed over', 'led by both'].find((what) => total.outcomes[what] === undefined);
   if (options.mixed && total.seeds >= 100 && idle !== undefined) {
-    process.stderr.write(`nothing was ${idle}: this run says nothing about versions\n`);
+    process.stderr.write(`no seed had the outcome "${idle}", so this run did not test mixed versions`);
     return 1;
   }
   return total.violations + total.mismatches === 0 ? 0 : 1;

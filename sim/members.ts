@@ -1,6 +1,6 @@
 /**
- * Operators who change the cluster's members, in some seeds: a voter joins, leaves, or dies for good and is replaced; a worker
- * leaves. They ask a voter as the commands do, and again until it is done; what asks, joins and removes is the real code.
+ * Membership changes, in some seeds: a voter joins, leaves, or dies and is replaced, or a worker leaves. The operator
+ * asks a voter and retries until it succeeds. Joining and removal are the real code.
  */
 import { keys } from '../src/base/store-keys.ts';
 import { joinAsLearner } from '../src/cluster/voters/add.ts';
@@ -14,7 +14,7 @@ import type { Random } from './world/random.ts';
 import { nobody } from './world/scheduler.ts';
 import type { Daemon, Host, World } from './world/types.ts';
 
-/** Who hears nothing for so long asks another voter, ms. */
+/** After this long without an answer, the operator asks another voter. */
 const givenUpMs = 60_000;
 
 export function startMemberChanges(world: World): void {
@@ -59,7 +59,7 @@ function leaveAmongFew(world: World, who: Host, random: Random): void {
   });
 }
 
-/** Whoever carries it out dies in it, and nobody asks again. */
+/** The voter that performs the removal dies during it, and the operator does not retry. */
 function askOnce(world: World, who: Host, random: Random): void {
   const [daemon] = world.hosts.flatMap((host) => (host === who || host.daemon?.control == null ? [] : [host.daemon]));
   if (daemon === undefined) return;
@@ -67,7 +67,7 @@ function askOnce(world: World, who: Host, random: Random): void {
   world.sched.after(proc, 1, () => {
     proc.dieAtCall = proc.calls + random.int(1, 14);
     removeVoter(depsOf(world, daemon), who.id).catch((thrown: unknown) => {
-      world.trace.line(`operator: ${who.id} was to go: ${ownError(thrown).code}`);
+      world.trace.line(`operator: removing ${who.id} failed: ${ownError(thrown).code}`);
     });
   });
 }
@@ -75,7 +75,7 @@ function askOnce(world: World, who: Host, random: Random): void {
 const memberText = ({ id: nodeId, address, role }: Host): string =>
   JSON.stringify({ nodeId, address, role, approved: true, protocol: { min: 1, max: 2 }, peer: peerOf(nodeId) });
 
-/** The store has forgotten its name: whoever wanted that switches it off. */
+/** Switches a host off after its member record is deleted. */
 function leaves(world: World, id: string): void {
   const at = world.hosts.findIndex((host) => host.id === id);
   if (at < 0) return;
@@ -85,7 +85,7 @@ function leaves(world: World, id: string): void {
 }
 
 function join(world: World, host: Host, then: () => void): void {
-  untilDone(world, `${host.id} is to join`, host, async (deps) => {
+  untilDone(world, `adding ${host.id}`, host, async (deps) => {
     const { id: nodeId, address, role } = host;
     const member = { nodeId, address, role, approved: true, protocol: { min: 1, max: 2 }, release: null };
     const register = async (): Promise<void> => {
@@ -102,7 +102,7 @@ function join(world: World, host: Host, then: () => void): void {
 }
 
 function remove(world: World, host: Host, then: () => void): void {
-  untilDone(world, `${host.id} is to go`, host, async (deps) => {
+  untilDone(world, `removing ${host.id}`, host, async (deps) => {
     if (host.role === 'worker') await forgetNode(deps.store, host.id);
     else await removeVoter(deps, host.id);
     return then;
@@ -118,7 +118,7 @@ const depsOf = (world: World, { host, proc, store, leadership }: Daemon): Deps =
   clock: clockOf(world, host, proc),
 });
 
-/** Has a voter other than `about` do it, and asks again when that one refuses, ends, or says nothing. */
+/** Runs `work` on a voter other than `about`. Retries if that voter refuses, exits or does not respond. */
 function untilDone(world: World, what: string, about: Host, work: (deps: Deps) => Promise<() => void>): void {
   const { sched } = world;
   world.changing = what;

@@ -18,7 +18,7 @@ beforeAll(async () => {
 afterAll(() => rm(dir, { recursive: true, force: true }));
 
 describe('the mixed simulation', () => {
-  it('has mutants of which a cluster of one version shows nothing', async () => {
+  it('has mutants that a single-version cluster does not detect', async () => {
     const [{ name, changes } = { name: '', changes: [] }] = compatibility;
     const file = join(dir, 'alone.cjs');
     await bundle(file, changes, { exact: true });
@@ -26,12 +26,14 @@ describe('the mixed simulation', () => {
     expect(JSON.parse(stdout), name).toMatchObject({ sum: { seeds: 30, violations: 0 } });
   }, 60_000);
 
-  it('says what to fetch where the history lacks a version of before', async () => {
-    const gone = { name: '0.0.9-0000000', commit: '0'.repeat(40), moved: [], standIns: {} };
+  it('reports what to fetch if the git history lacks a released version', async () => {
+    const gone = { name: '0.0.9-0000000', commit: '0'.repeat(40), formerNames: {} };
     await expect(sourceAt(gone)).rejects.toThrow(/0\.0\.9-0000000 is made from commit 0{40}.*git fetch/s);
   });
 
-  it('names the versions that there are to whoever asks for another one', async () => {
-    await expect(bundleMixed(join(dir, 'none.cjs'), [], { before: '9.9' })).rejects.toThrow(/0\.2\.0-d5177e4/);
+  it('lists the available versions when asked for an unknown one', async () => {
+    await expect(bundleMixed(join(dir, 'none.cjs'), [], { before: '9.9' })).rejects.toThrow(
+      /0\.4\.0-8e8ad94, 0\.1\.0-0a60ba1/,
+    );
   });
 });

@@ -1,4 +1,4 @@
-/** The options of the simulation's commands: help, and a clear word for what is not one of them. */
+/** Parses the options of the simulation's commands. */
 import { parseArgs } from 'node:util';
 
 /** `numbers` are whole numbers above 0, with their defaults. Ends the process for --help (0) and for wrong usage (2). */
@@ -29,7 +29,7 @@ export function readOptions<N extends string, T extends string, F extends string
   const numberOf = ([name, otherwise]: [string, unknown]): [string, number] => {
     const given = values[name];
     const value = given === undefined ? Number(otherwise) : Number(given);
-    if (!Number.isSafeInteger(value) || value < 1) usage(`--${name} ${given}: a whole number above 0 is wanted`);
+    if (!Number.isSafeInteger(value) || value < 1) usage(`--${name} ${given}: expected a positive integer`);
     return [name, value];
   };
   return Object.fromEntries([

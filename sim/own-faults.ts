@@ -1,7 +1,7 @@
 /**
- * Faults of ours, in a few seeds and beside nothing else: a line of the code that throws whenever the leader looks, and a
- * record that cannot be read. The first must end the update; the second is for an operator, who is told so at once and
- * does what docs/troubleshooting.md says. Neither may be taken for silence and retried for ever.
+ * Injects internal errors, in a few seeds and without other faults. Code that throws at every poll must end the update.
+ * An unreadable record must be reported to the operator, who follows docs/troubleshooting.md. Neither may be retried
+ * forever as if it were a timeout.
  */
 import { keys } from '../src/base/store-keys.ts';
 import { takeOut } from './world/hands.ts';
@@ -27,18 +27,18 @@ export function planOwnFault(world: World): boolean {
 }
 
 function throwAtEachLook(world: World): void {
-  world.trace.line('fault: every look at the Raft group throws');
+  world.trace.line('fault: every poll of the Raft group throws');
   world.ownFault = 'look';
   takeOutWhenEnded(world);
   world.sched.after(nobody, lastsMs, () => {
     const running = runningUpdate(world);
-    if (running !== null) world.violate('P8', `${running.id} still runs after ${lastsMs} ms of a fault of ours`);
-    world.trace.line('fault over: looks at the Raft group work again');
+    if (running !== null) world.violate('P8', `${running.id} still runs after ${lastsMs} ms of an internal error`);
+    world.trace.line('fault over: polls of the Raft group work again');
     world.ownFault = 'over';
   });
 }
 
-/** The update that the fault ends may leave a voter in the middle. Right then somebody wants another one out of service. */
+/** The failed update may leave a voter in flight. An operator then tries to take another one out of service. */
 function takeOutWhenEnded(world: World): void {
   const { sched, random } = world;
   const before = runningUpdate(world);
@@ -55,7 +55,7 @@ function takeOutWhenEnded(world: World): void {
   if (before !== null) look();
 }
 
-/** As soon as there is one to spoil. */
+/** Corrupts the update record as soon as one exists. */
 function spoilRecord(world: World): void {
   const { sched, store } = world;
   const kv = store.get(keys.update);
@@ -69,7 +69,9 @@ function spoilRecord(world: World): void {
   sched.after(nobody, 3_000, () => askWhy(world));
 }
 
-/** An operator asks, is to hear that it takes a hand, and lends one when no node is in the middle of anything. */
+/**
+ * The operator's request must fail with 'operator-needed'. The operator removes the record once no node is in flight.
+ */
 function askWhy(world: World): void {
   const { sched } = world;
   const daemon = world.hosts.find((host) => host.daemon?.leadership?.isLeader() === true)?.daemon;
@@ -80,7 +82,7 @@ function askWhy(world: World): void {
       (record) => world.violate('P8', `${record.id} is shown although its record cannot be read`),
       (thrown: unknown) => {
         const { code, message } = ownError(thrown);
-        if (code !== 'operator-needed') world.violate('P8', `an unreadable record is told as ${code}: ${message}`);
+        if (code !== 'operator-needed') world.violate('P8', `an unreadable record is reported as ${code}: ${message}`);
       },
     );
   });

@@ -1,9 +1,8 @@
-/** What makes a run of the simulation quicker without making it another one: replacements in src/, with remembered answers. */
+/** Replacements in src/ that cache results. They speed up the simulation without changing its traces. */
 import type { Replacement } from './replacement.ts';
 
 /**
- * A function of the disk below `base` and of nothing else, but that another version may read the same disk otherwise. Whoever
- * asks must not change the list: it is frozen.
+ * Caches a function that depends only on the disk below `base`. Each version has its own cache. The result is frozen.
  */
 function ofDisk(file: string, name: string, type: string): Replacement {
   const head = (as: string): string => `function ${as}(base: string): ${type} {`;
@@ -12,16 +11,16 @@ function ofDisk(file: string, name: string, type: string): Replacement {
     old: `export ${head(name)}`,
     new: `const ${name}Here = \`${name} of \${globalThis.simVersion.name}\`;
 export ${head(name)}
-  return globalThis.simOfDisk(base, ${name}Here, ${name}Anew) as ${type};
+  return globalThis.simOfDisk(base, ${name}Here, ${name}Uncached) as ${type};
 }
-${head(`${name}Anew`)}`,
+${head(`${name}Uncached`)}`,
   };
 }
 
 /**
- * The same answers, remembered, and a record that this code itself wrote is neither made text nor looked at by its schema
- * again: nothing else is different, and a test compares the traces with those of an `exact` bundle. Every place of the
- * text is replaced; where it has changed, bundling says so, but for versions of before, whose text may be another.
+ * Caches results, and skips serialising and validating records that this code wrote. A test compares the traces with
+ * those of an `exact` bundle. Every occurrence is replaced. Bundling fails if a text is missing, except in released
+ * versions.
  */
 export const quicker: Replacement[] = [
   {
@@ -55,7 +54,7 @@ function makePaths(base: string): NodePaths {`,
   },
   {
     file: 'src/cluster/journal/record-schema.ts',
-    old: `parse<NodeTasks>(nodeTasks, text, 'what is to be done on a node')`,
+    old: `parse<NodeTasks>(nodeTasks, text, "a node's task list")`,
     new: 'globalThis.simValue(text) as NodeTasks',
     passesValues: true,
   },
@@ -78,13 +77,13 @@ function makePaths(base: string): NodePaths {`,
     old: 'export function parseAs<T>(text: string, schema: z.ZodType<T>): { value: T } | { problem: string } {',
     new: `const known = new Map<string, unknown>();
 export function parseAs<T>(text: string, schema: z.ZodType<T>): { value: T } | { problem: string } {
-  if (!text.startsWith('{"node":')) return parseAnew(text, schema);
-  const found = known.get(text) ?? parseAnew(text, schema);
+  if (!text.startsWith('{"node":')) return parseUncached(text, schema);
+  const found = known.get(text) ?? parseUncached(text, schema);
   if (known.size > 200) known.clear();
   known.set(text, found);
   return found as { value: T };
 }
-function parseAnew<T>(text: string, schema: z.ZodType<T>): { value: T } | { problem: string } {`,
+function parseUncached<T>(text: string, schema: z.ZodType<T>): { value: T } | { problem: string } {`,
   },
   { file: 'src/base/parse-as.ts', old: 'JSON.parse(text)', new: 'globalThis.simValue(text)', passesValues: true },
   {
@@ -94,14 +93,14 @@ function parseAnew<T>(text: string, schema: z.ZodType<T>): { value: T } | { prob
 export function fieldsOf(text: string): Fields | null {
   let found = knownFields.get(text);
   if (found === undefined) {
-    found = fieldsAnew(text);
+    found = fieldsUncached(text);
     if (found !== null) Object.freeze(found);
     if (knownFields.size > 200) knownFields.clear();
     knownFields.set(text, found);
   }
   return found;
 }
-function fieldsAnew(text: string): Fields | null {`,
+function fieldsUncached(text: string): Fields | null {`,
   },
   ...['Trial', 'Progress', 'Marker'].map((what) => {
     const type = { Trial: 'Trial', Progress: 'TrialProgress', Marker: 'HealthyMarker' }[what];
@@ -113,13 +112,13 @@ function fieldsAnew(text: string): Fields | null {`,
 ${head(`parse${what}`)}
   let found = known${what}.get(text);
   if (found === undefined) {
-    found = parse${what}Anew(text);
+    found = parse${what}Uncached(text);
     if (known${what}.size > 200) known${what}.clear();
     known${what}.set(text, found);
   }
   return found;
 }
-${head(`parse${what}Anew`)}`,
+${head(`parse${what}Uncached`)}`,
     };
   }),
   {
@@ -156,13 +155,13 @@ ${head(`parse${what}Anew`)}`,
 export function hashOfTarget(target: string): string | null {
   let found = knownTargets.get(target);
   if (found === undefined) {
-    found = hashAnew(target);
+    found = hashUncached(target);
     if (knownTargets.size > 200) knownTargets.clear();
     knownTargets.set(target, found);
   }
   return found;
 }
-function hashAnew(target: string): string | null {`,
+function hashUncached(target: string): string | null {`,
   },
   {
     file: 'src/trial/gather.ts',
@@ -173,24 +172,24 @@ function hashAnew(target: string): string | null {`,
   }`,
     new: '  return globalThis.simReadLink(path) !== null;',
   },
-  // What only the disk decides, until it changes.
+  // Cached until the disk changes.
   ofDisk('src/trial/complete.ts', 'completeReleases', 'string[]'),
   ofDisk('src/release/committed.ts', 'committedHere', 'string[]'),
   ofDisk('src/trial/damage-file.ts', 'readDamage', 'Damage[]'),
-  // The hash of the very bytes that are there, whenever they were hashed before.
+  // Cached by the content of the tree.
   {
     file: 'src/release/tree-hash.js',
     old: 'export function hashTreeSync(dir) {',
     new: `const knownTrees = new Map();
 export function hashTreeSync(dir) {
   const held = globalThis.simTreeText(dir);
-  if (held === null) return hashTreeAnew(dir);
-  const found = knownTrees.get(held) ?? hashTreeAnew(dir);
+  if (held === null) return hashTreeUncached(dir);
+  const found = knownTrees.get(held) ?? hashTreeUncached(dir);
   if (knownTrees.size > 200) knownTrees.clear();
   knownTrees.set(held, found);
   return found;
 }
-function hashTreeAnew(dir) {`,
+function hashTreeUncached(dir) {`,
   },
   {
     file: 'src/base/lock.ts',

@@ -4,6 +4,6 @@ export interface Replacement {
   file: string;
   old: string;
   new: string;
-  /** It hands values on where there is text otherwise, which nothing can that is of several versions. */
+  /** The replacement passes values instead of JSON, so a mixed world cannot use it. */
   passesValues?: true;
 }

@@ -1,14 +1,13 @@
 /**
- * In a few seeds, beside the other faults: the committed release that a node runs rots where it starts, and its daemon
- * ends. Only its guard can help, and only while another release that was committed there is whole: without one it takes a
- * hand, which is no matter of a simulation.
+ * A fault in a few seeds: the entry point of a node's committed release is damaged, and its daemon exits. The guard can
+ * recover only if another committed release is intact. The other case needs an operator and is not simulated.
  */
 import { committedHere } from '../src/release/committed.ts';
 import { cutShort, damaged, linked, startsNever } from './world/releases.ts';
 import { endProc, nobody } from './world/scheduler.ts';
 import type { Host, World } from './world/types.ts';
 
-/** It waits for a node that is in the middle of nothing; so often it looks, and then gives up. */
+/** How often the fault polls for an idle node before it gives up. */
 const looks = 20;
 
 export function planRotAtRest(world: World): void {
@@ -16,7 +15,7 @@ export function planRotAtRest(world: World): void {
   if (!random.chance(0.12)) return;
   const atMs = random.int(2_500, world.faultsEndMs - 3_000);
   const host = random.pick(world.hosts);
-  // On probation it is gone back from by count: then one disk may not speak against the build (P10).
+  // On probation the failed starts cause a rollback, which must not quarantine the release (P10).
   const onProbation = random.chance(0.5);
   world.sched.after(nobody, atMs, () => wait(world, host, onProbation, looks));
 }
@@ -45,13 +44,13 @@ function cut(world: World, host: Host, onProbation: boolean): boolean {
   host.rotten.set(release, world.sched.now());
   host.lookDue = true;
   world.stats.faults += 1;
-  world.trace.line(`fault: ${release.slice(0, 6)} on ${host.id} rots where it starts, and its daemon ends`);
+  world.trace.line(`fault: ${release.slice(0, 6)} on ${host.id} has a damaged entry point, and its daemon exits`);
   world.checkers.faultHit(host.id);
   endProc(daemon.proc);
   return true;
 }
 
-/** One that only another release can help has no other one spoiled. */
+/** True if a release on the host cannot start. No other release may be damaged there. */
 export function cutOn(host: Host): boolean {
   return [...host.rotten.keys()].some((hash) => startsNever(host, hash));
 }

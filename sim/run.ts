@@ -32,7 +32,7 @@ function* seedsOf(args: string[], value: (name: string, otherwise: number) => nu
 }
 
 function main(args: string[]): number {
-  // Errors are daily bread here (ENOENT), and a stack costs more than the rest of the event.
+  // Errors such as ENOENT are frequent, and a stack trace costs more than the rest of the event.
   Error.stackTraceLimit = args.includes('--stacks') ? 10 : 0;
   const value = (name: string, otherwise: number): number => {
     const at = args.indexOf(name);

@@ -32,7 +32,7 @@ describe('the simulation', () => {
     expect(JSON.parse(out.at(-1) ?? '{}')).toMatchObject({ sum: { seeds: 200, violations: 0, mismatches: 0 } });
   }, 180_000);
 
-  it('tells the same to the letter when nothing is remembered, of disks that rot and of releases that are written to, too', async () => {
+  it('produces the same traces without caching, including seeds that damage releases', async () => {
     const told = [];
     for (const exact of [false, true]) {
       const file = join(dir, `exact-${exact}.cjs`);
@@ -40,14 +40,14 @@ describe('the simulation', () => {
       told.push(await lines(file, ['--seed', '140', '--seeds', '60', '--trace']));
     }
     const [quick = [], exact = []] = told;
-    // What is remembered would be wrong after these first: they are among the seeds.
+    // These faults are the most likely to make a cache stale, so the seeds must include them.
     for (const fault of ['fault: bit rot on', 'writes into its own release on', 'power cut before']) {
       expect([fault, exact.some((line) => line.includes(fault))]).toEqual([fault, true]);
     }
     expect(quick).toEqual(exact);
   }, 120_000);
 
-  it('prints a trace that is the same to the letter in another process', async () => {
+  it('prints an identical trace in another process', async () => {
     const file = join(dir, 'traced.cjs');
     await bundle(file);
     const args = ['--seed', '5', '--seeds', '1', '--trace'];
@@ -56,7 +56,7 @@ describe('the simulation', () => {
     expect(second).toEqual(first);
   }, 60_000);
 
-  it('sees that heartbeats are not counted any more', async () => {
+  it('catches the mutant that does not count heartbeats', async () => {
     const mutant = mutants.find((one) => one.name === 'stability does not count heartbeats');
     const file = join(dir, 'mutant.cjs');
     await bundle(file, mutant?.changes);

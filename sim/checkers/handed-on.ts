@@ -1,11 +1,11 @@
-/** Breaks no promise: counts, in a mixed world, the updates that leaders of more than one version led. */
+/** Counts the updates of a mixed world that had leaders of more than one version. It checks no promise. */
 import { keys } from '../../src/base/store-keys.ts';
 import type { Checker, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
 
 export function countHandedOn(world: World): Checker {
   if (!globalThis.simMixed) return {};
-  /** Of the update that runs. */
+  /** The leader versions of the running update. */
   let led = { id: '', by: new Set<string>() };
   return {
     storePut(key, value) {

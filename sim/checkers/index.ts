@@ -1,4 +1,4 @@
-/** Every checker, in the order of the promises. `truth` comes first: it tells the others what happens on the disks. */
+/** All checkers, in the order of the promises. `truth` comes first because it reports disk changes to the others. */
 import type { Checker, World } from '../world/types.ts';
 import { countHandedOn } from './handed-on.ts';
 import { checkGate } from './p1-gate.ts';
@@ -16,7 +16,7 @@ import { checkRecord } from './record.ts';
 import { createTruth } from './truth.ts';
 import { checkWaves } from './waves.ts';
 
-/** One that tells all of them; a world has many events and most of them concern few checkers. */
+/** Returns one checker that forwards each event only to the checkers that handle it. */
 export function createCheckers(world: World): Required<Checker> {
   const all: Checker[] = [
     createTruth(world),

@@ -1,17 +1,17 @@
 /**
- * P1, before the last look: a node is not taken out of service (drained, reserved) while the leader must have known
- * better for a while: quorum, lag, a node updated before that is ill, or its own turn without a hand-over.
+ * P1, at the gate: the leader does not drain or reserve a node despite a problem that it had time to see: no quorum, a
+ * lagging voter, an unhealthy updated node, or its own turn without a hand-over.
  */
 import { keys } from '../../src/base/store-keys.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { Checker, Host, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
 
-/** Longer than a look and a record take, with a call that ran into its time limit, ms. */
+/** Longer than a health check and a record write take, including one call that times out. */
 const knownMs = 3_500;
 
 export function checkGate(world: World): Checker {
-  /** Since when something holds without a break, by name. */
+  /** Since when each named condition has held continuously. */
   const since = new Map<string, number>();
   let lastHitMs = -1e9;
   /** When the network last lost or delayed anything. */
@@ -21,7 +21,7 @@ export function checkGate(world: World): Checker {
     else if (!since.has(name)) since.set(name, world.sched.now());
   };
   const held = (name: string): boolean => world.sched.now() - (since.get(name) ?? Number.POSITIVE_INFINITY) >= knownMs;
-  /** For long, and now too: what ended since the last tick is no reason any more. */
+  /** Checks the current state, because a condition that ended since the last tick no longer counts. */
   const away = (id: string): boolean => {
     const member = world.group.member(id);
     return member?.up !== true || member.frozenUntil > world.sched.now();
@@ -43,12 +43,12 @@ export function checkGate(world: World): Checker {
         one.phase === 'committed' &&
         one.direction === task?.direction &&
         one.nodeId !== nodeId &&
-        // One that has left the cluster meanwhile is nobody's (seed 7282888).
+        // Ignore a node that has left the cluster (seed 7282888).
         world.hosts.some(({ id }) => id === one.nodeId) &&
         held(`ill ${one.nodeId}`) &&
         !well(world.host(one.nodeId)),
     );
-    if (ill !== undefined) world.violate('P1', `${words} while ${ill.nodeId}, updated before, is ill`);
+    if (ill !== undefined) world.violate('P1', `${words} while ${ill.nodeId}, updated before, is unhealthy`);
     const heirs = others.filter((id) => since.has(`able ${id}`) && held(`able ${id}`)).length;
     const calm = world.sched.now() - Math.max(lastHitMs, lastTroubleMs) > 2 * knownMs;
     if (record.leader === nodeId && heirs > 0 && calm) {
@@ -66,11 +66,11 @@ export function checkGate(world: World): Checker {
         const host = world.host(id);
         const lag = world.group.lag(id);
         hold(`away ${id}`, away(id));
-        // One that nobody reaches counts as away, not as behind.
+        // An unreachable voter counts as away, not as behind.
         hold(`behind ${id}`, world.group.serves(id) && lag > world.options.maxLagEntries + 5_000);
         hold(`able ${id}`, well(host) && lag <= world.options.maxLagEntries && !host.daemon?.draining);
       }
-      // Without a quorum nobody can say how he is, and every node that cannot counts as ill (seed 7230648).
+      // Without a quorum no node can report its health, so all of them count as unhealthy (seed 7230648).
       const canTell = world.group.leader !== null;
       for (const host of world.hosts) hold(`ill ${host.id}`, canTell && !well(host));
     },

@@ -1,4 +1,4 @@
-/** P1: one voter at a time, and never when the others are no quorum; stopped only for the update that holds it. */
+/** P1: only one voter stops at a time, only if the others form a quorum, and only for the update that reserved it. */
 import { keys } from '../../src/base/store-keys.ts';
 import { parseByHand } from '../../src/cluster/by-hand.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
@@ -6,7 +6,7 @@ import { handPrefix } from '../world/hands.ts';
 import type { Checker, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
 
-/** A fault this shortly before the stop could not have been seen any more, ms: the last reads may take 500 (quorum-check.ts). */
+/** A fault this close to the stop cannot be detected: the last reads may take 500 ms (quorum-check.ts). */
 const tooLateMs = 600;
 
 export function checkQuorum(world: World): Checker {
@@ -40,15 +40,15 @@ export function checkQuorum(world: World): Checker {
       down.set(host.id, world.sched.now());
       if (run.verb === 'rollback') return;
       const words = `${host.id} stops for ${run.updateId}`;
-      if (others.length > 0) return world.violate('P1', `${words} while ${others.join(', ')} is down by our doing`);
-      // An operator may have removed it, which puts nothing.
+      if (others.length > 0) return world.violate('P1', `${words} while ${others.join(', ')} is out of service`);
+      // An operator may have deleted the record, which causes no `storePut`.
       if (world.lostUpdates.some((one) => one.record.id === lastRecord?.record.id)) lastRecord = null;
       const now = world.sched.now();
       const hand = heldByHand();
       if (run.updateId.startsWith(handPrefix)) {
-        if (hand !== host.id) return world.violate('P1', `${words}, the place by hand is ${hand}'s`);
+        if (hand !== host.id) return world.violate('P1', `${words}, the voter hold belongs to ${hand}`);
         if (lastRecord !== null) return world.violate('P1', `${words} while ${lastRecord.record.id} runs`);
-        // Well or not, its guard may stop it at any moment.
+        // The guard may stop a voter on trial at any moment, even a healthy one.
         const onTrial = world.voters.find((id) => id !== host.id && world.host(id).disk.find('/trial.json') !== null);
         if (onTrial !== undefined) return world.violate('P1', `${words} while ${onTrial} is on trial`);
       } else if (lastRecord?.record.id !== run.updateId || lastRecord.record.reservation !== host.id) {
@@ -62,12 +62,12 @@ export function checkQuorum(world: World): Checker {
         world.violate('P1', `${words} with ${serving} other voters, quorum ${world.group.quorum}`);
       }
     },
-    // One that nobody told to stop: a fault, whenever it was planned.
+    // An unrequested exit counts as a fault now, whenever it was planned.
     daemonEnded(daemon) {
       if (!daemon.stopping) lastHitMs = world.sched.now();
     },
     daemonHealthy: (daemon) => void down.delete(daemon.host.id),
-    // It does not come back, and nobody counts on it.
+    // A removed voter does not return and no longer counts.
     votersChanged: (_what, id) => void down.delete(id),
   };
 }

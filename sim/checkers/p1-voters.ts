@@ -1,9 +1,11 @@
-/** P1 for good: who votes changes beside no update and no voter that is out of service, and leaves a quorum that serves. */
+/**
+ * P1 for membership: the voters change only while no update runs and no voter is out of service, and a quorum remains.
+ */
 import { keys } from '../../src/base/store-keys.ts';
 import { parseByHand, voterChangeOf } from '../../src/cluster/by-hand.ts';
 import type { Checker, World } from '../world/types.ts';
 
-/** Who is away for so long was seen to be when the change began, ms: a look may take one second, and a move of the leader five. */
+/** An absence this long was visible when the change began: a health check may take 1 s and a leader transfer 5 s. */
 const knownMs = 7_000;
 
 export function checkVoterChanges(world: World): Checker {
@@ -22,7 +24,7 @@ export function checkVoterChanges(world: World): Checker {
       const kv = world.store.get(keys.byHand);
       const held = kv === null ? null : parseByHand(kv.value);
       if (held === null || voterChangeOf(held) === null) {
-        return world.violate('P1', `${words}, and the place is ${held === null ? 'free' : `${held.nodeId}'s`}`);
+        return world.violate('P1', `${words}, and the voter hold is ${held === null ? 'free' : `${held.nodeId}'s`}`);
       }
       const possible = world.voters.filter(
         (one) => world.group.serves(one) || world.sched.now() - (away.get(one) ?? 1e9) < knownMs,

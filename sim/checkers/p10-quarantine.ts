@@ -1,8 +1,9 @@
 /**
- * P10: a build that was rolled back does not come again, and no build is blamed for one disk; and P8: a failure says what an
- * operator needs.
+ * P10: a rolled-back release is not installed again, and one bad disk does not quarantine a release. P8: a failure has
+ * every field that an operator needs.
  */
 import { keys } from '../../src/base/store-keys.ts';
+import { isProbationRollbackOf } from '../world/product-messages.ts';
 import { startsNever } from '../world/releases.ts';
 import type { Checker, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
@@ -10,7 +11,7 @@ import { recordOf } from './parse.ts';
 const buildsFault = ['self-test', 'start', 'health', 'join', 'stability'];
 
 export function checkQuarantine(world: World): Checker {
-  /** Ended in this moment: the quarantine is in the same transaction, and is looked for at the next tick. */
+  /** Updates that just ended. The quarantine is written in the same transaction, so the next tick checks it. */
   const atEnd: { id: string; hash: string }[] = [];
   return {
     storePut(key, value, before) {
@@ -22,9 +23,9 @@ export function checkQuarantine(world: World): Checker {
       }
       if (key.startsWith(keys.quarantined(''))) {
         const { buildHash, why } = JSON.parse(value) as { buildHash: string; why: string };
-        const fallen = world.hosts.find(({ id }) => why.startsWith(`${id} went back on probation`));
+        const fallen = world.hosts.find(({ id }) => isProbationRollbackOf(id, why));
         if (fallen !== undefined && startsNever(fallen, buildHash)) {
-          world.violate('P10', `${fallen.id} went back from what rotted there, and its build is blamed for it`);
+          world.violate('P10', `${fallen.id} rolled back from local damage, and the release is quarantined for it`);
         }
       }
       if (!key.startsWith(keys.updates)) return;
@@ -35,7 +36,7 @@ export function checkQuarantine(world: World): Checker {
         for (const field of ['nodeId', 'kind', 'seen', 'wanted', 'next'] as const) {
           if (!failure[field]) world.violate('P8', `${record.id}: the failure of ${task.nodeId} has no ${field}`);
         }
-        // By the record's own words the build is to blame: then nobody may be able to start it again.
+        // If the record blames the release, it must be quarantined.
         const stands = record.outcome !== 'committed'; // Otherwise it was one of the workers that may fail.
         const blamed = stands && task.direction === 'forward' && buildsFault.includes(failure.kind);
         if (blamed) atEnd.push({ id: record.id, hash: record.target.buildHash });

@@ -1,4 +1,4 @@
-/** P2: whatever instant power fails at, `dist` leads to a complete release; and nothing damaged is switched to (P7). */
+/** P2: `dist` points to a complete release whenever power fails. P7: a node never switches to a damaged release. */
 import { damaged } from '../world/releases.ts';
 import type { Checker, Host, World } from '../world/types.ts';
 
@@ -11,9 +11,9 @@ export function checkDisk(world: World): Checker {
     }
     const hash = dist.target.slice('releases/'.length);
     const wrong = damaged(host, hash, view);
-    // What a fault reached into is a matter of P7: it is complete, and not what it was.
+    // A release damaged by a fault is still complete; the P7 checker covers it.
     if (wrong !== null && !(host.rotten.has(hash) && wrong !== 'missing'))
-      world.violate('P2', `${host.id}: ${view}: dist leads to ${dist.target.slice(0, 16)}, ${wrong}, after ${what}`);
+      world.violate('P2', `${host.id}: ${view}: dist points to ${dist.target.slice(0, 16)}, ${wrong}, after ${what}`);
   };
   return {
     diskChanged(host, change, path) {

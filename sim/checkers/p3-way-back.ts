@@ -2,7 +2,7 @@
 import type { Trial } from '../../src/trial/trial-file.ts';
 import type { Checker, World } from '../world/types.ts';
 
-/** What the supervisor may take to look, ms. */
+/** How long the supervisor may take to notice a deadline. */
 const slackMs = 3_000;
 
 export function checkWayBack(world: World): Checker {
@@ -17,7 +17,7 @@ export function checkWayBack(world: World): Checker {
     },
     trialOver: (host) => void trials.delete(host.id),
     committed: (host) => void trials.delete(host.id),
-    /** A disk that takes no changes: nothing can be undone on it as long as that lasts. */
+    /** Restarts the deadlines, because a node cannot roll back while its disk is not writable. */
     faultHit(hostId) {
       const one = trials.get(hostId);
       if (one !== undefined) Object.assign(one, { sinceMs: now(), healthyFromMs: now() });
@@ -29,7 +29,7 @@ export function checkWayBack(world: World): Checker {
     daemonStarts({ host, release }) {
       const one = trials.get(host.id);
       if (one === undefined || one.trial.release !== release) return;
-      // One that was healthy gives its successor the whole time again.
+      // After a healthy process, the next one gets the full health timeout again.
       if (one.wasHealthy) Object.assign(one, { healthyFromMs: now(), wasHealthy: false });
       one.boots += 1;
       if (one.boots > one.trial.bootsMax) {

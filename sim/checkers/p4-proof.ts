@@ -1,11 +1,11 @@
-/** P4: what is committed had proved itself: this very process, healthy, caught up, with its heartbeats in the store. */
+/** P4: at a commit, the checked process still runs, is healthy, has caught up and has its heartbeats in the store. */
 import { keys } from '../../src/base/store-keys.ts';
 import type { NodeRecord } from '../../src/members/records.ts';
 import { readBack } from '../world/texts.ts';
 import type { Checker, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
 
-/** What changed this shortly before could not have been seen any more, ms. */
+/** A change this close to the commit cannot be detected. */
 const tooLateMs = 1_000;
 
 export function checkProof(world: World): Checker {
@@ -13,7 +13,7 @@ export function checkProof(world: World): Checker {
   const hosts = new Map([...world.hosts, ...world.spares].map((host) => [keys.node(host.id), host]));
   const proofs = new Map<string, { incarnation: string; seq: number; healthy: number }>();
   return {
-    // What a worker's voter has recorded counts, also while the worker does not know it yet; the same one twice does not.
+    // A heartbeat counts once, as soon as it is stored, even if the worker has no acknowledgement yet.
     storePut(key, value) {
       const daemon = hosts.get(key)?.daemon;
       if (daemon == null) return;
@@ -40,7 +40,7 @@ export function checkProof(world: World): Checker {
       const record = running === null ? null : recordOf(world, running.value);
       const task = record?.id === trial.updateId ? record.tasks.findLast((one) => one.nodeId === host.id) : undefined;
       if (task !== undefined && task.incarnationTrial !== '' && task.incarnationTrial !== daemon.incarnation) {
-        return world.violate('P4', `${words} as another process than the one that was looked at`);
+        return world.violate('P4', `${words} as another process than the one that was checked`);
       }
       const wanted = world.options.heartbeats;
       const proof = proofs.get(keys.node(host.id));

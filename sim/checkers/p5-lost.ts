@@ -1,4 +1,4 @@
-/** P5, P6: nothing that was written is written over: no event, no update, no epoch. */
+/** P5, P6: no event, update or epoch is overwritten. */
 import { keys } from '../../src/base/store-keys.ts';
 import { sameText } from '../world/texts.ts';
 import type { Checker, World } from '../world/types.ts';
@@ -12,11 +12,11 @@ export function checkLost(world: World): Checker {
   return {
     storePut(key, value, before) {
       if (key.startsWith(events) && before !== null && !sameText(before, value)) {
-        world.violate('P5', `${key.slice(keys.root.length)} is written over`);
+        world.violate('P5', `${key.slice(keys.root.length)} is overwritten`);
       }
       if (key === keys.update && before !== null) {
         const [old, now] = [recordOf(world, before), recordOf(world, value)];
-        if (old.id !== now.id) world.violate('P5', `${now.id} takes the place of ${old.id}, which still runs`);
+        if (old.id !== now.id) world.violate('P5', `${now.id} replaces ${old.id}, which still runs`);
         if (now.lastEvent < old.lastEvent)
           world.violate('P5', `${now.id}: events ${old.lastEvent} -> ${now.lastEvent}`);
       }

@@ -10,12 +10,12 @@ export function checkFence(world: World): Checker {
   /** Highest epoch of a command that each node took. */
   const taken = new Map<string, number>();
   const atBegin = new WeakMap<VerbRun, number>();
-  /** What a step does to a node comes right before the head, in the same transaction. */
+  /** A step writes its tasks just before the record's head, in the same transaction. */
   let tasksWritten = false;
   const take = (hostId: string, epoch: number): void => {
     const present = Number(world.store.get(keys.epoch)?.value ?? 0);
     if (epoch > present)
-      world.violate('P6', `${hostId} took epoch ${epoch}, which nobody had: the cluster is at ${present}`);
+      world.violate('P6', `${hostId} took epoch ${epoch}, which never existed: the cluster is at ${present}`);
     if (epoch > (taken.get(hostId) ?? 0)) taken.set(hostId, epoch);
   };
   return {
@@ -29,7 +29,7 @@ export function checkFence(world: World): Checker {
       if (!answer.ok || ['stage', 'rehearse', 'verify'].includes(run.verb)) return;
       const seen = atBegin.get(run) ?? 0;
       if (run.epoch < seen) world.violate('P6', `${host.id} took ${run.verb} of epoch ${run.epoch} after ${seen}`);
-      // A way back is judged by what was taken before, works without a quorum, and so leaves nothing to judge by.
+      // A rollback works without a quorum: it is checked against the stored epoch but does not raise it.
       if (run.verb !== 'rollback') take(host.id, run.epoch);
     },
     storePut(key, value, before) {
@@ -47,7 +47,7 @@ export function checkFence(world: World): Checker {
   };
 }
 
-/** Without what an operator may change from any node at any time; the order of its keys says nothing. */
+/** Serialises a record with sorted keys, omitting the fields that an operator may change from any node. */
 function essence(record: UpdateRecord): string {
   const rest = { ...record, requested: null, lastEvent: 0, canaryPassed: false };
   return JSON.stringify(rest, sorted);

@@ -1,11 +1,11 @@
 /**
- * P7: nothing runs as good that was not verified. What a fault reached into may run, for want of better code and marked; but
- * it is never committed, never gone back to while whole code that was committed there is on the disk, and leads nothing.
+ * P7: only verified releases count as good. A damaged release may run, marked as damaged, if nothing better exists. It
+ * is never committed, is never the rollback target while an intact committed release exists, and never leads.
  */
 import { damaged } from '../world/releases.ts';
 import type { Checker, Host, World } from '../world/types.ts';
 
-/** So long a node that knows that it is damaged may take to give the leadership up, ms: it asks itself every second. */
+/** How long a leader may take to step down once it knows that it is damaged. It checks every second. */
 const stepDownMs = 1_500;
 
 const verbLock = '/run/verb.lock';
@@ -18,9 +18,9 @@ export function checkVerified(world: World): Checker {
     proved.set(host.id, known);
     return known;
   };
-  /** Since the last start of its daemon the node went back from this release. */
+  /** The release that each node rolled back from since its daemon last started. */
   const wentBack = new Map<string, { from: string; atMs: number }>();
-  /** Since when a verb has been at work, ms. */
+  /** When each node last took the command lock. */
   const lockedMs = new Map<string, number>();
   /** Trials, by their id. */
   const begun = new Set<string>();
@@ -31,11 +31,11 @@ export function checkVerified(world: World): Checker {
     },
     trialBegins(host, { id, release }) {
       wentBack.delete(host.id);
-      // A power cut took its end back: the guard's next run has the last word.
+      // A power cut undid the end of this trial; the guard's next run decides.
       if (begun.has(id)) return;
       begun.add(id);
       const wrong = damaged(host, release);
-      // What rots while the verb waits for its last question's answer, the commit's own hash finds.
+      // The commit's verification finds damage that occurs while the command waits for its last check.
       const meanwhile = (host.rotten.get(release) ?? -1) >= (lockedMs.get(host.id) ?? 0);
       if (wrong !== null && !meanwhile)
         world.violate('P7', `${host.id} goes on trial with ${release.slice(0, 6)}: ${wrong}`);
@@ -53,12 +53,12 @@ export function checkVerified(world: World): Checker {
       if (wrong === null) return;
       const words = `${host.id} starts ${release.slice(0, 6)}: ${wrong}`;
       if (!host.rotten.has(release)) return world.violate('P7', words);
-      // Whole when it was gone back to, and rotten before it was started again: its next starts find that.
+      // The release was damaged between the rollback and this start. Later starts detect that.
       const later = (host.rotten.get(release) ?? 0) > atMs;
       if (from === undefined || from === release || later) return;
       const better = [...provedOn(host)].find((hash) => hash !== from && damaged(host, hash) === null);
-      if (better !== undefined) world.violate('P7', `${words}; it went back, and ${better.slice(0, 6)} is whole`);
-      else if (look.damaged() === '') world.violate('P7', `${words}; it went back, and does not know`);
+      if (better !== undefined) world.violate('P7', `${words}; it rolled back, and ${better.slice(0, 6)} is intact`);
+      else if (look.damaged() === '') world.violate('P7', `${words}; it rolled back, and does not know`);
     },
     tick() {
       for (const { id, daemon } of world.hosts) {

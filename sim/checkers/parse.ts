@@ -1,11 +1,11 @@
-/** The record in a text of the store: whole, or with the tasks that stand beside its head at this moment. */
+/** Reads an update record from a store value: either a complete record, or a head joined with its current tasks. */
 import { keys } from '../../src/base/store-keys.ts';
 import type { Head, NodeTasks } from '../../src/cluster/journal/record-schema.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { SimStore } from '../world/store.ts';
 import { readBack } from '../world/texts.ts';
 
-/** Of the last head that was asked for: checkers ask for the same one, one after the other. */
+/** Caches the last record, because the checkers ask for the same one in turn. */
 let last: { head: Head; revision: number; record: UpdateRecord } | null = null;
 
 export function recordOf({ store }: { store: Pick<SimStore, 'below' | 'revision'> }, text: string): UpdateRecord {

@@ -1,4 +1,4 @@
-/** Liveness and truth: when all is quiet, what the record says of each node is what the node runs. */
+/** Checks that ended records are consistent and that each node finally runs the release that they name. */
 import { keys } from '../../src/base/store-keys.ts';
 import type { NodeTask, UpdateRecord } from '../../src/cluster/update/record.ts';
 import { inFlightPhases } from '../../src/cluster/update/states.ts';
@@ -6,7 +6,7 @@ import { damaged } from '../world/releases.ts';
 import type { Checker, Host, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
 
-/** A node that is well again for so short a time before an update's end is news to its leader, ms: two looks, and their time. */
+/** The leader may miss a node that became healthy this close to the update's end: the time of two health checks. */
 const unseenMs = 2_000;
 
 export function checkRecord(world: World): Checker {
@@ -15,19 +15,19 @@ export function checkRecord(world: World): Checker {
   const consistent = (record: UpdateRecord): void => {
     const words = `${record.id} ended as ${record.outcome}`;
     const { tasks } = record;
-    // A fault of ours leaves them to their guards.
+    // An internal error leaves in-flight nodes to their guards.
     const ours = record.outcome === 'failed' && world.ownFault !== '';
     const open = tasks.find((task) => inFlightPhases.includes(task.phase));
     if (open !== undefined && !ours) world.violate('record', `${words} with ${open.nodeId} ${open.phase}`);
     if (record.reservation !== null) world.violate('record', `${words} and holds ${record.reservation}`);
     const left = tasks.filter((task) => task.phase !== 'committed' && task.phase !== 'skipped');
-    // A few workers may fail, if whoever began it said so.
+    // The update's options may allow some workers to fail.
     const good = left.length <= (record.options.maxFailedWorkers ?? 0) && left.every(({ role }) => role === 'worker');
     if (record.outcome === 'committed' && !good) world.violate('record', `${words} and not every node is committed`);
     if (record.outcome !== 'committed' && record.outcome !== 'reverted' && record.failure === null) {
       world.violate('record', `${words} without a reason`);
     }
-    // It ends by itself, as a failure like any other: here it is one of the code.
+    // An internal error that was not injected is a bug.
     if (record.failure?.kind === 'internal' && !ours) world.violate('record', `${words}: ${record.failure.seen}`);
     for (const host of world.hosts) nodeAgrees(record, host, words);
   };
@@ -38,19 +38,18 @@ export function checkRecord(world: World): Checker {
     const there = dist.target === `releases/${task.to}`;
     const trial = host.disk.find('/trial.json') !== null;
     const { fall } = host;
-    // What the leader has not seen, or not on a walk back, which goes on: that is for the aftercare, which looks at all who
-    // are not where they were.
+    // The reconcilers handle a probation rollback that the leader did not see, or that happened during a revert.
     const wellMs = host.daemon?.healthySinceMs ?? world.sched.now();
     const unseen = world.sched.now() - wellMs < unseenMs;
     const fell = fall !== null && fall.release === task.to && (unseen || record.revertBegun);
     if (task.phase === 'committed' && !there && !fell)
       world.violate('record', `${words}: ${host.id} is committed and elsewhere`);
     if (task.phase === 'committed' && trial) world.violate('record', `${words}: ${host.id} is committed and on trial`);
-    // On a disk that takes no switch its guard runs what it goes back to, and switches at the next start that can.
+    // If the disk refuses the switch, the guard runs the rollback target and switches at a later start.
     const runsOther = host.daemon !== null && host.daemon.release !== task.to;
     const cannotSwitch = runsOther && (host.switchRefused || host.disk.readOnly || host.disk.full);
     if (task.phase === 'rolled-back' && there && !cannotSwitch) {
-      world.violate('record', `${words}: ${host.id} went back and did not`);
+      world.violate('record', `${words}: ${host.id} is recorded as rolled back but is not`);
     }
   };
   /** A commit whose record could not be written any more. */
@@ -70,7 +69,7 @@ export function checkRecord(world: World): Checker {
     atEnd() {
       /** What the records together say that each node runs. */
       const said = new Map<string, string>();
-      // One that could not be read any more has not ended, and says what was true when an operator removed it.
+      // An unreadable record never ended; it counts as it was when an operator removed it.
       const all = [...ended, ...world.lostUpdates].sort((one, two) => one.atMs - two.atMs);
       for (const { record } of all) {
         for (const task of record.tasks) {
@@ -81,7 +80,7 @@ export function checkRecord(world: World): Checker {
       for (const host of world.hosts) {
         const runs = host.daemon?.release ?? '';
         const wanted = said.get(host.id) ?? host.furnished.at(-1) ?? '';
-        // What took the place of a damaged release stays where nobody brings stragglers up.
+        // The substitute for a damaged release stays if the leader does not update stragglers.
         if (runs !== wanted && runs !== host.fellTo) {
           world.violate('record', `${host.id} runs ${runs.slice(0, 6)}, the records say ${wanted.slice(0, 6)}`);
         }

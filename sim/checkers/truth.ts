@@ -1,4 +1,4 @@
-/** What really happens on the disks, told to the other checkers: a trial begins, ends in a commit, or ends otherwise. */
+/** Watches the disks and reports to the other checkers when a trial begins, is committed or ends otherwise. */
 import { parseTrial, type Trial } from '../../src/trial/trial-file.ts';
 import type { Checker, Host, World } from '../world/types.ts';
 
@@ -26,7 +26,7 @@ export function createTruth(world: World): Checker {
     // A power cut may take back a switch whose claim it keeps: the guard's next run finishes that rollback.
     const goesBack = byPowerCut && isClaimed(host);
     if (dist !== before && now === null && !goesBack && !trusted.has(dist)) {
-      world.violate('P3', `${host.id}: dist leads to ${dist.slice(0, 6)}, neither committed here nor on trial`);
+      world.violate('P3', `${host.id}: dist points to ${dist.slice(0, 6)}, neither committed here nor on trial`);
     }
     installed.set(host.id, dist);
     if (known !== undefined && known.id !== now?.id) {

@@ -1,4 +1,4 @@
-/** The bundles of a mixed world: the world, this version as one side of it, and those of before as the others. */
+/** Builds the bundles of a mixed world: the world, and one side each for this version and the released versions. */
 import { bundle } from '../bundle.ts';
 import type { Replacement } from '../replacement.ts';
 import { type Release, releases } from './releases.ts';
@@ -7,9 +7,9 @@ import { commands, sourceAt, sourceHere } from './source.ts';
 const nameOf = ({ name }: Release): string => name;
 
 /**
- * Writes the world to `outfile`, and its sides beside it. `replacements` change this version's side alone: the world, its
- * checkers and the versions of before are what they are. `before`: only those whose name has it. `beside`: the file of a world
- * that was written already, whose versions of before are in this one, too. Throws where there is none, or the history lacks one.
+ * Writes the world to `outfile` and its sides next to it. `replacements` change only this version's side. `before`
+ * selects the released versions whose name contains it. `beside` names an existing world whose released sides are
+ * reused. Throws if no version matches or the git history lacks one.
  */
 export async function bundleMixed(
   outfile: string,

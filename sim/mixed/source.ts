@@ -1,4 +1,4 @@
-/** The src/ of a version of before, from the history, kept in `.cache/sim`. */
+/** The src/ of a released version, from the history, kept in `.cache/sim`. */
 import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -13,7 +13,10 @@ import type { Release } from './releases.ts';
 const run = promisify(execFile);
 const root = join(dirname(fileURLToPath(import.meta.url)), '../..');
 
-/** Takes it out of the history unless it is there already. Throws an Error that says what to fetch where it is not. */
+/**
+ * Extracts the release from the git history unless it is cached. If the commit is missing, throws an Error that says
+ * what to fetch.
+ */
 export async function sourceAt(release: Release): Promise<Source> {
   const dir = join(root, '.cache', 'sim', release.commit);
   if (!existsSync(dir)) await extract(release, dir);
@@ -54,10 +57,10 @@ function protocolOf(dir: string): Source['protocol'] {
   return claudecluster.protocol;
 }
 
-/** Where every version has them, as the command registers them. */
+/** The file that registers the node commands in every version. */
 export const commands = 'src/cli/commands/node.ts';
 
-/** By the text: the command itself would bring the whole CLI into the world. */
+/** Parses the source text, because importing it would bundle the whole CLI. */
 function verbsOf(dir: string, changes: Replacement[] = []): Source['verbs'] {
   const verbs: Source['verbs'] = {};
   const written = readFileSync(join(dir, commands), 'utf8');
@@ -71,6 +74,6 @@ function verbsOf(dir: string, changes: Replacement[] = []): Source['verbs'] {
       verbs[verb] = flags;
     } else if (flag !== undefined) flags.push(flag);
   }
-  if (verbs.activate?.includes('--epoch') !== true) throw new Error(`${join(dir, commands)}: no verbs found in it`);
+  if (verbs.activate?.includes('--epoch') !== true) throw new Error(`${join(dir, commands)}: no node commands found`);
   return verbs;
 }

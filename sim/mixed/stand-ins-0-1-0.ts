@@ -26,24 +26,24 @@ export const workerMayFetch = (): boolean => true;
 
 type Admit = (base: string, epoch: number, nodeId: string) => void;
 
-/** It believed every epoch that is not older than the one it had. */
+/** 0.1.0 accepted every epoch that was not older than its stored one. */
 export async function admitEpoch({ base, nodeId }: { base: string; nodeId: string }, epoch: number): Promise<void> {
   (admitAnyEpoch as unknown as Admit)(base, epoch, nodeId);
 }
 
-/** `damage` for who asks, and nothing of it in an answer. */
+/** `damage` is readable but not enumerable, so it stays out of health responses. */
 const looked = Object.defineProperty({}, 'damage', { value: [] });
 
 export const createLookWatch = (): object => ({ damaged: () => '', looked: () => looked, run: nothing });
 
 export async function lookAtReleases(): Promise<never> {
-  throw new ClusterError('usage', 'nobody looks at releases here');
+  throw new ClusterError('usage', '0.1.0 does not verify releases');
 }
 
 /** Its supervisor runs the code that it was started with until it ends. */
 export const takesOver = false;
 
-/** Whose guard its supervisor asks, as src/node/supervise-guard.ts did: of a release that it names, if that guard can run. */
+/** Returns the release whose guard the supervisor runs, as src/node/supervise-guard.ts of 0.1.0 chose it. */
 export function guardOf(host: Host): string | null {
   const { entries } = host.disk.root;
   const file = entries.get('trial.json') ?? entries.get('trial.ending.json');

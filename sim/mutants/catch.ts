@@ -27,7 +27,7 @@ export async function search(
   const enough = new AbortController();
   const known = new Set(caught.map(({ seed }) => seed));
   const judge = async (found: Found): Promise<void> => {
-    // What the code breaks as it is says nothing about the safeguard.
+    // A seed that also fails without the mutation proves nothing.
     if (enough.signal.aborted || (await brokenBy(sound, [found.seed])).length > 0) return;
     caught.push(found);
     if (caught.length >= wanted) enough.abort();

@@ -1,6 +1,6 @@
 /**
- * What would break P11: this version writes, or leaves out, what those of before cannot do without, and understands itself
- * perfectly. They run in a mixed world, for in one of a single version nothing of it shows.
+ * Mutants that break P11: this version writes data that it can read but released versions cannot. Only a mixed world
+ * detects them.
  */
 import type { Mutant } from './list.ts';
 
@@ -41,7 +41,7 @@ const tasks = (change: string): string =>
 
 export const compatibility: Mutant[] = [
   recordForm(
-    'a new phase is written while a version of before may have to lead',
+    'a new phase is written while a released version may have to lead',
     'liveness',
     tasks("task.phase === 'trial' ? { ...task, phase: 'proving' } : task"),
     tasks("task.phase === 'proving' ? { ...task, phase: 'trial' } : task"),
@@ -53,13 +53,13 @@ export const compatibility: Mutant[] = [
     tasks('{ ...task, durations: task.durations ?? task.took }'),
   ),
   recordForm(
-    'an option that is not in the record has a default, where versions of before take it for nothing',
+    'an option is omitted from the record although released versions have no default for it',
     'P4',
     '({ ...value, options: { ...value.options, heartbeats: undefined } })',
     '({ ...value, options: { ...value.options, heartbeats: value.options.heartbeats ?? 3 } })',
   ),
   {
-    name: 'a record is written in parts while a version of before may have to lead',
+    name: 'a record is written in parts while a released version may have to lead',
     promise: 'liveness',
     mixed: true,
     changes: [
@@ -71,7 +71,7 @@ export const compatibility: Mutant[] = [
     ],
   },
   {
-    name: 'a verb is called with a flag that a node of before does not know',
+    name: 'a node command gets a flag that a released version does not know',
     promise: 'liveness',
     mixed: true,
     changes: [

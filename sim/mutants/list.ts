@@ -1,4 +1,4 @@
-/** Safeguards, each taken away by itself: exact text in one file, and what stands there instead. */
+/** Each mutant removes one safeguard by replacing exact source text. */
 import type { Replacement } from '../replacement.ts';
 
 export interface Mutant {
@@ -6,7 +6,7 @@ export interface Mutant {
   /** The promise that is expected to break; another one may break first. */
   promise: string;
   changes: Replacement[];
-  /** It shows only beside versions of before (sim/mixed/). */
+  /** It shows only beside released versions (sim/mixed/). */
   mixed?: true;
 }
 
@@ -46,7 +46,7 @@ export const mutants: Mutant[] = [
     '',
   ),
   one(
-    'an epoch that the store does not have is believed',
+    'an epoch that the store does not have is accepted',
     'P6',
     'src/host/epoch.ts',
     '    if (epoch > present) throw neverLed(deps.nodeId, present, epoch);\n',
@@ -97,28 +97,28 @@ export const mutants: Mutant[] = [
     'const look = async () => undefined;',
   ),
   one(
-    'a voter stopped by hand does not hold its place',
+    'a manually stopped voter takes no voter hold',
     'P1',
     quorumCheck,
-    '      await reserveByHand({ store, clock }, nodeId, updateId);\n',
+    '      await reserveByHand({ store, clock }, nodeId, { trial: updateId });\n',
     '',
   ),
   one(
-    'silence of the other voters is taken for a yes',
+    'voters that do not respond count towards the quorum',
     'P1',
     quorumCheck,
     'if (silent !== null) return { unanswered: silent };',
     'if (silent !== null && silent.code === null) return { unanswered: silent };',
   ),
   one(
-    'a node gives its place by hand back while it is on trial',
+    'a node releases its voter hold while on trial',
     'P1',
     'src/cluster/own-upkeep.ts',
     'return healthy() && readInstalled(base) === release && !isThere(trial) && !isThere(trialEnding);',
     'return !isThere(trialEnding);',
   ),
   {
-    name: 'an update begins beside a voter that is out by hand',
+    name: 'an update begins despite a voter hold',
     promise: 'P1',
     changes: [
       {
@@ -140,7 +140,13 @@ export const mutants: Mutant[] = [
     'if (behind !== undefined) {',
     'if (behind !== undefined && behind.role === null) {',
   ),
-  one('the walk goes on past a node that is ill again', 'P1', planNext, '  if (sick !== null) return sick;\n', ''),
+  one(
+    'the update continues past a node that is unhealthy again',
+    'P1',
+    planNext,
+    '  if (sick !== null) return sick;\n',
+    '',
+  ),
   one(
     'the leader is updated without a hand-over',
     'P5',
@@ -157,7 +163,7 @@ export const mutants: Mutant[] = [
     "(task) => (inFlightPhases.includes(task.phase) && task.phase !== 'trial') || ",
   ),
   {
-    name: 'nobody asks which process it was',
+    name: 'the incarnation is not checked',
     promise: 'P4',
     changes: [
       {
@@ -186,7 +192,7 @@ export const mutants: Mutant[] = [
   ),
   one('heartbeats from before it was healthy count', 'P4', observe, 'Math.max(0, seq - seen.baseSeq)', 'seq'),
   one(
-    'stability does not ask how far behind it is',
+    'stability does not check the lag',
     'P4',
     stability,
     'if (node.lag > options.maxLagEntries) {',
@@ -209,11 +215,11 @@ export const mutants: Mutant[] = [
     'return task === null ? failure : null;',
   ),
   one(
-    'a build on probation is blamed for what rotted on one disk',
+    'a release on probation is quarantined for damage on one disk',
     'P10',
     'src/trial/probation.ts',
-    "const damage = isComplete(input, release) ? input.looked[release] : '';",
-    "const damage = isComplete(input, release) ? '' : input.looked[release];",
+    "const damage = isComplete(input, release) ? input.verified[release] : '';",
+    "const damage = isComplete(input, release) ? '' : input.verified[release];",
   ),
   {
     name: 'neither preflight nor the journal looks for a quarantine',
@@ -243,13 +249,19 @@ export const mutants: Mutant[] = [
     "      { do: 'write', name: progressFile, value: { ...counted, ending: { cause, why } }, bestEffort: true },\n      { do: 'remove', name: 'trial.json' },",
   ),
   one(
-    'what is written is not synced before it gets its name',
+    'a file is not synced before its rename',
     'P2',
     'src/base/files.ts',
     '    fsyncSync(fd);\n  } finally {',
     '  } finally {',
   ),
-  one('the name of a release may be lost behind dist', 'P2', 'src/trial/arm.ts', '    disk.fsyncDir(releases);\n', ''),
+  one(
+    'the releases directory is not synced before the switch',
+    'P2',
+    'src/trial/arm.ts',
+    '    disk.fsyncDir(releases);\n',
+    '',
+  ),
   one(
     'dist is switched in two steps',
     'P2',
@@ -265,21 +277,21 @@ export const mutants: Mutant[] = [
     '  try {\n    switchTo(deps.base, trial.release, disk);\n    armTrial(deps.base, trial, disk);\n    await deps.serviceManager.armTrial();\n',
   ),
   one(
-    'the guard believes a name',
+    'the guard does not verify releases',
     'P7',
     'src/trial/guard.ts',
-    'this.looked[decision.look] = whyNotWhole(this.deps.base, decision.look);',
-    "this.looked[decision.look] = '';",
+    'this.verified[decision.verify] = whyNotWhole(this.deps.base, decision.verify);',
+    "this.verified[decision.verify] = '';",
   ),
   one(
-    'what is started again and again is never hashed',
+    'a release that keeps restarting is never verified',
     'liveness',
     'src/trial/start-count.ts',
     'value.starts % startsBeforeLook === 0',
     'value.starts < 0',
   ),
   one(
-    'a commit does not ask whether its release is what it was',
+    'a commit does not verify its release',
     'P7',
     'src/host/verb-commit.ts',
     '    await requireWhole(deps, trial);\n',
@@ -293,7 +305,7 @@ export const mutants: Mutant[] = [
     '',
   ),
   one(
-    'more workers are taken out of service than may be',
+    'too many workers are taken out of service',
     'waves',
     'src/cluster/update/plan.ts',
     ' || active.length >= maxUnavailableWorkers) return null;',
@@ -306,37 +318,37 @@ export const mutants: Mutant[] = [
     'return notTaken(record).filter((one) => one !== nodeId).length < most;',
     'return notTaken(record).length < 1_000;',
   ),
-  one('a fault of ours is looked at for ever', 'P8', drive, 'const faultsMost = 3;', 'const faultsMost = 3e9;'),
+  one('an internal error is retried forever', 'P8', drive, 'const faultsMost = 3;', 'const faultsMost = 3e9;'),
   one(
-    'a record that cannot be read is taken for silence',
+    'an unreadable record is treated as a timeout',
     'P8',
     runningRecord,
-    "    throw new ClusterError(\n      'operator-needed',\n      `an update runs",
-    "    throw new ClusterError(\n      'unavailable',\n      `an update runs",
+    "    throw new ClusterError(\n      'operator-needed',\n      `the build on",
+    "    throw new ClusterError(\n      'unavailable',\n      `the build on",
   ),
   one(
-    'nobody stages a damaged release again',
+    'a damaged release is not staged again',
     'liveness',
     'src/cluster/aftercare/damaged.ts',
     'damaged === true && ',
     "status === 'pending_approval' && ",
   ),
   one(
-    'a node whose disk spoiled what it had committed stays behind',
+    'a node whose committed release was damaged stays a straggler',
     'liveness',
     'src/cluster/aftercare/stragglers.ts',
     "!['probation', 'damaged'].includes(last.cause)",
     "last.cause !== 'probation'",
   ),
   one(
-    'a voter that a fault of ours leaves in the middle holds no place',
+    'a voter left in flight by an internal error gets no voter hold',
     'P1',
     journalWrite,
     ', ...placeLeftBy(record)',
     '',
   ),
   {
-    name: 'a worker may not fetch what its update brings',
+    name: 'a worker may not fetch the target of its update',
     promise: 'liveness',
     changes: [
       { file: mayFetch, old: ' || release === update?.target.buildHash', new: '' },

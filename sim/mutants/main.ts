@@ -29,7 +29,7 @@ const options = readOptions(help, {
   flags: ['write'],
 });
 
-/** A change of the code changes what seeds mean, but hardly for so many of them at once. */
+/** A code change alters what seeds do, but rarely for this many at once. */
 const rememberedEach = 3;
 
 function tell({ made: { mutant }, caught: [first], searched, error }: Verdict): void {
@@ -49,7 +49,7 @@ async function main(): Promise<number> {
     verdicts.push(verdict);
     tell(verdict);
     if (!options.write || verdict.error !== '') return;
-    // At once: a search takes long, and what it found is not to be lost with the next one.
+    // Save now, so that an interrupted run keeps the results of its searches.
     remembered[verdict.made.mutant.name] = verdict.caught.map(({ seed }) => seed).sort((one, two) => one - two);
     writeRemembered(
       remembered,
@@ -66,8 +66,10 @@ async function main(): Promise<number> {
   process.stdout.write(`${verdicts.length - missed} of ${verdicts.length} mutants caught\n`);
   const searched = verdicts.filter((one) => one.searched).length;
   if (searched > 0 && !options.write) {
-    const why = 'no seed that is remembered in sim/mutants/caught-by.json catches them';
-    process.stdout.write(`${searched} took a search, for ${why}. To renew it: npm run sim:mutants -- --write\n`);
+    const why = 'no seed in sim/mutants/caught-by.json catches them';
+    process.stdout.write(
+      `${searched} needed a search because ${why}. To update the file: npm run sim:mutants -- --write\n`,
+    );
   }
   return missed === 0 ? 0 : 1;
 }

@@ -1,4 +1,4 @@
-/** The bundles of a run of mutants: one of each, and the code as it is beside them. */
+/** Builds one bundle for each mutant, and bundles of the unchanged code. */
 import { join } from 'node:path';
 import pMap from 'p-map';
 import { bundle } from '../bundle.ts';
@@ -15,8 +15,8 @@ export interface Made {
 }
 
 /**
- * All of them before the first one runs: others may change the text meanwhile, and no verdict may be about two states of it.
- * Those in a mixed world stand first: they take longest.
+ * Builds all bundles before any runs, so that source edits during the run do not affect it. Mixed mutants come first
+ * because they take longest.
  */
 export async function makeAll(dir: string, mutants: Mutant[], jobs: number): Promise<Made[]> {
   const sound = join(dir, 'sound.cjs');

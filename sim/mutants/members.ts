@@ -6,12 +6,12 @@ const remove = 'src/cluster/voters/remove.ts';
 
 export const ofMembers: Mutant[] = [
   {
-    name: 'who votes changes without the place being held',
+    name: 'the voters change without a voter hold',
     promise: 'P1',
     changes: [{ file: change, old: '  await reserveByHand({ store, clock }, nodeId, change);\n', new: '' }],
   },
   {
-    name: 'a learner gets its vote whatever else goes on',
+    name: 'a learner is promoted without a voter hold',
     promise: 'P1',
     changes: [
       {
@@ -22,7 +22,7 @@ export const ofMembers: Mutant[] = [
     ],
   },
   {
-    name: 'a voter is taken out although the others are no quorum',
+    name: 'a voter is removed although the others form no quorum',
     promise: 'P1',
     changes: [
       {
@@ -33,12 +33,12 @@ export const ofMembers: Mutant[] = [
     ],
   },
   {
-    name: 'a voter that is taken out keeps its name',
+    name: 'a removed voter keeps its member record',
     promise: 'members',
     changes: [{ file: remove, old: 'keys.member, ', new: '' }],
   },
   {
-    name: 'a change of the voters that was left in the middle stays there',
+    name: 'an interrupted voter change is never finished',
     promise: 'liveness',
     changes: [
       {
@@ -49,7 +49,7 @@ export const ofMembers: Mutant[] = [
     ],
   },
   {
-    name: 'a voter gives back the place that its own removal holds',
+    name: 'a voter releases the voter hold of its own removal',
     promise: 'P1',
     changes: [
       {

@@ -1,6 +1,6 @@
 /**
- * Which seeds caught each mutant when somebody last looked (`npm run sim:mutants -- --write`): they are tried first. What a seed
- * means changes with the code, so this only saves time: a mutant that none of them catches is searched for as if there were none.
+ * The seeds that last caught each mutant (`npm run sim:mutants -- --write`). They are tried first, which only saves
+ * time: if none catches the mutant, a full search follows.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 
@@ -13,7 +13,7 @@ export function readRemembered(): Remembered {
   return JSON.parse(readFileSync(file, 'utf8')) as Remembered;
 }
 
-/** `names`: of all mutants, in their order; what another one was caught by is forgotten. */
+/** Writes the seeds in the order of `names` and drops those of other mutants. */
 export function writeRemembered(remembered: Remembered, names: string[]): void {
   const lines = names
     .filter((name) => (remembered[name] ?? []).length > 0)

@@ -61,11 +61,11 @@ describe('mutants', () => {
     expect(verdict).toMatchObject({ searched: true, caught: [{ seed: 31 }] });
   });
 
-  it('are not caught by a seed that the code breaks as it is, remembered or found', async () => {
+  it('are not caught by a seed that also fails without the mutation', async () => {
     expect(await verdictOn(made('unsound', [7]), [7], { last: 50 })).toMatchObject({ caught: [], error: '' });
   });
 
-  it('keep the seeds that still catch them, and get others in the place of the rest', async () => {
+  it('keep the seeds that still catch them and replace the others', async () => {
     const verdict = await verdictOn(made('renewed', [5, 7, 40]), [12, 40], { last: 50, wanted: 3 });
     expect(seedsOf(verdict)).toEqual([5, 40]);
   });

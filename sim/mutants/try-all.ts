@@ -23,7 +23,10 @@ export interface Verdict {
   error: string;
 }
 
-/** First all of them by what is remembered, then one search after the other, each in as many processes as there may be. */
+/**
+ * Tries the remembered seeds of all mutants, then searches for the remaining mutants one at a time, using all
+ * processes.
+ */
 export async function tryAll(
   all: Made[],
   remembered: Remembered,
@@ -51,7 +54,7 @@ export async function tryAll(
   }
 }
 
-/** The seeds to begin with, without those that the code breaks as it is: they say nothing about the safeguard. */
+/** Returns the remembered seeds, except those that also fail without the mutation. */
 async function soundSeeds(all: Made[], remembered: Remembered, jobs: number): Promise<(made: Made) => number[]> {
   const seedsOf = ({ mutant }: Made): number[] => remembered[mutant.name] ?? [];
   const parts = [...new Set(all.map(({ sound }) => sound))].flatMap((sound) => {
@@ -69,7 +72,7 @@ async function soundSeeds(all: Made[], remembered: Remembered, jobs: number): Pr
   return (made) => seedsOf(made).filter((seed) => !broken.has(`${seed} in ${made.sound}`));
 }
 
-/** Whatever goes wrong in `act` is the mutant's verdict, and no reason not to try the others. */
+/** Records an error of `act` in the verdict, so that the other mutants still run. */
 async function orError(verdict: Verdict, act: () => Promise<void>): Promise<void> {
   try {
     await act();

@@ -1,6 +1,6 @@
 /**
- * What the bundle gives src/ in the place of AbortController: the part that is used, without the event machinery of
- * Node's own, which would be a tenth of a run.
+ * What the bundle gives src/ instead of AbortController: the part that is used, without the event machinery of
+ * Node.js's own, which would be a tenth of a run.
  */
 type Listener = () => void;
 

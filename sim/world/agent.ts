@@ -1,4 +1,4 @@
-/** A node's agent: answers to health checks and drains, and the node verbs as processes of their own. */
+/** A node's agent: answers to health checks and drains, and the node commands as processes of their own. */
 
 import { presentEpoch } from '../../src/cluster/present-epoch.ts';
 import { unhealthyReasons } from '../../src/daemon/self-health.ts';
@@ -10,6 +10,7 @@ import { readInstalled, readLastRollback, readTrialView } from '../../src/trial/
 import { lookOn, verifyOn } from './look.ts';
 import { ownError } from './own-error.ts';
 import { clockOf, quorumCheckOf } from './ports.ts';
+import { mentionsSubstitute } from './product-messages.ts';
 import { completeNames, linkedBy, prune, stageVerb } from './releases.ts';
 import { endProc } from './scheduler.ts';
 import type { Daemon, Host, VerbRun, World } from './types.ts';
@@ -55,7 +56,7 @@ export function answerHealth(world: World, daemon: Daemon): NodeHealth {
 type DiskFacts = Pick<NodeHealth, 'installed' | 'trial' | 'lastRollback' | 'staged' | 'epoch'> & { problem: string };
 const factsOf = new WeakMap<Host, { version: number; atMs: number; facts: DiskFacts }>();
 
-/** Read anew only when the disk changed; a trial's time runs all the same. */
+/** Rereads only after a disk change. The trial's deadlines still count down. */
 function readDisk(world: World, daemon: Daemon): DiskFacts {
   const { host, proc } = daemon;
   const known = factsOf.get(host);
@@ -115,7 +116,7 @@ export async function answerDrain(
   return () => ({ runningTasks });
 }
 
-/** Starts the verb; what it says goes back unless the daemon ended meanwhile. */
+/** Starts a node command and returns its output, unless the daemon has exited by then. */
 export function answerTask(world: World, daemon: Daemon, task: Task, answer: (value: () => TaskResult) => void): void {
   const { host } = daemon;
   const proc = world.newProc(host, `${host.id}/verb`);
@@ -144,11 +145,11 @@ export function answerTask(world: World, daemon: Daemon, task: Task, answer: (va
   world.sched.after(proc, world.timing.int(5, 40), () => {
     const unknown = unknownWord(task.argv, daemon.side.verbs);
     if (unknown !== null) {
-      world.trace.line(`${host.id}: verb ${run.verb} refused: ${unknown}`);
+      world.trace.line(`${host.id}: command ${run.verb} refused: ${unknown}`);
       say(2, { ok: false, error: new ClusterError('usage', unknown).toJSON() });
       return;
     }
-    world.trace.line(`${host.id}: verb ${task.argv.slice(2, 4).join(' ').slice(0, 24)} epoch ${run.epoch}`);
+    world.trace.line(`${host.id}: command ${task.argv.slice(2, 4).join(' ').slice(0, 24)} epoch ${run.epoch}`);
     world.checkers.verbBegins(host, run);
     runVerb(world, host, run).then(
       (value) => {
@@ -159,7 +160,7 @@ export function answerTask(world: World, daemon: Daemon, task: Task, answer: (va
       (thrown: unknown) => {
         if (proc.dead) return;
         const error = asClusterError(thrown);
-        world.trace.line(`${host.id}: verb ${run.verb} refused: ${error.code} ${error.message}`);
+        world.trace.line(`${host.id}: command ${run.verb} refused: ${error.code} ${error.message}`);
         world.checkers.verbEnds(host, run, { ok: false, code: error.code });
         say(3, { ok: false, error: error.toJSON() });
       },
@@ -167,7 +168,7 @@ export function answerTask(world: World, daemon: Daemon, task: Task, answer: (va
   });
 }
 
-/** What the command of this version does not take; a world of one version has nothing to ask. */
+/** Returns the usage error for a command or flag that this version lacks, or null. Checked only in a mixed world. */
 function unknownWord(argv: string[], verbs: Daemon['side']['verbs']): string | null {
   if (!globalThis.simMixed) return null;
   const [, , verb = ''] = argv;
@@ -201,7 +202,7 @@ export async function runVerb(world: World, host: Host, run: VerbRun): Promise<o
       return commit(deps, { updateId, epoch, incarnation: option(argv, '--incarnation') });
     case 'rollback': {
       const back = await rollback(deps, { updateId, epoch, why: option(argv, '--why') });
-      if (back.what.includes('takes its place')) host.fellTo = back.installed;
+      if (mentionsSubstitute(back.what)) host.fellTo = back.installed;
       return back;
     }
     case 'verify': {
@@ -212,7 +213,7 @@ export async function runVerb(world: World, host: Host, run: VerbRun): Promise<o
     case 'stage':
       return stageVerb(world, host, run.proc, argv[3] ?? '', option(argv, '--from'));
     default:
-      throw new ClusterError('usage', `no verb ${run.verb}`);
+      throw new ClusterError('usage', `no command ${run.verb}`);
   }
 }
 

@@ -44,7 +44,7 @@ export function clientPoolOf(world: World, proc: Proc): ClientPool {
   };
 }
 
-/** The answer of now; what it says is read where it arrives, which is a matter of text between versions. */
+/** Captures the current health. In a mixed world the caller's version parses it from JSON. */
 function healthOf(world: World, daemon: Daemon): () => NodeHealth {
   const health = world.sched.as(daemon.proc, () => daemon.side.answerHealth(world, daemon));
   if (!globalThis.simMixed) return () => health;
@@ -52,7 +52,7 @@ function healthOf(world: World, daemon: Daemon): () => NodeHealth {
   return () => readNodeHealth(text, daemon.host.address);
 }
 
-/** What comes off the wire: a value as text has it, an error of our own. */
+/** Passes a value through JSON and converts an error to the caller's version. */
 function off<T>(value: () => T): T {
   if (!globalThis.simMixed) return value();
   try {
@@ -62,7 +62,7 @@ function off<T>(value: () => T): T {
   }
 }
 
-/** A look at a node that answers at once, in one event, where nothing can get lost on the way. */
+/** A health check in a single event. Returns null if the network or the node could lose or delay it. */
 function quickLook(world: World, proc: Proc, host: Host, batch: Batch): Promise<NodeHealth> | null {
   const { net } = world;
   if (net.loss > 0 || net.delay > 0 || net.blocked.size > 0) return null;

@@ -25,7 +25,7 @@ import { endProc } from './scheduler.ts';
 import { seeToVoters } from './see-to-voters.ts';
 import type { Daemon, Host, World } from './types.ts';
 
-/** Starts a daemon of the release; its end is told to `onExit`. */
+/** Starts a daemon of the release and calls `onExit` when it exits. */
 export function startDaemon(
   world: World,
   host: Host,
@@ -126,7 +126,7 @@ function join(world: World, daemon: Daemon, behaviour: Behaviour): void {
   if (behaviour === 'healthy-then-crashes' || behaviour === 'healthy-then-ill') {
     world.sched.after(proc, daemon.build.failsAfterMs, () => {
       if (behaviour === 'healthy-then-crashes') endProc(proc);
-      else daemon.ill = 'the build says that it is ill';
+      else daemon.ill = 'the build reports that it is unhealthy';
       noteHealth(world, daemon);
     });
   }
@@ -207,7 +207,7 @@ function compose(world: World, daemon: Daemon): void {
     if (view.isLeader) world.trace.line(`${host.id}: leads, epoch ${view.epoch}`);
     updater.wake();
   });
-  // The loop of one that does not lead finds nothing to do when it is woken.
+  // Only the leader's loop has work to do.
   void store.watch(keys.update, () => {
     if (leadership.isLeader()) updater.wake();
   });

@@ -56,7 +56,7 @@ export interface SimDisk {
   find(path: string): DiskNode | null;
   setNames(changes: NameChange[], nowMs: number): void;
   sync(dir: DirNode): void;
-  /** All that is on the disk is durable: for what was there before the story begins. */
+  /** All that is on the disk is durable: for what was there before the run begins. */
   syncAll(): void;
   powerCut(random: Random): void;
 }
@@ -76,7 +76,7 @@ export function errnoError(code: string, _path: string): Error {
   return made;
 }
 
-/** The names of a path, remembered: the same few are asked for all the time. */
+/** The names of a path, cached: the same few are asked for all the time. */
 const namesOf = new Map<string, string[]>();
 
 function splitPath(path: string): string[] {

@@ -1,4 +1,4 @@
-/** Which releases a worker gets from other nodes: by the real rule, from all that the store has, and with nobody who does not answer. */
+/** Decides which releases a worker may fetch, using the real rule and direct reads of the store. */
 import { keys } from '../../src/base/store-keys.ts';
 import { workerMayFetch } from '../../src/cluster/may-fetch.ts';
 import { recordOf } from '../checkers/parse.ts';

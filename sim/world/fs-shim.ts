@@ -1,5 +1,5 @@
 /**
- * What the bundle gives src/ in the place of `node:fs`: the disk of the host that the path names (`/n1/…`). Each change
+ * What the bundle gives src/ instead of `node:fs`: the disk of the host that the path names (`/n1/…`). Each change
  * is announced first, so that a fault can end the process, or the host, right before it.
  */
 import { type DirNode, type DiskNode, errnoError, type FileNode, newDir, type SimDisk } from './disk.ts';
@@ -25,7 +25,7 @@ interface Place {
   version: number;
 }
 
-/** Places of this run, remembered: the same few are asked for all the time. */
+/** Places of this run, cached: the same few are asked for all the time. */
 const places = new Map<string, Place>();
 
 function place(name: string | Uint8Array): Place {

@@ -1,4 +1,4 @@
-/** What the bundle puts in the place of Node's own (sim/bundle.ts): the simulated process and its host. */
+/** What the bundle puts instead of Node.js's own (sim/bundle.ts): the simulated process and its host. */
 declare global {
   var simPid: number;
   var simHrtime: () => bigint;

@@ -1,4 +1,4 @@
-/** The truth about the Raft group: members, its leader, how far each is. No protocol is simulated, only its outcome. */
+/** The actual state of the Raft group: members, its leader, how far each is. No protocol is simulated, only its outcome. */
 
 import type { Network } from './network.ts';
 import type { Random } from './random.ts';
@@ -43,7 +43,7 @@ export interface Group {
   /** Something changed: does the leader still lead? */
   check(): void;
   onLeader: (() => void) | null;
-  /** Who votes has changed. */
+  /** The voters have changed. */
   onVoters: ((what: 'promoted' | 'removed', id: string) => void) | null;
 }
 

@@ -1,4 +1,4 @@
-/** Whose guard a supervisor of this version asks, as src/host/managers/supervisor/guard-watch.ts does. */
+/** Chooses the guard that this version's supervisor runs, as src/host/managers/supervisor/guard-watch.ts does. */
 import { guardCandidates } from '../../src/host/managers/supervisor/trusted-guard.ts';
 import { damaged } from './releases.ts';
 import type { Host } from './types.ts';
@@ -6,7 +6,7 @@ import type { Host } from './types.ts';
 /** A supervisor takes over the code of the release that was committed. */
 export const takesOver = true;
 
-/** The release whose guard judges; null: none is whole, and the supervisor's own copy of the guard does. */
+/** Returns the release whose guard runs, or null if none is intact and the supervisor uses its own copy. */
 export function guardOf(host: Host): string | null {
   const candidates = guardCandidates(host.base).slice(0, 3);
   return candidates.find(({ hash }) => hash !== null && damaged(host, hash) === null)?.hash ?? null;

@@ -1,14 +1,14 @@
-/** Operators on hosts: they take voters out of service by hand, two of them at the same moment, and end those trials again. */
+/** Manual trials: operators activate a release on two voters at the same time and later roll them back. */
 import { keys } from '../../src/base/store-keys.ts';
 import { ownError } from './own-error.ts';
 import { install, linkedBy } from './releases.ts';
 import { endProc, nobody } from './scheduler.ts';
 import type { Host, VerbRun, World } from './types.ts';
 
-/** What the trials of hands are called. */
+/** The prefix of the update IDs of manual trials. */
 export const handPrefix = 'hand-';
 
-/** In some seeds only: what they do stands in the way of updates, as it should. */
+/** Runs only in some seeds, because manual trials block updates. */
 export function startHands(world: World): void {
   const random = world.random.fork('hands');
   if (!random.chance(0.25)) return;
@@ -21,9 +21,9 @@ export function startHands(world: World): void {
     for (const id of [first, ...(others.length > 0 ? [random.pick(others)] : [])]) {
       const inMs = atMs + random.int(0, 400);
       const backMs = inMs + random.int(300, 6_000);
-      // Most are ended by the hand that began them; the rest by their guard.
+      // The operator ends most trials; the guard ends the rest.
       const endsIt = random.chance(0.7);
-      // Now and then a hand types an epoch that nobody had, or one of a former leader.
+      // Sometimes the operator types an epoch that never existed, or that of a former leader.
       const typo = random.chance(0.15) ? random.pick([1, 1_000, Number.MAX_SAFE_INTEGER]) : 0;
       const former = random.chance(0.3) ? -1 : 0;
       const updateId = `${handPrefix}${id}-${round}`;
@@ -38,7 +38,7 @@ export function startHands(world: World): void {
   }
 }
 
-/** Once: an operator takes this voter out by hand, who knows nothing of what else goes on. */
+/** Starts one manual trial on a voter, regardless of what else is running. */
 export function takeOut(world: World, id: string, hash: string): void {
   const host = world.host(id);
   if (host.up && stage(host, hash)) {
@@ -61,7 +61,7 @@ interface Named {
   aside: number;
 }
 
-/** One verb as a process of its own, with nobody who would hear its answer. */
+/** Runs a node command in its own process and discards the output. */
 function byHand(world: World, host: Host, [verb = '', hash = '']: string[], named: Named): void {
   if (!host.up) return;
   const proc = world.newProc(host, `${host.id}/hand`);
@@ -72,7 +72,7 @@ function byHand(world: World, host: Host, [verb = '', hash = '']: string[], name
   const argv = ['claudecluster', 'node', verb, hash, '--update', updateId, '--epoch', String(epoch), ...limits];
   const run: VerbRun = { verb, argv: [...argv, '--boots', '3', '--why', 'by hand'], proc, updateId, epoch };
   world.sched.after(proc, world.timing.int(5, 40), () => {
-    world.trace.line(`${host.id}: by hand: ${verb} ${updateId}`);
+    world.trace.line(`${host.id}: manual: ${verb} ${updateId}`);
     world.checkers.verbBegins(host, run);
     // The command on a host is that of its installed release.
     const side = world.sideOf(linkedBy(host, 'dist') ?? host.code);
@@ -86,7 +86,7 @@ function byHand(world: World, host: Host, [verb = '', hash = '']: string[], name
       (thrown: unknown) => {
         if (proc.dead) return;
         const error = ownError(thrown);
-        world.trace.line(`${host.id}: by hand: ${verb} refused: ${error.code} ${error.message}`);
+        world.trace.line(`${host.id}: manual: ${verb} refused: ${error.code} ${error.message}`);
         world.checkers.verbEnds(host, run, { ok: false, code: error.code });
         endProc(proc);
       },

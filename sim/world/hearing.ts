@@ -1,6 +1,6 @@
 /**
- * Workers and the voters that hear them (ADR 19). The voter's end is the real one; a worker's stream is a call for each report,
- * and it goes to another voter when that one ends it, ends, or does not answer.
+ * Streams from workers to voters (ADR 19). The voter's end is the real code. The worker makes one call per report, and
+ * switches voters if its voter closes the stream, exits or does not respond.
  */
 import { keys } from '../../src/base/store-keys.ts';
 import { agreedProtocol } from '../../src/cluster/journal/agreed.ts';
@@ -14,7 +14,7 @@ import type { Daemon, Hearing, Stream, World } from './types.ts';
 /** How long one report may take, ms. */
 const reportMs = 1_000;
 
-/** null: builds of this version hear no workers, or there are none. */
+/** Returns null if this version has no worker streams or the cluster has no workers. */
 export function hearWorkers(world: World, daemon: Daemon): Hearing | null {
   const { host, proc, store, ending } = daemon;
   if (globalThis.simVersion.protocol.max < 2 || !world.hosts.some(({ role }) => role === 'worker')) return null;
@@ -57,7 +57,7 @@ export function hearWorkers(world: World, daemon: Daemon): Hearing | null {
   };
 }
 
-/** Gives the report to the voter that hears this worker, or to another one. false: no voter took it. */
+/** Sends a report to the worker's voter, attaching to one if needed. Returns false if no voter accepted it. */
 export async function report(world: World, daemon: Daemon, record: BeatRecord): Promise<boolean> {
   const { host, proc } = daemon;
   const stream = daemon.stream ?? attach(world, daemon);
@@ -85,7 +85,7 @@ const gone = (): never => {
   throw new Error('the stream has ended');
 };
 
-/** Any voter that would take it; those of builds before do not know how. */
+/** Attaches to a random reachable voter whose version accepts streams. */
 function attach(world: World, daemon: Daemon): Stream | null {
   const able = world.hosts.filter(
     ({ id, daemon: voter }) => voter?.hearing != null && voter.listening && world.net.both(daemon.host.id, id),

@@ -10,8 +10,8 @@ import { textOf } from './texts.ts';
 import type { Daemon, World } from './types.ts';
 
 /**
- * One heartbeat. A voter renews its lease and writes its record through its own member; a worker is heard by a voter, and where
- * none takes its stream it writes itself, as workers of older builds do.
+ * Sends one heartbeat. A voter renews its lease and writes its record. A worker reports to a voter; if none accepts the
+ * stream, it writes its own record, as 0.1.0 does.
  */
 export function beat(world: World, daemon: Daemon): void {
   const { host, proc } = daemon;
@@ -23,7 +23,7 @@ export function beat(world: World, daemon: Daemon): void {
   if (daemon.stopping) return;
   const seq = daemon.seq + 1;
   const record = recordOf(world, daemon, seq, '');
-  // What only the model knows is the same in each that says nothing new, for such a one is not written.
+  // An unchanged report is not written, so the model's own `writtenMs` must not make it differ.
   const isWritten = record.trial !== null || record.status !== 'active' || !isAgreed(world);
   void report(world, daemon, isWritten ? record : { ...record, writtenMs: 0 }).then((heard) => {
     if (proc.dead) return;
@@ -36,7 +36,7 @@ export function beat(world: World, daemon: Daemon): void {
   });
 }
 
-/** The next one, in the place of the one that was due: one out of turn starts the interval anew. */
+/** Schedules the next heartbeat and cancels the pending one. */
 function beatIn(world: World, daemon: Daemon, ms: number): void {
   daemon.nextBeat += 1;
   const mine = daemon.nextBeat;

@@ -6,6 +6,7 @@ import { readLastRollback } from '../../src/trial/trial-view.ts';
 import { createSimDisk } from './disk.ts';
 import * as fs from './fs-shim.ts';
 import { clockOf } from './ports.ts';
+import { mentionsSubstitute } from './product-messages.ts';
 import { damaged, install, linkedBy } from './releases.ts';
 import { endProc, newProc } from './scheduler.ts';
 import type { Daemon, Host, Side, World } from './types.ts';
@@ -49,7 +50,7 @@ export function createHost(id: string, role: NodeRole): Host {
   };
 }
 
-/** What every host starts with: a release, committed, and the one before it. `behind`: it still runs that one. */
+/** Installs the committed release and its predecessor. With `behind`, the host still runs the predecessor. */
 export function furnish(
   world: World,
   host: Host,
@@ -77,11 +78,11 @@ export function bootHost(world: World, host: Host): void {
   startSupervisor(world, host, world.timing.int(5, 50));
 }
 
-/** One that ends is started again by the host's init; it ends what it finds running first. */
+/** Init restarts a supervisor that exits. The new supervisor first stops any running daemon. */
 function startSupervisor(world: World, host: Host, inMs: number): void {
   const supervisor = world.newProc(host, `${host.id}/supervisor`);
   host.supervisor = supervisor;
-  // As it is started: by what `dist.bak` leads to where a trial has begun.
+  // During a trial the supervisor starts from `dist.bak`.
   host.code = linkedBy(host, 'dist.bak') ?? linkedBy(host, 'dist') ?? host.code;
   host.order = null;
   host.wakeSupervisor = () => {
@@ -114,7 +115,7 @@ export function powerCut(world: World, host: Host): void {
 
 // ---------------------------------------------------------------------------------------------- supervisor
 
-/** Whose guard is asked: that of the release that the supervisor trusts, else the supervisor's own copy. */
+/** Returns the version of the guard: that of the trusted release, or else the supervisor's own. */
 function guardSide(world: World, host: Host): Side {
   const own = world.sideOf(host.code);
   if (!globalThis.simMixed) return own;
@@ -138,10 +139,10 @@ function guard(world: World, host: Host, reason: 'start' | 'tick'): GuardResult 
   const died = proc.dead;
   proc.dead = true;
   const after = linkedBy(host, 'dist');
-  // Its words are lost with it, and what it did is not.
+  // A guard that died returns no result, but its disk changes remain.
   if (died && before !== null && after !== before && damaged(host, before) !== null) host.fellTo = after;
   if (died || result === null) return null;
-  if (result.notes.some((note) => note.includes('takes its place'))) host.fellTo = result.release;
+  if (result.notes.some(mentionsSubstitute)) host.fellTo = result.release;
   if (result.action !== 'start' && result.action !== 'nothing') {
     world.trace.line(`${host.id}: guard ${result.action}: ${result.notes.join('; ')}`);
   }
@@ -153,11 +154,15 @@ function guard(world: World, host: Host, reason: 'start' | 'tick'): GuardResult 
   return result;
 }
 
-/** Whichever run of the guard it was that found the known-good release damaged, a verb's too, whose words are the evidence. */
+/**
+ * Records the substitute for a damaged known-good release. If a node command ran the guard, only the rollback evidence
+ * names it.
+ */
 function noteFall(host: Host, result: GuardResult): void {
   const last = readLastRollback(host.base);
-  if (result.notes.some((note) => note.includes('takes its place'))) host.fellTo = result.release;
-  else if (last?.why.includes('takes its place') && last.knownGood === result.release) host.fellTo = result.release;
+  if (result.notes.some(mentionsSubstitute)) host.fellTo = result.release;
+  else if (last !== null && mentionsSubstitute(last.why) && last.knownGood === result.release)
+    host.fellTo = result.release;
 }
 
 /** Guard, then daemon; the daemon's end leads back here. */
@@ -174,7 +179,7 @@ function run(world: World, host: Host): void {
     return;
   }
   const build = world.builds.get(result.release);
-  if (build === undefined) throw new Error(`${host.id} is to run ${result.release}, which nobody made`);
+  if (build === undefined) throw new Error(`${host.id} cannot run the unknown release ${result.release}`);
   const told = result.damaged?.why ?? null;
   const daemon = world.sideOf(build.hash).startDaemon(world, host, { build, told }, (ended) => {
     if (host.daemon === ended) host.daemon = null;
@@ -210,7 +215,7 @@ function noteExit(host: Host, ended: Daemon): void {
 function pause(world: World, host: Host): void {
   const { supervisor } = host;
   const dueInMs = world.sideOf(host.code).checkDueInMs(host.base, clockOf(world, host, supervisor), host.bootId) ?? 0;
-  // Not through a deadline, as src/host/managers/supervisor/run.ts does.
+  // Never sleep past a deadline, as in src/host/managers/supervisor/run.ts.
   const waitMs = dueInMs > 0 ? Math.min(host.backoffMs, Math.ceil(dueInMs)) : host.backoffMs;
   world.sched.after(supervisor, waitMs, () => run(world, host));
   host.backoffMs = Math.min(host.backoffMs * 2, backoffMaxMs);

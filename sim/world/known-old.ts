@@ -1,40 +1,41 @@
 /**
- * Defects of versions of before that break a promise in a mixed world, and are mended since (CHANGELOG.md). Each is about
- * one promise, in these words, on a host where that very version acted; whatever else breaks is a finding.
+ * Defects of released versions that break a promise in a mixed world and have since been fixed (CHANGELOG.md). An entry
+ * matches one promise and one violation text, and only if that version acted. Any other violation fails the run.
  */
 import { keys } from '../../src/base/store-keys.ts';
+import { productMessages } from './product-messages.ts';
 import { startsNever } from './releases.ts';
 import type { Host, Side, Violation, World } from './types.ts';
 
 interface Known {
   name: string;
-  /** Of versions whose name begins so. */
+  /** A prefix of the affected version's name. */
   version: string;
   promise: string;
   /** The first group names the host, where one is named. */
   text: RegExp;
-  /** What acted there last. */
+  /** Returns the version that is responsible. */
   by: (host: Host | null, world: World) => Side | null | undefined;
-  /** Why it is so, and what mended it. */
+  /** The cause and the fix. */
   why: string;
 }
 
 const byVerb = (host: Host | null): Side | null | undefined => host?.acted.verb;
 const byGuard = (host: Host | null): Side | null | undefined => host?.acted.guard;
 const byDaemon = (host: Host | null): Side | undefined => host?.daemon?.side;
-/** The guard of a host on which a release rotted where it starts. */
+/** The guard of a host that has a release with a damaged entry point. */
 const byCutGuard = (host: Host | null): Side | null | undefined =>
   host !== null && [...host.rotten.keys()].some((hash) => startsNever(host, hash)) ? byGuard(host) : null;
-/** Whose guard had a host go back on probation from a release that rotted there. */
+/** The guard that performed the probation rollback on such a host. */
 const byCutFall = (host: Host | null): Side | null | undefined =>
   host !== null && [...host.rotten.keys()].some((hash) => startsNever(host, hash)) ? host.fall?.by : null;
 /** The guard of a host whose build is on probation. */
 const byLenientGuard = (host: Host | null): Side | null | undefined =>
   host !== null && host.disk.find('/probation.json') !== null ? byGuard(host) : null;
-/** Not a named host is to blame, but who would have to help it. */
+/** The leader, for defects where it fails to help the named host. */
 const byLeader = (_host: Host | null, world: World): Side | undefined =>
   world.hosts.find((host) => host.daemon?.leadership?.isLeader() === true)?.daemon?.side;
-/** The daemon of a host that has kept an epoch which nobody had. */
+/** The daemon of a host that stored an epoch that never existed. */
 const byBelieved = (host: Host | null, world: World): Side | undefined => {
   const kept = host?.disk.find('/data/epoch.json');
   const epoch = kept?.kind === 'file' ? (JSON.parse(kept.text || '{}') as { epoch?: number }).epoch : 0;
@@ -42,44 +43,44 @@ const byBelieved = (host: Host | null, world: World): Side | undefined => {
 };
 
 const known: Known[] = [
-  // Whichever of the two it was that held no place.
+  // Either of the two voters may be the one without a voter hold.
   ...[
-    /^(\S+) stops for hand-\S+(, the place by hand is | while )/,
+    /^(\S+) stops for hand-\S+(, the voter hold belongs to | while )/,
     /^\S+ stops for hand-\S+ while (\S+) is on trial$/,
   ].map((text) => ({
-    name: 'two by hand',
+    name: 'two manual activations',
     version: '0.1.0',
     promise: 'P1',
     text,
     by: byVerb,
-    why: 'an activation by hand held no place in the store, so two voters could be taken out at once; 0.4.0 has the place',
+    why: 'a manual activation took no voter hold, so two voters could stop at once; 0.4.0 has the hold',
   })),
   {
-    name: 'a restart for nothing',
+    name: 'a needless restart',
     version: '0.1.0',
     promise: 'P1',
-    text: /^\S+ stops for u-\S+ while (\S+) is down by our doing$/,
+    text: /^\S+ stops for u-\S+ while (\S+) is out of service$/,
     by: (host: Host | null): Side | null | undefined => host?.acted.needlessRestart,
     why: 'a rollback restarted a node that ran its known-good release already, when the leader had gone on',
   },
   {
-    name: 'rot where a committed release starts',
+    name: 'a committed release with a damaged entry point',
     version: '0.1.0',
     promise: 'liveness',
-    // Whenever one looks: between two starts, or in the middle of one.
+    // The check may run between two starts or during one.
     text: /^(\S+) (?:runs no daemon|is not healthy: has not joined yet.*)$/,
     by: byCutGuard,
-    why: 'a guard did not hash a committed release that does not become healthy, and had code that is not whole run before what it last went back from',
+    why: 'the guard did not verify a committed release that never became healthy, and preferred damaged code to the release that it last rolled back from',
   },
   ...[
-    { promise: 'P10', text: /^(\S+) went back from what rotted there, and its build is blamed for it$/ },
+    { promise: 'P10', text: /^(\S+) rolled back from local damage, and the release is quarantined for it$/ },
     { promise: 'record', text: /^(\S+) runs \S+, the records say \S+$/ },
   ].map((one) => ({
     name: 'a build blamed for one bad disk',
     version: '0.1.0',
     ...one,
     by: byCutFall,
-    why: 'a guard that went back on probation did not hash what it went back from',
+    why: 'the guard did not verify a release before a probation rollback',
   })),
   {
     name: 'a committed build that never stays up',
@@ -87,10 +88,10 @@ const known: Known[] = [
     promise: 'liveness',
     text: /^(\S+) (?:runs no daemon|is not healthy: .*)$/,
     by: byLenientGuard,
-    why: 'a guard counted the starts since a build was last healthy, and one that gets healthy for a moment each time began anew',
+    why: 'the guard counted starts since the release was last healthy, so a briefly healthy release reset the count',
   },
   {
-    name: 'an update that waits for a voter with rot where it starts',
+    name: 'an update waits for a voter with a damaged entry point',
     version: '0.1.0',
     promise: 'liveness',
     text: /^update \S+ is running: /,
@@ -98,89 +99,89 @@ const known: Known[] = [
     why: 'its guard did not hash what does not start, as above, and no other voter stops without it',
   },
   {
-    name: 'any epoch believed',
+    name: 'any epoch is accepted',
     version: '0.1.0',
     promise: 'P6',
-    text: /^(\S+) took epoch \d+, which nobody had/,
+    text: /^(\S+) took epoch \d+, which never existed/,
     by: byVerb,
-    why: 'an epoch that a hand mistyped was kept; 0.4.0 keeps only those that the store has',
+    why: 'a mistyped epoch was stored; 0.4.0 checks epochs against the store',
   },
   {
-    name: 'a revert waits for who went back by himself',
+    name: 'a revert waits for a node that rolled back automatically',
     version: '0.1.0',
     promise: 'liveness',
     text: /^update \S+ is reverting: .*"(?:kind":"commit"|what":"commit )/,
     by: byLeader,
-    why: 'a leader asked a node for a commit that had gone by itself to where the revert wants it',
+    why: 'the leader requested a commit from a node that had already rolled back to the target of the revert',
   },
   {
-    name: 'an epoch that nobody had is kept',
+    name: 'an epoch that never existed is kept',
     version: '0.1.0',
     promise: 'liveness',
     text: /^update \S+ is \w+: .*"nodeId":"([^"]+)"/,
     by: byBelieved,
-    why: 'such an epoch shuts every leader out, for good; 0.4.0 lets go of it by itself',
+    why: 'such an epoch locks out every leader permanently; 0.4.0 discards it automatically',
   },
   {
-    name: 'damage not looked for before a commit',
+    name: 'no verification before a commit',
     version: '0.1.0',
     promise: 'P7',
-    text: /^(\S+) commits \S+ .* is not what it should be$/,
+    text: /^(\S+) commits \S+ .* has the wrong content$/,
     by: byVerb,
-    why: 'a commit did not ask whether its release is still what it was; 0.4.0 hashes it',
+    why: 'a commit did not verify its release; 0.4.0 does',
   },
   {
-    name: 'damage that nobody looks for',
+    name: 'no periodic verification',
     version: '0.1.0',
     promise: 'P7',
     text: /^(\S+) runs \S+, which is damaged/,
     by: byDaemon,
-    why: 'a node never looked at its own release; 0.4.0 does so every hour',
+    why: 'a node never verified its own release; 0.4.0 does so every hour',
   },
   {
-    name: 'damage gone back to',
+    name: 'a rollback to a damaged release',
     version: '0.1.0',
     promise: 'P7',
-    text: /^(\S+) starts \S+ .*; it went back, and /,
+    text: /^(\S+) starts \S+ .*; it rolled back, and /,
     by: byGuard,
-    why: 'the guard believed the name of the release that it went back to; 0.4.0 hashes it',
+    why: 'the guard did not verify the rollback target; 0.4.0 does',
   },
   {
-    name: 'damage that its leader does not mend',
+    name: 'the leader does not repair damage',
     version: '0.1.0',
     promise: 'liveness',
-    text: /^(\S+) is not healthy: releases\/\S+ is damaged/,
+    text: new RegExp(`^(\\S+) is not healthy: releases/\\S+ ${productMessages.damagedRelease.text}`),
     by: byLeader,
-    why: 'a leader staged no release again that another node said to be damaged; 0.4.0 does',
+    why: 'the leader did not restage a release that a node reported as damaged; 0.4.0 does',
   },
   {
-    name: 'a fault of ours retried for ever',
+    name: 'an internal error retried for ever',
     version: '0.1.0',
     promise: 'P8',
-    text: /^\S+ still runs after \d+ ms of a fault of ours$/,
+    text: /^\S+ still runs after \d+ ms of an internal error$/,
     by: byLeader,
-    why: 'a fault of the code was taken for silence of the store or of a peer; 0.4.0 ends the update',
+    why: 'an internal error was treated as a timeout of the store or a peer; 0.4.0 ends the update',
   },
   {
-    name: 'a voter left in the middle by a fault of ours',
+    name: 'a voter left in the middle by an internal error',
     version: '0.1.0',
     promise: 'P1',
-    text: /^\S+ stops for hand-\S+ while \S+ is (?:down by our doing|on trial)$/,
+    text: /^\S+ stops for hand-\S+ while \S+ is (?:out of service|on trial)$/,
     by: (_host: Host | null, world: World): Side | undefined =>
       world.ownFault === '' ? undefined : byLeader(null, world),
-    why: 'such a voter held no place, and another one could be taken out by hand before its guard took it back',
+    why: 'such a voter had no voter hold, so another could be stopped manually before its guard rolled it back',
   },
   {
     name: 'a record that cannot be read',
     version: '0.1.0',
     promise: 'P8',
-    text: /^an unreadable record is told as internal: the update's record is not JSON$/,
+    text: /^an unreadable record is reported as internal: the update's record is not JSON$/,
     by: byLeader,
-    why: 'it was told as a fault of the code, with nothing to do about it; 0.4.0 asks for an operator',
+    why: 'it was reported as an internal error, without a remedy; 0.4.0 asks for an operator',
   },
 ];
 
-/** The name of the known defect that this is; null: it is none. Asked right after it happened. */
+/** Returns the name of the known defect behind a violation, or null. Call it immediately after the violation. */
 export function knownOld(world: World, { promise, text }: Violation): string | null {
   const found = known.find((one) => {
     const words = one.promise === promise ? one.text.exec(text) : null;

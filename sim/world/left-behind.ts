@@ -1,4 +1,4 @@
-/** A node that missed an update is brought up by the leader, and no operator has to know of it. */
+/** Checks that the leader updates stragglers without an operator. */
 import { keys } from '../../src/base/store-keys.ts';
 import type { CommittedRelease } from '../../src/cluster/journal/committed-release.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
@@ -9,7 +9,7 @@ import type { World } from './types.ts';
 const endedUpdates = (world: World): UpdateRecord[] =>
   world.store.below(keys.updates).map(({ value }) => readBack(value) as UpdateRecord);
 
-/** Those that may have met a fault: what they tried in vain is for an operator to try again. */
+/** Returns the updates that a fault may have hit. Retrying those is the operator's job. */
 export function updatesOfTheFaults(world: World): Set<string> {
   const running = world.store.get(keys.update);
   const ids = endedUpdates(world).map(({ id }) => id);
@@ -21,7 +21,7 @@ export function leftBehind(world: World, excused: Set<string>): string {
   const kv = world.store.get(keys.release);
   // Odd seeds have their leaders leave stragglers alone (daemon.ts); a member that is stuck has every update refused.
   if (kv === null || world.seed % 2 === 1 || world.group.members.some((one) => one.stuck)) return '';
-  // What a leader of before did about it is not for this version to answer for.
+  // Only leaders of this version are checked.
   const leader = world.hosts.find((host) => host.daemon?.leadership?.isLeader() === true)?.daemon;
   if (leader?.side.name !== 'HEAD') return '';
   const { buildHash, history } = JSON.parse(kv.value) as CommittedRelease;

@@ -1,4 +1,4 @@
-/** A node's look at its releases: the real watch, the real look, and the hash of what is on the simulated disk. */
+/** Release verification on a node: the real watcher and the real hash, on the simulated disk. */
 import { createLookWatch, type LookWatch } from '../../src/daemon/look-watch.ts';
 import { ClusterError } from '../../src/errors.ts';
 import { type LookResult, lookAtReleases } from '../../src/host/look.ts';
@@ -25,7 +25,7 @@ export async function lookOn(world: World, host: Host, proc: Proc): Promise<Look
   const clock = clockOf(world, host, proc);
   const verifyRelease = (_base: string, hash: string): Promise<void> => verifyOn(world, host, proc, hash);
   const looked = await lookAtReleases({ base: host.base, nodeId: host.id, clock, bootId: host.bootId, verifyRelease });
-  // Only one that came to its end has seen it, and what a disk took no note of is forgotten with the process.
+  // Damage counts as detected only if the verification finished and its result reached the disk.
   const noted = looked.damaged.length === 0 || host.disk.find('/data/damaged.json') !== null;
   if (rotAtMs === lastRotMs(host) && noted) host.lookDue = false;
   if (host.daemon !== null) world.sched.after(host.daemon.proc, 2, () => host.onLooked());
@@ -39,10 +39,10 @@ export function lookWatchOf(
   { running, told }: { running: string; told: string | null },
 ): LookWatch {
   const [clock, logger] = [clockOf(world, host, proc), loggerOf(world, host.id)];
-  // Both are asked all the time, and read anew only when the disk changed, or a look has ended.
+  // Both values are read often, so they are cached until the disk changes or a verification ends.
   let known: { version: number; why: string } | null = null;
   let seen: { version: number; atMs: number; looked: Looked } | null = null;
-  /** What the watch does with a look it does in the same turn. */
+  /** The watcher handles a result in the turn in which the verification ends. */
   let endedAt = -1;
   const look = async (): Promise<LookResult> => {
     const looked = await lookOn(world, host, proc);
@@ -56,7 +56,7 @@ export function lookWatchOf(
   const watch = createLookWatch({ base: host.base, running, clock, logger, told, look, lookHere: look });
   const why = (): string => {
     if (known?.version !== host.disk.version) {
-      // Whoever asks: it is this host's boot that counts.
+      // Run as this host's process, because the result depends on its boot ID.
       known = { version: host.disk.version, why: world.sched.as(proc, watch.damaged) };
     }
     return known.why;

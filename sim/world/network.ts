@@ -17,7 +17,7 @@ export interface Network {
   doubling: number;
   delay: number;
   delayMs: number;
-  /** Asked about each command on its way (a drain or a verb) until it has something to say of one; that is the last one. */
+  /** Asked about each command on its way (a drain or a node command) until it has something to say of one; that is the last one. */
   onCommand: ((command: string, to: string) => Late | null) | null;
   reach(from: string, to: string): boolean;
   both(one: string, two: string): boolean;

@@ -1,4 +1,4 @@
-/** Operators: they bring builds in, start updates, and pause, abort, revert or start a second one at bad moments. */
+/** Operators: they import builds, start updates, and pause, abort, revert or start a second update at bad moments. */
 
 import { keys } from '../../src/base/store-keys.ts';
 import type { ControlAction } from '../../src/cluster/control/control-api.ts';
@@ -7,6 +7,7 @@ import { recordOf } from '../checkers/parse.ts';
 import type { Behaviour, Build } from './builds.ts';
 import { leftBehind, updatesOfTheFaults } from './left-behind.ts';
 import { ownError } from './own-error.ts';
+import { isLagRefusal, isTemporaryRefusal } from './product-messages.ts';
 import type { Random } from './random.ts';
 import { damaged, install } from './releases.ts';
 import { nobody } from './scheduler.ts';
@@ -48,7 +49,7 @@ export function runningUpdate(world: World): UpdateRecord | null {
   return kv === null ? null : recordOf(world, kv.value);
 }
 
-/** Healthy everywhere, no update, no trial: what must come of itself once the faults are over. */
+/** Returns what keeps the cluster from being at rest (all healthy, no update, no trial), or ''. */
 export function whatIsLeft(world: World): string {
   const running = runningUpdate(world);
   if (running !== null)
@@ -56,14 +57,14 @@ export function whatIsLeft(world: World): string {
   for (const host of world.hosts) {
     const looks = !globalThis.simMixed || host.daemon?.side.verbs.verify !== undefined;
     if (looks && host.lookDue && host.daemon?.listening === true) {
-      // The hour that a node may take to look by itself is not waited for.
+      // Do not wait for the node's hourly verification.
       host.daemon.side.answerTask(
         world,
         host.daemon,
         { argv: ['claudecluster', 'node', 'verify'], timeoutMs: 8_000 },
         () => undefined,
       );
-      return `${host.id} has not looked at its releases`;
+      return `${host.id} has not verified its releases`;
     }
     if (host.daemon === null) return `${host.id} runs no daemon`;
     const reasons = host.daemon.side.reasonsOf(world, host.daemon);
@@ -73,19 +74,19 @@ export function whatIsLeft(world: World): string {
     }
     if (host.daemon.draining) return `${host.id} is draining`;
   }
-  if (world.store.get(keys.leader) === null) return 'nobody leads';
+  if (world.store.get(keys.leader) === null) return 'there is no leader';
   if (world.changing !== '') return world.changing;
   const learner = world.group.members.find(({ kind }) => kind === 'learner');
-  if (learner !== undefined) return `${learner.id} learns still`;
+  if (learner !== undefined) return `${learner.id} is still a learner`;
   const byHand = world.store.get(keys.byHand);
-  if (byHand !== null) return `a place is held by hand: ${byHand.value}`;
+  if (byHand !== null) return `a voter hold remains: ${byHand.value}`;
   return '';
 }
 
-/** How long the cluster has for that, ms: every node's whole trial and way back, one after the other. */
+/** How long the cluster may take to come to rest: each node's trial and rollback, in sequence. */
 function boundMs(world: World): number {
   const { trialMs, gateTimeoutMs, rollbackTimeoutMs } = world.options;
-  // etcd is asked again for 15 s, and who learns is looked at every 5 s.
+  // Requests to etcd are retried for 15 s, and learners are polled every 5 s.
   const changesMs = world.changing === '' ? 0 : 150_000;
   return changesMs + 30_000 + rollbackTimeoutMs + gateTimeoutMs * 2 + world.hosts.length * (trialMs / 3);
 }
@@ -154,7 +155,7 @@ export function startOperators(world: World, done: () => void): void {
     sched.after(proc, 1, () => {
       control.controlUpdate('', action, 'bob', '').then(
         () => {
-          // What he asked for in the middle of the faults may arrive this late.
+          // A request made during the faults may arrive this late.
           if (closingBuild !== null && action !== 'resume') stopped = true;
           world.trace.line(`operator bob: asked to ${action}`);
         },
@@ -171,7 +172,7 @@ export function startOperators(world: World, done: () => void): void {
     if (action === 'pause')
       sched.after(nobody, Math.min(world.faultsEndMs, atMs + random.int(500, 9_000)), () => ask('resume'));
   }
-  // At the latest now somebody resumes what is paused.
+  // Resume a paused update once the faults are over.
   sched.after(nobody, world.faultsEndMs + 200, () => {
     if (runningUpdate(world)?.requested === 'pause') ask('resume');
   });
@@ -211,13 +212,12 @@ export function startOperators(world: World, done: () => void): void {
   const close = (build: Build, refused: { lasting: number; passing: number }): void => {
     start(build, 'zoe', (error) => {
       if (error === '') return rest(sched.now() + boundMs(world));
-      // A build that lags was committed while its node led the group, and nothing can be told then. That takes a hand.
-      if (error.includes('lagging') && world.group.members.some((one) => one.stuck)) return done();
-      // Either ends by itself: a voter catches up, and so does a node that the leader has just begun to bring up.
-      // Or somebody's hand has been slow, and its trial ends with its time.
-      const passes = ['lagging', 'for a straggler', 'by-hand'].some((word) => error.includes(word));
+      // A lagging build was committed on the Raft leader, where lag is invisible. That needs an operator.
+      if (isLagRefusal(error) && world.group.members.some((one) => one.stuck)) return done();
+      // These refusals end automatically: a voter catches up, a straggler's update finishes, or a manual trial expires.
+      const passes = isTemporaryRefusal(error);
       const kind = passes ? 'passing' : 'lasting';
-      // Counted apart: who waited for a voter to catch up may still meet a leader that hands over.
+      // Count the kinds separately: after waiting for a voter, the operator may still meet a hand-over.
       const counted = { ...refused, [kind]: refused[kind] + 1 };
       if (counted[kind] > (kind === 'passing' ? 90 : 12) + 1) {
         return world.violate('liveness', `a good build is refused: ${error}`);

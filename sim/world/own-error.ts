@@ -1,4 +1,4 @@
-/** Errors that reach one version from the world or from another version: by code and words, as off the wire. */
+/** Converts errors from the world or from another version by code and message, as the gRPC client does. */
 import { asClusterError, ClusterError, errorCodes } from '../../src/errors.ts';
 
 /** Any thrown value as an error of this version; a code that it does not know is `internal`, as src/grpc/errors.ts has it. */

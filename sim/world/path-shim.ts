@@ -1,4 +1,4 @@
-/** What the bundle gives src/ in the place of `node:path`: the same answers, without the cost of the general case. */
+/** What the bundle gives src/ instead of `node:path`: the same answers, without the cost of the general case. */
 import * as path from 'node:path';
 
 /** Two parts, joined before: the same few are asked for all the time, and a text that is the same object is found faster. */

@@ -11,6 +11,7 @@ import type { Logger } from '../../src/ports/logger.ts';
 import type { Membership, NodeInfo } from '../../src/ports/membership.ts';
 import type { Raft, RaftPeer } from '../../src/ports/raft.ts';
 import type { Store } from '../../src/ports/store.ts';
+import { isInternalErrorLog } from './product-messages.ts';
 import { countCall, type Proc } from './scheduler.ts';
 import { readBack } from './texts.ts';
 import type { Host, World } from './types.ts';
@@ -33,7 +34,7 @@ export function clockOf(world: World, host: Host, proc: Proc): Clock {
           signal?.removeEventListener('abort', wake);
           resolve();
         };
-        // Woken in an event of its own process, for whoever aborts may be another one.
+        // Wake in an event of the sleeping process, because another process may abort the signal.
         const wake = (): void => {
           sched.cancel(timer);
           sched.after(proc, 0, end);
@@ -63,9 +64,8 @@ export function loggerOf(world: World, name: string): Logger {
     const detail =
       step ?? seen ?? error ?? (err as { message?: string } | undefined)?.message ?? raftLeader ?? why ?? '';
     world.trace.line(`${name}: ${message} ${detail}`);
-    // Also one that does not come again: nothing in here may be a surprise to the code.
-    if (message.startsWith('a fault of ours') && world.ownFault === '')
-      world.violate('record', `${name}: ${message}: ${detail}`);
+    // Even a transient internal error is a violation unless it was injected.
+    if (isInternalErrorLog(message) && world.ownFault === '') world.violate('record', `${name}: ${message}: ${detail}`);
   };
   const logger: Logger = { debug: quiet, info: tell, warn: tell, error: tell, child: () => logger };
   return logger;
@@ -143,7 +143,7 @@ function protocolOf(world: World, host: Host): NodeInfo['protocol'] {
   return world.sideOf(host.ranLast).protocol;
 }
 
-/** One look at every member; what is not reached costs the whole time limit. */
+/** Polls every member. An unreachable member costs the full timeout. */
 export async function lookAtPeers(world: World, proc: Proc): Promise<RaftPeer[]> {
   const { group, net, sched } = world;
   countCall(proc);

@@ -1,4 +1,4 @@
-/** etcd's administration as one process of the simulated cluster has it, with answers that may be lost after the deed. */
+/** The etcd administration port of one simulated process. A response may be lost after the change was applied. */
 import type { RaftAdmin } from '../../src/ports/raft-admin.ts';
 import { unavailable } from './network.ts';
 import { countCall, heardBy, nobody, type Proc } from './scheduler.ts';
@@ -13,10 +13,7 @@ const lateMost = 7_000;
 /** What a new member has to catch up, entries. */
 const behindMost = 20_000;
 
-/**
- * etcd refuses by itself what would leave it without a quorum (--strict-reconfig-check). That is left out: what asks before is to
- * hold without it.
- */
+/** Omits etcd's own quorum protection (--strict-reconfig-check), because the product's checks must suffice. */
 export function raftAdminOf(world: World, proc: Proc): RaftAdmin {
   const { group, sched, net, timing } = world;
   const ask = <T>(apply: () => T): Promise<T> => {
@@ -26,7 +23,7 @@ export function raftAdminOf(world: World, proc: Proc): RaftAdmin {
         sched.after(proc, timeoutMs, () => reject(heardBy(proc, unavailable('etcd did not answer'))));
       };
       if (net.lost()) {
-        // What was sent may still be done when nobody waits for it any more.
+        // The request may still be applied after the caller has timed out.
         if (timing.chance(0.5)) sched.after(nobody, timing.int(1, lateMost), () => void attempt(apply));
         return lost();
       }
@@ -48,11 +45,11 @@ export function raftAdminOf(world: World, proc: Proc): RaftAdmin {
     try {
       if (group.leader !== null) apply();
     } catch {
-      // Nobody hears of it.
+      // The caller no longer waits for the result.
     }
   };
   const unused = async (): Promise<never> => {
-    throw new Error('nobody asks for that here');
+    throw new Error('not implemented in the simulation');
   };
   return {
     members: () =>

@@ -10,7 +10,7 @@ export interface Random {
   pick<T>(from: readonly T[]): T;
   /** Lower-case hex of `bytes` bytes. */
   hex(bytes: number): string;
-  /** A stream of its own: what one part draws does not move another part's numbers. */
+  /** Returns an independent stream. `name` seeds it, so changing a name changes what every seed does. */
   fork(name: string): Random;
 }
 

@@ -31,12 +31,12 @@ export function damaged(host: Host, hash: string, view: 'entries' | 'durable' = 
   for (const name of releaseFiles) {
     const file = dir[view].get(name);
     const text = file?.kind === 'file' ? (view === 'durable' ? file.synced : file.text) : null;
-    if (text !== filesOf(hash)[name]) return `${name} is not what it should be`;
+    if (text !== filesOf(hash)[name]) return `${name} has the wrong content`;
   }
   return null;
 }
 
-/** What is left of an index.js that rotted where it starts. Other rot leaves a daemon that runs as before. */
+/** The content of an index.js that cannot start. With any other damage the daemon still runs. */
 export const cutShort = '#!';
 
 export function startsNever(host: Host, hash: string): boolean {
@@ -140,7 +140,7 @@ async function stage(world: World, host: Host, proc: Proc, hash: string, from: s
   return { ...done, bytesTransferred: 1_000 };
 }
 
-/** As src/release/install.ts: what a link leads to is mended file by file, for it may not be gone for a moment (P2). */
+/** As in src/release/install.ts, a linked release is repaired file by file, because it must never be missing (P2). */
 function putInPlace(host: Host, hash: string, partial: string): void {
   const release = `${host.base}/releases/${hash}`;
   if (linked(host).includes(hash)) {

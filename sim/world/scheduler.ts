@@ -1,10 +1,10 @@
 /**
  * Virtual time. Every process of the simulated cluster acts only inside an event, one event at a time, and all that an
- * event sets going (promises) is drained before the next one: a seed replays to the letter.
+ * event sets going (promises) is drained before the next one: a seed replays exactly.
  */
 import type { Trace } from './trace.ts';
 
-/** A process: a daemon, a verb, a supervisor, or an operator. */
+/** A process: a daemon, a node command, a supervisor, or an operator. */
 export interface Proc {
   name: string;
   /** '' for the world itself. */
@@ -18,7 +18,7 @@ export interface Proc {
   /** Port calls made; a fault may end it at a given one. */
   calls: number;
   dieAtCall: number;
-  /** Told once when it ends, however it ends. */
+  /** Called once when it ends, however it ends. */
   onEnd: (() => void) | null;
   /** An error of the world as this process's own code has it; null: the world's own is the same. */
   errorOf: ((thrown: unknown) => Error) | null;
@@ -49,16 +49,16 @@ export interface Scheduler {
   as<T>(proc: Proc, act: () => T): T;
 }
 
-/** Node's own way of draining what promises queued; without it each event would need a turn of the real event loop. */
+/** Node.js's own way of draining what promises queued; without it each event would need a turn of the real event loop. */
 const drain: () => void = (process as unknown as { _tickCallback?: () => void })._tickCallback ?? noDrain();
 
 function noDrain(): never {
-  throw new Error('this Node has no process._tickCallback: the simulation cannot drain promises synchronously');
+  throw new Error('this Node.js has no process._tickCallback: the simulation cannot drain promises synchronously');
 }
 
 export const nobody: Proc = newProc('world', '', 1);
 
-/** Who cancelled events belong to: nobody that could act. */
+/** The dead process that owns cancelled events. */
 const cancelled: Proc = { ...newProc('cancelled', '', 0), dead: true };
 
 export function newProc(name: string, hostId: string, pid: number): Proc {
@@ -83,7 +83,7 @@ export function endProc(proc: Proc): void {
   proc.onEnd?.();
 }
 
-/** What went wrong, as the process hears of it. */
+/** Converts an error to the error class of the process's version. */
 export function heardBy(proc: Proc, thrown: unknown): unknown {
   return proc.errorOf === null ? thrown : proc.errorOf(thrown);
 }
@@ -94,7 +94,7 @@ export function countCall(proc: Proc): void {
   if (proc.calls === proc.dieAtCall) endProc(proc);
 }
 
-/** What a process begins at once comes back at once, in one event of it: `first`, then each in its order. */
+/** Completes all calls that a process starts in one turn in a single event: `first`, then each call in order. */
 export function createBatch(sched: Scheduler, delayMs: () => number, first: () => void = () => undefined) {
   let open: { proc: Proc | null; turn: number; all: (() => void)[] } = { proc: null, turn: -1, all: [] };
   return (proc: Proc, act: () => void): void => {

@@ -1,4 +1,4 @@
-/** What a leader does about who votes: a learner gets its vote, and a change that somebody left in the middle is ended. */
+/** Starts the leader's voter reconcilers, which promote learners and finish interrupted voter changes. */
 import { keys } from '../../src/base/store-keys.ts';
 import { watchLearners } from '../../src/cluster/aftercare/learners.ts';
 import { finishVoterChanges } from '../../src/cluster/voters/finish.ts';
@@ -8,7 +8,7 @@ import type { Daemon, World } from './types.ts';
 
 export function seeToVoters(world: World, daemon: Daemon): void {
   const { host, proc, store, leadership, ending } = daemon;
-  // Where nobody changes the members there is nothing to see.
+  // Without spare hosts the members never change.
   if (world.spares.length === 0 || leadership === null) return;
   const deps = {
     store,

@@ -58,7 +58,7 @@ export function createStore(deps: {
   /** No lease can be over before. */
   let soonestMs = 0;
   let revision = 1;
-  /** What all that one transaction changes has for a revision; 0: none is under way. */
+  /** The revision of the running transaction, or 0. */
   let inTxn = 0;
   let lastLease = 0;
 
@@ -88,7 +88,7 @@ export function createStore(deps: {
     available(hostId, onlyOwn) {
       if (group.leader === null) return false;
       const own = group.member(hostId);
-      // A learner answers no clients, and who was taken out has no member.
+      // A learner serves no clients, and a removed voter has no member.
       if (own?.kind === 'voter' && group.serves(hostId)) return true;
       if (onlyOwn && (own !== undefined || isVoter(hostId))) return false;
       return group.members.some((one) => net.reach(hostId, one.id) && group.serves(one.id));
@@ -161,10 +161,7 @@ export function createStore(deps: {
     () => net.latencyMs() + net.latencyMs(),
     () => store.expire(),
   );
-  /**
-   * A read takes one event where nothing can get lost or late: nobody can tell when on its way it was answered. Those that a
-   * process begins at once are answered at once.
-   */
+  /** A read takes one event if no message can be lost or delayed. Reads that start together are answered together. */
   const read = <T>(proc: Proc, onlyOwn: boolean, apply: () => T): Promise<T> => {
     if (net.loss > 0 || net.delay > 0 || net.blocked.size > 0) return ask(proc, onlyOwn, apply);
     countCall(proc);
@@ -185,7 +182,7 @@ export function createStore(deps: {
       };
       if (net.lost()) return lost();
       const wayMs = net.latencyMs();
-      // It is given up, and done all the same when it arrives.
+      // The caller times out, but the request is still applied when it arrives.
       if (wayMs > requestTimeoutMs) lost();
       sched.after(nobody, wayMs, () => {
         store.expire();
@@ -198,7 +195,7 @@ export function createStore(deps: {
           settle = () => reject(heardBy(proc, thrown));
         }
         const backMs = net.latencyMs();
-        // Done, and the answer may not get back (P5, P6: whoever asked must find out by reading).
+        // The response may be lost after the write, so the caller must read to find out (P5, P6).
         if (net.lost() || !answers(proc.hostId) || sched.now() + backMs > untilMs) return lost();
         sched.after(proc, backMs, settle);
       });

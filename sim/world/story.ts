@@ -1,6 +1,6 @@
 /**
- * Which version is where in a mixed world, from the seed: which one every node begins with, who was left behind on the
- * other one, and of which one the builds are that somebody brings in. A world of one version has nothing to tell.
+ * Derives the versions of a mixed world from the seed: the initial version, a possible straggler, and the version of
+ * each imported build.
  */
 import type { Random } from './random.ts';
 import type { Side } from './types.ts';
@@ -11,11 +11,11 @@ export interface Story {
   older: Side;
   /** One node still runs the release before. */
   straggler: boolean;
-  /** Of the next build that is brought in; the first one of them is the update's target. */
+  /** Of the next build that is imported; the first one of them is the update's target. */
   next(): Side;
 }
 
-/** `sides`: this version's, then those of before, the newest first. */
+/** `sides`: this version's, then the released ones, the newest first. */
 export function createStory(sides: Side[], random: Random): Story {
   const [head, ...before] = sides as [Side, ...Side[]];
   const [newest, ...older] = before;

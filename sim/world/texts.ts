@@ -1,7 +1,6 @@
 /**
- * Values that are only ever read back whole need not become JSON: the store holds a name for them. What was written is
- * never changed afterwards, as it could not be through JSON. `quicker` in bundle.ts has src/ use this for the update's
- * record and its events; a bundle without it (`exact`) shows that nothing is different.
+ * Lets the store hold a short name instead of the JSON of a value. A stored value must never be modified. `quicker`
+ * uses this for the update record and its events; an `exact` bundle shows that the traces are the same.
  */
 
 let byName = new Map<string, object>();
@@ -41,7 +40,7 @@ function readWhole(text: string): unknown {
 
 const spoiled = '\u0000';
 
-/** The same text, as a fault left it: no code can read it any more, and checkers still know what it was. */
+/** Corrupts a text so that src/ cannot read it but the checkers still can. */
 export const spoilText = (text: string): string => `${spoiled}${text}`;
 
 /** Do two texts say the same? */

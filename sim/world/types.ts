@@ -24,13 +24,13 @@ import type { Proc, Scheduler } from './scheduler.ts';
 import type { SimStore } from './store.ts';
 import type { Trace } from './trace.ts';
 
-/** One version of src/, from the daemon inwards: whatever acts on a host acts through the side of the build that it is of. */
+/** One version of src/: its daemon, node commands and guard. A process runs the side of its release. */
 export interface Side {
   /** Version and abbreviated commit, or HEAD. */
   name: string;
   /** What its builds speak. */
   protocol: { min: number; max: number };
-  /** Verbs that its command has, each with the flags that it takes. */
+  /** Node commands that its command has, each with the flags that it takes. */
   verbs: Record<string, string[]>;
   defaultOptions: UpdateOptions;
   startDaemon(
@@ -61,7 +61,7 @@ export interface Side {
   noteCommitted(base: string, hash: string, at: string): void;
 }
 
-/** A verb that runs, or ran, as a process of its own. */
+/** A node command that runs, or ran, as a process of its own. */
 export interface VerbRun {
   verb: string;
   argv: string[];
@@ -76,10 +76,10 @@ export interface Stream {
   attachment: Attachment;
 }
 
-/** What a voter has of its workers, and its last look at the members. */
+/** A voter's end of its worker streams. */
 export interface Hearing {
   attached: Attached;
-  /** The voter has looked at the members again. */
+  /** Refreshes the voter's view of the members. */
   look(): void;
 }
 
@@ -96,7 +96,7 @@ export interface Daemon {
   joined: boolean;
   stopping: boolean;
   draining: boolean;
-  /** Why the build itself says that it is not well; '' when it does not. */
+  /** The reason that a bad build gives for being unhealthy, or ''. */
   ill: string;
   tasksUntilMs: number;
   seq: number;
@@ -106,7 +106,7 @@ export interface Daemon {
   lease: (Lease & { lose(): void; renewedAtMs: number }) | null;
   leaseListeners: Set<() => void>;
   markerWritten: boolean;
-  /** The truth about P4: since when healthy without a break; heartbeats in the store since it first was. */
+  /** The actual state of P4: since when healthy without a break; heartbeats in the store since it first was. */
   healthySinceMs: number | null;
   wasHealthy: boolean;
   illSinceMs: number;
@@ -133,7 +133,7 @@ export interface Host {
   base: string;
   disk: SimDisk;
   up: boolean;
-  /** Nobody switches it on: it has left for good, or not joined yet. */
+  /** The host stays off: it has left permanently or has not joined yet. */
   gone: boolean;
   bootId: string;
   bootedAtMs: number;
@@ -142,16 +142,16 @@ export interface Host {
   supervisor: Proc;
   /** The release whose code the supervisor runs. */
   code: string;
-  /** Its last way back on probation: what from, and in a mixed world of which version the guard was. */
+  /** The last probation rollback: the release that failed and, in a mixed world, the guard's version. */
   fall: { release: string; by: Side | null } | null;
   /**
-   * Of which version the last verb and the last guard on it were, and the verb that last asked for a restart of what was
-   * installed and ran already; null: none, or the last restart was due.
+   * The versions of the last node command, of the last guard run, and of the command behind the last restart if that
+   * restart was needless.
    */
   acted: { verb: Side | null; guard: Side | null; needlessRestart: Side | null };
   /** The versions whose daemons have run on it. */
   ran: Set<string>;
-  /** What was committed on it before the story begins; the last one is what it runs. */
+  /** What was committed on it before the run begins; the last one is what it runs. */
   furnished: string[];
   /** The disk took no switch at the last start: dist follows at the next one. */
   switchRefused: boolean;
@@ -161,22 +161,22 @@ export interface Host {
   /** Living and dead processes of this boot. */
   procs: Map<number, Proc>;
   order: 'restart' | null;
-  /** The supervisor has heard of `order`: it need not wait for its next look. */
+  /** Makes the supervisor act on `order` before its next poll. */
   wakeSupervisor(): void;
   backoffMs: number;
   otherSeen: number;
-  /**
-   * A fault: the next so many changes of the disk still work; then the process, or the host, ends. `namesOnly`: only
-   * what makes the names of a directory durable counts, which is the worst moment of all.
-   */
-  /** Releases that a fault reached into, and when it last did, ms: what is wrong with them is no doing of the code. */
+  /** The releases that a fault damaged, with the time of the last damage in ms. */
   rotten: Map<string, number>;
-  /** Something rotted since this node last looked. */
+  /** A release was damaged since the node's last verification. */
   lookDue: boolean;
-  /** A look has ended, and may have changed what its daemon thinks of itself. */
+  /** Called after a verification, which may change the daemon's health. */
   onLooked: () => void;
-  /** The release that its guard took in the place of a known-good one that was not whole; null: none. */
+  /** The guard's substitute for a damaged known-good release, or null. */
   fellTo: string | null;
+  /**
+   * A fault: the process, or the host, dies after this many more disk changes. With `namesOnly`, only directory syncs count,
+   * which are the worst moments.
+   */
   crashIn: { changes: number; power: boolean; namesOnly: boolean } | null;
 }
 
@@ -186,25 +186,25 @@ export interface Violation {
   atMs: number;
 }
 
-/** What checkers are told. All are optional; none may change anything. */
+/** The events that checkers receive. All handlers are optional, and none may change the world. */
 export interface Checker {
   diskChanged?(host: Host, change: string, path: string): void;
   daemonStarts?(daemon: Daemon): void;
   daemonHealthy?(daemon: Daemon): void;
   daemonEnded?(daemon: Daemon): void;
-  /** A verb asked for a restart: the node is about to stop by our doing. */
+  /** A node command requested a restart, so the node is about to go out of service. */
   restartAsked?(host: Host, run: VerbRun): void;
   verbBegins?(host: Host, run: VerbRun): void;
   verbEnds?(host: Host, run: VerbRun, answer: { ok: boolean; code: string }): void;
   drained?(host: Host, epoch: number, updateId: string): void;
-  /** dist leads to the release on trial now; `before` is where it led. */
+  /** dist points to the release on trial now; `before` is where it led. */
   trialBegins?(host: Host, trial: Trial, before: string | null): void;
   committed?(host: Host, trial: Trial): void;
   /** It ended in another way than by a commit. */
   trialOver?(host: Host, trial: Trial): void;
   booted?(host: Host): void;
   storePut?(key: string, value: string, before: string | null): void;
-  /** Who votes has changed. */
+  /** The voters have changed. */
   votersChanged?(what: 'promoted' | 'removed', id: string): void;
   faultHit?(hostId: string): void;
   tick?(): void;
@@ -218,9 +218,9 @@ export interface World {
   random: Random;
   /** Of latencies and durations. */
   timing: Random;
-  /** Those that belong to the cluster, voters first; who joins or leaves comes and goes (sim/members.ts). */
+  /** The cluster's current hosts, voters first. sim/members.ts adds and removes them. */
   hosts: Host[];
-  /** Who votes now. */
+  /** The current voters. */
   voters: string[];
   /** Machines that belong to no cluster yet. */
   spares: Host[];
@@ -237,7 +237,7 @@ export interface World {
   options: UpdateOptions;
   checkers: Required<Checker>;
   violations: Violation[];
-  /** A fault of ours that runs, or ran: own-faults.ts. */
+  /** The injected internal error, if any (own-faults.ts). */
   ownFault: '' | 'look' | 'record' | 'over';
   /** Records that could not be read, as they were when an operator removed them. */
   lostUpdates: { record: UpdateRecord; atMs: number }[];
@@ -248,7 +248,7 @@ export interface World {
   ask(action: ControlAction): void;
   /** Of which version a build is. */
   sideOf(hash: string): Side;
-  /** A build that somebody brings in; default: of a version that the story has for it. */
+  /** Creates a build. By default the seed decides its version. */
   newBuild(behaviour: Behaviour, random: Random, side?: Side): Build;
   host(id: string): Host;
   newProc(host: Host, name: string): Proc;

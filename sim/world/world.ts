@@ -35,7 +35,7 @@ export interface RunResult {
 /** Nothing lasts longer than this after the last fault: liveness has its own, tighter bound. */
 const longestMs = 900_000;
 
-/** `sides`: this version's, and in a mixed world those of before, the newest first. */
+/** `sides`: this version's, and in a mixed world the released ones, the newest first. */
 export function runSeed(seed: number, keepLines: boolean, sides: Side[]): RunResult {
   const world = openWorld(seed, keepLines, sides);
   const done = { value: false };
@@ -140,7 +140,7 @@ function createWorld(seed: number, keepLines: boolean, story: Story, given?: Sha
     maxLagEntries: shape.pick([100, 1_000]),
     onFailure: shape.pick(['abort', 'revert']),
     maxUnavailableWorkers: shape.pick([1, 1, 2, 3, 5]),
-    // Not where a version of before may have to lead: it is refused there.
+    // Not where a released version may have to lead: it is refused there.
     ...(story.first === story.older && !globalThis.simMixed ? { maxFailedWorkers: shape.pick([0, 0, 1, 2]) } : {}),
     ...given?.asked,
   };
@@ -220,7 +220,7 @@ function furnishAll(world: World, story: Story): void {
   world.store.put(keys.release, JSON.stringify(release));
 }
 
-/** The disk, the processes and the clock that src/ sees instead of Node's. */
+/** The disk, the processes and the clock that src/ sees instead of Node.js's. */
 function installGlobals(world: World): void {
   const { sched } = world;
   const byId = new Map([...world.hosts, ...world.spares].map((host) => [host.id, host]));
