@@ -25,7 +25,7 @@ describe('the voter hold and an update exclude each other (P1)', () => {
       message: 'n2 is out of service for maintenance',
       detail: {
         seen: 'n2 has the voter hold for by-hand-1 since then',
-        next: expect.stringContaining('release-hold n2'),
+        next: expect.stringContaining('clear-hold n2'),
       },
     });
     expect(held[keys.update]).toBeUndefined();

@@ -186,6 +186,6 @@ export function wayOutOf(held: ByHand): string {
   }
   return (
     `end its trial on ${nodeId}: \`claudecluster node commit\` or \`rollback\`; ` +
-    `if ${nodeId} is permanently lost, run on any voter: \`claudecluster node release-hold ${nodeId}\``
+    `if ${nodeId} is permanently lost, run on any voter: \`claudecluster node clear-hold ${nodeId}\``
   );
 }

@@ -242,7 +242,7 @@ describe('the voter hold for a manual trial (P1, ADR 14)', () => {
       code: 'quorum-unsafe',
       detail: {
         seen: 'n1 has the voter hold for by-hand-1 since 2026-01-01T00:00:00.000Z',
-        next: expect.stringContaining('claudecluster node release-hold n1'),
+        next: expect.stringContaining('claudecluster node clear-hold n1'),
       },
     });
     expect(holder(held)?.nodeId).toBe('n1');

@@ -39,7 +39,7 @@ it('a cluster refuses a pushed build with too few signatures, and names the next
     error: {
       code: 'refused',
       message: expect.stringContaining('is not signed'),
-      next: expect.stringContaining('claudecluster release sign'),
+      next: expect.stringContaining('claudecluster releases sign'),
     },
   });
   await cliOk(['releases', 'sign', build.dir, ...keyOf('ann')]);

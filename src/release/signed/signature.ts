@@ -25,7 +25,7 @@ export type Statement = z.infer<typeof statementSchema>;
 const signatureSchema = signedSchema.extend({ keys: chainSchema });
 type Signature = z.infer<typeof signatureSchema>;
 
-const signAgain = 'sign it with enough keys: claudecluster release sign DIR --key FILE…; then try again';
+const signAgain = 'sign it with enough keys: claudecluster releases sign DIR --key FILE…; then try again';
 
 const refused = (message: string, seen: string, wanted: string, next = signAgain): ClusterError =>
   new ClusterError('refused', message, { seen, wanted, next });
