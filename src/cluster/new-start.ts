@@ -1,11 +1,13 @@
 /** A voter that must restart outside an update acquires the voter hold first (P1, ADR 14). */
 import { ClusterError } from '../errors.ts';
+import type { NextEtcd } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Membership } from '../ports/membership.ts';
 import type { Raft, RaftPeer } from '../ports/raft.ts';
 import type { Store } from '../ports/store.ts';
 import { readByHand, releaseByHand, reserveByHand, type VoterRestart } from './by-hand.ts';
 import { describeQuorum, quorumWithout } from './update/quorum.ts';
+import { requireEtcdRestarts } from './voters/etcd-versions.ts';
 
 export interface NewStartDeps {
   store: Store;
@@ -17,6 +19,7 @@ export interface NewStartDeps {
 /**
  * Checks the quorum and acquires the hold for a restart. The node's next process releases it once it is healthy
  * (own-upkeep.ts). Returns the Raft peers as they were before.
+ * @param nextEtcd the etcd that the voter would start with; undefined if it is not known
  * @param acceptGap the operator accepts the downtime of a cluster with one or two voters
  * @throws ClusterError 'quorum-unsafe' or 'unavailable' if the voter may not restart now
  */
@@ -24,7 +27,7 @@ export async function holdForNewStart(
   { store, raft, membership, clock }: NewStartDeps,
   nodeId: string,
   kind: VoterRestart,
-  { acceptGap = false } = {},
+  { nextEtcd, acceptGap = false }: { nextEtcd: NextEtcd | undefined; acceptGap?: boolean },
 ): Promise<RaftPeer[]> {
   const [peers, nodes] = await Promise.all([raft.getPeers(), membership.getAllNodes()]);
   const quorum = quorumWithout({ peers, nodes }, nodeId);
@@ -35,6 +38,7 @@ export async function holdForNewStart(
       next: 'bring the other voters back first; with one or two voters every restart causes downtime, so add a third',
     });
   }
+  requireEtcdRestarts(nodeId, nextEtcd, peers);
   await reserveByHand({ store, clock }, nodeId, kind);
   return peers;
 }

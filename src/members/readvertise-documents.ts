@@ -8,6 +8,8 @@ export const readvertiseRequestSchema = z.looseObject({
   address: hostPort,
   /** The new addresses of the node's etcd member, if it runs one. */
   etcd: z.looseObject({ client: hostPort, peer: hostPort }).optional(),
+  /** The etcd that the voter would restart with. 0.4.0 neither sends nor checks it. */
+  nextEtcd: z.looseObject({ version: z.string().nullable(), problem: z.string().optional() }).optional(),
   /** Certificate requests for the node's existing keys. */
   requests: z.looseObject({ node: pem, etcd: pem.optional(), peer: pem.optional() }),
 });

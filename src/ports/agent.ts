@@ -71,7 +71,7 @@ export interface NextEtcd {
   /** The version that etcd reports; null if it reported none. */
   version: string | null;
   /** Why etcd could not start. Absent if it could. */
-  problem?: string;
+  problem?: string | undefined;
 }
 
 /** The response to HealthCheck: the node's own view of its state. */

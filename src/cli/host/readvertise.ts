@@ -11,6 +11,7 @@ import { nodePaths } from '../../base/paths.ts';
 import { readWritten } from '../../base/written-text.ts';
 import { readKeys, requestsFor, writeCertificates } from '../../daemon/certificates/own-files.ts';
 import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
+import { findNextEtcd } from '../../daemon/etcd/find.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Context } from '../../front/context.ts';
 import { asOwner, type Owner } from '../../host/managers/systemd/as-owner.ts';
@@ -91,7 +92,11 @@ async function requestFor(config: NodeConfig, host: string, owner: Owner): Promi
   const requests = await requestsFor(asOwner(owner, () => readKeys(config)));
   const request = { ask: 'readvertise', address: moved(advertise, host), requests } as const;
   if (etcd === undefined || 'endpoints' in etcd) return request;
-  return { ...request, etcd: { client: moved(etcd.client, host), peer: moved(etcd.peer, host) } };
+  return {
+    ...request,
+    etcd: { client: moved(etcd.client, host), peer: moved(etcd.peer, host) },
+    nextEtcd: await findNextEtcd(etcd.binary),
+  };
 }
 
 type Asked = Pick<Question<unknown>, 'addresses' | 'nodes'>;

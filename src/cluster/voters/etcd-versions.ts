@@ -3,6 +3,7 @@
  * "Versions of etcd"): a member with an older minor version than the cluster's does not start, a minor version may not
  * be skipped, and 3.6 reads the member list from a location that only 3.5.26 and newer keep complete.
  */
+import { ClusterError } from '../../errors.ts';
 import type { NextEtcd } from '../../ports/agent.ts';
 import type { RaftPeer } from '../../ports/raft.ts';
 
@@ -119,4 +120,15 @@ export function refuseNextStart(
   const ownFirst = [...peers.filter((peer) => peer.nodeId === nodeId), ...peers];
   const refused = refuseEtcd({ nodeId, version: nextEtcd.version, isServed }, ownFirst);
   return refused === null ? null : { ...refused, seen: `its next start would use ${refused.seen}` };
+}
+
+/** The same check right before a voter stops (P1). @throws ClusterError 'quorum-unsafe' with the reason and the remedy */
+export function requireEtcdRestarts(
+  nodeId: string,
+  nextEtcd: NextEtcd | undefined,
+  peers: readonly Pick<RaftPeer, 'nodeId' | 'version'>[],
+): void {
+  const refused = refuseNextStart(nodeId, nextEtcd, peers);
+  if (refused === null) return;
+  throw new ClusterError('quorum-unsafe', `${nodeId} would fail to restart: ${refused.seen}`, { nodeId, ...refused });
 }

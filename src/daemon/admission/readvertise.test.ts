@@ -38,7 +38,14 @@ function cluster({ ill = [] as string[], learner = '', update = false, worker = 
   );
   const peers = members.map(
     ({ name, kind, memberId }) =>
-      ({ nodeId: name, memberId, kind, healthy: !ill.includes(name), isRaftLeader: name === 'n2' }) as RaftPeer,
+      ({
+        nodeId: name,
+        version: '3.5.16',
+        memberId,
+        kind,
+        healthy: !ill.includes(name),
+        isRaftLeader: name === 'n2',
+      }) as RaftPeer,
   );
   const done: string[] = [];
   const record = (nodeId: string) => JSON.stringify({ nodeId, address: `${nodeId}:7420`, approved: true });
@@ -62,12 +69,13 @@ function cluster({ ill = [] as string[], learner = '', update = false, worker = 
       updateMember: async (id: string, url: string) => void done.push(`${id} at ${url}`),
     },
   } as unknown as ChangeMembersDeps;
-  const move = (nodeId: string) =>
+  const move = (nodeId: string, more = {}) =>
     readvertise(deps, nodeId, {
       ask: 'readvertise',
       address: 'new.example:7420',
       etcd: { client: '10.0.0.9:2379', peer: '10.0.0.9:2380' },
       requests: { node: csr, etcd: csr, peer: csr },
+      ...more,
     });
   return { move, done, held };
 }
@@ -87,6 +95,19 @@ describe('a node that changes its address', () => {
     expect(JSON.parse(held[keys.member('n2')] ?? '')).toMatchObject({ address: 'new.example:7420', approved: true });
     // The request can be repeated if the node died before the response.
     await move('n2');
+  });
+
+  it.each([
+    [{ version: '3.6.4' }, 'its next start would use etcd 3.6.4'],
+    [{ version: null, problem: 'not installed' }, 'not installed'],
+  ])('as a voter is refused, and nothing changes, if its etcd would not start again: %j', async (nextEtcd, seen) => {
+    const { move, done, held } = cluster();
+    await expect(move('n2', { nextEtcd })).rejects.toMatchObject({
+      code: 'quorum-unsafe',
+      message: expect.stringContaining(seen),
+    });
+    expect([done, held[keys.byHand]]).toEqual([[], undefined]);
+    await move('n2', { nextEtcd: { version: '3.5.26' } });
   });
 
   it('as a worker gets no certificate for etcd, even on request (P9)', async () => {

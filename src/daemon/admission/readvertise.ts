@@ -21,7 +21,7 @@ import type { ChangeMembersDeps } from './change-members.ts';
 export async function readvertise(
   deps: ChangeMembersDeps,
   nodeId: string,
-  { address, etcd, requests }: ReadvertiseRequest,
+  { address, etcd, nextEtcd, requests }: ReadvertiseRequest,
 ): Promise<ReadvertiseAnswer> {
   const { store, admin, membership, logger, data, certificateLifeMs: lifeMs } = deps;
   if ((await store.get(keys.update)) !== null) throw updateRuns(nodeId);
@@ -29,7 +29,7 @@ export async function readvertise(
   // The record and the Raft group must agree: a name alone grants nothing.
   const votes = nodes.some((one) => one.nodeId === nodeId && one.role === 'voter');
   const member = votes ? members.find((one) => one.name === nodeId) : undefined;
-  if (member !== undefined) await moveRaftMember(deps, nodeId, member, etcd?.peer);
+  if (member !== undefined) await moveRaftMember(deps, nodeId, member, etcd?.peer, nextEtcd);
   // A worker never gets a certificate for etcd, even if it requests one (P9).
   const { node, ...forEtcd } = requests;
   const addresses = [address, ...(etcd === undefined ? [] : [etcd.client, etcd.peer])];
@@ -61,6 +61,7 @@ async function moveRaftMember(
   nodeId: string,
   member: RaftMember,
   peer: string | undefined,
+  nextEtcd: ReadvertiseRequest['nextEtcd'],
 ): Promise<void> {
   const { store, admin, raft, membership, clock } = deps;
   if (peer === undefined) throw new ClusterError('usage', 'a voter must provide its etcd addresses', { nodeId });
@@ -74,7 +75,7 @@ async function moveRaftMember(
       next,
     });
   }
-  const peers = await holdForNewStart({ store, raft, membership, clock }, nodeId, readvertised);
+  const peers = await holdForNewStart({ store, raft, membership, clock }, nodeId, readvertised, { nextEtcd });
   if (peerAddressOf(member) === peer) return;
   const heir = peers.find((one) => one.nodeId !== nodeId && one.kind === 'voter' && one.healthy);
   const leads = peers.some((one) => one.nodeId === nodeId && one.isRaftLeader);

@@ -1,14 +1,13 @@
 /** Checks a voter's etcd binary, which comes with the host and not with a release. */
 import { existsSync } from 'node:fs';
 import { nodePaths } from '../../base/paths.ts';
-import { refuseNextStart } from '../../cluster/voters/etcd-versions.ts';
-import { ClusterError } from '../../errors.ts';
+import { requireEtcdRestarts } from '../../cluster/voters/etcd-versions.ts';
 import type { OwnQuestions } from '../../host/own-questions.ts';
 import type { NextEtcd } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Raft } from '../../ports/raft.ts';
 import type { NodeConfig } from '../config.ts';
-import { findPrograms, watchProgram } from '../etcd/find.ts';
+import { findPrograms, toNextEtcd, watchProgram } from '../etcd/find.ts';
 
 /**
  * Returns a check that this node's etcd is usable; a success is cached. The check throws ClusterError 'operator-needed'
@@ -41,9 +40,7 @@ export function watchNextEtcd(binary: string, clock: Pick<Clock, 'sleep'>): () =
     const answered = new AbortController();
     const found = await Promise.race([look(), clock.sleep(versionMs, answered.signal)]);
     answered.abort();
-    if (found === undefined) return undefined;
-    if (!(found instanceof ClusterError)) return { version: found.version };
-    return { version: null, problem: [found.message, found.detail.seen].filter(Boolean).join(': ') };
+    return found === undefined ? undefined : toNextEtcd(found);
   };
 }
 
@@ -64,13 +61,7 @@ export function askEtcdFirst(
     quorumCheck: async (asked) => {
       // If no member responds, the quorum check below retries until one does.
       const peers = await raft.getPeers().catch(() => []);
-      const refused = refuseNextStart(nodeId, await nextEtcd(), peers);
-      if (refused !== null) {
-        throw new ClusterError('quorum-unsafe', `${nodeId} would fail to restart: ${refused.seen}`, {
-          nodeId,
-          ...refused,
-        });
-      }
+      requireEtcdRestarts(nodeId, await nextEtcd(), peers);
       await questions.quorumCheck(asked);
     },
   };

@@ -7,6 +7,7 @@ import { noteOwnSerials, writeEtcdRevoked } from '../certificates/etcd-revoked.t
 import { followAuthorities } from '../certificates/follow-authorities.ts';
 import { createRenewal, issueAsMember, issueOwn, type Renewal } from '../certificates/renew.ts';
 import { followRevoked } from '../certificates/revoke.ts';
+import { findNextEtcd } from '../etcd/find.ts';
 import type { WorkerNews } from '../worker-news.ts';
 import type { VoterCore } from './cluster.ts';
 import type { StoreContext } from './context.ts';
@@ -47,6 +48,7 @@ export function composeVoterCertificates(
     forwardToWorkers: workerNews.cas,
     restart: async () => {
       await holdForNewStart({ store, raft, clock, membership }, nodeId, newCas, {
+        nextEtcd: managed === null ? undefined : await findNextEtcd(managed.binary),
         acceptGap: true,
       });
       logger.info({}, 'restarting so that etcd loads the changed CAs');

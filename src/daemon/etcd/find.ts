@@ -6,6 +6,7 @@ import { execFile } from 'node:child_process';
 import { accessSync, constants, statSync } from 'node:fs';
 import { delimiter, isAbsolute, join, resolve } from 'node:path';
 import { ClusterError } from '../../errors.ts';
+import type { NextEtcd } from '../../ports/agent.ts';
 
 export interface WantedProgram {
   name: 'etcd' | 'rsync';
@@ -114,6 +115,16 @@ export function watchProgram(wanted: WantedProgram, places: ProgramPlaces): () =
     });
     return asked.found;
   };
+}
+
+/** The etcd that a voter's next start would use, asked once. */
+export async function findNextEtcd(binary: string): Promise<NextEtcd> {
+  return toNextEtcd(await findProgram({ name: 'etcd', binary }, { path: process.env.PATH, cwd: process.cwd() }));
+}
+
+export function toNextEtcd(found: FoundProgram | ClusterError): NextEtcd {
+  if (!(found instanceof ClusterError)) return { version: found.version };
+  return { version: null, problem: [found.message, found.detail.seen].filter(Boolean).join(': ') };
 }
 
 /** Returns a value that changes whenever the file does. */
