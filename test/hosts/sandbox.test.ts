@@ -73,8 +73,18 @@ describe('a command of an operator', () => {
     expect((await at(1).run(['test', '-e', '/dev/shm/left'])).code).not.toBe(0);
   });
 
-  longer('runs beside as many others as the daemon allows', async () => {
-    const all = await Promise.all(Array.from({ length: 32 }, () => exec(['sleep', '5'])));
+  longer('runs 32 times at once, which is the limit of the daemon', async () => {
+    const sleepers = async (): Promise<string[]> => (await left('^sleep 43434[3]')).split('\n').filter(Boolean);
+    const running: Promise<Ran>[] = [];
+    // One after the other: 32 clients that start at once on two cores miss their connection deadline.
+    while (running.length < 32) {
+      running.push(exec(['sh', '-c', '{ sleep 434343; } 2>/dev/null; true'], '--timeout', '10m'));
+      await waitFor(`${running.length} tasks`, async () => (await sleepers()).length === running.length, {
+        timeoutMs: 30_000,
+      });
+    }
+    await at(1).ok(['kill', ...(await sleepers())]);
+    const all = await Promise.all(running);
     expect(all.map(({ code, stderr }) => `${code} ${stderr}`)).toEqual(all.map(() => '0 '));
   });
 
