@@ -29,7 +29,7 @@ export function ringOf(
   return propose(before ?? { chain: [], next: null }, { threshold, keys, revoked }, secrets);
 }
 
-/** Signs the build in `dir`, as `claudecluster release sign` does. */
+/** Signs the build in `dir`, as `claudecluster releases sign` does. */
 export function signDirectory(
   dir: string,
   ring: KeyRing,
