@@ -8,7 +8,7 @@ import { createEtcdMaintenance } from '../src/adapters/etcd/maintenance.ts';
 import { systemClock } from '../src/adapters/system-clock.ts';
 import { etcdTlsPaths, loadNodeConfig } from '../src/daemon/config.ts';
 import { loadTls } from '../src/grpc/tls.ts';
-import type { RaftAdmin, RaftMember } from '../src/ports/raft-admin.ts';
+import type { RaftAdmin, RaftMember } from '../src/ports/raft.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { waitFor } from '../test/support/wait.ts';
 

@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import type { UpdateEvent } from '../src/cluster/update/event.ts';
-import { createHands } from '../test/faults/support/hands.ts';
-import { untilWell } from '../test/faults/support/truth.ts';
+import type { UpdateEvent } from '../src/cluster/update/record.ts';
+import { createFaultInjector } from '../test/faults/support/fault-injector.ts';
+import { waitForHealthyCluster } from '../test/faults/support/invariants.ts';
 import { type Build, makeBuild } from '../test/support/builds.ts';
 import { spawnCli } from '../test/support/cli.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
@@ -24,7 +24,7 @@ export const leaderKilled: Benchmark = {
   },
   async open(place) {
     const cluster = await benchCluster(place, 1000);
-    const hands = createHands(cluster.nodes);
+    const hands = createFaultInjector(cluster.nodes);
     return async (n) => {
       const build = (kind: string) =>
         makeBuild({ to: join(place.dir, `build-${kind}-${n}`), note: `leader-killed ${kind} run ${n}` });
@@ -49,7 +49,7 @@ async function untilNextActs(
   kill: (leader: string) => void,
   mend: () => void = () => undefined,
 ): Promise<number> {
-  const leader = (await untilWell(cluster)).cluster.leader ?? '';
+  const leader = (await waitForHealthyCluster(cluster)).cluster.leader ?? '';
   const child = spawnCli(['update', build.dir, '--yes', '--json'], { config: cluster.config, signal: place.signal });
   child.on('error', () => undefined);
   child.stderr?.resume();

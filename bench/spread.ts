@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import type { UpdateEvent } from '../src/cluster/update/event.ts';
-import { untilWell } from '../test/faults/support/truth.ts';
+import type { UpdateEvent } from '../src/cluster/update/record.ts';
+import { waitForHealthyCluster } from '../test/faults/support/invariants.ts';
 import { spawnCli } from '../test/support/cli.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { type Benchmark, benchCluster, type Place } from './harness.ts';
@@ -68,7 +68,7 @@ interface Tree {
 
 /** Begins an update of so many nodes, and aborts it as soon as all of them are staged: nothing else is measured. */
 async function stageOn(place: Place, cluster: DevCluster, nodes: number, n: number): Promise<Tree> {
-  const leader = (await untilWell(cluster)).cluster.leader ?? '';
+  const leader = (await waitForHealthyCluster(cluster)).cluster.leader ?? '';
   // Fresh random data, or a source would send only what changed.
   const build = await buildWithPayload(join(place.dir, `build-${n}-${nodes}`), size);
   const others = cluster.nodes.map(({ nodeId }) => nodeId).filter((nodeId) => nodeId !== leader);

@@ -1,6 +1,5 @@
 /** Updates that must end in one way, and what their events and the nodes' disks say of their time. */
-import type { UpdateEvent } from '../src/cluster/update/event.ts';
-import type { UpdateRecord } from '../src/cluster/update/record.ts';
+import type { UpdateEvent, UpdateRecord } from '../src/cluster/update/record.ts';
 import type { Build } from '../test/support/builds.ts';
 import { cliOk } from '../test/support/cli.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';

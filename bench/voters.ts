@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { createEtcdStore } from '../src/adapters/etcd/store.ts';
 import { systemClock } from '../src/adapters/system-clock.ts';
 import { keys } from '../src/base/store-keys.ts';
-import { agreedProtocol } from '../src/cluster/journal/agreed.ts';
+import { agreedProtocol } from '../src/cluster/journal/agreed-protocol.ts';
 import { loadTls } from '../src/grpc/tls.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { cpuMs, daemonOf, etcdOf, residentBytes } from '../test/support/processes.ts';

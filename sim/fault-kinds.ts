@@ -2,7 +2,7 @@
 
 import { keys } from '../src/base/store-keys.ts';
 import { parseTrial } from '../src/trial/trial-file.ts';
-import { cutOn } from './rot-at-rest.ts';
+import { hasDamagedEntryPoint } from './entry-point-damage.ts';
 import { bootHost, powerCut } from './world/host.ts';
 import type { Random } from './world/random.ts';
 import { damaged, releaseFiles } from './world/releases.ts';
@@ -272,7 +272,7 @@ function block(world: World, pairs: string[], host: Host): () => void {
 }
 
 /** No code can detect damage between a command's last verification and its action, so none is injected then. */
-const verbRuns = (host: Host): boolean =>
+const commandRuns = (host: Host): boolean =>
   [...host.procs.values()].some((proc) => !proc.dead && proc.name.endsWith('/verb'));
 
 /**
@@ -280,14 +280,15 @@ const verbRuns = (host: Host): boolean =>
  * damaged there is no leader, and the repair is manual (seed 16233).
  */
 function rot(world: World, random: Random, host: Host): undefined {
-  if (verbRuns(host) || cutOn(host)) return undefined;
-  const whole = (one: Host, hash: string): boolean => damaged(one, hash) === null;
+  if (commandRuns(host) || hasDamagedEntryPoint(host)) return undefined;
+  const isIntact = (one: Host, hash: string): boolean => damaged(one, hash) === null;
   const others = world.hosts.filter((one) => one !== host && one.up);
-  const hasHeir = (hash: string): boolean => others.some((one) => world.voters.includes(one.id) && whole(one, hash));
+  const hasIntactVoter = (hash: string): boolean =>
+    others.some((one) => world.voters.includes(one.id) && isIntact(one, hash));
   const rotten = [...world.builds.keys()].filter(
-    (hash) => whole(host, hash) && others.filter((one) => whole(one, hash)).length > 1 && hasHeir(hash),
+    (hash) => isIntact(host, hash) && others.filter((one) => isIntact(one, hash)).length > 1 && hasIntactVoter(hash),
   );
-  if (rotten.length > 0) spoil(world, random, host, random.pick(rotten), 'bit rot');
+  if (rotten.length > 0) damageFile(world, random, host, random.pick(rotten), 'bit rot');
   return undefined;
 }
 
@@ -296,17 +297,17 @@ function writesItself(world: World, random: Random): undefined {
   const able = world.hosts.filter((one) => {
     const node = one.disk.find('/trial.json');
     const trial = node?.kind === 'file' ? parseTrial(node.text) : null;
-    return one.daemon !== null && one.daemon.release === trial?.release && !verbRuns(one);
+    return one.daemon !== null && one.daemon.release === trial?.release && !commandRuns(one);
   });
   const host = able.length === 0 ? null : random.pick(able);
   const release = host?.daemon?.release;
   if (host !== null && release !== undefined && damaged(host, release) === null) {
-    spoil(world, random, host, release, 'a process on trial writes into its own release');
+    damageFile(world, random, host, release, 'a process on trial writes into its own release');
   }
   return undefined;
 }
 
-function spoil(world: World, random: Random, host: Host, hash: string, what: string): void {
+function damageFile(world: World, random: Random, host: Host, hash: string, what: string): void {
   const name = random.pick(releaseFiles);
   const file = host.disk.find(`/releases/${hash}/${name}`);
   if (file?.kind !== 'file') return;

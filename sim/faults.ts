@@ -2,9 +2,10 @@
  * Schedules the faults of a run; fault-kinds.ts defines them. All end by `world.faultsEndMs`, after which the cluster
  * must recover automatically.
  */
+
+import { planEntryPointDamage } from './entry-point-damage.ts';
 import { faults } from './fault-kinds.ts';
-import { planOwnFault } from './own-faults.ts';
-import { planRotAtRest } from './rot-at-rest.ts';
+import { planInternalError } from './internal-errors.ts';
 import { bootHost } from './world/host.ts';
 import { nobody } from './world/scheduler.ts';
 import type { World } from './world/types.ts';
@@ -15,14 +16,14 @@ const inWait = ['lateCommand', 'quorumLostOnTheWay', 'crashInVerb'];
 
 /** Returns true if the seed injects an internal error, which excludes all other faults. */
 export function planFaults(world: World): boolean {
-  if (planOwnFault(world)) return true;
+  if (planInternalError(world)) return true;
   const random = world.random.fork('faults');
   const busy = random.chance(0.85);
   const count = busy ? random.pick([1, 1, 2, 2, 3, 3, 4, 5, 7]) : 0;
   const long = random.chance(0.06);
   const spanMs = long ? 46_000 : random.int(6_000, 30_000);
   world.faultsEndMs = 3_000 + spanMs;
-  if (busy) planRotAtRest(world);
+  if (busy) planEntryPointDamage(world);
   const ends: (() => void)[] = [];
   for (let at = 0; at < count; at += 1) {
     const kind = long && at === 0 ? 'majorityAway' : random.pick(kinds);

@@ -7,7 +7,7 @@
 import './world/abort.ts';
 import './world/shared.ts';
 import { keys } from '../src/base/store-keys.ts';
-import { agreedProtocol } from '../src/cluster/journal/agreed.ts';
+import { agreedProtocol } from '../src/cluster/journal/agreed-protocol.ts';
 import { defaultOptions } from '../src/cluster/update/options.ts';
 import type { UpdateRecord } from '../src/cluster/update/record.ts';
 import { whatIsLeft } from './world/operator.ts';

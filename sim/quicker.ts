@@ -35,36 +35,36 @@ export function nodePaths(base: string): NodePaths {
 function makePaths(base: string): NodePaths {`,
   },
   {
-    file: 'src/cluster/journal/record-schema.ts',
+    file: 'src/cluster/journal/stored-record.ts',
     old: `parse<UpdateRecord>(record, text, "the update's record")`,
     new: 'globalThis.simValue(text) as UpdateRecord',
     passesValues: true,
   },
   {
-    file: 'src/cluster/journal/record-schema.ts',
+    file: 'src/cluster/journal/stored-record.ts',
     old: `parse<UpdateEvent>(event, text, 'an event of the update')`,
     new: 'globalThis.simValue(text) as UpdateEvent',
     passesValues: true,
   },
   {
-    file: 'src/cluster/journal/record-schema.ts',
+    file: 'src/cluster/journal/stored-record.ts',
     old: `parse<UpdateRecord | Head>(running, text, "the update's record")`,
     new: 'globalThis.simValue(text) as UpdateRecord | Head',
     passesValues: true,
   },
   {
-    file: 'src/cluster/journal/record-schema.ts',
+    file: 'src/cluster/journal/stored-record.ts',
     old: `parse<NodeTasks>(nodeTasks, text, "a node's task list")`,
     new: 'globalThis.simValue(text) as NodeTasks',
     passesValues: true,
   },
   ...(
     [
-      ['src/cluster/journal/parts.ts', 'record'],
-      ['src/cluster/journal/parts.ts', 'head'],
-      ['src/cluster/journal/parts.ts', 'tasks'],
-      ['src/cluster/journal/journal-write.ts', 'record'],
-      ['src/cluster/journal/journal-write.ts', 'event'],
+      ['src/cluster/journal/stored-record.ts', 'record'],
+      ['src/cluster/journal/stored-record.ts', 'head'],
+      ['src/cluster/journal/stored-record.ts', 'tasks'],
+      ['src/cluster/journal/write-queue.ts', 'record'],
+      ['src/cluster/journal/write-queue.ts', 'event'],
     ] as const
   ).map(([file, name]) => ({
     file,
@@ -164,7 +164,7 @@ export function hashOfTarget(target: string): string | null {
 function hashUncached(target: string): string | null {`,
   },
   {
-    file: 'src/trial/gather.ts',
+    file: 'src/trial/guard.ts',
     old: `  try {
     return lstatSync(path).isSymbolicLink();
   } catch {
@@ -173,9 +173,9 @@ function hashUncached(target: string): string | null {`,
     new: '  return globalThis.simReadLink(path) !== null;',
   },
   // Cached until the disk changes.
-  ofDisk('src/trial/complete.ts', 'completeReleases', 'string[]'),
+  ofDisk('src/trial/release-integrity.ts', 'completeReleases', 'string[]'),
   ofDisk('src/release/committed.ts', 'committedHere', 'string[]'),
-  ofDisk('src/trial/damage-file.ts', 'readDamage', 'Damage[]'),
+  ofDisk('src/trial/release-integrity.ts', 'readDamage', 'Damage[]'),
   // Cached by the content of the tree.
   {
     file: 'src/release/tree-hash.js',

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { type ErrorMeaning, errorCodes, errorMeanings, isPassing } from './errors.ts';
+import { type ErrorMeaning, errorCodes, errorMeanings, isTransient } from './errors.ts';
 
 const of = (meaning: ErrorMeaning): string[] => errorCodes.filter((code) => errorMeanings[code] === meaning);
 
@@ -10,6 +10,6 @@ describe('the retry class of error codes', () => {
     expect(of('superseded')).toEqual(['stale-epoch']);
     expect(of('operator')).toEqual(['operator-needed']);
     expect(of('fault')).toEqual(['internal']);
-    expect(errorCodes.filter(isPassing)).toEqual(of('passing'));
+    expect(errorCodes.filter(isTransient)).toEqual(of('passing'));
   });
 });

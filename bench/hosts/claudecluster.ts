@@ -2,8 +2,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Host } from '../../test/hosts/support/host.ts';
 import { waitFor } from '../../test/support/wait.ts';
-import { withGuardAgain } from './by-hand.ts';
 import { allHealthy, builds, type Ground } from './hosts.ts';
+import { withGuardAgain } from './scripted.ts';
 import { patience, type Way } from './way.ts';
 
 interface Status {

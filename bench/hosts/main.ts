@@ -12,10 +12,10 @@ import { makeBuild } from '../../test/support/builds.ts';
 import { repoRoot } from '../../test/support/cli.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { describeMachine } from '../machine.ts';
-import { ansible, script } from './by-hand.ts';
 import { claudecluster } from './claudecluster.ts';
 import { type Ground, prepareGround } from './hosts.ts';
 import { inPeace, inTrouble, restartSeconds, troubles } from './measure.ts';
+import { ansible, script } from './scripted.ts';
 import { asTable, type Measured, writeInto } from './table.ts';
 import type { Build, Way } from './way.ts';
 

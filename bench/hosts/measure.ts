@@ -5,7 +5,7 @@ import { nowMs, waitFor } from '../../test/support/wait.ts';
 import { allHealthy, bytesCounted, countBytes, type Ground, look, type Said } from './hosts.ts';
 import { type Build, patience, type Way } from './way.ts';
 
-export interface Peace {
+export interface GoodUpdateResult {
   /** From the command to its end, s. */
   total: number;
   /** The same without three restarts and soaks, s. */
@@ -30,7 +30,7 @@ export async function restartSeconds({ hosts }: Ground): Promise<number> {
 }
 
 /** An update that ends well. Throws when it does not. */
-export async function inPeace(ground: Ground, way: Way, build: Build, restart: number): Promise<Peace> {
+export async function inPeace(ground: Ground, way: Way, build: Build, restart: number): Promise<GoodUpdateResult> {
   const { hosts } = ground;
   const probe = await ground.write();
   try {
@@ -57,7 +57,7 @@ export async function inPeace(ground: Ground, way: Way, build: Build, restart: n
   }
 }
 
-export interface Trouble {
+export interface FaultScenario {
   name: string;
   /** Does it happen with a build that is good? */
   good: boolean;
@@ -73,7 +73,7 @@ const cutPower = async (_: Ground, _way: Way, host: Host): Promise<void> => {
 };
 const killController = (ground: Ground, way: Way): Promise<void> => way.killController(ground);
 
-export const troubles: Trouble[] = [
+export const troubles: FaultScenario[] = [
   { name: 'a build that crashes at start', good: false, behaviour: 'crash' },
   { name: 'a build that hangs', good: false, behaviour: 'hang' },
   { name: 'a build that dies 2 s after it was healthy', good: false, behaviour: 'dies-after=2000' },
@@ -83,7 +83,7 @@ export const troubles: Trouble[] = [
   { name: 'a host without power for 5 s, the build hangs', good: false, behaviour: 'hang', strike: cutPower },
 ];
 
-export interface Aftermath {
+export interface FaultResult {
   /** Longest time that not all three hosts worked, s; null: they still did not after `limitSeconds`. */
   downFor: number | null;
   /** What the hosts run at the end. */
@@ -98,7 +98,7 @@ const calmSeconds = 12;
 const blinkSeconds = 2.5;
 
 /** An unattended update with a fault. */
-export async function inTrouble(ground: Ground, way: Way, trouble: Trouble, build: Build): Promise<Aftermath> {
+export async function inTrouble(ground: Ground, way: Way, trouble: FaultScenario, build: Build): Promise<FaultResult> {
   const { hosts } = ground;
   let ended = false;
   const running = way.update(ground, build).then(() => {

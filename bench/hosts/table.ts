@@ -1,13 +1,13 @@
 /** What was measured, as a table of docs/figures.md. */
 import { readFileSync, writeFileSync } from 'node:fs';
-import type { Aftermath, Peace, Trouble } from './measure.ts';
+import type { FaultResult, FaultScenario, GoodUpdateResult } from './measure.ts';
 import type { Way } from './way.ts';
 
 export interface Measured {
   way: Way;
-  peace: Peace;
+  peace: GoodUpdateResult;
   /** By the name of the trouble. */
-  troubles: Record<string, Aftermath>;
+  troubles: Record<string, FaultResult>;
 }
 
 const marks = { begin: '<!-- side by side: npm run bench:hosts -- --write -->', end: '<!-- end of side by side -->' };
@@ -16,7 +16,7 @@ const marks = { begin: '<!-- side by side: npm run bench:hosts -- --write -->', 
 const linesOf = ({ files }: Way): number =>
   files.flatMap((path) => readFileSync(path, 'utf8').split('\n')).filter((line) => /^\s*[^\s#]/.test(line)).length;
 
-export function asTable(measured: Measured[], troubles: Trouble[]): string {
+export function asTable(measured: Measured[], troubles: FaultScenario[]): string {
   const row = (what: string, tell: (one: Measured) => string): string =>
     `| ${[what, ...measured.map(tell)].join(' | ')} |`;
   const after = (name: string) => (one: Measured) => {

@@ -4,7 +4,7 @@ import { join, relative } from 'node:path';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import { repoRoot } from '../../test/support/cli.ts';
 
-export const say = (text: string): void => console.log(text);
+export const printLine = (text: string): void => console.log(text);
 
 export const heading = (text: string): void => console.log(`\n== ${text}\n`);
 

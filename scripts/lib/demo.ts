@@ -9,7 +9,7 @@ import { type DevCluster, startDevCluster, stopDevCluster } from '../../test/sup
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { nowMs, waitFor } from '../../test/support/wait.ts';
 import { type ProbeReport, startWriteProbe, type WriteProbe } from '../../test/support/write-probe.ts';
-import { heading, keepRecord, pagePath, say, updateReport } from './demo-report.ts';
+import { heading, keepRecord, pagePath, printLine, updateReport } from './demo-report.ts';
 import { untilInterrupted } from './interrupts.ts';
 
 /** Runs the demo. Returns the exit code: 0 only when both updates ended as they should and nothing was left behind. */
@@ -26,7 +26,9 @@ export async function main(): Promise<number> {
   problem ??= left;
   const seconds = ((nowMs() - beganMs) / 1000).toFixed(0);
   if (problem === undefined) {
-    say(`Demo finished in ${seconds} s. Both updates ended as expected, and the cluster was stopped and removed.`);
+    printLine(
+      `Demo finished in ${seconds} s. Both updates ended as expected, and the cluster was stopped and removed.`,
+    );
     return 0;
   }
   console.error(`\ndemo: failed after ${seconds} s: ${problem instanceof Error ? explain(problem) : String(problem)}`);
@@ -44,7 +46,7 @@ async function play(stage: Stage, signal: AbortSignal): Promise<void> {
   try {
     await cluster.cli(['status'], { stdio: 'inherit', signal });
     stage.probe = await startWriteProbe(cluster);
-    say('A client now writes to the store continuously.');
+    printLine('A client now writes to the store continuously.');
     await goodUpdate(cluster, stage.probe, stage.dir, signal);
     await badUpdate(cluster, stage.probe, stage.dir, signal);
     await accountForWrites(stage.probe);
@@ -61,7 +63,7 @@ async function goodUpdate(cluster: DevCluster, probe: WriteProbe, dir: string, s
   demand(code === 0, `exit code 0 of the update, saw ${code}`);
   demand(record.outcome === 'committed', `the outcome 'committed', saw '${record.outcome}'`);
   await everyNodeRuns(cluster, build.version.buildHash);
-  say(updateReport(record, gapMs, await keepRecord(record)));
+  printLine(updateReport(record, gapMs, await keepRecord(record)));
 }
 
 async function badUpdate(cluster: DevCluster, probe: WriteProbe, dir: string, signal: AbortSignal): Promise<void> {
@@ -77,9 +79,9 @@ async function badUpdate(cluster: DevCluster, probe: WriteProbe, dir: string, si
   await everyNodeRuns(cluster, before);
   const page = pagePath(record);
   await cluster.cli(['updates', 'report', record.id, '--html', page]);
-  say(updateReport(record, gapMs, await keepRecord(record)));
-  say(`HTML report: ${relative(process.cwd(), page)}`);
-  say(`${wentBack[0]} rolled back automatically. Every node runs the good build ${before.slice(0, 12)}.`);
+  printLine(updateReport(record, gapMs, await keepRecord(record)));
+  printLine(`HTML report: ${relative(process.cwd(), page)}`);
+  printLine(`${wentBack[0]} rolled back automatically. Every node runs the good build ${before.slice(0, 12)}.`);
 }
 
 /** Runs the CLI's own `update` in this terminal, and measures the longest gap between two acknowledged writes meanwhile. */
@@ -112,7 +114,7 @@ async function everyNodeRuns(cluster: DevCluster, buildHash: string): Promise<vo
 
 async function accountForWrites(probe: WriteProbe): Promise<void> {
   const report: ProbeReport = await probe.stop();
-  say(`Client writes: ${report.acknowledged} acknowledged, ${report.lost} lost.`);
+  printLine(`Client writes: ${report.acknowledged} acknowledged, ${report.lost} lost.`);
   demand(report.lost === 0, `no acknowledged write to be lost, saw ${report.lost}`);
 }
 

@@ -1,11 +1,11 @@
 /** All checkers, in the order of the promises. `truth` comes first because it reports disk changes to the others. */
 import type { Checker, World } from '../world/types.ts';
-import { countHandedOn } from './handed-on.ts';
+import { countMixedLeaders } from './mixed-leaders.ts';
 import { checkGate } from './p1-gate.ts';
 import { checkQuorum } from './p1-quorum.ts';
 import { checkVoterChanges } from './p1-voters.ts';
 import { checkDisk } from './p2-disk.ts';
-import { checkWayBack } from './p3-way-back.ts';
+import { checkRollback } from './p3-rollback.ts';
 import { checkProof } from './p4-proof.ts';
 import { checkLost } from './p5-lost.ts';
 import { checkOnce } from './p5-once.ts';
@@ -24,7 +24,7 @@ export function createCheckers(world: World): Required<Checker> {
     checkGate(world),
     checkVoterChanges(world),
     checkDisk(world),
-    checkWayBack(world),
+    checkRollback(world),
     checkProof(world),
     checkOnce(world),
     checkLost(world),
@@ -33,7 +33,7 @@ export function createCheckers(world: World): Required<Checker> {
     checkQuarantine(world),
     checkRecord(world),
     checkWaves(world),
-    countHandedOn(world),
+    countMixedLeaders(world),
   ];
   return {
     diskChanged: toAll(all, 'diskChanged'),
@@ -57,13 +57,13 @@ export function createCheckers(world: World): Required<Checker> {
 }
 
 function toAll<K extends keyof Checker>(all: Checker[], what: K): Required<Checker>[K] {
-  type Told = (...about: unknown[]) => void;
-  const those = all.flatMap((checker) => {
-    const told = checker[what] as Told | undefined;
-    return told === undefined ? [] : [told];
+  type Handler = (...about: unknown[]) => void;
+  const handlers = all.flatMap((checker) => {
+    const handler = checker[what] as Handler | undefined;
+    return handler === undefined ? [] : [handler];
   });
-  const tell: Told = (...about) => {
-    for (const told of those) told(...about);
+  const dispatch: Handler = (...about) => {
+    for (const handler of handlers) handler(...about);
   };
-  return tell as Required<Checker>[K];
+  return dispatch as Required<Checker>[K];
 }

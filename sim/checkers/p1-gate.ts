@@ -26,7 +26,7 @@ export function checkGate(world: World): Checker {
     const member = world.group.member(id);
     return member?.up !== true || member.frozenUntil > world.sched.now();
   };
-  const well = (host: Host): boolean => host.daemon?.healthySinceMs != null;
+  const isHealthy = (host: Host): boolean => host.daemon?.healthySinceMs != null;
 
   const taken = (record: UpdateRecord, nodeId: string): void => {
     const words = `${record.id} takes ${nodeId} out of service`;
@@ -46,13 +46,13 @@ export function checkGate(world: World): Checker {
         // Ignore a node that has left the cluster (seed 7282888).
         world.hosts.some(({ id }) => id === one.nodeId) &&
         held(`ill ${one.nodeId}`) &&
-        !well(world.host(one.nodeId)),
+        !isHealthy(world.host(one.nodeId)),
     );
     if (ill !== undefined) world.violate('P1', `${words} while ${ill.nodeId}, updated before, is unhealthy`);
-    const heirs = others.filter((id) => since.has(`able ${id}`) && held(`able ${id}`)).length;
+    const candidates = others.filter((id) => since.has(`able ${id}`) && held(`able ${id}`)).length;
     const calm = world.sched.now() - Math.max(lastHitMs, lastTroubleMs) > 2 * knownMs;
-    if (record.leader === nodeId && heirs > 0 && calm) {
-      world.violate('P5', `${words}, which leads, and ${heirs} could take over`);
+    if (record.leader === nodeId && candidates > 0 && calm) {
+      world.violate('P5', `${words}, which leads, and ${candidates} could take over`);
     }
   };
 
@@ -68,11 +68,11 @@ export function checkGate(world: World): Checker {
         hold(`away ${id}`, away(id));
         // An unreachable voter counts as away, not as behind.
         hold(`behind ${id}`, world.group.serves(id) && lag > world.options.maxLagEntries + 5_000);
-        hold(`able ${id}`, well(host) && lag <= world.options.maxLagEntries && !host.daemon?.draining);
+        hold(`able ${id}`, isHealthy(host) && lag <= world.options.maxLagEntries && !host.daemon?.draining);
       }
       // Without a quorum no node can report its health, so all of them count as unhealthy (seed 7230648).
       const canTell = world.group.leader !== null;
-      for (const host of world.hosts) hold(`ill ${host.id}`, canTell && !well(host));
+      for (const host of world.hosts) hold(`ill ${host.id}`, canTell && !isHealthy(host));
     },
     storePut(key, value, before) {
       if (key !== keys.update || before === null) return;

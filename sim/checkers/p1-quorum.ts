@@ -1,8 +1,8 @@
 /** P1: only one voter stops at a time, only if the others form a quorum, and only for the update that reserved it. */
 import { keys } from '../../src/base/store-keys.ts';
-import { parseByHand } from '../../src/cluster/by-hand.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import { handPrefix } from '../world/hands.ts';
+import { parseVoterHold } from '../../src/cluster/voter-hold.ts';
+import { manualTrialPrefix } from '../world/manual-trials.ts';
 import type { Checker, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
 
@@ -21,9 +21,9 @@ export function checkQuorum(world: World): Checker {
     return Math.max(0, ...up.map((one) => up.filter((other) => world.net.both(one.id, other.id)).length));
   };
 
-  const heldByHand = (): string | null => {
+  const voterHoldOwner = (): string | null => {
     const kv = world.store.get(keys.byHand);
-    return kv === null ? null : parseByHand(kv.value).nodeId;
+    return kv === null ? null : parseVoterHold(kv.value).nodeId;
   };
 
   return {
@@ -44,9 +44,9 @@ export function checkQuorum(world: World): Checker {
       // An operator may have deleted the record, which causes no `storePut`.
       if (world.lostUpdates.some((one) => one.record.id === lastRecord?.record.id)) lastRecord = null;
       const now = world.sched.now();
-      const hand = heldByHand();
-      if (run.updateId.startsWith(handPrefix)) {
-        if (hand !== host.id) return world.violate('P1', `${words}, the voter hold belongs to ${hand}`);
+      const holder = voterHoldOwner();
+      if (run.updateId.startsWith(manualTrialPrefix)) {
+        if (holder !== host.id) return world.violate('P1', `${words}, the voter hold belongs to ${holder}`);
         if (lastRecord !== null) return world.violate('P1', `${words} while ${lastRecord.record.id} runs`);
         // The guard may stop a voter on trial at any moment, even a healthy one.
         const onTrial = world.voters.find((id) => id !== host.id && world.host(id).disk.find('/trial.json') !== null);

@@ -2,7 +2,7 @@
  * P1 for membership: the voters change only while no update runs and no voter is out of service, and a quorum remains.
  */
 import { keys } from '../../src/base/store-keys.ts';
-import { parseByHand, voterChangeOf } from '../../src/cluster/by-hand.ts';
+import { parseVoterHold, voterChangeOf } from '../../src/cluster/voter-hold.ts';
 import type { Checker, World } from '../world/types.ts';
 
 /** An absence this long was visible when the change began: a health check may take 1 s and a leader transfer 5 s. */
@@ -22,7 +22,7 @@ export function checkVoterChanges(world: World): Checker {
       const words = `${id} is ${what}`;
       if (world.store.get(keys.update) !== null) return world.violate('P1', `${words} while an update runs`);
       const kv = world.store.get(keys.byHand);
-      const held = kv === null ? null : parseByHand(kv.value);
+      const held = kv === null ? null : parseVoterHold(kv.value);
       if (held === null || voterChangeOf(held) === null) {
         return world.violate('P1', `${words}, and the voter hold is ${held === null ? 'free' : `${held.nodeId}'s`}`);
       }

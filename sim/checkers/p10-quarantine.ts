@@ -4,7 +4,7 @@
  */
 import { keys } from '../../src/base/store-keys.ts';
 import { isProbationRollbackOf } from '../world/product-messages.ts';
-import { startsNever } from '../world/releases.ts';
+import { cannotStart } from '../world/releases.ts';
 import type { Checker, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
 
@@ -24,7 +24,7 @@ export function checkQuarantine(world: World): Checker {
       if (key.startsWith(keys.quarantined(''))) {
         const { buildHash, why } = JSON.parse(value) as { buildHash: string; why: string };
         const fallen = world.hosts.find(({ id }) => isProbationRollbackOf(id, why));
-        if (fallen !== undefined && startsNever(fallen, buildHash)) {
+        if (fallen !== undefined && cannotStart(fallen, buildHash)) {
           world.violate('P10', `${fallen.id} rolled back from local damage, and the release is quarantined for it`);
         }
       }

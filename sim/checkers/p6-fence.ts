@@ -1,7 +1,7 @@
 /** P6: a former leader's writes and commands have no effect. */
 import { keys } from '../../src/base/store-keys.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import type { Checker, VerbRun, World } from '../world/types.ts';
+import type { Checker, CommandRun, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
 
 const tasks = `${keys.root}/tasks/`;
@@ -9,7 +9,7 @@ const tasks = `${keys.root}/tasks/`;
 export function checkFence(world: World): Checker {
   /** Highest epoch of a command that each node took. */
   const taken = new Map<string, number>();
-  const atBegin = new WeakMap<VerbRun, number>();
+  const atBegin = new WeakMap<CommandRun, number>();
   /** A step writes its tasks just before the record's head, in the same transaction. */
   let tasksWritten = false;
   const take = (hostId: string, epoch: number): void => {

@@ -1,6 +1,6 @@
 /** Reads an update record from a store value: either a complete record, or a head joined with its current tasks. */
 import { keys } from '../../src/base/store-keys.ts';
-import type { Head, NodeTasks } from '../../src/cluster/journal/record-schema.ts';
+import type { Head, NodeTasks } from '../../src/cluster/journal/stored-record.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { SimStore } from '../world/store.ts';
 import { readBack } from '../world/texts.ts';

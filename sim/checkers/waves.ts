@@ -1,6 +1,6 @@
 /** Workers: no more of them out of service at once than the update says, and no further one once too many have failed. */
 import { keys } from '../../src/base/store-keys.ts';
-import { inFlightPhases } from '../../src/cluster/update/states.ts';
+import { inFlightPhases } from '../../src/cluster/update/record.ts';
 import type { Checker, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
 

@@ -13,7 +13,15 @@ export interface Release {
   borrowed?: string[];
 }
 
-const formerNames: Release['formerNames'] = {};
+const formerNames: Release['formerNames'] = {
+  parseVoterHold: 'parseByHand',
+  runSelfMaintenance: 'ownUpkeep',
+  readClusterEpoch: 'presentEpoch',
+  createReleaseVerifier: 'createLookWatch',
+  verifyNodeReleases: 'lookAtReleases',
+  runsOtherRelease: 'runsOther',
+  findReleaseDamage: 'whyNotWhole',
+};
 
 /** The newest comes first: most seeds use it. */
 export const releases: Release[] = [
@@ -32,6 +40,6 @@ export const releases: Release[] = [
     commit: '0a60ba12d7258b1ff172fa93087b829f7773a94e',
     formerNames,
     standIns: 'sim/mixed/stand-ins-0-1-0.ts',
-    borrowed: ['parseAs', 'whyNotWhole'],
+    borrowed: ['parseAs', 'findReleaseDamage'],
   },
 ];

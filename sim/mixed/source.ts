@@ -23,7 +23,7 @@ export async function sourceAt(release: Release): Promise<Source> {
   return {
     name: release.name,
     protocol: protocolOf(dir),
-    verbs: verbsOf(dir),
+    verbs: nodeCommandsOf(dir),
     root: dir,
     redirect: createRedirect(release, dir, root),
   };
@@ -31,7 +31,7 @@ export async function sourceAt(release: Release): Promise<Source> {
 
 /** The tree as it is now; `changes` are those to its commands. */
 export function sourceHere(changes: Replacement[]): Source {
-  return { name: 'HEAD', protocol: protocolOf(root), verbs: verbsOf(root, changes), root };
+  return { name: 'HEAD', protocol: protocolOf(root), verbs: nodeCommandsOf(root, changes), root };
 }
 
 async function extract({ name, commit }: Release, dir: string): Promise<void> {
@@ -61,7 +61,7 @@ function protocolOf(dir: string): Source['protocol'] {
 export const commands = 'src/cli/commands/node.ts';
 
 /** Parses the source text, because importing it would bundle the whole CLI. */
-function verbsOf(dir: string, changes: Replacement[] = []): Source['verbs'] {
+function nodeCommandsOf(dir: string, changes: Replacement[] = []): Source['verbs'] {
   const verbs: Source['verbs'] = {};
   const written = readFileSync(join(dir, commands), 'utf8');
   const text = changes.reduce((before, one) => before.replace(one.old, () => one.new), written);

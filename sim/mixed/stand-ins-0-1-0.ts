@@ -4,8 +4,8 @@
  */
 import { ClusterError } from '../../src/errors.ts';
 import { admitEpoch as admitAnyEpoch } from '../../src/host/epoch.ts';
-import { completeReleases } from '../../src/trial/complete.ts';
 import { parseProbation } from '../../src/trial/probation-file.ts';
+import { completeReleases } from '../../src/trial/release-integrity.ts';
 import { parseTrial } from '../../src/trial/trial-file.ts';
 import { damagedFile, linkedBy } from '../world/releases.ts';
 import type { Host } from '../world/types.ts';
@@ -13,15 +13,15 @@ import type { Host } from '../world/types.ts';
 const nothing = async (): Promise<void> => undefined;
 
 export const watchDamaged = nothing;
-export const ownUpkeep = nothing;
+export const runSelfMaintenance = nothing;
 export const noteCommitted = (): void => undefined;
 export const committedHere = (): string[] => [];
-export const presentEpoch = async (): Promise<number> => 0;
+export const readClusterEpoch = async (): Promise<number> => 0;
 
 export const supersedeOlderLeader = nothing;
 export const createAttached = (): null => null;
 export const agreedProtocol = (): number => 1;
-export const seeToVoters = (): void => undefined;
+export const startVoterReconcilers = (): void => undefined;
 export const workerMayFetch = (): boolean => true;
 
 type Admit = (base: string, epoch: number, nodeId: string) => void;
@@ -34,9 +34,9 @@ export async function admitEpoch({ base, nodeId }: { base: string; nodeId: strin
 /** `damage` is readable but not enumerable, so it stays out of health responses. */
 const looked = Object.defineProperty({}, 'damage', { value: [] });
 
-export const createLookWatch = (): object => ({ damaged: () => '', looked: () => looked, run: nothing });
+export const createReleaseVerifier = (): object => ({ damaged: () => '', looked: () => looked, run: nothing });
 
-export async function lookAtReleases(): Promise<never> {
+export async function verifyNodeReleases(): Promise<never> {
   throw new ClusterError('usage', '0.1.0 does not verify releases');
 }
 

@@ -17,18 +17,18 @@ const one = (name: string, promise: string, file: string, old: string, fresh: st
 });
 
 const journal = 'src/cluster/journal/journal.ts';
-const journalWrite = 'src/cluster/journal/journal-write.ts';
-const act = 'src/cluster/act.ts';
+const journalWrite = 'src/cluster/journal/write-queue.ts';
+const act = 'src/cluster/drive.ts';
 const drive = 'src/cluster/drive.ts';
 const mayFetch = 'src/cluster/may-fetch.ts';
-const runningRecord = 'src/cluster/journal/running-record.ts';
+const runningRecord = 'src/cluster/journal/stored-record.ts';
 const observe = 'src/cluster/observe.ts';
-const stability = 'src/cluster/update/stability.ts';
-const planActive = 'src/cluster/update/plan-active.ts';
-const planNext = 'src/cluster/update/plan-next.ts';
-const activate = 'src/host/verb-activate.ts';
+const stability = 'src/cluster/update/plan-node.ts';
+const planActive = 'src/cluster/update/plan-node.ts';
+const planNext = 'src/cluster/update/plan-node.ts';
+const activate = 'src/host/commands/activate.ts';
 const quorumCheck = 'src/cluster/quorum-check.ts';
-const trial = 'src/trial/on-trial.ts';
+const trial = 'src/trial/decide.ts';
 
 export const mutants: Mutant[] = [
   one(
@@ -49,14 +49,18 @@ export const mutants: Mutant[] = [
     'an epoch that the store does not have is accepted',
     'P6',
     'src/host/epoch.ts',
-    '    if (epoch > present) throw neverLed(deps.nodeId, present, epoch);\n',
+    '    if (epoch > present) throw unknownEpochError(deps.nodeId, present, epoch);\n',
     '',
   ),
   {
     name: 'the journal is not fenced by the epoch',
     promise: 'P6',
     changes: [
-      { file: 'src/cluster/journal/fence.ts', old: 'if (kv !== null && seen === epoch) {', new: 'if (kv !== null) {' },
+      {
+        file: 'src/cluster/journal/write-queue.ts',
+        old: 'if (kv !== null && seen === epoch) {',
+        new: 'if (kv !== null) {',
+      },
       { file: journalWrite, old: 'const compares = [...fences, {', new: 'const compares = [{' },
     ],
   },
@@ -71,7 +75,7 @@ export const mutants: Mutant[] = [
   one(
     'a hand-over keeps the epoch',
     'P6',
-    'src/cluster/leadership/hand-over.ts',
+    'src/cluster/leadership/leadership.ts',
     'const epoch = held.epoch + 1;',
     'const epoch = held.epoch;',
   ),
@@ -100,7 +104,7 @@ export const mutants: Mutant[] = [
     'a manually stopped voter takes no voter hold',
     'P1',
     quorumCheck,
-    '      await reserveByHand({ store, clock }, nodeId, { trial: updateId });\n',
+    '      await acquireVoterHold({ store, clock }, nodeId, { trial: updateId });\n',
     '',
   ),
   one(
@@ -113,7 +117,7 @@ export const mutants: Mutant[] = [
   one(
     'a node releases its voter hold while on trial',
     'P1',
-    'src/cluster/own-upkeep.ts',
+    'src/cluster/self-maintenance.ts',
     'return healthy() && readInstalled(base) === release && !isThere(trial) && !isThere(trialEnding);',
     'return !isThere(trialEnding);',
   ),
@@ -127,9 +131,9 @@ export const mutants: Mutant[] = [
         new: 'store.txn([fenced, { key: keys.update, modRevision: 0 }, ',
       },
       {
-        file: 'src/cluster/update/refuse-cluster.ts',
-        old: 'if (byHand !== null) {',
-        new: "if (byHand?.nodeId === '') {",
+        file: 'src/cluster/update/refusals.ts',
+        old: 'if (voterHold !== null) {',
+        new: "if (voterHold?.nodeId === '') {",
       },
     ],
   },
@@ -144,7 +148,7 @@ export const mutants: Mutant[] = [
     'the update continues past a node that is unhealthy again',
     'P1',
     planNext,
-    '  if (sick !== null) return sick;\n',
+    '  if (unhealthy !== null) return unhealthy;\n',
     '',
   ),
   one(
@@ -152,8 +156,8 @@ export const mutants: Mutant[] = [
     'P5',
     planNext,
     // biome-ignore lint/suspicious/noTemplateCurlyInString: text of the code that is replaced
-    'if (heir !== null && triesAgain(observation, `handOver:${heir}`, limit))',
-    'if (heir !== null && limit < 0)',
+    'if (nextLeader !== null && triesAgain(observation, `handOver:${nextLeader}`, limit))',
+    'if (nextLeader !== null && limit < 0)',
   ),
   one(
     'a node on trial does not keep the next one waiting',
@@ -167,7 +171,7 @@ export const mutants: Mutant[] = [
     promise: 'P4',
     changes: [
       {
-        file: 'src/host/verb-commit.ts',
+        file: 'src/host/commands/commit.ts',
         old: '(incarnation === undefined || marker.incarnation === incarnation)',
         new: "(incarnation === undefined || marker.incarnation !== '')",
       },
@@ -210,14 +214,14 @@ export const mutants: Mutant[] = [
   one(
     "a failed build's trial leaves no quarantine",
     'P10',
-    'src/cluster/update/record-failure.ts',
-    "return task.direction === 'forward' && buildsFault.includes(failure.kind) ? failure : null;",
+    'src/cluster/update/change.ts',
+    "return task.direction === 'forward' && releaseFailureKinds.includes(failure.kind) ? failure : null;",
     'return task === null ? failure : null;',
   ),
   one(
     'a release on probation is quarantined for damage on one disk',
     'P10',
-    'src/trial/probation.ts',
+    'src/trial/on-probation.ts',
     "const damage = isComplete(input, release) ? input.verified[release] : '';",
     "const damage = isComplete(input, release) ? '' : input.verified[release];",
   ),
@@ -226,7 +230,7 @@ export const mutants: Mutant[] = [
     promise: 'P10',
     changes: [
       {
-        file: 'src/cluster/update/refuse-cluster.ts',
+        file: 'src/cluster/update/refusals.ts',
         old: 'if (quarantine !== null) {',
         new: 'if (quarantine !== null && quarantine.why === null) {',
       },
@@ -244,7 +248,7 @@ export const mutants: Mutant[] = [
   one(
     'a rollback removes the trial in place of claiming it',
     'P3',
-    'src/trial/back.ts',
+    'src/trial/rollback.ts',
     "      { do: 'write', name: progressFile, value: { ...counted, ending: { cause, why } }, bestEffort: true },\n      { do: 'claim', from: 'trial.json', to: 'trial.ending.json' },",
     "      { do: 'write', name: progressFile, value: { ...counted, ending: { cause, why } }, bestEffort: true },\n      { do: 'remove', name: 'trial.json' },",
   ),
@@ -280,27 +284,27 @@ export const mutants: Mutant[] = [
     'the guard does not verify releases',
     'P7',
     'src/trial/guard.ts',
-    'this.verified[decision.verify] = whyNotWhole(this.deps.base, decision.verify);',
+    'this.verified[decision.verify] = findReleaseDamage(this.deps.base, decision.verify);',
     "this.verified[decision.verify] = '';",
   ),
   one(
     'a release that keeps restarting is never verified',
     'liveness',
-    'src/trial/start-count.ts',
-    'value.starts % startsBeforeLook === 0',
+    'src/trial/decide.ts',
+    'value.starts % startsPerVerification === 0',
     'value.starts < 0',
   ),
   one(
     'a commit does not verify its release',
     'P7',
-    'src/host/verb-commit.ts',
-    '    await requireWhole(deps, trial);\n',
+    'src/host/commands/commit.ts',
+    '    await requireIntact(deps, trial);\n',
     '',
   ),
   one(
     'a node that knows that it is damaged goes on leading',
     'P7',
-    'src/daemon/look-watch.ts',
+    'src/daemon/release-verifier.ts',
     "          if (damaged() !== '') await stepDown();\n",
     '',
   ),
@@ -314,11 +318,17 @@ export const mutants: Mutant[] = [
   one(
     'the update goes on however many workers fail',
     'waves',
-    'src/cluster/update/tolerance.ts',
-    'return notTaken(record).filter((one) => one !== nodeId).length < most;',
-    'return notTaken(record).length < 1_000;',
+    'src/cluster/update/change.ts',
+    'return failedWorkers(record).filter((one) => one !== nodeId).length < most;',
+    'return failedWorkers(record).length < 1_000;',
   ),
-  one('an internal error is retried forever', 'P8', drive, 'const faultsMost = 3;', 'const faultsMost = 3e9;'),
+  one(
+    'an internal error is retried forever',
+    'P8',
+    drive,
+    'const maxInternalErrors = 3;',
+    'const maxInternalErrors = 3e9;',
+  ),
   one(
     'an unreadable record is treated as a timeout',
     'P8',
@@ -329,14 +339,14 @@ export const mutants: Mutant[] = [
   one(
     'a damaged release is not staged again',
     'liveness',
-    'src/cluster/aftercare/damaged.ts',
+    'src/cluster/reconcilers/damaged-releases.ts',
     'damaged === true && ',
     "status === 'pending_approval' && ",
   ),
   one(
     'a node whose committed release was damaged stays a straggler',
     'liveness',
-    'src/cluster/aftercare/stragglers.ts',
+    'src/cluster/reconcilers/stragglers.ts',
     "!['probation', 'damaged'].includes(last.cause)",
     "last.cause !== 'probation'",
   ),
@@ -344,7 +354,7 @@ export const mutants: Mutant[] = [
     'a voter left in flight by an internal error gets no voter hold',
     'P1',
     journalWrite,
-    ', ...placeLeftBy(record)',
+    ', ...holdForUnfinishedTrial(record)',
     '',
   ),
   {

@@ -9,7 +9,7 @@ import { readOptions } from '../options.ts';
 import { compatibility } from './compatibility.ts';
 import { mutants } from './list.ts';
 import { makeAll } from './make.ts';
-import { ofMembers } from './members.ts';
+import { membershipMutants } from './members.ts';
 import { readRemembered, writeRemembered } from './remembered.ts';
 import { tryAll, type Verdict } from './try-all.ts';
 
@@ -32,7 +32,7 @@ const options = readOptions(help, {
 /** A code change alters what seeds do, but rarely for this many at once. */
 const rememberedEach = 3;
 
-function tell({ made: { mutant }, caught: [first], searched, error }: Verdict): void {
+function printVerdict({ made: { mutant }, caught: [first], searched, error }: Verdict): void {
   const where = searched ? ', after a search' : '';
   const found =
     first === undefined ? error || 'SURVIVED' : `${first.promise} in seed ${first.seed}${where}: ${first.text}`;
@@ -40,14 +40,14 @@ function tell({ made: { mutant }, caught: [first], searched, error }: Verdict): 
 }
 
 async function main(): Promise<number> {
-  const all = [...mutants, ...ofMembers, ...compatibility];
+  const all = [...mutants, ...membershipMutants, ...compatibility];
   const chosen = all.filter(({ name }) => name.includes(options.only));
   const limits = { jobs: options.jobs, last: options.seeds, wanted: options.write ? rememberedEach : 1 };
   const remembered = readRemembered();
   const verdicts: Verdict[] = [];
   const onVerdict = (verdict: Verdict): void => {
     verdicts.push(verdict);
-    tell(verdict);
+    printVerdict(verdict);
     if (!options.write || verdict.error !== '') return;
     // Save now, so that an interrupted run keeps the results of its searches.
     remembered[verdict.made.mutant.name] = verdict.caught.map(({ seed }) => seed).sort((one, two) => one - two);

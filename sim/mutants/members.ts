@@ -2,20 +2,20 @@
 import type { Mutant } from './list.ts';
 
 const change = 'src/cluster/voters/change.ts';
-const remove = 'src/cluster/voters/remove.ts';
+const remove = 'src/cluster/voters/change.ts';
 
-export const ofMembers: Mutant[] = [
+export const membershipMutants: Mutant[] = [
   {
     name: 'the voters change without a voter hold',
     promise: 'P1',
-    changes: [{ file: change, old: '  await reserveByHand({ store, clock }, nodeId, change);\n', new: '' }],
+    changes: [{ file: change, old: '  await acquireVoterHold({ store, clock }, nodeId, change);\n', new: '' }],
   },
   {
     name: 'a learner is promoted without a voter hold',
     promise: 'P1',
     changes: [
       {
-        file: 'src/cluster/aftercare/learners.ts',
+        file: 'src/cluster/voters/learners.ts',
         old: "await changeVoters(deps, learner.name, 'voter-promote', () => admin.promote(memberId));",
         new: 'await admin.promote(memberId);',
       },
@@ -43,7 +43,7 @@ export const ofMembers: Mutant[] = [
     changes: [
       {
         file: 'src/cluster/voters/finish.ts',
-        old: 'if (nowMs - since.sinceMs < patienceMs) return since;',
+        old: 'if (nowMs - since.sinceMs < interruptedAfterMs) return since;',
         new: 'if (nowMs >= since.sinceMs) return since;',
       },
     ],
@@ -53,7 +53,7 @@ export const ofMembers: Mutant[] = [
     promise: 'P1',
     changes: [
       {
-        file: 'src/cluster/own-upkeep.ts',
+        file: 'src/cluster/self-maintenance.ts',
         old: ' || voterChangeOf(held) !== null) return false;',
         new: ') return false;',
       },

@@ -1,19 +1,19 @@
 /** A node's agent: answers to health checks and drains, and the node commands as processes of their own. */
 
-import { presentEpoch } from '../../src/cluster/present-epoch.ts';
+import { readClusterEpoch } from '../../src/cluster/quorum-check.ts';
 import { unhealthyReasons } from '../../src/daemon/self-health.ts';
 import { asClusterError, ClusterError } from '../../src/errors.ts';
+import { activate, commit, type NodeCommandDeps, rollback } from '../../src/host/commands/node-commands.ts';
 import { admitEpoch, readEpoch } from '../../src/host/epoch.ts';
-import { activate, commit, rollback, type VerbDeps } from '../../src/host/verbs.ts';
 import type { NodeHealth, Task, TaskResult } from '../../src/ports/agent.ts';
 import { readInstalled, readLastRollback, readTrialView } from '../../src/trial/trial-view.ts';
-import { lookOn, verifyOn } from './look.ts';
 import { ownError } from './own-error.ts';
 import { clockOf, quorumCheckOf } from './ports.ts';
 import { mentionsSubstitute } from './product-messages.ts';
-import { completeNames, linkedBy, prune, stageVerb } from './releases.ts';
+import { completeNames, linkedBy, prune, stageCommand } from './releases.ts';
 import { endProc } from './scheduler.ts';
-import type { Daemon, Host, VerbRun, World } from './types.ts';
+import type { CommandRun, Daemon, Host, World } from './types.ts';
+import { verifyAllOn, verifyOn } from './verification.ts';
 
 export function reasonsOf(world: World, daemon: Daemon): string[] {
   const { group } = world;
@@ -91,7 +91,7 @@ function readDisk(world: World, daemon: Daemon): DiskFacts {
   return facts;
 }
 
-/** As src/daemon/own-part.ts does: the store is asked when the epoch is another one than is kept. */
+/** As src/daemon/node-socket.ts does: the store is asked when the epoch is another one than is kept. */
 export async function answerDrain(
   world: World,
   daemon: Daemon,
@@ -101,7 +101,7 @@ export async function answerDrain(
 ): Promise<() => { runningTasks: number }> {
   const { host } = daemon;
   try {
-    const storeEpoch = (): Promise<number> => presentEpoch(daemon.store);
+    const storeEpoch = (): Promise<number> => readClusterEpoch(daemon.store);
     await admitEpoch({ base: host.base, nodeId: host.id, storeEpoch }, epoch);
   } catch (thrown) {
     const error = asClusterError(thrown);
@@ -120,7 +120,7 @@ export async function answerDrain(
 export function answerTask(world: World, daemon: Daemon, task: Task, answer: (value: () => TaskResult) => void): void {
   const { host } = daemon;
   const proc = world.newProc(host, `${host.id}/verb`);
-  const run: VerbRun = {
+  const run: CommandRun = {
     verb: task.argv[2] ?? '',
     argv: task.argv,
     proc,
@@ -135,7 +135,7 @@ export function answerTask(world: World, daemon: Daemon, task: Task, answer: (va
     const killed = { exitCode: null, signal: 'SIGKILL', timedOut: false, stdout: '', stderr: '' };
     world.sched.after(daemon.proc, 1, () => answer(() => killed));
   };
-  const say = (exitCode: number, value: object): void => {
+  const exitWith = (exitCode: number, value: object): void => {
     proc.onEnd = null;
     daemon.verbs.delete(run);
     endProc(proc);
@@ -143,10 +143,10 @@ export function answerTask(world: World, daemon: Daemon, task: Task, answer: (va
     if (!daemon.proc.dead) world.sched.after(daemon.proc, 1, () => answer(() => result));
   };
   world.sched.after(proc, world.timing.int(5, 40), () => {
-    const unknown = unknownWord(task.argv, daemon.side.verbs);
+    const unknown = usageErrorOf(task.argv, daemon.side.verbs);
     if (unknown !== null) {
       world.trace.line(`${host.id}: command ${run.verb} refused: ${unknown}`);
-      say(2, { ok: false, error: new ClusterError('usage', unknown).toJSON() });
+      exitWith(2, { ok: false, error: new ClusterError('usage', unknown).toJSON() });
       return;
     }
     world.trace.line(`${host.id}: command ${task.argv.slice(2, 4).join(' ').slice(0, 24)} epoch ${run.epoch}`);
@@ -155,21 +155,21 @@ export function answerTask(world: World, daemon: Daemon, task: Task, answer: (va
       (value) => {
         if (proc.dead) return;
         world.checkers.verbEnds(host, run, { ok: true, code: '' });
-        say(0, value);
+        exitWith(0, value);
       },
       (thrown: unknown) => {
         if (proc.dead) return;
         const error = asClusterError(thrown);
         world.trace.line(`${host.id}: command ${run.verb} refused: ${error.code} ${error.message}`);
         world.checkers.verbEnds(host, run, { ok: false, code: error.code });
-        say(3, { ok: false, error: error.toJSON() });
+        exitWith(3, { ok: false, error: error.toJSON() });
       },
     );
   });
 }
 
 /** Returns the usage error for a command or flag that this version lacks, or null. Checked only in a mixed world. */
-function unknownWord(argv: string[], verbs: Daemon['side']['verbs']): string | null {
+function usageErrorOf(argv: string[], verbs: Daemon['side']['verbs']): string | null {
   if (!globalThis.simMixed) return null;
   const [, , verb = ''] = argv;
   const flags = verbs[verb];
@@ -185,10 +185,10 @@ function option(argv: string[], name: string): string {
 
 const ms = (text: string): number => Number(text.replace('ms', ''));
 
-export async function runVerb(world: World, host: Host, run: VerbRun): Promise<object> {
+export async function runVerb(world: World, host: Host, run: CommandRun): Promise<object> {
   const { argv, updateId, epoch } = run;
   run.proc.errorOf = ownError;
-  const deps = verbDeps(world, host, run);
+  const deps = commandDeps(world, host, run);
   switch (run.verb) {
     case 'activate': {
       const limits = {
@@ -206,18 +206,18 @@ export async function runVerb(world: World, host: Host, run: VerbRun): Promise<o
       return back;
     }
     case 'verify': {
-      const looked = await lookOn(world, host, run.proc);
+      const looked = await verifyAllOn(world, host, run.proc);
       if (looked.error !== undefined) throw looked.error;
       return looked;
     }
     case 'stage':
-      return stageVerb(world, host, run.proc, argv[3] ?? '', option(argv, '--from'));
+      return stageCommand(world, host, run.proc, argv[3] ?? '', option(argv, '--from'));
     default:
       throw new ClusterError('usage', `no command ${run.verb}`);
   }
 }
 
-function verbDeps(world: World, host: Host, run: VerbRun): VerbDeps {
+function commandDeps(world: World, host: Host, run: CommandRun): NodeCommandDeps {
   const { proc } = run;
   const { sched, timing } = world;
   const store = world.store.port(proc, false);
@@ -244,7 +244,7 @@ function verbDeps(world: World, host: Host, run: VerbRun): VerbDeps {
     },
     quorumCheck: quorumCheckOf(world, host, proc, store),
     verifyRelease: (_base, hash) => verifyOn(world, host, proc, hash),
-    storeEpoch: () => presentEpoch(store),
+    storeEpoch: () => readClusterEpoch(store),
     prune: async () => prune(host),
   };
 }

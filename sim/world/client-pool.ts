@@ -13,7 +13,7 @@ export function clientPoolOf(world: World, proc: Proc): ClientPool {
   const batch = createBatch(sched, () => net.latencyMs() + net.latencyMs());
   const client = (host: Host): AgentClient => ({
     healthCheck: (timeoutMs) =>
-      quickLook(world, proc, host, batch) ??
+      quickHealthCheck(world, proc, host, batch) ??
       call(world, proc, host, timeoutMs, '', (daemon, answer) => {
         const read = healthOf(world, daemon);
         answer(read);
@@ -22,11 +22,11 @@ export function clientPoolOf(world: World, proc: Proc): ClientPool {
       call(world, proc, host, 5_000, 'drain', (daemon, answer) => {
         const { side } = daemon;
         const drained = world.sched.as(daemon.proc, () => side.answerDrain(world, daemon, draining, updateId, epoch));
-        void drained.then((value) => answer(() => off(value)));
+        void drained.then((value) => answer(() => overWire(value)));
       }),
     executeTask: (task) =>
       call(world, proc, host, task.timeoutMs + 5_000, task.argv[2] ?? '', (daemon, answer) =>
-        daemon.side.answerTask(world, daemon, task, (value) => answer(() => off(value))),
+        daemon.side.answerTask(world, daemon, task, (value) => answer(() => overWire(value))),
       ),
   });
   const clients = new Map<string, AgentClient>();
@@ -53,7 +53,7 @@ function healthOf(world: World, daemon: Daemon): () => NodeHealth {
 }
 
 /** Passes a value through JSON and converts an error to the caller's version. */
-function off<T>(value: () => T): T {
+function overWire<T>(value: () => T): T {
   if (!globalThis.simMixed) return value();
   try {
     return JSON.parse(JSON.stringify(value())) as T;
@@ -63,7 +63,7 @@ function off<T>(value: () => T): T {
 }
 
 /** A health check in a single event. Returns null if the network or the node could lose or delay it. */
-function quickLook(world: World, proc: Proc, host: Host, batch: Batch): Promise<NodeHealth> | null {
+function quickHealthCheck(world: World, proc: Proc, host: Host, batch: Batch): Promise<NodeHealth> | null {
   const { net } = world;
   if (net.loss > 0 || net.delay > 0 || net.blocked.size > 0) return null;
   if (host.daemon === null || host.daemon.proc.frozenUntil > 0) return null;

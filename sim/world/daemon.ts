@@ -4,26 +4,26 @@
  */
 
 import { keys } from '../../src/base/store-keys.ts';
-import { watchDamaged } from '../../src/cluster/aftercare/damaged.ts';
 import { createControl } from '../../src/cluster/control/control.ts';
 import { createJournal } from '../../src/cluster/journal/journal.ts';
 import { createLeadership } from '../../src/cluster/leadership/leadership.ts';
 import { supersedeOlderLeader } from '../../src/cluster/leadership/supersede.ts';
-import { ownUpkeep } from '../../src/cluster/own-upkeep.ts';
+import { watchDamaged } from '../../src/cluster/reconcilers/damaged-releases.ts';
+import { runSelfMaintenance } from '../../src/cluster/self-maintenance.ts';
 import { RollingUpdater } from '../../src/cluster/updater.ts';
 import { ClusterError } from '../../src/errors.ts';
 import { reasonsOf } from './agent.ts';
 import { type Behaviour, type Build, behaviourOn } from './builds.ts';
 import { clientPoolOf } from './client-pool.ts';
-import { hearWorkers, leave } from './hearing.ts';
 import { beat, noteHealth } from './heartbeat.ts';
-import { lookWatchOf } from './look.ts';
 import { ownError } from './own-error.ts';
 import { clockOf, loggerOf, membershipOf, raftOf } from './ports.ts';
-import { damaged, startsNever } from './releases.ts';
+import { cannotStart, damaged } from './releases.ts';
 import { endProc } from './scheduler.ts';
-import { seeToVoters } from './see-to-voters.ts';
 import type { Daemon, Host, World } from './types.ts';
+import { verificationWatchOf } from './verification.ts';
+import { startVoterReconcilers } from './voter-reconcilers.ts';
+import { acceptWorkerStreams, leave } from './worker-streams.ts';
 
 /** Starts a daemon of the release and calls `onExit` when it exits. */
 export function startDaemon(
@@ -68,7 +68,7 @@ export function startDaemon(
     control: null,
     ending: new AbortController(),
     verbs: new Set(),
-    look: lookWatchOf(world, host, proc, { running: build.hash, told }),
+    look: verificationWatchOf(world, host, proc, { running: build.hash, told }),
     hearing: null,
     stream: null,
     broken: new Set(),
@@ -89,7 +89,7 @@ export function startDaemon(
   };
   world.checkers.daemonStarts(daemon);
   const behaviour = behaviourOn(build, host.id);
-  if (startsNever(host, build.hash)) {
+  if (cannotStart(host, build.hash)) {
     sched.after(proc, timing.int(20, 70), () => endProc(proc));
     return daemon;
   }
@@ -195,13 +195,13 @@ function compose(world: World, daemon: Daemon): void {
     checkCertificate: async () => ({ refused: null }),
   });
   daemon.leadership = leadership;
-  daemon.hearing = hearWorkers(world, daemon);
+  daemon.hearing = acceptWorkerStreams(world, daemon);
   void daemon.look.run(daemon.ending.signal, leadership.stepDown);
   const superseding = { leadership, membership, store, clock, logger, nodeId: host.id, heartbeatMs };
   void supersedeOlderLeader({ ...superseding, protocol: daemon.side.protocol.max }, daemon.ending.signal);
   void watchDamaged({ membership, raft, clientPool, clock, logger, heartbeatMs }, daemon.ending.signal);
   daemon.updater = updater;
-  seeToVoters(world, daemon);
+  startVoterReconcilers(world, daemon);
   leadership.start();
   leadership.onChange((view) => {
     if (view.isLeader) world.trace.line(`${host.id}: leads, epoch ${view.epoch}`);
@@ -212,7 +212,7 @@ function compose(world: World, daemon: Daemon): void {
     if (leadership.isLeader()) updater.wake();
   });
   const own = { base: host.base, nodeId: host.id, release: daemon.release, heartbeatMs, store, clock, logger };
-  void ownUpkeep({ ...own, healthy: () => reasonsOf(world, daemon).length === 0 }, daemon.ending.signal);
+  void runSelfMaintenance({ ...own, healthy: () => reasonsOf(world, daemon).length === 0 }, daemon.ending.signal);
   void updater.lead(daemon.ending.signal);
 }
 

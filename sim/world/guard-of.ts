@@ -1,5 +1,5 @@
-/** Chooses the guard that this version's supervisor runs, as src/host/managers/supervisor/guard-watch.ts does. */
-import { guardCandidates } from '../../src/host/managers/supervisor/trusted-guard.ts';
+/** Chooses the guard that this version's supervisor runs, as src/host/managers/supervisor/guard-runner.ts does. */
+import { guardCandidates } from '../../src/host/managers/supervisor/guard-runner.ts';
 import { damaged } from './releases.ts';
 import type { Host } from './types.ts';
 

@@ -1,13 +1,13 @@
 /** Heartbeats on the node's lease, and the truth about its health. */
 import { keys } from '../../src/base/store-keys.ts';
-import { agreedProtocol } from '../../src/cluster/journal/agreed.ts';
+import { agreedProtocol } from '../../src/cluster/journal/agreed-protocol.ts';
 import { readTrial, writeHealthyMarker } from '../../src/trial/trial-view.ts';
 import { reasonsOf } from './agent.ts';
-import { report } from './hearing.ts';
 import { type BeatRecord, clockOf } from './ports.ts';
 import type { SimLease } from './store.ts';
 import { textOf } from './texts.ts';
 import type { Daemon, World } from './types.ts';
+import { report } from './worker-streams.ts';
 
 /**
  * Sends one heartbeat. A voter renews its lease and writes its record. A worker reports to a voter; if none accepts the

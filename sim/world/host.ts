@@ -1,7 +1,7 @@
 /** A host: its disk, its boots, and the supervisor that runs guard and daemon on it. */
 
 import type { NodeRole } from '../../src/ports/membership.ts';
-import type { GuardResult } from '../../src/trial/guard-result.ts';
+import type { GuardResult } from '../../src/trial/guard.ts';
 import { readLastRollback } from '../../src/trial/trial-view.ts';
 import { createSimDisk } from './disk.ts';
 import * as fs from './fs-shim.ts';
@@ -51,7 +51,7 @@ export function createHost(id: string, role: NodeRole): Host {
 }
 
 /** Installs the committed release and its predecessor. With `behind`, the host still runs the predecessor. */
-export function furnish(
+export function provision(
   world: World,
   host: Host,
   { hash, older, behind }: { hash: string; older: string; behind: boolean },
@@ -150,7 +150,7 @@ function guard(world: World, host: Host, reason: 'start' | 'tick'): GuardResult 
   if (back?.cause === 'probation' || back?.cause === 'damaged') {
     host.fall = { release: back.release, by: host.acted.guard };
   }
-  noteFall(host, result);
+  noteSubstitute(host, result);
   return result;
 }
 
@@ -158,7 +158,7 @@ function guard(world: World, host: Host, reason: 'start' | 'tick'): GuardResult 
  * Records the substitute for a damaged known-good release. If a node command ran the guard, only the rollback evidence
  * names it.
  */
-function noteFall(host: Host, result: GuardResult): void {
+function noteSubstitute(host: Host, result: GuardResult): void {
   const last = readLastRollback(host.base);
   if (result.notes.some(mentionsSubstitute)) host.fellTo = result.release;
   else if (last !== null && mentionsSubstitute(last.why) && last.knownGood === result.release)

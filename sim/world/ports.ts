@@ -4,7 +4,7 @@ import { keys } from '../../src/base/store-keys.ts';
 import type { LeadershipHandle } from '../../src/cluster/leadership/leadership.ts';
 import { quorumCheck } from '../../src/cluster/quorum-check.ts';
 import { ClusterError } from '../../src/errors.ts';
-import type { VerbDeps } from '../../src/host/verb-context.ts';
+import type { NodeCommandDeps } from '../../src/host/commands/context.ts';
 import { type NodeRecord, nodeRecordSchema } from '../../src/members/records.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
@@ -59,7 +59,7 @@ const quiet = (): void => undefined;
 
 /** Logs go into the trace, warnings and errors only: what a run does shows in the record. */
 export function loggerOf(world: World, name: string): Logger {
-  const tell = (fields: object, message: string): void => {
+  const log = (fields: object, message: string): void => {
     const { step, seen, error, err, raftLeader, why } = fields as Record<string, unknown>;
     const detail =
       step ?? seen ?? error ?? (err as { message?: string } | undefined)?.message ?? raftLeader ?? why ?? '';
@@ -67,7 +67,7 @@ export function loggerOf(world: World, name: string): Logger {
     // Even a transient internal error is a violation unless it was injected.
     if (isInternalErrorLog(message) && world.ownFault === '') world.violate('record', `${name}: ${message}: ${detail}`);
   };
-  const logger: Logger = { debug: quiet, info: tell, warn: tell, error: tell, child: () => logger };
+  const logger: Logger = { debug: quiet, info: log, warn: log, error: log, child: () => logger };
   return logger;
 }
 
@@ -86,7 +86,7 @@ export type BeatRecord = NodeRecord & { writtenMs: number };
 
 const keyOf = ({ id }: Host): string => keys.node(id);
 
-/** When its last sign of life was written: of a worker that a voter hears, that voter's (as members/judge-heartbeat.ts). */
+/** When its last sign of life was written: of a worker that a voter hears, that voter's (as members/membership.ts). */
 function lastWrittenMs(record: BeatRecord, records: Map<string, string>): number {
   if (record.via === undefined || globalThis.simVersion.protocol.max < 2) return record.writtenMs;
   const voter = records.get(keys.node(record.via));
@@ -144,7 +144,7 @@ function protocolOf(world: World, host: Host): NodeInfo['protocol'] {
 }
 
 /** Polls every member. An unreachable member costs the full timeout. */
-export async function lookAtPeers(world: World, proc: Proc): Promise<RaftPeer[]> {
+export async function pollPeers(world: World, proc: Proc): Promise<RaftPeer[]> {
   const { group, net, sched } = world;
   countCall(proc);
   const reached = (id: string): boolean => net.both(proc.hostId, id) && !net.lost();
@@ -178,7 +178,7 @@ export function raftOf(world: World, proc: Proc, leadership: LeadershipHandle): 
   return {
     getPeers: async () => {
       if (world.ownFault === 'look') throw new TypeError('peers.nobody is not a function');
-      return lookAtPeers(world, proc);
+      return pollPeers(world, proc);
     },
     term: async () => group.term,
     isLeader: () => leadership.isLeader(),
@@ -188,8 +188,8 @@ export function raftOf(world: World, proc: Proc, leadership: LeadershipHandle): 
   };
 }
 
-export function quorumCheckOf(world: World, host: Host, proc: Proc, store: Store): VerbDeps['quorumCheck'] {
-  const raft = { getPeers: () => lookAtPeers(world, proc), moveRaftLeader: moveRaftLeaderOf(world, proc) };
+export function quorumCheckOf(world: World, host: Host, proc: Proc, store: Store): NodeCommandDeps['quorumCheck'] {
+  const raft = { getPeers: () => pollPeers(world, proc), moveRaftLeader: moveRaftLeaderOf(world, proc) };
   const deps = { store, raft, clock: clockOf(world, host, proc) };
   return (asked) => quorumCheck(deps, host.id, asked);
 }

@@ -1,5 +1,5 @@
 /** The etcd administration port of one simulated process. A response may be lost after the change was applied. */
-import type { RaftAdmin } from '../../src/ports/raft-admin.ts';
+import type { RaftAdmin } from '../../src/ports/raft.ts';
 import { unavailable } from './network.ts';
 import { countCall, heardBy, nobody, type Proc } from './scheduler.ts';
 import type { World } from './types.ts';

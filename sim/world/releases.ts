@@ -3,7 +3,7 @@
 import { tryLock } from '../../src/base/lock.ts';
 import { ClusterError } from '../../src/errors.ts';
 import { committedHere } from '../../src/release/committed.ts';
-import { completeReleases } from '../../src/trial/complete.ts';
+import { completeReleases } from '../../src/trial/release-integrity.ts';
 import { behaviourOn, filesOf } from './builds.ts';
 import type { DirNode } from './disk.ts';
 import { isServed } from './fetch-rights.ts';
@@ -37,11 +37,11 @@ export function damaged(host: Host, hash: string, view: 'entries' | 'durable' = 
 }
 
 /** The content of an index.js that cannot start. With any other damage the daemon still runs. */
-export const cutShort = '#!';
+export const truncatedEntryPoint = '#!';
 
-export function startsNever(host: Host, hash: string): boolean {
+export function cannotStart(host: Host, hash: string): boolean {
   const file = releasesDir(host, 'entries').get(hash)?.entries.get('index.js');
-  return file?.kind === 'file' && file.text === cutShort;
+  return file?.kind === 'file' && file.text === truncatedEntryPoint;
 }
 
 /** Is this file of a release not what it should be? */
@@ -78,7 +78,7 @@ function syncDir(path: string): void {
   }
 }
 
-/** As src/release/partial-lock.ts: one at a time puts a release together. */
+/** As src/release/install.ts: one at a time puts a release together. */
 async function oneAtATime(world: World, host: Host, proc: Proc, hash: string): Promise<() => void> {
   for (let tried = 0; tried < 200; tried += 1) {
     const lock = tryLock(`${host.base}/run/stage-${hash}.lock`, 'stage');
@@ -88,7 +88,7 @@ async function oneAtATime(world: World, host: Host, proc: Proc, hash: string): P
   throw new ClusterError('transfer-failed', 'another transfer of this release is under way');
 }
 
-export async function stageVerb(world: World, host: Host, proc: Proc, hash: string, from: string): Promise<object> {
+export async function stageCommand(world: World, host: Host, proc: Proc, hash: string, from: string): Promise<object> {
   if (damaged(host, hash) === null) return { ok: true, verb: 'stage', bytesTransferred: 0 };
   let release: () => void;
   try {

@@ -3,7 +3,7 @@
  * has one side; a mixed one loads a bundle of this file for each version (sim/mixed/).
  */
 import { defaultOptions } from '../../src/cluster/update/options.ts';
-import { checkDueInMs, runsOther } from '../../src/host/managers/supervisor/guard-watch.ts';
+import { checkDueInMs, runsOtherRelease } from '../../src/host/managers/supervisor/guard-runner.ts';
 import { noteCommitted } from '../../src/release/committed.ts';
 import { runGuard } from '../../src/trial/guard.ts';
 import { answerDrain, answerHealth, answerTask, reasonsOf, runVerb } from './agent.ts';
@@ -25,6 +25,6 @@ export const side: Side = {
   takesOver,
   runGuard,
   checkDueInMs,
-  runsOther,
+  runsOther: runsOtherRelease,
   noteCommitted,
 };

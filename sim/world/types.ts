@@ -7,8 +7,8 @@ import type { LeadershipHandle } from '../../src/cluster/leadership/leadership.t
 import type { UpdateOptions } from '../../src/cluster/update/options.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { RollingUpdater } from '../../src/cluster/updater.ts';
-import type { LookWatch } from '../../src/daemon/look-watch.ts';
-import type { checkDueInMs, runsOther } from '../../src/host/managers/supervisor/guard-watch.ts';
+import type { ReleaseVerifier } from '../../src/daemon/release-verifier.ts';
+import type { checkDueInMs, runsOtherRelease } from '../../src/host/managers/supervisor/guard-runner.ts';
 import type { Attached, Attachment } from '../../src/members/attached.ts';
 import type { NodeHealth, Task, TaskResult } from '../../src/ports/agent.ts';
 import type { NodeRole } from '../../src/ports/membership.ts';
@@ -50,19 +50,19 @@ export interface Side {
     epoch: number,
   ): Promise<() => { runningTasks: number }>;
   answerTask(world: World, daemon: Daemon, task: Task, answer: (value: () => TaskResult) => void): void;
-  runVerb(world: World, host: Host, run: VerbRun): Promise<object>;
+  runVerb(world: World, host: Host, run: CommandRun): Promise<object>;
   /** Which release's guard its supervisor asks; null: its own copy. */
   guardOf(host: Host): string | null;
   /** Its supervisor goes on with the code of what was committed. */
   takesOver: boolean;
   runGuard: typeof runGuard;
   checkDueInMs: typeof checkDueInMs;
-  runsOther: typeof runsOther;
+  runsOther: typeof runsOtherRelease;
   noteCommitted(base: string, hash: string, at: string): void;
 }
 
 /** A node command that runs, or ran, as a process of its own. */
-export interface VerbRun {
+export interface CommandRun {
   verb: string;
   argv: string[];
   proc: Proc;
@@ -77,7 +77,7 @@ export interface Stream {
 }
 
 /** A voter's end of its worker streams. */
-export interface Hearing {
+export interface WorkerStreams {
   attached: Attached;
   /** Refreshes the voter's view of the members. */
   look(): void;
@@ -116,10 +116,10 @@ export interface Daemon {
   updater: RollingUpdater | null;
   control: ReturnType<typeof createControl> | null;
   ending: AbortController;
-  verbs: Set<VerbRun>;
-  look: LookWatch;
+  verbs: Set<CommandRun>;
+  look: ReleaseVerifier;
   /** Of a voter: the workers that it hears; null: none. */
-  hearing: Hearing | null;
+  hearing: WorkerStreams | null;
   /** Of a worker: to the voter that hears it; null: none does. */
   stream: Stream | null;
   /** Of callers that wait for an answer: told when the process ends. */
@@ -193,9 +193,9 @@ export interface Checker {
   daemonHealthy?(daemon: Daemon): void;
   daemonEnded?(daemon: Daemon): void;
   /** A node command requested a restart, so the node is about to go out of service. */
-  restartAsked?(host: Host, run: VerbRun): void;
-  verbBegins?(host: Host, run: VerbRun): void;
-  verbEnds?(host: Host, run: VerbRun, answer: { ok: boolean; code: string }): void;
+  restartAsked?(host: Host, run: CommandRun): void;
+  verbBegins?(host: Host, run: CommandRun): void;
+  verbEnds?(host: Host, run: CommandRun, answer: { ok: boolean; code: string }): void;
   drained?(host: Host, epoch: number, updateId: string): void;
   /** dist points to the release on trial now; `before` is where it led. */
   trialBegins?(host: Host, trial: Trial, before: string | null): void;
@@ -237,7 +237,7 @@ export interface World {
   options: UpdateOptions;
   checkers: Required<Checker>;
   violations: Violation[];
-  /** The injected internal error, if any (own-faults.ts). */
+  /** The injected internal error, if any (internal-errors.ts). */
   ownFault: '' | 'look' | 'record' | 'over';
   /** Records that could not be read, as they were when an operator removed them. */
   lostUpdates: { record: UpdateRecord; atMs: number }[];

@@ -1,26 +1,25 @@
 /** Puts one run together from its seed: the cluster, its faults, its operators, its checkers. */
 
 import { keys } from '../../src/base/store-keys.ts';
-import type { UpdateOptions } from '../../src/cluster/update/options.ts';
-import { defaultOptions } from '../../src/cluster/update/options.ts';
+import { defaultOptions, type UpdateOptions } from '../../src/cluster/update/options.ts';
 import { createCheckers } from '../checkers/index.ts';
 import { planFaults } from '../faults.ts';
 import { startMemberChanges } from '../members.ts';
 import { forgetBuilds, makeBuild } from './builds.ts';
 import { closeAll, type FsTarget } from './fs-shim.ts';
 import { createGroup } from './group.ts';
-import { startHands } from './hands.ts';
-import { bootHost, createHost, furnish, powerCut } from './host.ts';
-import { knownOld } from './known-old.ts';
+import { bootHost, createHost, powerCut, provision } from './host.ts';
+import { findKnownDefect } from './known-defects.ts';
+import { startManualTrials } from './manual-trials.ts';
 import { createNetwork } from './network.ts';
 import { startOperators } from './operator.ts';
 import { createRandom, type Random } from './random.ts';
 import { createScheduler, endProc, newProc, nobody } from './scheduler.ts';
 import { createStore } from './store.ts';
-import { createStory, type Story } from './story.ts';
 import { forgetTexts } from './texts.ts';
 import { createTrace } from './trace.ts';
 import type { Host, Side, Violation, World } from './types.ts';
+import { createVersionPlan, type VersionPlan } from './version-plan.ts';
 
 export interface RunResult {
   seed: number;
@@ -41,7 +40,7 @@ export function runSeed(seed: number, keepLines: boolean, sides: Side[]): RunRes
   const done = { value: false };
   const isAlone = planFaults(world);
   tick(world);
-  startHands(world);
+  startManualTrials(world);
   if (!isAlone) startMemberChanges(world);
   startOperators(world, () => {
     done.value = true;
@@ -52,7 +51,7 @@ export function runSeed(seed: number, keepLines: boolean, sides: Side[]): RunRes
     world.checkers.atEnd();
   }
   const [violation = null] = world.violations;
-  const known = violation === null || sides.length < 2 ? null : knownOld(world, violation);
+  const known = violation === null || sides.length < 2 ? null : findKnownDefect(world, violation);
   if (known !== null) world.stats.outcomes[`known: ${known}`] = 1;
   const changed = world.hosts.filter(({ ran }) => ran.size > 1).length;
   if (changed > 0) world.stats.outcomes['changed over'] = changed;
@@ -79,10 +78,10 @@ export interface Shape {
 
 /** Every host has booted, and nothing breaks yet. */
 export function openWorld(seed: number, keepLines: boolean, sides: Side[], shape?: Shape): World {
-  const story = createStory(sides, createRandom(seed).fork('versions'));
-  const world = createWorld(seed, keepLines, story, shape);
+  const versions = createVersionPlan(sides, createRandom(seed).fork('versions'));
+  const world = createWorld(seed, keepLines, versions, shape);
   installGlobals(world);
-  furnishAll(world, story);
+  provisionAll(world, versions);
   for (const host of world.hosts) bootHost(world, host);
   return world;
 }
@@ -100,7 +99,7 @@ function workersOf(random: Random): number {
   return fate < 0.99 ? random.int(4, 8) : random.int(9, 20);
 }
 
-function createWorld(seed: number, keepLines: boolean, story: Story, given?: Shape): World {
+function createWorld(seed: number, keepLines: boolean, versions: VersionPlan, given?: Shape): World {
   const random = createRandom(seed);
   const shape = random.fork('shape');
   const timing = random.fork('timing');
@@ -141,7 +140,9 @@ function createWorld(seed: number, keepLines: boolean, story: Story, given?: Sha
     onFailure: shape.pick(['abort', 'revert']),
     maxUnavailableWorkers: shape.pick([1, 1, 2, 3, 5]),
     // Not where a released version may have to lead: it is refused there.
-    ...(story.first === story.older && !globalThis.simMixed ? { maxFailedWorkers: shape.pick([0, 0, 1, 2]) } : {}),
+    ...(versions.first === versions.older && !globalThis.simMixed
+      ? { maxFailedWorkers: shape.pick([0, 0, 1, 2]) }
+      : {}),
     ...given?.asked,
   };
   const world: World = {
@@ -179,7 +180,7 @@ function createWorld(seed: number, keepLines: boolean, story: Story, given?: Sha
       if (found === undefined) throw new Error(`no version has a build ${hash}`);
       return found;
     },
-    newBuild(behaviour, random, side = story.next()) {
+    newBuild(behaviour, random, side = versions.next()) {
       const build = makeBuild(world.builds.size + 1, behaviour, random, side.protocol);
       world.builds.set(build.hash, build);
       sides.set(build.hash, side);
@@ -203,17 +204,17 @@ function createWorld(seed: number, keepLines: boolean, story: Story, given?: Sha
 }
 
 /** Every node runs the first release, and ran an older one before it; a straggler still does. */
-function furnishAll(world: World, story: Story): void {
+function provisionAll(world: World, versions: VersionPlan): void {
   forgetBuilds();
-  const first = world.newBuild('good', world.random, story.first);
-  const older = world.newBuild('good', world.random, story.older);
-  const straggler = story.straggler ? world.random.pick(world.hosts) : null;
+  const first = world.newBuild('good', world.random, versions.first);
+  const older = world.newBuild('good', world.random, versions.older);
+  const straggler = versions.straggler ? world.random.pick(world.hosts) : null;
   for (const host of world.hosts) {
-    furnish(world, host, { hash: first.hash, older: older.hash, behind: host === straggler });
+    provision(world, host, { hash: first.hash, older: older.hash, behind: host === straggler });
   }
   // An installed host has the release of its package.
   for (const host of world.spares) {
-    furnish(world, host, { hash: first.hash, older: older.hash, behind: false });
+    provision(world, host, { hash: first.hash, older: older.hash, behind: false });
     host.gone = true;
   }
   const release = { buildHash: first.hash, previous: older.hash, history: [older.hash], at: '' };

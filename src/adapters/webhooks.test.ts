@@ -4,7 +4,7 @@ import { type AddressInfo, connect } from 'node:net';
 import { Webhook } from 'standardwebhooks';
 import { afterEach, expect, it } from 'vitest';
 import type { Delivery } from '../ports/webhooks.ts';
-import { sendLetters } from './webhooks.ts';
+import { createWebhookSender } from './webhooks.ts';
 
 const secrets = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)].map((bytes) => `whsec_${bytes.toString('base64')}`);
 const letter = {
@@ -36,7 +36,7 @@ async function receiver(answer: Answer): Promise<string> {
 }
 
 const sent = async (answer: Answer, timeoutMs?: number): Promise<Delivery> =>
-  sendLetters(timeoutMs)({ url: await receiver(answer), secrets }, letter);
+  createWebhookSender(timeoutMs)({ url: await receiver(answer), secrets }, letter);
 
 it('a webhook signature verifies with each secret, and fails for a changed body', async () => {
   let seen: [IncomingMessage['headers'], string] = [{}, ''];
@@ -72,7 +72,7 @@ it('webhook delivery times out without a response, and does not wait for an endl
 
 it('an unreachable webhook receiver is a failed delivery, not an exception', async () => {
   const to = { url: 'http://127.0.0.1:1/', secrets };
-  expect(await sendLetters()(to, letter)).toMatchObject({ kind: 'failed', seen: expect.stringMatching(/\S/) });
+  expect(await createWebhookSender()(to, letter)).toMatchObject({ kind: 'failed', seen: expect.stringMatching(/\S/) });
 });
 
 /** A loopback proxy that routes every name to `to`. Returns its address and the requests that it got. */
@@ -103,7 +103,7 @@ it('a webhook goes through the proxy of the environment, unless no_proxy names i
   const here = await receiver((_, response) => void response.writeHead(418).end());
   const { address, asked } = await proxyTo(here);
   const env = { http_proxy: `http://ann:secret@${address}`, HTTPS_PROXY: `http://${address}`, no_proxy: '127.0.0.1' };
-  const send = (url: string): Promise<Delivery> => sendLetters(undefined, env)({ url, secrets }, letter);
+  const send = (url: string): Promise<Delivery> => createWebhookSender(undefined, env)({ url, secrets }, letter);
   expect(await send('http://hooks.invalid/a')).toEqual({ kind: 'delivered' });
   expect(asked).toEqual([`POST http://hooks.invalid/a Basic ${Buffer.from('ann:secret').toString('base64')}`]);
   // The receiver has no TLS, so only the tunnel request is checked.
@@ -121,9 +121,9 @@ it('a webhook authenticates with the credentials in its URL and keeps them out o
     response.end();
   });
   const withLogin = (to: string) => to.replace('//', '//ann:p%40ss@');
-  expect(await sendLetters()({ url: withLogin(url), secrets }, letter)).toEqual({ kind: 'delivered' });
+  expect(await createWebhookSender()({ url: withLogin(url), secrets }, letter)).toEqual({ kind: 'delivered' });
   expect(seen).toBe(`Basic ${Buffer.from('ann:p@ss').toString('base64')}`);
-  const failed = await sendLetters()({ url: withLogin('http://127.0.0.1:1/hook'), secrets }, letter);
+  const failed = await createWebhookSender()({ url: withLogin('http://127.0.0.1:1/hook'), secrets }, letter);
   expect(failed.kind).toBe('failed');
   expect(JSON.stringify(failed)).not.toMatch(/ann|ss@|hook/);
 });

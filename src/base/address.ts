@@ -1,5 +1,6 @@
-/** host:port, and which hosts are this one. */
-import { isIP } from 'node:net';
+/** Network addresses in the form host:port: parses them, classifies them and listens on them. */
+import { type AddressInfo, isIP, type Server } from 'node:net';
+import { ClusterError } from '../errors.ts';
 
 /** host:port, with an IPv6 host in brackets. */
 export const addressPattern = /^(\[[0-9a-fA-F:]+\]|[^\s:/]+):\d{1,5}$/;
@@ -26,4 +27,21 @@ export function isLoopback(host: string): boolean {
 export function withoutSecrets(url: string): string {
   const { origin, pathname, search } = new URL(url);
   return pathname === '/' && search === '' ? origin : `${origin}/…`;
+}
+
+/**
+ * Starts listening and returns the port. Throws ClusterError 'unavailable'.
+ * @param address host:port; port 0 picks a free port
+ * @param next advice for the user if the address is in use
+ */
+export async function listenAt(server: Server, address: string, next: string): Promise<number> {
+  const { host, port } = hostAndPort(address);
+  await new Promise<void>((done, fail) => {
+    // The handler stays attached, so that a later server error does not crash the process.
+    server.on('error', fail);
+    server.listen(port, host, done);
+  }).catch((cause: Error) => {
+    throw new ClusterError('unavailable', `cannot listen on ${address}`, { seen: cause.message, next }, cause);
+  });
+  return (server.address() as AddressInfo).port;
 }

@@ -19,12 +19,12 @@ export function checkBuildHash(value: string): string {
 }
 
 /** Minimum length of a hash prefix. A shorter one is treated as a typo. */
-const leastDigits = 8;
-const beginningPattern = new RegExp(`^[0-9a-f]{${leastDigits},64}$`);
+const minDigits = 8;
+const prefixPattern = new RegExp(`^[0-9a-f]{${minDigits},64}$`);
 
 /** Whether the value is a full hash or a prefix of at least 8 digits. */
-export function isHashBeginning(value: string): boolean {
-  return beginningPattern.test(value);
+export function isHashPrefix(value: string): boolean {
+  return prefixPattern.test(value);
 }
 
 /**
@@ -32,29 +32,29 @@ export function isHashBeginning(value: string): boolean {
  * @param what names the input in the error: "--plan", "a buildHash"
  * @throws ClusterError 'usage'
  */
-export function checkHashBeginning(value: string, what: string): string {
-  if (isHashBeginning(value)) return value;
+export function checkHashPrefix(value: string, what: string): string {
+  if (isHashPrefix(value)) return value;
   throw new ClusterError('usage', `${what}: not a hash, or too short`, {
     seen: JSON.stringify(value.slice(0, 80)),
-    wanted: `${leastDigits} to 64 lower-case hexadecimal digits`,
+    wanted: `${minDigits} to 64 lower-case hexadecimal digits`,
   });
 }
 
 /**
- * Resolves a value that passed `checkHashBeginning`. A full hash is returned unchanged, even if it is unknown.
+ * Resolves a value that passed `checkHashPrefix`. A full hash is returned unchanged, even if it is unknown.
  * @param known the hashes of which exactly one must match a prefix
  * @param where describes `known` in the error: "on n2's disk"
  * @throws ClusterError 'not-found' listing the matches
  */
-export function wholeHash(given: string, known: Iterable<string>, where: string): string {
+export function resolveHashPrefix(given: string, known: Iterable<string>, where: string): string {
   if (isBuildHash(given)) return given;
-  const fitting = [...new Set(known)].filter((hash) => hash.startsWith(given)).sort();
-  const [only] = fitting;
-  if (only !== undefined && fitting.length === 1) return only;
-  const count = fitting.length === 0 ? 'no' : `${fitting.length}`;
+  const matches = [...new Set(known)].filter((hash) => hash.startsWith(given)).sort();
+  const [only] = matches;
+  if (only !== undefined && matches.length === 1) return only;
+  const count = matches.length === 0 ? 'no' : `${matches.length}`;
   throw new ClusterError('not-found', `${given} matches ${count} releases ${where}`, {
-    seen: fitting.join(', ') || 'no release with this prefix',
+    seen: matches.join(', ') || 'no release with this prefix',
     wanted: 'a prefix that matches exactly one release',
-    next: fitting.length === 0 ? '`claudecluster releases list` shows the available releases' : 'give more digits',
+    next: matches.length === 0 ? '`claudecluster releases list` shows the available releases' : 'give more digits',
   });
 }

@@ -38,7 +38,7 @@ export interface LineServer {
 }
 
 /** Interval at which the socket file is checked. */
-const lookMs = 5_000;
+const checkIntervalMs = 5_000;
 /** The socket file is touched at this age, because /tmp cleaners remove old files. */
 const renewMs = 3_600_000;
 
@@ -60,8 +60,8 @@ export async function serveLines(
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   let bound = await bind();
   const home = statSync(directory).ino;
-  let looking = Promise.resolve();
-  const look = async (): Promise<void> => {
+  let checking = Promise.resolve();
+  const checkSocketFile = async (): Promise<void> => {
     const seen = statSync(socketPath, { throwIfNoEntry: false });
     if (seen === undefined && statSync(directory).ino === home) {
       const former = bound;
@@ -73,13 +73,13 @@ export async function serveLines(
   };
   const timer = setInterval(() => {
     // A disk error is retried at the next check.
-    looking = looking.then(look).catch(() => undefined);
-  }, lookMs);
+    checking = checking.then(checkSocketFile).catch(() => undefined);
+  }, checkIntervalMs);
   timer.unref();
   return {
     close: async () => {
       clearInterval(timer);
-      await looking;
+      await checking;
       quietly(() => {
         if (statSync(socketPath).ino === bound.inode) unlinkSync(socketPath);
       });
@@ -133,9 +133,9 @@ function answer(socket: Socket, handle: (line: string) => string | Promise<strin
   socket.on('error', () => socket.destroy());
   socket.setTimeout(idleMs, () => socket.destroy());
   onLine(socket, (line) => {
-    const said = handle(line);
-    if (typeof said === 'string') return void socket.end(`${said}\n`);
-    said.then(
+    const response = handle(line);
+    if (typeof response === 'string') return void socket.end(`${response}\n`);
+    response.then(
       (text) => socket.end(`${text}\n`),
       () => socket.destroy(),
     );

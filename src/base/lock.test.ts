@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { systemClock } from '../adapters/system-clock.ts';
 import { groupMembers, identify, isSameProcess, type ProcessIdentity } from './boot.ts';
-import { inheritLock, letGo, lockHolder, lockVerbs, tryLock } from './lock.ts';
+import { inheritLock, lockHolder, takeCommandLock, tryLock, unlockWithRetry } from './lock.ts';
 
 let dir = '';
 let path = '';
@@ -19,12 +19,12 @@ it('a lock is exclusive, names its holder and is free after release', async () =
   const first = tryLock(path, 'commit u1');
   expect(first.held).toBe(true);
   expect(lockHolder(path)).toMatchObject({ pid: process.pid, what: 'commit u1' });
-  await expect(lockVerbs(path, 'activate u2', systemClock, 60)).rejects.toMatchObject({
+  await expect(takeCommandLock(path, 'activate u2', systemClock, 60)).rejects.toMatchObject({
     code: 'trial-busy',
     message: `another node command is running on this node: process ${process.pid} (commit u1)`,
   });
   if (first.held) first.release();
-  (await lockVerbs(path, 'activate u2', systemClock, 0))();
+  (await takeCommandLock(path, 'activate u2', systemClock, 0))();
   expect(readdirSync(join(dir, 'run'))).toEqual([]);
 });
 
@@ -80,10 +80,10 @@ it('releasing a lock is retried until the disk is writable again', async () => {
   const sleep = async (ms: number): Promise<void> => {
     slept.push(ms);
   };
-  await letGo({ release: () => answers.shift() ?? true }, { sleep });
+  await unlockWithRetry({ release: () => answers.shift() ?? true }, { sleep });
   expect([answers, slept.length]).toEqual([[], 2]);
   const asked = new AbortController();
   asked.abort();
-  await letGo({ release: () => false }, { sleep }, asked.signal);
+  await unlockWithRetry({ release: () => false }, { sleep }, asked.signal);
   expect(slept).toHaveLength(2);
 });

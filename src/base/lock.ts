@@ -15,7 +15,7 @@ export interface LockHolder extends ProcessIdentity {
 }
 
 /**
- * `release` returns false if the file could not be removed. The lock then stays held while this process runs (`letGo`).
+ * `release` returns false if the file could not be removed. The lock then stays held while this process runs (`unlockWithRetry`).
  */
 export type LockAttempt = { held: true; release(): boolean } | { held: false; by: LockHolder | null };
 
@@ -57,7 +57,7 @@ export function tryLock(path: string, what: string, disk: Disk = createDisk()): 
       }
       const holder = lockHolder(path);
       if (holder !== null) return { held: false, by: holder };
-      takeAway(path, disk);
+      removeStaleLock(path, disk);
     }
     return { held: false, by: lockHolder(path) };
   } finally {
@@ -89,7 +89,7 @@ export function inheritLock(path: string, from: ProcessIdentity, what: string, d
 }
 
 /** Removes a stale lock file. If a running process took the lock meanwhile, its file is restored. */
-function takeAway(path: string, disk: Disk): void {
+function removeStaleLock(path: string, disk: Disk): void {
   const aside = tmpName(path);
   try {
     disk.rename(path, aside);
@@ -111,27 +111,27 @@ function releaseLock(path: string, me: ProcessIdentity): boolean {
 }
 
 /** Retry interval for removing a lock from a disk that is not writable. */
-const letGoEveryMs = 250;
+const unlockRetryMs = 250;
 
 /** Retries until the lock is released. Otherwise a long-lived process would block all node commands until it exits. */
-export async function letGo(
+export async function unlockWithRetry(
   lock: { release(): boolean },
   clock: Pick<Clock, 'sleep'>,
   signal?: AbortSignal,
 ): Promise<void> {
-  while (!lock.release() && signal?.aborted !== true) await clock.sleep(letGoEveryMs, signal);
+  while (!lock.release() && signal?.aborted !== true) await clock.sleep(unlockRetryMs, signal);
 }
 
-/** Like `letGo`, but in the background. The timer does not keep the process alive, and exiting frees the lock too. */
-export function letGoSoon(lock: { release(): boolean }): void {
-  if (!lock.release()) setTimeout(letGoSoon, letGoEveryMs, lock).unref();
+/** Like `unlockWithRetry`, but in the background. The timer does not keep the process alive, and exiting frees the lock too. */
+export function unlockInBackground(lock: { release(): boolean }): void {
+  if (!lock.release()) setTimeout(unlockInBackground, unlockRetryMs, lock).unref();
 }
 
 /**
  * Takes the command lock, waiting up to `waitMs` for another node command to finish. Throws ClusterError 'trial-busy'
  * naming the holder, or 'disk'.
  */
-export async function lockVerbs(path: string, what: string, clock: Clock, waitMs: number): Promise<() => void> {
+export async function takeCommandLock(path: string, what: string, clock: Clock, waitMs: number): Promise<() => void> {
   const until = clock.nowMs() + waitMs;
   for (;;) {
     let attempt: LockAttempt;

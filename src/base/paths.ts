@@ -34,7 +34,7 @@ export interface NodePaths {
   supervisorSocket: string;
   /** The socket on which the daemon answers cluster queries of node commands. */
   nodeSocket: string;
-  verbLock: string;
+  commandLock: string;
   log: string;
   daemonLog: string;
 }
@@ -65,7 +65,7 @@ export function nodePaths(base: string): NodePaths {
     lastExit: join(run, 'last-exit.json'),
     supervisorSocket: join(run, 'supervisor.sock'),
     nodeSocket: join(run, 'node.sock'),
-    verbLock: join(run, 'verb.lock'),
+    commandLock: join(run, 'verb.lock'),
     log,
     daemonLog: join(log, 'daemon.log'),
   };

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { getPriority } from 'node:os';
 import { afterEach, describe, expect, it } from 'vitest';
-import { setNice, verbNice } from './priority.ts';
+import { nodeCommandNice, setNice } from './priority.ts';
 
 let child: ChildProcess | undefined;
 afterEach(() => void child?.kill('SIGKILL'));
@@ -22,20 +22,20 @@ describe('the priority of a process', () => {
   it('applies to its threads, and to its session if it leads one', () => {
     const pid = sleeper(true);
     const grouped = sessionNice(pid) !== null;
-    setNice(pid, verbNice);
-    expect(getPriority(pid)).toBe(verbNice);
-    if (grouped) expect(sessionNice(pid)).toBe(String(verbNice));
+    setNice(pid, nodeCommandNice);
+    expect(getPriority(pid)).toBe(nodeCommandNice);
+    if (grouped) expect(sessionNice(pid)).toBe(String(nodeCommandNice));
   });
 
   it('does not apply to a session that another process leads', () => {
     const pid = sleeper(false);
     const before = sessionNice(process.pid);
-    setNice(pid, verbNice);
-    expect(getPriority(pid)).toBe(verbNice);
+    setNice(pid, nodeCommandNice);
+    expect(getPriority(pid)).toBe(nodeCommandNice);
     expect(sessionNice(process.pid)).toBe(before);
   });
 
   it('is not set if the process does not exist', () => {
-    expect(() => setNice(2 ** 30, verbNice)).not.toThrow();
+    expect(() => setNice(2 ** 30, nodeCommandNice)).not.toThrow();
   });
 });

@@ -12,7 +12,7 @@ export const memberNice = -10;
 /** For background work, such as the verification of releases. */
 export const idleNice = 19;
 /** For node commands, transfers and self-tests, which must not slow down etcd and the daemon. */
-export const verbNice = 10;
+export const nodeCommandNice = 10;
 
 /** Gives every thread of the process this nice value, and its session too when it leads one. Later threads inherit it. */
 export function setNice(pid: number, nice: number): void {
@@ -25,7 +25,7 @@ export function setNice(pid: number, nice: number): void {
 }
 
 /** Raises the priority of this daemon's etcd member, and of their session if the daemon leads it. */
-export function putMemberFirst(pid: number): void {
+export function prioritizeMember(pid: number): void {
   setNice(pid, memberNice);
   try {
     if (readStat(pid)?.session === process.pid) writeFileSync('/proc/self/autogroup', String(memberNice));

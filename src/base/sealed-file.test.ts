@@ -1,6 +1,6 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { sealChunks, unsealChunks } from './sealed-file.ts';
+import { sealChunks, unsealChunks } from './sealed.ts';
 
 const pair = () =>
   generateKeyPairSync('ec', {

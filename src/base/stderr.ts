@@ -3,7 +3,7 @@ import { writeSync } from 'node:fs';
 import { errno } from './files.ts';
 
 /** Number and interval of the retries when the pipe is full. */
-const triesMost = 50;
+const maxTries = 50;
 const waitMs = 20;
 
 /**
@@ -14,7 +14,7 @@ export function stderrDestination(fd = 2): { write(line: string): void } {
   return {
     write(line) {
       const bytes = Buffer.from(line);
-      for (let at = 0, tries = 0; at < bytes.length && tries < triesMost; ) {
+      for (let at = 0, tries = 0; at < bytes.length && tries < maxTries; ) {
         try {
           at += writeSync(fd, bytes, at);
         } catch (error) {

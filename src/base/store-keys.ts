@@ -23,7 +23,7 @@ export const keys = {
   tasks: (id: string): string => `${root}/tasks/${id}/`,
   taskSet: (id: string, set: string): string => `${root}/tasks/${id}/${set}/`,
   task: (id: string, set: string, nodeId: string): string => `${root}/tasks/${id}/${set}/${nodeId}`,
-  /** The state of a CA rotation (daemon/certificates/authorities.ts). */
+  /** The state of a CA rotation (daemon/certificates/ca-rotation.ts). */
   cas: `${root}/cas`,
   /** The agreed protocol, which all nodes speak (P11). */
   protocol: `${root}/protocol`,
@@ -56,7 +56,7 @@ export const keys = {
   events: (id: string): string => `${root}/events/${id}/`,
   event: (id: string, number: number): string => `${root}/events/${id}/${String(number).padStart(8, '0')}`,
   release: `${root}/release`,
-  /** The result of the last backup (cluster/aftercare/backups.ts). */
+  /** The result of the last backup (cluster/backups.ts). */
   backup: `${root}/backup`,
   /** Notifications, their receivers and each receiver's position (cluster/notices/). */
   notices: {

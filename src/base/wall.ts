@@ -5,7 +5,7 @@ import { execFile } from 'node:child_process';
 const limitMs = 1_000;
 
 /** Best effort: it is not an error if `program` is missing or no user is logged in. Never rejects. */
-export function tellPeople(text: string, program = '/usr/bin/wall'): Promise<void> {
+export function notifyLoggedInUsers(text: string, program = '/usr/bin/wall'): Promise<void> {
   return new Promise((resolve) => {
     const child = execFile(program, [text], { timeout: limitMs, killSignal: 'SIGKILL' }, () => resolve());
     child.stdin?.on('error', () => {});

@@ -1,7 +1,7 @@
 /** Parses YAML files that users write, with errors that name the cause and the line. */
 import { LineCounter, parse, parseDocument } from 'yaml';
 import { ClusterError } from '../errors.ts';
-import { oddLine } from './written-text.ts';
+import { findPasteArtifact } from './user-text.ts';
 
 /** Throws ClusterError 'config' for invalid YAML and for a file without settings. */
 export function parseSettings(text: string, file: string): object {
@@ -9,11 +9,11 @@ export function parseSettings(text: string, file: string): object {
   try {
     value = parse(text);
   } catch (cause) {
-    const seen = oddLine(text) ?? (cause as Error).message.split('\n')[0] ?? '';
+    const seen = findPasteArtifact(text) ?? (cause as Error).message.split('\n')[0] ?? '';
     throw new ClusterError('config', `${file} is not YAML`, { seen }, cause);
   }
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value;
-  const seen = oddLine(text) ?? (value === null ? 'comments only' : 'a single value or a list');
+  const seen = findPasteArtifact(text) ?? (value === null ? 'comments only' : 'a single value or a list');
   throw new ClusterError('config', `${file} contains no settings`, { seen, wanted: 'lines of the form `key: value`' });
 }
 

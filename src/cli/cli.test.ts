@@ -6,28 +6,30 @@ import { type FakeWorld, fakeSession, fakeStatus, fakeWorld, run, unavailable } 
 const commands: string[][] = [
   ['status'],
   ['update'],
-  ...['list', 'show', 'report', 'watch', 'pause', 'resume', 'abort', 'revert'].map((verb) => ['updates', verb]),
-  ...['list', 'quarantine', 'unquarantine', 'sign', 'verify'].map((verb) => ['releases', verb]),
-  ...['init', 'add', 'rotate', 'revoke', 'sign', 'trust'].map((verb) => ['keys', verb]),
-  ...['sign', 'verify'].map((verb) => ['release', verb]),
+  ...['list', 'show', 'report', 'watch', 'pause', 'resume', 'abort', 'revert'].map((subcommand) => [
+    'updates',
+    subcommand,
+  ]),
+  ...['list', 'quarantine', 'unquarantine', 'sign', 'verify'].map((subcommand) => ['releases', subcommand]),
+  ...['init', 'add', 'rotate', 'revoke', 'sign', 'trust'].map((subcommand) => ['keys', subcommand]),
+  ...['sign', 'verify'].map((subcommand) => ['release', subcommand]),
   ['exec'],
   ['bootstrap'],
-  ...['approve', 'remove', 'replace'].map((verb) => ['nodes', verb]),
+  ...['approve', 'remove', 'replace'].map((subcommand) => ['nodes', subcommand]),
   ['token', 'create'],
-  ...['create', 'renew'].map((verb) => ['operator', verb]),
-  ...['status', 'rotate'].map((verb) => ['ca', verb]),
-  ...['status', 'renew', 'revoke'].map((verb) => ['certs', verb]),
-  ...['verify', 'tail', 'export'].map((verb) => ['audit', verb]),
-  ...['decrypt', 'open'].map((verb) => ['backup', verb]),
+  ...['create', 'renew'].map((subcommand) => ['operator', subcommand]),
+  ...['status', 'rotate'].map((subcommand) => ['ca', subcommand]),
+  ...['status', 'renew', 'revoke'].map((subcommand) => ['certs', subcommand]),
+  ...['verify', 'tail', 'export'].map((subcommand) => ['audit', subcommand]),
+  ...['decrypt', 'open'].map((subcommand) => ['backup', subcommand]),
   ['init'],
   ['join'],
   ['leave'],
   ['dev', 'up'],
   ['dev', 'down'],
-  ...['stage', 'rehearse', 'activate', 'commit', 'rollback', 'status', 'clear-hold', 'release-hold'].map((verb) => [
-    'node',
-    verb,
-  ]),
+  ...['stage', 'rehearse', 'activate', 'commit', 'rollback', 'status', 'clear-hold', 'release-hold'].map(
+    (subcommand) => ['node', subcommand],
+  ),
   ['daemon'],
   ['supervise'],
   ['mcp'],
@@ -285,17 +287,17 @@ describe('flags that depend on another', () => {
   });
 
   it('status --every implies --watch', async () => {
-    let looks = 0;
+    let polls = 0;
     const world: FakeWorld = fakeWorld(
       fakeSession({
         status: async () => {
-          looks += 1;
-          if (looks === 3) world.interrupt.abort();
+          polls += 1;
+          if (polls === 3) world.interrupt.abort();
           return fakeStatus();
         },
       }),
     );
     expect((await run(['status', '--every', '2s'], world)).code).toBe(0);
-    expect(looks).toBe(3);
+    expect(polls).toBe(3);
   });
 });

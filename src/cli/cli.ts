@@ -67,7 +67,7 @@ const commands: Record<string, Loader> = {
 const versionFlag = '--version';
 
 /** These commands describe all others, so they need all of them loaded. */
-const ofAll = ['completion', 'manual'];
+const needAllCommands = ['completion', 'manual'];
 
 export const commandNames = Object.keys(listed);
 
@@ -118,7 +118,7 @@ async function dispatch(argv: string[], ctx: Context): Promise<ExitCode> {
       code = await body;
     },
   };
-  const named = ofAll.includes(word) ? undefined : commands[word];
+  const named = needAllCommands.includes(word) ? undefined : commands[word];
   if (named === undefined) await registerAll(registration);
   else (await named()).register(registration);
   inheritSettings(program);

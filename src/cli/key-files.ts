@@ -1,19 +1,23 @@
-/**
- * Reads and writes the files for signing releases: the public keys.json, and private keys, which must stay off cluster
- * hosts.
- */
+/** The files for signing releases: the public keys.json, and private keys, which must stay off cluster hosts. */
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
+import type { Command } from 'commander';
 import { createDisk, errno, writeTextAtomic } from '../base/files.ts';
 import { parseAs } from '../base/parse-as.ts';
-import { oddLine, readPemText, readWrittenOrNull } from '../base/written-text.ts';
+import { findPasteArtifact, readPemText, readUserTextOrNull } from '../base/user-text.ts';
 import { ClusterError } from '../errors.ts';
 import type { Context, GlobalOptions } from '../front/context.ts';
-import { hostPlaces } from '../host/managers/systemd/places.ts';
-import { type NamedKey, publicHalf, readPrivateKey } from '../release/signed/envelope.ts';
-import { keyName } from '../release/signed/keys.ts';
-import { type KeyRing, ringSchema } from '../release/signed/ring.ts';
+import { hostPaths } from '../host/managers/systemd/host-paths.ts';
+import {
+  type KeyRing,
+  keyName,
+  type NamedKey,
+  publicKeyOf,
+  readPrivateKey,
+  ringSchema,
+} from '../release/signed/keys.ts';
+import { withGlobals } from './register.ts';
 
 export interface KeyOptions extends GlobalOptions {
   /** Path to keys.json. */
@@ -23,7 +27,7 @@ export interface KeyOptions extends GlobalOptions {
 }
 
 /** Throws ClusterError 'refused' on a cluster host: an attacker who takes it over must not find a signing key. */
-export function needOffline({ nodeConfig }: { nodeConfig: string } = hostPlaces()): void {
+export function refuseOnClusterHost({ nodeConfig }: { nodeConfig: string } = hostPaths()): void {
   if (!existsSync(nodeConfig)) return;
   throw new ClusterError('refused', 'this host belongs to a cluster and must not hold signing keys', {
     seen: nodeConfig,
@@ -34,7 +38,7 @@ export function needOffline({ nodeConfig }: { nodeConfig: string } = hostPlaces(
 
 export function readRing(ctx: Context, { keys }: Pick<KeyOptions, 'keys'>): KeyRing {
   const file = resolve(ctx.cwd, keys);
-  const text = readWrittenOrNull(file);
+  const text = readUserTextOrNull(file);
   if (text === null) {
     const next = 'create it with `claudecluster keys init NAME…`, or specify its path with --keys';
     throw new ClusterError('usage', `${file} does not exist`, { wanted: 'a keys.json file', next });
@@ -42,7 +46,7 @@ export function readRing(ctx: Context, { keys }: Pick<KeyOptions, 'keys'>): KeyR
   const parsed = parseAs(text, ringSchema);
   if ('value' in parsed) return parsed.value;
   throw new ClusterError('refused', `${file} is truncated or damaged`, {
-    seen: oddLine(text) ?? parsed.problem,
+    seen: findPasteArtifact(text) ?? parsed.problem,
     next: 'restore it from an intact copy',
   });
 }
@@ -58,7 +62,7 @@ export function readSigners(ctx: Context, { key = [] }: Pick<KeyOptions, 'key'>)
     const text = existsSync(file) ? readPemText(file) : null;
     const found = readPrivateKey(text ?? '');
     if (found !== null) return found;
-    const seen = text === null ? 'no such file' : (oddLine(text) ?? 'no Ed25519 key in PEM');
+    const seen = text === null ? 'no such file' : (findPasteArtifact(text) ?? 'no Ed25519 key in PEM');
     throw new ClusterError('usage', `${file} is not a private key`, {
       seen,
       wanted: 'a file created by `claudecluster keys`',
@@ -87,5 +91,13 @@ export function makeKey(
     const next = 'choose another name or directory';
     throw new ClusterError('usage', `cannot create ${file}`, { seen: errno(cause), next }, cause);
   }
-  return { name, key: publicHalf(privateKey), secret: privateKey };
+  return { name, key: publicKeyOf(privateKey), secret: privateKey };
+}
+
+/** Adds the options for key files. @param signs whether the command takes private keys */
+export function withKeys(command: Command, signs = true): Command {
+  withGlobals(command).option('--keys <file>', 'file with the public signing keys', 'keys.json');
+  if (!signs) return command;
+  const collect = (file: string, before: string[] = []): string[] => [...before, file];
+  return command.option('--key <file>', 'private key to sign with; repeat for each key (required)', collect);
 }

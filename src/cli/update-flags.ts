@@ -1,6 +1,6 @@
 /** The flags for the options of an update. One table defines name, help text and parsing of every numeric option. */
 import type { Command } from 'commander';
-import { type AskedOptions, defaultOptions, isShare, type UpdateOptions } from '../cluster/update/options.ts';
+import { defaultOptions, isShare, type RequestedOptions, type UpdateOptions } from '../cluster/update/options.ts';
 import { ClusterError } from '../errors.ts';
 import { formatDuration, parseCount, parseDuration } from '../front/duration.ts';
 
@@ -102,8 +102,8 @@ export function addUpdateFlags(command: Command): Command {
 }
 
 /** The options that were given, parsed. Throws ClusterError 'usage'. */
-export function updateOptionsOf(given: Record<string, unknown>): AskedOptions {
-  const options: AskedOptions = {};
+export function updateOptionsOf(given: Record<string, unknown>): RequestedOptions {
+  const options: RequestedOptions = {};
   for (const [name, { flag, unit }] of Object.entries(flags)) {
     const text = given[camel(flag)];
     if (typeof text !== 'string') continue;

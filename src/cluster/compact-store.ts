@@ -2,16 +2,16 @@
 import { quotaBytes } from '../base/store-limits.ts';
 import { ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { RaftAdmin, RaftMember, StoreSpace } from '../ports/raft-admin.ts';
-import { type Answer, askMember, leaderOf, nameOf, votersOf } from './raft-peers.ts';
-import { quorumOf } from './update/quorum.ts';
+import type { RaftAdmin, RaftMember, StoreSpace } from '../ports/raft.ts';
+import { askMember, leaderOf, nameOf, type RaftMemberResponse, votersOf } from './raft.ts';
+import { quorumOf } from './update/observation.ts';
 
 export interface CompactDeps {
   admin: Pick<RaftAdmin, 'members' | 'status' | 'alarms'> & StoreSpace;
   clock: Clock;
   /** Why the voters must not be disturbed now, or ''. Called only while the store accepts writes. */
   busy(): Promise<string>;
-  say(text: string): Promise<void>;
+  report(text: string): Promise<void>;
 }
 
 export interface Compacted {
@@ -23,7 +23,7 @@ export interface Compacted {
 /** Timeout of a member's status request, ms. */
 const statusMs = 3_000;
 /** How long a member may take to respond again and catch up, ms. */
-const backMs = 120_000;
+const catchUpTimeoutMs = 120_000;
 
 /**
  * Defragments one member at a time, each after the previous one has caught up, and the Raft leader last. It is safe to
@@ -32,21 +32,23 @@ const backMs = 120_000;
  * 'operator-needed' if the current keys fill the store
  */
 export async function compactStore(deps: CompactDeps): Promise<Compacted> {
-  const { admin, say } = deps;
+  const { admin, report: say } = deps;
   const alarms = await admin.alarms();
   const full = alarms.filter(({ alarm }) => alarm.toLowerCase() === 'nospace');
   const answers = await askAll(deps);
-  if (full.length === 0) await refuseNow(deps, answers);
+  if (full.length === 0) await refuseIfUnsafe(deps, answers);
   await say('compacting the key history of the store');
   await admin.compact();
   const leader = leaderOf(answers);
-  const there = answers.filter(({ status }) => status !== null);
+  const responding = answers.filter(({ status }) => status !== null);
   const members: Compacted['members'] = [];
-  for (const { member, address, status } of there.toSorted((a, b) => +isIt(a, leader) - +isIt(b, leader))) {
+  for (const { member, address, status } of responding.toSorted(
+    (a, b) => +isMember(a, leader) - +isMember(b, leader),
+  )) {
     const nodeId = nameOf(member);
     await say(`${nodeId}: defragmenting its database; it does not respond meanwhile`);
     await admin.defragment(address);
-    members.push({ nodeId, beforeBytes: status?.dbSizeBytes ?? 0, afterBytes: await untilBack(deps, member) });
+    members.push({ nodeId, beforeBytes: status?.dbSizeBytes ?? 0, afterBytes: await waitForCatchUp(deps, member) });
   }
   const [largest] = members.toSorted((a, b) => b.afterBytes - a.afterBytes);
   if (full.length > 0 && largest !== undefined && largest.afterBytes >= quotaBytes) {
@@ -60,30 +62,30 @@ export async function compactStore(deps: CompactDeps): Promise<Compacted> {
   return { members, disarmed: full.length > 0 };
 }
 
-const isIt = ({ member }: Answer, memberId: string): boolean => member.memberId === memberId;
+const isMember = ({ member }: RaftMemberResponse, memberId: string): boolean => member.memberId === memberId;
 
-const askAll = async ({ admin }: CompactDeps): Promise<Answer[]> =>
+const askAll = async ({ admin }: CompactDeps): Promise<RaftMemberResponse[]> =>
   Promise.all((await admin.members()).map((member) => askMember(admin, member, statusMs)));
 
 /** Skipped for a full store: it has no writes to delay, and nothing makes progress until it is compacted. */
-async function refuseNow({ busy }: CompactDeps, answers: Answer[]): Promise<void> {
+async function refuseIfUnsafe({ busy }: CompactDeps, answers: RaftMemberResponse[]): Promise<void> {
   const why = await busy();
   if (why !== '')
     throw new ClusterError('refused', why, { next: 'wait until it has finished, then run the same command again' });
   const voters = votersOf(answers);
-  const away = answers.filter(({ member, status }) => member.kind === 'voter' && status === null);
+  const unreachable = answers.filter(({ member, status }) => member.kind === 'voter' && status === null);
   // With one or two voters, writes pause, as they do at every restart.
-  if (voters < 3 || voters - away.length - 1 >= quorumOf(voters)) return;
+  if (voters < 3 || voters - unreachable.length - 1 >= quorumOf(voters)) return;
   throw new ClusterError('quorum-unsafe', 'defragmenting pauses each voter, which would leave no quorum now', {
-    seen: away.map(({ member, error }) => `${nameOf(member)}: ${error}`).join('; '),
+    seen: unreachable.map(({ member, error }) => `${nameOf(member)}: ${error}`).join('; '),
     next: 'bring it back, or remove it: claudecluster nodes remove NODE --dead',
   });
 }
 
 /** Waits until the member has caught up, and returns the size of its database in bytes. */
-async function untilBack(deps: CompactDeps, member: RaftMember): Promise<number> {
+async function waitForCatchUp(deps: CompactDeps, member: RaftMember): Promise<number> {
   const { clock } = deps;
-  const endsAtMs = clock.nowMs() + backMs;
+  const endsAtMs = clock.nowMs() + catchUpTimeoutMs;
   for (;;) {
     const answers = await askAll(deps);
     const own = answers.find((one) => one.member.memberId === member.memberId);

@@ -1,35 +1,50 @@
-/** The loop of every update: observe, plan, record, act. */
+/**
+ * The loop of every update: observe, plan, record, act.
+ * Staging and the steps of workers run concurrently, at most one per node, while the loop plans for the other nodes.
+ * An internal error is retried because it may be transient. If it recurs, it ends the update.
+ */
 import { asClusterError, type ClusterError, errorMeanings } from '../errors.ts';
 import type { LiveWait } from '../ports/agent.ts';
-import { type ActDeps, act, backOffMs } from './act.ts';
-import { createLanes, type Lanes } from './lanes.ts';
-import { refuseNewerRecord } from './newer-record.ts';
-import { createObserver, type Observer, type ObserverDeps } from './observe.ts';
-import { goesBeside } from './update/beside.ts';
-import { nodeOf } from './update/describe.ts';
-import { endInFault } from './update/fault.ts';
-import { noteLeader, noteRaftLeader, noteWaiting } from './update/notes.ts';
+import type { Logger } from '../ports/logger.ts';
+import { type ExecuteDeps, execute } from './execute.ts';
+import type { Journal } from './journal/journal.ts';
+import { createObserver, nodesToPoll, type Observer, type ObserverDeps } from './observe.ts';
+import {
+  noteLeader,
+  noteRaftLeader,
+  noteWaiting,
+  recordIntent,
+  recordInternalError,
+  recordOutcome,
+} from './update/change.ts';
+import { refuseNewerRecord } from './update/features.ts';
 import type { Observation } from './update/observation.ts';
 import { awaited, plan } from './update/plan.ts';
-import { isEnded, type UpdateRecord } from './update/record.ts';
-import type { Step } from './update/step.ts';
-import { answerKeys, isSameWait, noteAwait, waitsAt } from './update/waits.ts';
-import { whomToAsk } from './update/whom-to-ask.ts';
+import {
+  currentTask,
+  describeStep,
+  isEnded,
+  nodeOf,
+  type Step,
+  type StepKind,
+  type UpdateRecord,
+} from './update/record.ts';
+import { answerKeys, isSameWait, noteAwait, noteStep, waitsAt } from './update/waits.ts';
 
 /** Polling starts fast and slows down while nothing changes, ms. */
 const pollFirstMs = 50;
-const pollMostMs = 500;
+const pollMaxMs = 500;
 /** Each polled node lengthens the polling interval by this much, because hundreds may be in flight (P12), ms. */
 const pollPerNodeMs = 5;
 /** Time for a heartbeat to reach the store, ms. */
-const signTakesMs = 50;
+const heartbeatWriteMs = 50;
 /**
  * Minimum interval between writes for the same wait, whose details (a lag, an age) may change with every poll (P12),
  * ms.
  */
 const noteEveryMs = 5_000;
 /** The update ends when the same internal error has occurred this many times. */
-const faultsMost = 3;
+const maxInternalErrors = 3;
 
 export interface DriveDeps extends ObserverDeps, Omit<ActDeps, 'since' | 'sleep' | 'signal'> {}
 
@@ -40,9 +55,9 @@ export class Drive {
   /** When each wait began, and when each step ran first and last, by this leader's monotonic clock. */
   private readonly since = new Map<string, number>();
   /** Steps that run concurrently with the loop. */
-  private lanes: Lanes = createLanes(() => this.wake());
+  private concurrent: ConcurrentSteps = createConcurrentSteps(() => this.wake());
   /** The update and the epoch that the timers and the concurrent steps belong to. */
-  private sinceOf = '';
+  private timersOwner = '';
   /** When the current wait was last recorded, by the monotonic clock. */
   private notedMs = Number.NEGATIVE_INFINITY;
   /** The wait as of the last poll, or null if there is none. */
@@ -74,7 +89,7 @@ export class Drive {
     const waits = waitsAt(this.since, this.deps.clock.nowMs());
     if (record === undefined) return this.observer.observe(waits);
     const busy = new Set(underWay.map((step) => nodeOf(step) ?? ''));
-    const observation = await this.observer.observe(waits, (infos) => whomToAsk(record, infos, busy));
+    const observation = await this.observer.observe(waits, (infos) => nodesToPoll(record, infos, busy));
     return { ...observation, underWay };
   }
 
@@ -101,46 +116,46 @@ export class Drive {
     if (leader !== this.deps.selfNodeId) return record;
     refuseNewerRecord(record, this.deps.selfNodeId); // P11: before any decision
     // Timers from an earlier epoch or update would make new waits time out immediately.
-    if (this.sinceOf !== `${record.id} ${epoch}`) this.startAnew();
-    this.sinceOf = `${record.id} ${epoch}`;
-    return this.persist(record, epoch, done);
+    if (this.timersOwner !== `${record.id} ${epoch}`) this.reset();
+    this.timersOwner = `${record.id} ${epoch}`;
+    return this.runWithRetries(record, epoch, done);
   }
 
-  private startAnew(): void {
+  private reset(): void {
     this.since.clear();
-    this.lanes.end();
-    this.lanes = createLanes(() => this.wake());
+    this.concurrent.end();
+    this.concurrent = createConcurrentSteps(() => this.wake());
   }
 
   /** Retries transient errors while this node is the leader. A repeated internal error ends the update. */
-  private async persist(
+  private async runWithRetries(
     record: UpdateRecord,
     epoch: number,
     done: (record: UpdateRecord) => boolean,
   ): Promise<UpdateRecord> {
     const { raft, logger } = this.deps;
     const faults = new Map<string, number>();
-    let told = '';
+    let lastLogged = '';
     let now = record;
     for (let first = true; ; first = false) {
       try {
         if (!first) now = await this.reread(now);
-        return await this.walk(now, epoch, done);
+        return await this.runLoop(now, epoch, done);
       } catch (thrown) {
         const error = asClusterError(thrown);
         const { message } = error;
         const about = { updateId: now.id, epoch, err: error.toJSON() };
         const meaning = errorMeanings[error.code];
         if (meaning === 'passing' || meaning === 'held-up') {
-          if (message !== told) logger.warn(about, 'update is waiting: the store or a peer did not respond');
-          told = message;
+          if (message !== lastLogged) logger.warn(about, 'update is waiting: the store or a peer did not respond');
+          lastLogged = message;
           if (!raft.isLeader() || done(now)) return now;
         } else {
           // Callers handle the refusals that they expect, so one that arrives here counts as an internal error.
           if (meaning !== 'fault' && meaning !== 'answer') throw error;
           const times = (faults.get(message) ?? 0) + 1;
           faults.set(message, times);
-          if (times >= faultsMost) return this.endInFault(now, epoch, error);
+          if (times >= maxInternalErrors) return this.endWithInternalError(now, epoch, error);
           logger.warn(about, 'internal error, retrying');
         }
         await this.sleep(backOffMs);
@@ -148,7 +163,7 @@ export class Drive {
     }
   }
 
-  private async walk(
+  private async runLoop(
     from: UpdateRecord,
     epoch: number,
     done: (record: UpdateRecord) => boolean,
@@ -156,45 +171,45 @@ export class Drive {
     let record = !isEnded(from) && from.epoch !== epoch ? await this.adopt(from, epoch) : from;
     let pollMs = pollFirstMs;
     while (!isEnded(record) && !done(record) && this.deps.raft.isLeader()) {
-      this.lanes.rethrow();
+      this.concurrent.rethrow();
       // List the running steps before reading the record. A step that has finished is then in the record, and one that
       // finishes later still counts as running, which matches the record and the observation.
-      const underWay = this.lanes.steps();
+      const underWay = this.concurrent.steps();
       record = await this.reread(record);
       if (isEnded(record) || done(record)) break;
       const observation = await this.observe(record, underWay);
       if (observation.epoch !== epoch) break;
       record = await this.seeRaftLeader(record, observation);
-      const step = this.planBeside(record, observation);
+      const step = this.startConcurrentSteps(record, observation);
       // A step that finished after the observation has already sent its wake-up, so do not sleep.
-      const running = this.lanes.steps();
+      const running = this.concurrent.steps();
       if (step.kind === 'await' && underWay.some((one) => !running.includes(one))) continue;
       this.waits = step.kind === 'await' ? { updateId: record.id, ...step.waiting } : null;
       if (step.kind === 'await') {
         for (const key of awaited(observation, record)) noteAwait(this.since, key, this.deps.clock.nowMs());
         const changed = await this.wait(record, step, epoch);
         const least = Math.max(pollFirstMs, pollPerNodeMs * observation.nodes.filter(({ asked }) => asked).length);
-        pollMs = changed ? least : Math.max(least, Math.min(pollMostMs, Math.ceil(pollMs * 1.3)));
-        const nextMs = Math.max(least, Math.min(pollMs, untilSignMs(observation)));
-        await this.sleep(answerKeys.includes(step.key) ? pollMostMs : nextMs);
+        pollMs = changed ? least : Math.max(least, Math.min(pollMaxMs, Math.ceil(pollMs * 1.3)));
+        const nextMs = Math.max(least, Math.min(pollMs, untilHeartbeatMs(observation)));
+        await this.sleep(answerKeys.includes(step.key) ? pollMaxMs : nextMs);
         continue;
       }
       record = await act(this.acting, record, step, observation);
       pollMs = pollFirstMs;
     }
     this.waits = null;
-    if (isEnded(record)) this.lanes.end();
+    if (isEnded(record)) this.concurrent.end();
     return record;
   }
 
   /** Starts every step that can run concurrently, and returns the first one that cannot. */
-  private planBeside(record: UpdateRecord, observation: Observation): Step {
-    const { lanes, acting, deps } = this;
+  private startConcurrentSteps(record: UpdateRecord, observation: Observation): Step {
+    const { concurrent, acting, deps } = this;
     for (;;) {
-      const underWay = [...new Set([...(observation.underWay ?? []), ...lanes.steps()])];
+      const underWay = [...new Set([...(observation.underWay ?? []), ...concurrent.steps()])];
       const step = plan({ ...observation, underWay }, record);
-      if (!goesBeside(record, step)) return step;
-      lanes.start(step, (signal) => {
+      if (!runsConcurrently(record, step)) return step;
+      concurrent.start(step, (signal) => {
         const sleep = (ms: number): Promise<void> => deps.clock.sleep(ms, signal);
         return act({ ...acting, sleep, signal }, record, step, observation);
       });
@@ -231,21 +246,128 @@ export class Drive {
   }
 
   /** Ends the update with instructions for the operator, so that nothing is retried forever (P8). */
-  private async endInFault(record: UpdateRecord, epoch: number, error: ClusterError): Promise<UpdateRecord> {
+  private async endWithInternalError(record: UpdateRecord, epoch: number, error: ClusterError): Promise<UpdateRecord> {
     const { journal, logger } = this.deps;
     const stack = (error.cause instanceof Error ? error.cause : error).stack ?? '';
     logger.error({ updateId: record.id, epoch, err: error.toJSON(), stack }, 'internal error, ending the update');
     const evidence = stack.split('\n').slice(0, 6);
-    const ended = await journal.change(record.id, epoch, (now) => endInFault(now, error.message, evidence));
-    this.startAnew();
+    const ended = await journal.change(record.id, epoch, (now) => recordInternalError(now, error.message, evidence));
+    this.reset();
     return ended;
   }
 }
 
 /** Returns the time until the next heartbeat of a node on trial is due, in ms. That heartbeat may end the wait. */
-function untilSignMs({ nodes, heartbeatMs }: Observation): number {
+function untilHeartbeatMs({ nodes, heartbeatMs }: Observation): number {
   const due = nodes
     .filter(({ health }) => health !== null && health.trial !== null)
-    .map(({ lastSeenMsAgo }) => heartbeatMs + signTakesMs - (lastSeenMsAgo ?? 0));
+    .map(({ lastSeenMsAgo }) => heartbeatMs + heartbeatWriteMs - (lastSeenMsAgo ?? 0));
   return Math.min(Number.POSITIVE_INFINITY, ...due.filter((ms) => ms > 0));
+}
+
+/** Delay before a retry after a missing response or an internal error, ms. */
+export const backOffMs = 300;
+
+export interface ActDeps extends ExecuteDeps {
+  journal: Journal;
+  logger: Logger;
+  /** When each wait began, and when each step ran first and last (update/waits.ts). */
+  since: Map<string, number>;
+  /** Sleeps for `ms`, or until the loop is woken. */
+  sleep(ms: number): Promise<void>;
+}
+
+/**
+ * Records the step as the intent, executes it, and records its outcome (P5). All writes use the epoch of the
+ * observation that the step was planned from. Returns the record after the step.
+ */
+export async function act(
+  deps: ActDeps,
+  before: UpdateRecord,
+  step: Step,
+  observation: Observation,
+): Promise<UpdateRecord> {
+  const { journal, logger, clock, since } = deps;
+  const { id } = before;
+  const { epoch } = observation;
+  const nodeId = nodeOf(step);
+  const intended = await journal.change(id, epoch, (now) => recordIntent(now, step, observation));
+  logger.info({ updateId: id, epoch, target: nodeId, step: step.kind }, describeStep(step));
+  const outcome = await execute(step, intended, deps);
+  const durations = partDurations(since, step, nodeId, clock.nowMs());
+  noteStep(since, step, outcome, clock.nowMs());
+  if (step.kind === 'handOver' && outcome.kind === 'ok') return intended; // The next leader writes from here on.
+  const after = await journal.change(id, epoch, (now) => recordOutcome(now, step, outcome, durations));
+  if (outcome.kind === 'retry') {
+    const about = { updateId: id, epoch, target: nodeId, step: step.kind, seen: outcome.seen };
+    logger.warn(about, 'step did not complete, retrying');
+    await deps.sleep(backOffMs);
+  }
+  if (isEnded(after)) since.clear();
+  return after;
+}
+
+/** Returns the duration of the wait that ends with this step. */
+function partDurations(
+  since: ReadonlyMap<string, number>,
+  step: Step,
+  nodeId: string | null,
+  nowMs: number,
+): Record<string, number> {
+  const parts: Partial<Record<Step['kind'], string>> = { trial: 'health', commit: 'stable', rolledBack: 'rollback' };
+  const part = parts[step.kind];
+  if (part === undefined) return {};
+  const begun = since.get(`${part}:${nodeId}`);
+  const name = part === 'stable' ? 'stability' : part;
+  return begun === undefined ? {} : { [name]: nowMs - begun };
+}
+
+export interface ConcurrentSteps {
+  /** Returns the steps that are still running. */
+  steps(): Step[];
+  /** `signal` aborts when the result of the step is no longer needed. */
+  start(step: Step, work: (signal: AbortSignal) => Promise<unknown>): void;
+  /** Throws the first error of a step, once, so that the loop can handle it. */
+  rethrow(): void;
+  /** Cancels the running steps, because the update has ended or the leader has changed. */
+  end(): void;
+}
+
+/** @param onEnd called when a step has finished, so that the loop can plan again */
+export function createConcurrentSteps(onEnd: () => void): ConcurrentSteps {
+  const running = new Set<Step>();
+  const ending = new AbortController();
+  let broken: ClusterError | null = null;
+  return {
+    steps: () => [...running],
+    start(step, work) {
+      running.add(step);
+      work(ending.signal)
+        .catch((thrown: unknown) => {
+          const error = asClusterError(thrown);
+          // Transient errors are retried anyway, and an update that has ended accepts no more outcomes.
+          if (!ending.signal.aborted && errorMeanings[error.code] !== 'passing') broken ??= error;
+        })
+        .finally(() => {
+          running.delete(step);
+          if (!ending.signal.aborted) onEnd();
+        });
+    },
+    rethrow() {
+      const error = broken;
+      broken = null;
+      if (error !== null) throw error;
+    },
+    end: () => ending.abort(),
+  };
+}
+
+const concurrentWorkerSteps: readonly StepKind[] = ['drain', 'activate', 'trial', 'commit', 'rollback'];
+
+/** Staging and the steps of workers run concurrently. Steps of voters, the leadership or the update run alone (P1). */
+export function runsConcurrently(record: UpdateRecord, step: Step): boolean {
+  if (step.kind === 'stage') return true;
+  return (
+    'nodeId' in step && concurrentWorkerSteps.includes(step.kind) && currentTask(record, step.nodeId).role === 'worker'
+  );
 }

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { record as aRecord } from '../../test/scenarios/a-record.ts';
+import { record as aRecord } from '../../test/scenarios/sample-record.ts';
 import { jumpingClock } from '../../test/support/jumping-clock.ts';
 import { ClusterError } from '../errors.ts';
 import type { AgentClient } from '../ports/agent.ts';

@@ -1,16 +1,16 @@
-/** One executor for each kind of step. Executors report what happened; they decide nothing and write no record. */
-import { ClusterError } from '../errors.ts';
+/**
+ * Executes steps, mostly as node commands through ExecuteTask. The table of executors is exhaustive by type.
+ * Executors report what happened. They decide nothing and do not write the record.
+ */
+import { asClusterError, ClusterError, type ErrorCode, isTransient } from '../errors.ts';
 import type { ClientPool } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Raft } from '../ports/raft.ts';
-import { runVerb } from './run-verb.ts';
-import { stageNode } from './stage-node.ts';
-import { asRetry, attempt, failureFrom, quietly } from './step-outcomes.ts';
-import type { UpdateRecord } from './update/record.ts';
-import type { Step, StepKind, StepOutcome } from './update/step.ts';
+import { stageAttempts } from './update/plan.ts';
+import type { Failure, FailureKind, NodeTask, Step, StepKind, StepOutcome, UpdateRecord } from './update/record.ts';
 
 /** Timeout of a node command that only writes a few small files and requests a restart, ms. */
-const verbTimeoutMs = 30_000;
+const commandTimeoutMs = 30_000;
 /** Timeout of an activation, which may run the node's hook first, ms. */
 const activateTimeoutMs = 120_000;
 
@@ -39,7 +39,7 @@ const executors: { [K in StepKind]: Executor<K> } = {
       step.nodes.map(async (node) => {
         const argv = ['claudecluster', 'node', 'rehearse', step.release, '--json'];
         const outcome = await attempt(deps, async () => {
-          await runVerb(deps, node, argv, record.options.stageTimeoutMs);
+          await executeNodeCommand(deps, node, argv, record.options.stageTimeoutMs);
         });
         return { node, outcome };
       }),
@@ -73,11 +73,11 @@ const executors: { [K in StepKind]: Executor<K> } = {
     argv.push('--health-timeout', `${healthTimeoutMs}ms`, '--boots', String(bootsMax), '--json');
     if (record.options.acceptDowntime) argv.push('--accept-downtime');
     const outcome = await attempt(deps, async () => {
-      await runVerb(deps, step, argv, activateTimeoutMs);
+      await executeNodeCommand(deps, step, argv, activateTimeoutMs);
     });
     if (outcome.kind === 'refused') {
       const failure = failureFrom(step.nodeId, 'activating', outcome.error, 'activate');
-      await quietly(() =>
+      await bestEffort(() =>
         deps.clientPool.getConnection(step.address, step.nodeId).drain(false, record.id, record.epoch),
       );
       return { kind: 'refused', ms: outcome.ms, failure };
@@ -98,7 +98,7 @@ const executors: { [K in StepKind]: Executor<K> } = {
         const judged = record.tasks.findLast((one) => one.nodeId === step.nodeId)?.incarnationTrial ?? '';
         if (judged !== '') argv.push('--incarnation', judged);
         argv.push('--json');
-        await runVerb(deps, step, argv, verbTimeoutMs);
+        await executeNodeCommand(deps, step, argv, commandTimeoutMs);
       }),
     ),
 
@@ -106,7 +106,7 @@ const executors: { [K in StepKind]: Executor<K> } = {
     const argv = ['claudecluster', 'node', 'rollback', '--update', record.id, '--epoch', String(record.epoch)];
     argv.push('--why', `${step.failure.kind}: ${step.failure.seen}`.slice(0, 500), '--json');
     const outcome = await attempt(deps, async () => {
-      await runVerb(deps, step, argv, verbTimeoutMs);
+      await executeNodeCommand(deps, step, argv, commandTimeoutMs);
     });
     deps.clientPool.closeConnection(step.address);
     return asRetry(outcome); // If the node is unreachable, its guard rolls back (P3).
@@ -117,7 +117,7 @@ const executors: { [K in StepKind]: Executor<K> } = {
   failed: async (step, record, deps) => {
     const task = record.tasks.findLast((one) => one.nodeId === step.nodeId);
     if (task !== undefined && (task.phase === 'draining' || step.failure.phase === 'activating')) {
-      await quietly(() =>
+      await bestEffort(() =>
         deps.clientPool.getConnection(task.address, task.nodeId).drain(false, record.id, record.epoch),
       );
     }
@@ -144,4 +144,149 @@ const executors: { [K in StepKind]: Executor<K> } = {
 export async function execute(step: Step, record: UpdateRecord, deps: ExecuteDeps): Promise<StepOutcome> {
   const executor = executors[step.kind] as Executor<StepKind>;
   return executor(step as never, record, deps);
+}
+
+/**
+ * Fetches, verifies and self-tests a release on one node. Returns `retry` if another source or a later attempt may
+ * succeed. Never throws.
+ */
+export async function stageNode(
+  step: Extract<Step, { kind: 'stage' }>,
+  record: UpdateRecord,
+  deps: { clientPool: ClientPool; clock: Clock; signal?: AbortSignal },
+): Promise<StepOutcome> {
+  const [node = { nodeId: '', address: '' }] = step.nodes;
+  const { nodeId } = node;
+  const startMs = deps.clock.nowMs();
+  const timeoutMs = record.options.stageTimeoutMs;
+  // Without this flag the command times out after ten minutes. Every build supports the flag.
+  const limit = ['--timeout', `${timeoutMs}ms`];
+  const argv = ['claudecluster', 'node', 'stage', step.release, '--from', step.from, ...limit, '--json'];
+  try {
+    const answer = await executeNodeCommand(deps, node, argv, timeoutMs, deps.signal);
+    const ms = deps.clock.nowMs() - startMs;
+    const bytesTransferred = Number(answer.bytesTransferred ?? 0);
+    return { kind: 'staged', ms, results: [{ nodeId, ms, bytesTransferred, failure: null }] };
+  } catch (thrown) {
+    const error = asClusterError(thrown);
+    const ms = deps.clock.nowMs() - startMs;
+    const failure = failureFrom(nodeId, 'pending', error, 'fetch');
+    // A node that does not respond may be restarting, so it gets the gate timeout.
+    const again = step.attempt < stageAttempts || (error.code === 'unavailable' && step.patient);
+    // If the node's own copy is damaged, it can fetch the release from another node (P7).
+    const isDamaged = failure.kind === 'verify' && step.from === nodeId;
+    if ((failure.kind === 'fetch' || isDamaged) && again) return { kind: 'retry', ms, seen: failure.seen };
+    return { kind: 'staged', ms, results: [{ nodeId, ms, bytesTransferred: 0, failure }] };
+  }
+}
+
+/** The kind of failure for each error of a node command. It decides whether the release is to blame. */
+const kindOfCode: Partial<Record<ErrorCode, FailureKind>> = {
+  'verify-failed': 'verify',
+  'release-invalid': 'verify',
+  'self-test-failed': 'self-test',
+  'transfer-failed': 'fetch',
+  unavailable: 'fetch',
+  disk: 'fetch',
+  'quorum-unsafe': 'quorum',
+};
+
+/** @param otherwise the kind of failure for any other error code */
+export function failureFrom(
+  nodeId: string,
+  phase: NodeTask['phase'],
+  error: ClusterError,
+  otherwise: FailureKind,
+): Failure {
+  const { seen, wanted, next, evidence = [] } = error.detail;
+  return {
+    nodeId,
+    kind: kindOfCode[error.code] ?? otherwise,
+    phase,
+    seen: seen === undefined ? error.message : `${error.message}: ${seen}`,
+    wanted: wanted ?? 'the step to succeed',
+    next: next ?? `check the log of ${nodeId}, fix the cause, then start the update again`,
+    evidence: [`${error.code}: ${error.message}`, ...evidence],
+  };
+}
+
+/** The immediate result of a call. The caller decides what follows from it. */
+export type Attempt =
+  | { kind: 'ok'; ms: number }
+  | { kind: 'retry'; ms: number; seen: string }
+  | { kind: 'refused'; ms: number; error: ClusterError };
+
+/**
+ * Runs a call. A transient error becomes `retry`, 'stale-epoch' is thrown (P6), and any other error becomes `refused`.
+ */
+export async function attempt(deps: { clock: Clock }, act: () => Promise<void>): Promise<Attempt> {
+  const startMs = deps.clock.nowMs();
+  try {
+    await act();
+    return { kind: 'ok', ms: deps.clock.nowMs() - startMs };
+  } catch (thrown) {
+    const error = asClusterError(thrown);
+    const ms = deps.clock.nowMs() - startMs;
+    if (error.code === 'stale-epoch') throw error;
+    if (isTransient(error.code)) {
+      const { seen } = error.detail;
+      return { kind: 'retry', ms, seen: seen === undefined ? error.message : `${error.message}: ${seen}` };
+    }
+    return { kind: 'refused', ms, error };
+  }
+}
+
+/** Turns a refusal into a retry, for steps whose result the leader learns by observing the node. */
+export function asRetry(outcome: Attempt): StepOutcome {
+  return outcome.kind === 'refused' ? { kind: 'retry', ms: outcome.ms, seen: outcome.error.message } : outcome;
+}
+
+/** Runs a best-effort call whose result decides nothing. */
+export async function bestEffort(act: () => Promise<unknown>): Promise<void> {
+  try {
+    await act();
+  } catch {
+    // The node is restarting or gone. In both cases it does not stay drained.
+  }
+}
+
+/**
+ * Runs a node command and returns its JSON result. `signal` cancels the command on the node.
+ * @throws the command's own ClusterError, or 'unavailable'
+ */
+export async function executeNodeCommand(
+  deps: { clientPool: ClientPool },
+  node: { nodeId: string; address: string },
+  argv: string[],
+  timeoutMs: number,
+  signal?: AbortSignal,
+): Promise<Record<string, unknown>> {
+  const task = { argv, timeoutMs };
+  const result = await deps.clientPool
+    .getConnection(node.address, node.nodeId)
+    .executeTask(task, signal === undefined ? {} : { signal });
+  const answer = lastJson(result.stdout);
+  if (result.exitCode === 0 && answer !== null) return answer;
+  const error = answer?.error as { code?: ErrorCode; message?: string } | undefined;
+  if (error?.code !== undefined) {
+    const { code, message, ...detail } = error;
+    throw new ClusterError(code, message ?? code, detail);
+  }
+  const ended = result.timedOut ? 'timed out' : (result.signal ?? `exit code ${result.exitCode}`);
+  const tail = (result.stderr || result.stdout).trim().split('\n').slice(-5).join(' | ');
+  // A command that was killed with its daemon has no result. The leader must observe the node before it decides.
+  const code = result.signal !== null || result.timedOut ? 'unavailable' : 'internal';
+  throw new ClusterError(code, `${argv.slice(1, 3).join(' ')}: ${ended}`, { seen: tail });
+}
+
+function lastJson(stdout: string): Record<string, unknown> | null {
+  for (const line of stdout.trim().split('\n').toReversed()) {
+    try {
+      const value: unknown = JSON.parse(line);
+      if (typeof value === 'object' && value !== null) return value as Record<string, unknown>;
+    } catch {
+      // A library printed this line; it is not the result.
+    }
+  }
+  return null;
 }

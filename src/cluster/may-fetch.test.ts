@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { record } from '../../test/scenarios/a-record.ts';
+import { record } from '../../test/scenarios/sample-record.ts';
 import { steppedClock } from '../../test/support/stepped-clock.ts';
 import { keys } from '../base/store-keys.ts';
 import type { Logger } from '../ports/logger.ts';

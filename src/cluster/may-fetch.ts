@@ -9,7 +9,7 @@
 import type { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
-import type { FetchQuestion } from '../host/own-questions.ts';
+import type { FetchQuery } from '../host/cluster-queries.ts';
 import { memberRecordSchema, nodeRecordSchema } from '../members/records.ts';
 import type { KeyValue, Store } from '../ports/store.ts';
 import type { CommittedRelease } from './journal/committed-release.ts';
@@ -43,7 +43,7 @@ export interface MayFetchDeps {
 }
 
 /** Linearizable. A voter may fetch any release. Throws ClusterError if the store or a record cannot be read. */
-export async function mayFetch({ store, journal }: MayFetchDeps, asked: FetchQuestion): Promise<boolean> {
+export async function mayFetch({ store, journal }: MayFetchDeps, asked: FetchQuery): Promise<boolean> {
   const { nodeId, release, revoked } = asked;
   const [member, node, update, committed, quarantined] = await Promise.all([
     store.get(keys.member(nodeId)),

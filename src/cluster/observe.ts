@@ -1,11 +1,17 @@
-/** Gathers everything that may influence a decision into one plain value (docs/architecture.md). */
+/**
+ * Gathers everything that may influence a decision into one plain value (docs/architecture.md).
+ * Heartbeat counts and lag history are kept only in this leader's memory. The next leader starts from zero, which
+ * costs a few heartbeats and can only make it more careful.
+ */
+import pMap from 'p-map';
+import { asClusterError } from '../errors.ts';
 import type { ClientPool, NodeHealth } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Membership, NodeInfo } from '../ports/membership.ts';
-import type { Raft } from '../ports/raft.ts';
-import { createLagWatch } from './lag.ts';
-import { lookAfresh } from './look-afresh.ts';
+import type { Raft, RaftPeer } from '../ports/raft.ts';
+import { executeNodeCommand } from './execute.ts';
 import type { NodeObservation, Observation } from './update/observation.ts';
+import { inFlightPhases, type NodeTask, type UpdateRecord } from './update/record.ts';
 
 export interface ObserverDeps {
   membership: Membership;
@@ -17,7 +23,7 @@ export interface ObserverDeps {
   heartbeatMs: number;
 }
 
-interface Seen {
+interface FirstHealthy {
   incarnation: string;
   /** The heartbeatSeq when this incarnation was first seen healthy, or null if its record has not been seen yet. */
   baseSeq: number | null;
@@ -27,10 +33,10 @@ interface Seen {
 
 export interface Observer {
   /**
-   * Polls all nodes, or only those that `whom` returns. The others are described by their membership records (P12).
+   * Polls all nodes, or only those that `select` returns. The others are described by their membership records (P12).
    * `waits` has the leader's timers.
    */
-  observe(waits: Record<string, number>, whom?: (infos: NodeInfo[]) => ReadonlySet<string>): Promise<Observation>;
+  observe(waits: Record<string, number>, select?: (infos: NodeInfo[]) => ReadonlySet<string>): Promise<Observation>;
 }
 
 /** Returns the remaining lifetime of the node's certificate. Certificates expire by the wall clock. */
@@ -41,7 +47,7 @@ function certificateAt({ certificate }: NodeInfo, clock: Clock): Pick<NodeObserv
 }
 
 export function createObserver(deps: ObserverDeps): Observer {
-  const healthySince = new Map<string, Seen>();
+  const healthySince = new Map<string, FirstHealthy>();
   const lags = createLagWatch();
 
   /** Counts the heartbeats of the current incarnation since it first reported healthy (P4). */
@@ -65,20 +71,20 @@ export function createObserver(deps: ObserverDeps): Observer {
   };
 
   return {
-    observe: async (waits, whom) => {
+    observe: async (waits, select) => {
       const [infos, peers, leadership] = await Promise.all([
         deps.membership.getAllNodes(),
         deps.raft.getPeers(),
         deps.raft.leadership(),
       ]);
-      const asked = whom?.(infos) ?? new Set(infos.map(({ nodeId }) => nodeId));
-      const looks = await lookAfresh(
+      const asked = select?.(infos) ?? new Set(infos.map(({ nodeId }) => nodeId));
+      const results = await pollHealth(
         deps,
         infos.filter(({ nodeId }) => asked.has(nodeId)),
       );
       const nowMs = deps.clock.nowMs();
       const nodes = infos.map((info): NodeObservation => {
-        const { health, healthError } = looks.get(info.nodeId) ?? { health: null, healthError: 'not polled' };
+        const { health, healthError } = results.get(info.nodeId) ?? { health: null, healthError: 'not polled' };
         const { lag, stillMs } = lags.measure(info.nodeId, peers, nowMs);
         return {
           nodeId: info.nodeId,
@@ -113,4 +119,166 @@ export function createObserver(deps: ObserverDeps): Observer {
       };
     },
   };
+}
+
+type MembershipView = Pick<NodeInfo, 'nodeId' | 'role' | 'status' | 'release' | 'trial' | 'healthy'>;
+
+/** Maximum number of suspect nodes per poll. A failed network switch may cut off hundreds. */
+const maxSuspects = 8;
+
+/**
+ * Returns the nodeIds to poll during an update (P12): voters, nodes in flight, and nodes whose membership record
+ * contradicts the update's. Nodes in `underWay` are running a command and are skipped, because a failed health check
+ * would close their connection.
+ */
+export function nodesToPoll(record: UpdateRecord, nodes: MembershipView[], underWay: ReadonlySet<string>): Set<string> {
+  const tasks = new Map(record.tasks.map((task) => [task.nodeId, task])); // A node's latest task wins.
+  const asked = new Set<string>();
+  let suspects = 0;
+  for (const node of nodes) {
+    if (underWay.has(node.nodeId)) continue;
+    const task = tasks.get(node.nodeId);
+    if (node.role === 'voter' || (task !== undefined && inFlightPhases.includes(task.phase))) asked.add(node.nodeId);
+    else if (task?.phase === 'committed' && isSuspect(node, task) && suspects < maxSuspects) {
+      suspects += 1;
+      asked.add(node.nodeId);
+    }
+  }
+  return asked;
+}
+
+/** Whether a committed node is unhealthy or runs another release. It may have rolled back automatically. */
+function isSuspect({ status, release, trial, healthy }: MembershipView, { to }: NodeTask): boolean {
+  if (status === 'offline' || healthy === false) return true;
+  return trial === null && release !== null && release.buildHash !== to;
+}
+
+/** Timeout of one health check, ms. */
+const healthCheckTimeoutMs = 2_000;
+/** A health check older than this is repeated before the leader decides, ms. */
+const healthMaxAgeMs = 500;
+const recheckTimeoutMs = 1_000;
+
+/** Maximum number of concurrent health checks. */
+const healthCheckConcurrency = 64;
+
+interface HealthResult {
+  health: NodeHealth | null;
+  healthError: string;
+}
+
+/**
+ * Returns the health of each node, by nodeId. If a slow node delays the round, the responding nodes are polled again: a
+ * node must not be committed because it was healthy two seconds ago (P4).
+ */
+export async function pollHealth(
+  deps: { clientPool: ClientPool; clock: Clock },
+  infos: NodeInfo[],
+): Promise<Map<string, HealthResult>> {
+  const beganMs = deps.clock.nowMs();
+  const results = new Map<string, HealthResult>();
+  const check = (timeoutMs: number) => async (info: NodeInfo) => {
+    results.set(info.nodeId, await checkNodeHealth(deps.clientPool, info, timeoutMs));
+  };
+  await pMap(infos, check(healthCheckTimeoutMs), { concurrency: healthCheckConcurrency });
+  if (deps.clock.nowMs() - beganMs <= healthMaxAgeMs) return results;
+  const answered = infos.filter(({ nodeId }) => results.get(nodeId)?.health !== null);
+  await pMap(answered, check(recheckTimeoutMs), { concurrency: healthCheckConcurrency });
+  return results;
+}
+
+async function checkNodeHealth(clientPool: ClientPool, info: NodeInfo, timeoutMs: number): Promise<HealthResult> {
+  if (info.status === 'pending_approval') return { health: null, healthError: 'pending approval' };
+  try {
+    return {
+      health: await clientPool.getConnection(info.address, info.nodeId).healthCheck(timeoutMs),
+      healthError: '',
+    };
+  } catch (thrown) {
+    // A stale channel would respond late, so the next health check reconnects.
+    clientPool.closeConnection(info.address);
+    return { health: null, healthError: asClusterError(thrown).message };
+  }
+}
+
+/** Returns the number of Raft entries that the voter has yet to apply, or null for a worker or if unknown. */
+export function lagOf(nodeId: string, peers: readonly RaftPeer[]): number | null {
+  const leader = peers.find((peer) => peer.isRaftLeader);
+  const peer = peers.find((one) => one.nodeId === nodeId);
+  if (peer?.appliedIndex == null || leader?.appliedIndex == null) return null;
+  return Math.max(0, leader.appliedIndex - peer.appliedIndex);
+}
+
+export interface LagWatch {
+  /** Returns the lag in entries and the ms since it last decreased. Both are null for a worker or if unknown. */
+  measure(nodeId: string, peers: RaftPeer[], nowMs: number): { lag: number | null; stillMs: number | null };
+}
+
+export function createLagWatch(): LagWatch {
+  const lags = new Map<string, { lag: number; atMs: number }>();
+  return {
+    measure(nodeId, peers, nowMs) {
+      const lag = lagOf(nodeId, peers);
+      if (lag === null) {
+        lags.delete(nodeId);
+        return { lag: null, stillMs: null };
+      }
+      const before = lags.get(nodeId);
+      if (before === undefined || lag < before.lag || lag === 0) lags.set(nodeId, { lag, atMs: nowMs });
+      return { lag, stillMs: nowMs - (lags.get(nodeId)?.atMs ?? nowMs) };
+    },
+  };
+}
+
+/** A verification older than this is repeated, ms. */
+const verificationMaxAgeMs = 3_600_000;
+/** Time to hash a large release on a slow disk, ms. */
+const verifyTimeoutMs = 120_000;
+
+export interface VerificationResults {
+  /** Number of nodes that were asked to verify. The result is in their next health report. */
+  asked: number;
+  /** The reason why a verification could not run, by nodeId. */
+  failed: Record<string, string>;
+}
+
+/**
+ * Observes the cluster after every node has verified its rollback target (P7). Also returns the nodes that could not.
+ */
+export async function observeVerified(
+  observer: { observe(): Promise<Observation> },
+  clientPool: ClientPool,
+): Promise<{ observation: Observation; unverified: VerificationResults['failed'] }> {
+  const observation = await observer.observe();
+  const { asked, failed: unverified } = await verifyRollbackTargets(observation.nodes, clientPool);
+  return { observation: asked === 0 ? observation : await observer.observe(), unverified };
+}
+
+/**
+ * Runs `node verify` concurrently on the nodes that have not verified within the last hour. Skips builds that do not
+ * report verifications (P11). Never rejects.
+ */
+export async function verifyRollbackTargets(
+  nodes: NodeObservation[],
+  clientPool: ClientPool,
+): Promise<VerificationResults> {
+  const stale = nodes.filter(({ health }) => {
+    const ago = health?.lastLookMsAgo;
+    return (
+      health !== null && health.trial === null && ago !== undefined && (ago === null || ago > verificationMaxAgeMs)
+    );
+  });
+  const failed: VerificationResults['failed'] = {};
+  await Promise.all(
+    stale.map(async (node) => {
+      try {
+        await executeNodeCommand({ clientPool }, node, ['claudecluster', 'node', 'verify', '--json'], verifyTimeoutMs);
+      } catch (thrown) {
+        const error = asClusterError(thrown);
+        // After 'verify-failed' the verification did run, and the health report shows the damage.
+        if (error.code !== 'verify-failed') failed[node.nodeId] = error.message;
+      }
+    }),
+  );
+  return { asked: stale.length, failed };
 }

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { record as aRecord } from '../../test/scenarios/a-record.ts';
+import { record as aRecord } from '../../test/scenarios/sample-record.ts';
 import { keys } from '../base/store-keys.ts';
 import { ClusterError } from '../errors.ts';
 import type { RaftPeer } from '../ports/raft.ts';
-import { parseByHand } from './by-hand.ts';
-import { type QuorumQuestion, quorumCheck } from './quorum-check.ts';
+import { type QuorumCheckRequest, quorumCheck } from './quorum-check.ts';
 import { memoryStore } from './testing/memory-store.ts';
+import { parseVoterHold } from './voter-hold.ts';
 
 /** With `healthy` false, the peer responds but is unhealthy. */
 const peer = (nodeId: string, healthy = true, kind: RaftPeer['kind'] = 'voter'): RaftPeer => ({
@@ -67,7 +67,7 @@ function world(
       nowMs += ms;
     },
   };
-  const ask = (nodeId: string, asked?: QuorumQuestion) => quorumCheck({ store, raft, clock }, nodeId, asked);
+  const ask = (nodeId: string, asked?: QuorumCheckRequest) => quorumCheck({ store, raft, clock }, nodeId, asked);
   return { ask, looks: () => looks, moved, held, now: clock.nowMs };
 }
 
@@ -226,7 +226,7 @@ describe('a quorum check with missing responses (P1)', () => {
 describe('the voter hold for a manual trial (P1, ADR 14)', () => {
   const hand = { updateId: 'by-hand-1', epoch: 1 };
   const holder = (held: Record<string, string>) =>
-    held[keys.byHand] === undefined ? null : parseByHand(held[keys.byHand] ?? '');
+    held[keys.byHand] === undefined ? null : parseVoterHold(held[keys.byHand] ?? '');
 
   it('goes to one voter, and the refusal of the next names the holder and the remedy', async () => {
     const { ask, held } = world(three);

@@ -1,18 +1,19 @@
-/** A node's own final check before it stops: the cluster must keep its quorum without it (P1). */
-
+/**
+ * A node's own final check before it stops: the cluster must keep its quorum without it (P1), and the command must have
+ * the cluster's current epoch (P6).
+ */
 import { keys } from '../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Raft, RaftPeer } from '../ports/raft.ts';
 import type { Store } from '../ports/store.ts';
-import { heldByHand, readByHand, releaseByHand, reserveByHand } from './by-hand.ts';
-import { parseRunningRecord } from './journal/record-schema.ts';
-import { presentEpoch } from './present-epoch.ts';
-import { quorumOf } from './update/quorum.ts';
+import { parseRunningRecord } from './journal/stored-record.ts';
+import { quorumOf } from './update/observation.ts';
+import { acquireVoterHold, readVoterHold, releaseVoterHold, voterHoldError } from './voter-hold.ts';
 
 /** Checks the epoch against the store, because the node may not know the current leader yet (P6). */
 async function refuseFormerLeader(store: Store, nodeId: string, epoch: number): Promise<void> {
-  const present = await presentEpoch(store);
+  const present = await readClusterEpoch(store);
   if (present <= epoch) return;
   throw new ClusterError('stale-epoch', `this command has epoch ${epoch}, but the cluster is at ${present}`, {
     nodeId,
@@ -28,11 +29,11 @@ async function refuseFormerLeader(store: Store, nodeId: string, epoch: number): 
  * if no update is running and an operator is stopping a voter manually.
  */
 async function refuseWithoutRecord(store: Store, nodeId: string, isVoter: boolean, updateId: string): Promise<boolean> {
-  const unsafe = (words: string, detail: { seen: string; wanted: string; next: string }): ClusterError =>
-    new ClusterError('quorum-unsafe', words, { nodeId, ...detail });
-  const [kv, held] = await Promise.all([store.get(keys.update), readByHand(store)]);
+  const unsafe = (message: string, detail: { seen: string; wanted: string; next: string }): ClusterError =>
+    new ClusterError('quorum-unsafe', message, { nodeId, ...detail });
+  const [kv, held] = await Promise.all([store.get(keys.update), readVoterHold(store)]);
   const text = kv?.value;
-  if (isVoter && held !== null && held.nodeId !== nodeId) throw heldByHand(held, nodeId);
+  if (isVoter && held !== null && held.nodeId !== nodeId) throw voterHoldError(held, nodeId);
   const wanted = `no reservation, or one for ${nodeId}`;
   if (text === undefined) {
     if (updateId === '') return false;
@@ -59,13 +60,13 @@ async function refuseWithoutRecord(store: Store, nodeId: string, isVoter: boolea
 /** The store reads before a stop may take this long in total, ms. Slower reads are repeated. */
 const freshMs = 500;
 /** How many times the Raft leader is moved off this node before the check fails. */
-const mostMoves = 2;
+const maxMoves = 2;
 /** How long the check retries while responses are missing, ms. The caller may then start it again. */
 const defaultWithinMs = 10_000;
 /** Pause between attempts, ms. */
 const pauseMs = 200;
 
-export interface QuorumQuestion {
+export interface QuorumCheckRequest {
   /** The origin of the command. A former leader or a finished update is refused. Default: not checked. */
   updateId?: string;
   epoch?: number;
@@ -88,19 +89,19 @@ export interface QuorumDeps {
  *
  * A missing response never permits a stop. The check retries over the same connections, and a member that never
  * responds counts as unhealthy. The quorum is counted only for voters. If no update is running, a voter acquires the
- * voter hold (by-hand.ts).
+ * voter hold (voter-hold.ts).
  * @throws ClusterError 'quorum-unsafe' or 'stale-epoch' (refused), or 'unavailable' (no response in time)
  */
-export async function quorumCheck(deps: QuorumDeps, nodeId: string, asked: QuorumQuestion = {}): Promise<void> {
+export async function quorumCheck(deps: QuorumDeps, nodeId: string, asked: QuorumCheckRequest = {}): Promise<void> {
   const { clock } = deps;
   const endsAtMs = clock.nowMs() + (asked.withinMs ?? defaultWithinMs);
   const hold = { requested: false };
   try {
     for (let moves = 0; ; ) {
-      const open = await askOnce(deps, nodeId, asked, hold);
+      const open = await checkOnce(deps, nodeId, asked, hold);
       if (open === null) return;
       if ('nextLeader' in open) {
-        if (moves === mostMoves) throw stillLeads(nodeId);
+        if (moves === maxMoves) throw stillLeads(nodeId);
         moves += 1;
         await deps.raft.moveRaftLeader(open.nextLeader);
         continue; // The members' responses predate the move.
@@ -110,16 +111,16 @@ export async function quorumCheck(deps: QuorumDeps, nodeId: string, asked: Quoru
     }
   } catch (refused) {
     // The node does not stop, so release its hold. If this fails too, the node releases it later.
-    if (hold.requested) await releaseByHand(deps.store, nodeId).catch(() => false);
+    if (hold.requested) await releaseVoterHold(deps.store, nodeId).catch(() => false);
     throw refused;
   }
 }
 
 /** Returns null if the node may stop; otherwise the next Raft leader, or the missing response. Throws a refusal. */
-async function askOnce(
+async function checkOnce(
   { store, raft, clock }: QuorumDeps,
   nodeId: string,
-  { updateId = '', epoch = Number.MAX_SAFE_INTEGER, acceptDowntime = false }: QuorumQuestion,
+  { updateId = '', epoch = Number.MAX_SAFE_INTEGER, acceptDowntime = false }: QuorumCheckRequest,
   hold: { requested: boolean },
 ): Promise<{ nextLeader: string } | { unanswered: ClusterError } | null> {
   try {
@@ -132,7 +133,7 @@ async function askOnce(
     ]);
     if (isManual) {
       hold.requested = true;
-      await reserveByHand({ store, clock }, nodeId, { trial: updateId });
+      await acquireVoterHold({ store, clock }, nodeId, { trial: updateId });
     }
     const tookMs = clock.nowMs() - beganMs;
     // With three or more voters, both the planner and the node count the quorum even if downtime was accepted (P1).
@@ -140,7 +141,7 @@ async function askOnce(
     if (isVoter && !uncounted) {
       const silent = refuseWithoutQuorum(voters, nodeId);
       if (silent !== null) return { unanswered: silent };
-      const nextLeader = heirOf(voters, nodeId);
+      const nextLeader = chooseNextRaftLeader(voters, nodeId);
       if (nextLeader !== null) return { nextLeader };
     }
     return tookMs <= freshMs ? null : { unanswered: tooSlow(nodeId, tookMs) };
@@ -155,7 +156,7 @@ async function askOnce(
  * Chooses the next Raft leader; null if this node is not the Raft leader. It must move before the node stops, because
  * healthy followers prove only that they reach the Raft leader, not each other.
  */
-function heirOf(voters: RaftPeer[], nodeId: string): string | null {
+function chooseNextRaftLeader(voters: RaftPeer[], nodeId: string): string | null {
   if (voters.find((peer) => peer.nodeId === nodeId)?.isRaftLeader !== true) return null;
   const able = voters.filter((peer) => peer.nodeId !== nodeId && peer.healthy);
   const index = (peer: RaftPeer): number => peer.appliedIndex ?? 0;
@@ -189,10 +190,10 @@ function refuseWithoutQuorum(voters: RaftPeer[], nodeId: string): ClusterError |
   const wanted = quorumOf(voters.length);
   if (healthy.length >= wanted) return null;
   const silent = others.filter((peer) => !peer.healthy && peer.appliedIndex === null);
-  const ill = others.filter((peer) => !peer.healthy).map((peer) => `${peer.nodeId}: ${peer.reason}`);
+  const unhealthy = others.filter((peer) => !peer.healthy).map((peer) => `${peer.nodeId}: ${peer.reason}`);
   const detail = {
     nodeId,
-    seen: `${healthy.length} of ${others.length} other voters healthy${ill.length > 0 ? ` (${ill.join('; ')})` : ''}`,
+    seen: `${healthy.length} of ${others.length} other voters healthy${unhealthy.length > 0 ? ` (${unhealthy.join('; ')})` : ''}`,
     wanted: `${wanted}`,
   };
   if (healthy.length + silent.length >= wanted) {
@@ -205,8 +206,24 @@ function refuseWithoutQuorum(voters: RaftPeer[], nodeId: string): ClusterError |
   throw new ClusterError('quorum-unsafe', `stopping ${nodeId} would leave no quorum`, {
     ...detail,
     next:
-      ill.length > 0
+      unhealthy.length > 0
         ? 'bring these voters back first'
         : 'add voters: with fewer than three, stopping one loses the quorum',
+  });
+}
+
+/**
+ * The read is linearizable, so it includes what a leader wrote before it sent a command. Returns 0 before the first
+ * leader.
+ * @throws ClusterError 'unavailable', or 'operator-needed' if the stored value is invalid
+ */
+export async function readClusterEpoch(store: Pick<Store, 'get'>): Promise<number> {
+  const text = (await store.get(keys.epoch))?.value ?? '0';
+  const epoch = Number(text);
+  if (text !== '' && Number.isSafeInteger(epoch) && epoch >= 0) return epoch;
+  throw new ClusterError('operator-needed', "the cluster's epoch cannot be read", {
+    seen: `${keys.epoch}: ${JSON.stringify(text.slice(0, 60))}`,
+    wanted: 'a whole number',
+    next: `find out what wrote this value; the leader's epoch is in ${keys.leader}`,
   });
 }

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { systemClock as clock } from '../adapters/system-clock.ts';
 import { ClusterError } from '../errors.ts';
-import type { RaftAdmin, RaftMember, RaftMemberStatus } from '../ports/raft-admin.ts';
+import type { RaftAdmin, RaftMember, RaftMemberStatus } from '../ports/raft.ts';
 import { createRaft } from './raft.ts';
 
 const member = (name: string, kind: RaftMember['kind'] = 'voter'): RaftMember => ({

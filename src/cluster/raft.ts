@@ -1,11 +1,9 @@
-/** The `Raft` port: its group as nodes (raft-peers.ts), and its leader moved where it is wanted. */
-import { ClusterError } from '../errors.ts';
+/** Implements the `Raft` port: polls each etcd member, presents the members as nodes, and moves the Raft leader. */
+import { asClusterError, ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { Raft } from '../ports/raft.ts';
-import type { RaftAdmin } from '../ports/raft-admin.ts';
+import type { Raft, RaftAdmin, RaftMember, RaftMemberStatus, RaftPeer } from '../ports/raft.ts';
 import type { LeadershipHandle } from './leadership/leadership.ts';
-import { type Answer, askMember, leaderOf, nameOf, toPeers, votersOf } from './raft-peers.ts';
-import { quorumOf } from './update/quorum.ts';
+import { quorumOf } from './update/observation.ts';
 
 export interface RaftOptions {
   admin: RaftAdmin;
@@ -23,16 +21,16 @@ export interface RaftView extends Raft {
 }
 
 /** A view of the Raft group for a process that never holds the leadership. */
-export function createRaftLook(admin: RaftAdmin, clock: Clock): RaftView {
-  const nobody = { leader: null, epoch: 0 };
-  const leadership = { isLeader: () => false, leadership: async () => nobody, handOver: async () => false };
+export function createRaftObserver(admin: RaftAdmin, clock: Clock): RaftView {
+  const noLeader = { leader: null, epoch: 0 };
+  const leadership = { isLeader: () => false, leadership: async () => noLeader, handOver: async () => false };
   return createRaft({ admin, leadership, clock });
 }
 
 export function createRaft(options: RaftOptions): RaftView {
   const { admin, leadership, clock, statusTimeoutMs = 1_000, moveTimeoutMs = 5_000 } = options;
 
-  const askAll = async (timeoutMs = statusTimeoutMs): Promise<Answer[]> => {
+  const askAll = async (timeoutMs = statusTimeoutMs): Promise<RaftMemberResponse[]> => {
     const members = await admin.members();
     return Promise.all(members.map((member) => askMember(admin, member, timeoutMs)));
   };
@@ -86,4 +84,65 @@ export function createRaft(options: RaftOptions): RaftView {
     moveRaftLeader,
     handOver: (toNodeId) => leadership.handOver(toNodeId),
   };
+}
+
+/** A member's response to a status request. */
+export interface RaftMemberResponse {
+  member: RaftMember;
+  address: string;
+  status: RaftMemberStatus | null;
+  error: string;
+}
+
+/** Requests the status of one member, only at its own address. Never throws. */
+export async function askMember(
+  admin: Pick<RaftAdmin, 'status'>,
+  member: RaftMember,
+  timeoutMs: number,
+): Promise<RaftMemberResponse> {
+  const address = member.addresses[0] ?? '';
+  if (address === '') return { member, address, status: null, error: 'it has never started' };
+  try {
+    const status = await admin.status(address, timeoutMs);
+    if (status.memberId === member.memberId) return { member, address, status, error: '' };
+    return { member, address, status: null, error: `another member (${status.memberId}) answers at ${address}` };
+  } catch (thrown) {
+    const { message, detail } = asClusterError(thrown);
+    return { member, address, status: null, error: `${address}: ${detail.seen ?? message}` };
+  }
+}
+
+export const nameOf = (member: RaftMember): string => member.name || member.memberId;
+export const votersOf = (answers: RaftMemberResponse[]): number =>
+  answers.filter((answer) => answer.member.kind === 'voter').length;
+
+/** memberId of the leader that the members of the highest term name; '' for none. */
+export function leaderOf(answers: RaftMemberResponse[]): string {
+  const newest = Math.max(0, ...answers.map((answer) => answer.status?.term ?? 0));
+  return answers.find((one) => one.status?.term === newest && one.status.leaderMemberId)?.status?.leaderMemberId ?? '';
+}
+
+/** The members as nodes, by nodeId. */
+export function toPeers(answers: RaftMemberResponse[]): RaftPeer[] {
+  const leader = leaderOf(answers);
+  return answers
+    .map(({ member, status, error }): RaftPeer => {
+      const reason = status === null ? error : problemOf(status);
+      return {
+        nodeId: nameOf(member),
+        memberId: member.memberId,
+        kind: member.kind,
+        healthy: reason === '',
+        appliedIndex: status?.appliedIndex ?? null,
+        isRaftLeader: status !== null && member.memberId === leader && leader !== '',
+        ...(status === null ? {} : { storeBytes: status.dbSizeBytes, version: status.version }),
+        reason,
+      };
+    })
+    .sort((a, b) => a.nodeId.localeCompare(b.nodeId));
+}
+
+function problemOf(status: RaftMemberStatus): string {
+  if (status.leaderMemberId === '') return 'it sees no Raft leader';
+  return status.errors.join('; ');
 }

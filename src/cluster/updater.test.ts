@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import { record as aRecord, observation } from '../../test/scenarios/a-record.ts';
+import { record as aRecord, observation } from '../../test/scenarios/sample-record.ts';
 import { versionOf } from '../../test/scenarios/world.ts';
 import { jumpingClock } from '../../test/support/jumping-clock.ts';
 import { keys } from '../base/store-keys.ts';

@@ -27,32 +27,28 @@
  *
  * Other subsystems are only consulted (voter-hold.ts, backups.ts, voters/) or run between updates (reconcilers/).
  */
-import { asClusterError, ClusterError } from '../errors.ts';
+import { asClusterError, ClusterError, errorMeanings } from '../errors.ts';
 import type { ClientPool, LiveWait } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { LocalReleases } from '../ports/local-releases.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Membership, NodeInfo } from '../ports/membership.ts';
 import type { Raft } from '../ports/raft.ts';
-import { backOffMs } from './act.ts';
-import { createAgreement } from './aftercare/agreement.ts';
-import type { Backups } from './aftercare/backups.ts';
-import { createLeftDrainedWatch } from './aftercare/left-drained.ts';
-import { createStragglerWatch, type StragglerWatch } from './aftercare/stragglers.ts';
-import { describeByHand, wayOutOf } from './by-hand.ts';
-import { Drive } from './drive.ts';
+import type { LocalReleases } from '../ports/releases.ts';
+import type { Backups } from './backups.ts';
+import { backOffMs, Drive } from './drive.ts';
 import type { Journal } from './journal/journal.ts';
-import { lookedObservation } from './looks.ts';
-import { untilStable } from './until-stable.ts';
+import { observeVerified } from './observe.ts';
+import { createDrainReconciler } from './reconcilers/drained-nodes.ts';
+import { createProtocolReconciler } from './reconcilers/protocol.ts';
+import { createStragglerReconciler, type StragglerReconciler } from './reconcilers/stragglers.ts';
 import { updateProtocol } from './update/features.ts';
-import { newRecord } from './update/new-record.ts';
-import { settleOptions } from './update/options.ts';
-import { preflight, refusedBy } from './update/preflight.ts';
-import { currentTask, type NodeTask, type UpdateRecord } from './update/record.ts';
-import type { UpdateRequest, UpdateResult } from './update/request.ts';
-import { inFlightPhases } from './update/states.ts';
-import type { UpdatePlan } from './update/update-plan.ts';
-import { createWhyNot, type WhyNot } from './why-not.ts';
+import type { Observation } from './update/observation.ts';
+import { defaultOptions, resolveUpdateOptions } from './update/options.ts';
+import { judgeNode } from './update/plan-node.ts';
+import { newRecord, preflight, refusedBy } from './update/preflight.ts';
+import { currentTask, inFlightPhases, type NodeTask, type UpdateRecord } from './update/record.ts';
+import type { UpdatePlan, UpdateRequest, UpdateResult } from './update/request.ts';
+import { describeVoterHold, voterHoldRemedy } from './voter-hold.ts';
 
 /** Polling interval while idle, ms. An operator's request wakes the loop immediately. */
 const idleMs = 1_000;
@@ -80,20 +76,20 @@ export interface RollingUpdaterDeps {
 export class RollingUpdater {
   private readonly deps: RollingUpdaterDeps;
   private readonly drive: Drive;
-  private readonly stragglers: StragglerWatch;
-  private readonly leftDrained: ReturnType<typeof createLeftDrainedWatch>;
-  private readonly agreement: ReturnType<typeof createAgreement>;
-  private readonly whyNot: WhyNot;
+  private readonly stragglers: StragglerReconciler;
+  private readonly leftDrained: ReturnType<typeof createDrainReconciler>;
+  private readonly agreement: ReturnType<typeof createProtocolReconciler>;
+  private readonly stallLogger: StallLogger;
   /** True while no update is running. Only a request can change that. */
-  private rests = false;
+  private isIdle = false;
 
   constructor(deps: RollingUpdaterDeps) {
     this.deps = deps;
     this.drive = new Drive(deps);
-    this.whyNot = createWhyNot(deps.logger);
-    this.leftDrained = createLeftDrainedWatch(deps);
-    this.agreement = createAgreement(deps);
-    this.stragglers = createStragglerWatch({ ...deps, start: (request) => this.start(request) });
+    this.stallLogger = createStallLogger(deps.logger);
+    this.leftDrained = createDrainReconciler(deps);
+    this.agreement = createProtocolReconciler(deps);
+    this.stragglers = createStragglerReconciler({ ...deps, start: (request) => this.start(request) });
   }
 
   /**
@@ -110,11 +106,11 @@ export class RollingUpdater {
   /** Phase 0: returns what the update would do, and every reason why it cannot begin. Changes nothing. */
   async preflight(request: UpdateRequest = {}): Promise<UpdatePlan> {
     const [{ observation, unverified }, release, running, leadership, held, cas, warning] = await Promise.all([
-      lookedObservation(this.drive, this.deps.clientPool),
+      observeVerified(this.drive, this.deps.clientPool),
       this.deps.releases.inspect(request.buildHash),
       this.deps.journal.current(),
       this.deps.raft.leadership(),
-      this.deps.journal.byHand(),
+      this.deps.journal.voterHold(),
       this.deps.journal.caStep(),
       this.deps.backups?.warning() ?? null,
     ]);
@@ -124,11 +120,12 @@ export class RollingUpdater {
     return preflight({
       observation,
       unverified,
-      options: settleOptions(request.options ?? {}, workers, protocol),
+      options: resolveUpdateOptions(request.options ?? {}, workers, protocol),
       release,
       running,
       quarantine,
-      byHand: held === null ? null : { nodeId: held.nodeId, seen: describeByHand(held), next: wayOutOf(held) },
+      voterHold:
+        held === null ? null : { nodeId: held.nodeId, seen: describeVoterHold(held), next: voterHoldRemedy(held) },
       cas,
       leader: leadership.leader,
       planHash: request.planHash ?? null,
@@ -149,9 +146,9 @@ export class RollingUpdater {
     }
     const { epoch, leader } = await raft.leadership();
     // The leader may have changed since preflight. An update must not begin with another leader's epoch (P6).
-    if (leader !== selfNodeId) throw leadsNoMore(selfNodeId, leader);
+    if (leader !== selfNodeId) throw notLeaderError(selfNodeId, leader);
     const workers = made.order.filter(({ role }) => role === 'worker').length;
-    const record = newRecord(made, settleOptions(request.options ?? {}, workers, made.protocol ?? 0), {
+    const record = newRecord(made, resolveUpdateOptions(request.options ?? {}, workers, made.protocol ?? 0), {
       service: this.deps.service,
       startedAt: clock.wallIso(),
       suffix: clock.randomId(3),
@@ -174,7 +171,7 @@ export class RollingUpdater {
    */
   async upgradeFollower({ nodeId }: Pick<NodeInfo, 'nodeId'>): Promise<UpdateRecord | null> {
     const running = await this.deps.journal.current();
-    if (running !== null) partOf(running, nodeId);
+    if (running !== null) requireTask(running, nodeId);
     return this.drive.until((record) => {
       // A later update may not include the node. Do not throw here, because that would count as an internal error.
       const phase = record.tasks.findLast((task) => task.nodeId === nodeId)?.phase;
@@ -195,7 +192,7 @@ export class RollingUpdater {
   async rollbackNode(node: Pick<NodeInfo, 'nodeId'>): Promise<UpdateRecord | null> {
     const { journal } = this.deps;
     const record = await journal.current();
-    if (record === null || !inFlightPhases.includes(partOf(record, node.nodeId).phase)) return record;
+    if (record === null || !inFlightPhases.includes(requireTask(record, node.nodeId).phase)) return record;
     await journal.request(record.id, (now) => ({
       record: { ...now, requested: 'abort' },
       events: [],
@@ -209,7 +206,7 @@ export class RollingUpdater {
    * Waits until a node is stable on its current release (P4). On timeout, throws 'refused' with the unmet condition.
    */
   waitForStabilization(node: Pick<NodeInfo, 'nodeId'>, timeoutMs: number): Promise<void> {
-    return untilStable(this.drive, this.deps.clock, node.nodeId, timeoutMs);
+    return waitUntilStable(this.drive, this.deps.clock, node.nodeId, timeoutMs);
   }
 
   /** The daemon's loop. While this node is the leader, it drives any running update, including another leader's. */
@@ -221,17 +218,17 @@ export class RollingUpdater {
         const leads = (): boolean => this.deps.raft.isLeader() && !signal.aborted;
         // A new update begins only through `start`, which wakes this loop.
         if (leads() && (await this.drive.until(() => signal.aborted)) === null) pauseMs = restMs(this.deps);
-        if (leads()) await this.leftDrained.look();
-        if (leads()) await this.stragglers.look();
-        if (leads()) await this.agreement.look();
-        this.whyNot.goesOn();
+        if (leads()) await this.leftDrained.reconcile();
+        if (leads()) await this.stragglers.reconcile();
+        if (leads()) await this.agreement.reconcile();
+        this.stallLogger.reset();
       } catch (thrown) {
-        this.whyNot.tell(asClusterError(thrown));
+        this.stallLogger.report(asClusterError(thrown));
         await this.deps.clock.sleep(backOffMs, signal);
       }
-      this.rests = pauseMs !== idleMs;
+      this.isIdle = pauseMs !== idleMs;
       if (!signal.aborted) await this.drive.sleep(pauseMs);
-      this.rests = false;
+      this.isIdle = false;
     }
   }
 
@@ -247,7 +244,7 @@ export class RollingUpdater {
 
   /** Reports a heartbeat, which a running update may be waiting for. */
   hear(): void {
-    if (!this.rests) this.drive.wake();
+    if (!this.isIdle) this.drive.wake();
   }
 
   /** Drives this update until `done`. Returns its record, even if another call has ended it in the meantime. */
@@ -258,7 +255,7 @@ export class RollingUpdater {
 }
 
 /** Returns the task of a node that the caller named. @throws ClusterError 'not-found' */
-function partOf(record: UpdateRecord, nodeId: string): NodeTask {
+function requireTask(record: UpdateRecord, nodeId: string): NodeTask {
   if (record.tasks.some((task) => task.nodeId === nodeId)) return currentTask(record, nodeId);
   throw new ClusterError('not-found', `update ${record.id} does not include ${nodeId}`, {
     nodeId,
@@ -268,11 +265,80 @@ function partOf(record: UpdateRecord, nodeId: string): NodeTask {
   });
 }
 
-function leadsNoMore(selfNodeId: string, leader: string | null): ClusterError {
+function notLeaderError(selfNodeId: string, leader: string | null): ClusterError {
   return new ClusterError('not-leader', `${selfNodeId} is no longer the leader`, {
     nodeId: selfNodeId,
     seen: leader === null ? 'no leader' : `the leader is ${leader}`,
     wanted: `${selfNodeId} to be the leader`,
     next: leader === null ? 'try again in a few seconds' : `send the request to ${leader}`,
   });
+}
+
+/** Polling interval for a node that is not stable yet, ms. */
+const stabilityPollMs = 500;
+
+export interface StabilityPoller {
+  observe(): Promise<Observation>;
+  sleep(ms: number): Promise<void>;
+}
+
+/**
+ * Waits until the node is stable on its current release, by the same rules as an update (P4).
+ * @throws ClusterError 'not-found', or 'refused' with the unmet condition after `timeoutMs`
+ */
+export async function waitUntilStable(
+  poller: StabilityPoller,
+  clock: Clock,
+  nodeId: string,
+  timeoutMs: number,
+): Promise<void> {
+  const startMs = clock.nowMs();
+  let incarnation = '';
+  for (;;) {
+    const observation = await poller.observe();
+    const seen = observation.nodes.find((one) => one.nodeId === nodeId);
+    if (seen === undefined) throw new ClusterError('not-found', `${nodeId} is not a node of this cluster`, { nodeId });
+    incarnation ||= seen.health?.incarnation ?? '';
+    const runs = seen.health?.release.buildHash ?? '';
+    const verdict = judgeNode(observation, seen, incarnation, runs, defaultOptions);
+    if (verdict.stable) return;
+    if (clock.nowMs() - startMs >= timeoutMs) {
+      throw new ClusterError('refused', `${nodeId} is not stable after ${timeoutMs} ms`, {
+        nodeId,
+        seen: verdict.seen,
+        wanted: 'a stable node',
+        next: `see the log of ${nodeId}`,
+      });
+    }
+    await poller.sleep(stabilityPollMs);
+  }
+}
+
+/** Logs why the leader cannot continue. A lasting cause is logged only once. */
+export interface StallLogger {
+  report(error: ClusterError): void;
+  /** Call this after progress, so that the same cause is logged again if it returns. */
+  reset(): void;
+}
+
+export function createStallLogger(logger: Logger): StallLogger {
+  let lastLogged = '';
+  return {
+    report(error) {
+      const err = error.toJSON();
+      const meaning = errorMeanings[error.code];
+      if (meaning === 'superseded') {
+        logger.info({ err }, 'another node is now the leader; this node stops driving the update'); // P6
+      } else if (meaning === 'passing') {
+        logger.warn({ err }, 'update is waiting: the store or a peer did not respond');
+      } else if (JSON.stringify(err) !== lastLogged) {
+        lastLogged = JSON.stringify(err);
+        if (meaning === 'held-up') logger.warn({ err }, 'update is blocked until this error is resolved');
+        else logger.error({ err }, 'the leader cannot continue; operator action required');
+      }
+    },
+    reset() {
+      lastLogged = '';
+    },
+  };
 }

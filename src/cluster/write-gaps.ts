@@ -13,20 +13,23 @@ import type { UpdateRecord, WriteGap } from './update/record.ts';
 const updatesKept = 50;
 
 const noteSchema = z.looseObject({ updateId: z.string(), ms: z.number() });
-export type GapNote = z.infer<typeof noteSchema>;
+export type GapMeasurement = z.infer<typeof noteSchema>;
 const notesSchema = z.array(noteSchema);
 
 /** A node's gaps, newest last; empty if it never probed. Throws ClusterError 'unavailable'. */
-export async function readNotes(store: Pick<Store, 'get'>, nodeId: string): Promise<GapNote[]> {
+export async function readGapMeasurements(store: Pick<Store, 'get'>, nodeId: string): Promise<GapMeasurement[]> {
   const parsed = parseAs((await store.get(keys.writeGap(nodeId)))?.value ?? '[]', notesSchema);
   return 'value' in parsed ? parsed.value : [];
 }
 
-export const withNote = (notes: readonly GapNote[], note: GapNote): GapNote[] =>
+export const withGapMeasurement = (notes: readonly GapMeasurement[], note: GapMeasurement): GapMeasurement[] =>
   [...notes.filter(({ updateId }) => updateId !== note.updateId), note].slice(-updatesKept);
 
-export const writeNotes = (store: Pick<Store, 'put'>, nodeId: string, notes: readonly GapNote[]): Promise<void> =>
-  store.put(keys.writeGap(nodeId), JSON.stringify(notes));
+export const writeGapMeasurements = (
+  store: Pick<Store, 'put'>,
+  nodeId: string,
+  notes: readonly GapMeasurement[],
+): Promise<void> => store.put(keys.writeGap(nodeId), JSON.stringify(notes));
 
 /** Adds the longest gap to the record, if one was measured. Throws ClusterError 'unavailable'. */
 export async function withGap(store: Pick<Store, 'list'>, record: UpdateRecord): Promise<UpdateRecord> {

@@ -3,13 +3,13 @@
  */
 import { asClusterError } from '../errors.ts';
 import type { Audit } from '../host/audit/audit.ts';
-import type { OwnQuestions } from '../host/own-questions.ts';
+import type { ClusterQueries } from '../host/cluster-queries.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 
 export interface AuditHeadDeps {
   audit: Pick<Audit, 'head' | 'settle'>;
-  questions: Pick<OwnQuestions, 'auditHeads'>;
+  questions: Pick<ClusterQueries, 'auditHeads'>;
   clock: Clock;
   logger: Pick<Logger, 'debug' | 'warn'>;
   /** Poll interval, in ms. */
@@ -17,16 +17,16 @@ export interface AuditHeadDeps {
 }
 
 /** Runs until `signal` aborts. Never rejects. */
-export async function keepAuditHead(deps: AuditHeadDeps, signal: AbortSignal): Promise<void> {
+export async function reportAuditHead(deps: AuditHeadDeps, signal: AbortSignal): Promise<void> {
   const { audit, questions, clock, logger, everyMs } = deps;
-  let told = 0;
+  let reported = 0;
   while (!signal.aborted) {
     audit.settle();
     const head = await audit.head();
     try {
-      if (head !== null && head.seq > told) {
+      if (head !== null && head.seq > reported) {
         const seen = (await questions.auditHeads(head)).at(-1);
-        if (seen !== undefined && seen.seq >= head.seq) told = seen.seq;
+        if (seen !== undefined && seen.seq >= head.seq) reported = seen.seq;
         if (seen !== undefined && (seen.seq > head.seq || (seen.seq === head.seq && seen.hash !== head.hash))) {
           logger.warn(
             { seen, head },

@@ -2,8 +2,7 @@
 import type { SaveDeps } from '../host/backup/save.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { ReleaseRef } from '../ports/releases.ts';
-import type { SnapshotSource } from '../ports/snapshots.ts';
-import type { Store } from '../ports/store.ts';
+import type { SnapshotSource, Store } from '../ports/store.ts';
 import type { NodeConfig } from './config.ts';
 
 export function saveDeps(

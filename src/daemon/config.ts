@@ -1,19 +1,95 @@
 /**
- * config.yaml: a node's, and a client's (CLI, MCP). Parsed here once; inside, the types are trusted. What must be there is
- * checked strictly; a key that this build does not know is left out and told, for a build that goes back must start with
- * what a newer one was given (P11).
+ * Parses config.yaml of a node or a client (CLI, MCP); all other code trusts the resulting types. Required values are
+ * checked strictly. Unknown keys only cause a warning, because after a rollback the older release must start with the
+ * newer one's configuration (P11).
  */
 import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
-import { decodeText, encodingOf, oddLine } from '../base/written-text.ts';
+import { addressPattern } from '../base/address.ts';
+import { decodeText, encodingOf, findPasteArtifact } from '../base/user-text.ts';
 import { lineOf, parseSettings } from '../base/yaml-file.ts';
 import { ClusterError } from '../errors.ts';
 import { isPem } from '../grpc/pem-files.ts';
-import { releaseBounds } from '../release/bounds.ts';
+import { releaseLimits } from '../release/disk-space.ts';
 import { releaseRules } from '../release/signed/admit.ts';
-import { backup, certificates, type EtcdConfig, etcd, hostPort, http, ms, probe, tls } from './config-parts.ts';
 import { dropUnknownKeys } from './unknown-keys.ts';
+
+export const hostPort = z.string().regex(addressPattern, 'host:port');
+export const ms = z.int().positive();
+
+export const tlsSchema = z.strictObject({
+  /** PEM files; relative paths are relative to the configuration file. */
+  ca: z.string(),
+  cert: z.string(),
+  key: z.string(),
+});
+
+const managedEtcd = z.strictObject({
+  /** host:port for clients and for peers; both TLS. */
+  client: hostPort,
+  peer: hostPort,
+  /** Client addresses of the other members, used when this node's member does not respond. */
+  others: z.array(hostPort).default([]),
+  /** etcd's own timing, ms. */
+  heartbeatMs: ms.default(100),
+  electionMs: ms.default(1000),
+  /**
+   * Certificates for etcd, from a separate CA, because etcd gives every client the whole store (P9). Default: the
+   * node's.
+   */
+  tls: tlsSchema.optional(),
+  /** Certificates for traffic between members, from a separate CA. Default: `tlsSchema`. */
+  peerTls: tlsSchema.optional(),
+  /** The etcd binary. */
+  binary: z.string().default('etcd'),
+});
+
+const externalEtcd = z.strictObject({
+  /** host:port of each member of an external etcd. */
+  endpoints: z.array(hostPort).min(1),
+  /** Client certificates for it. Default: the node's. */
+  tls: tlsSchema.optional(),
+  /** Prefix of every key, for a shared etcd. The same on every node. Default: none. */
+  prefix: z
+    .string()
+    .regex(/^(\/[A-Za-z0-9._-]+)*$/, 'a path, /like/this')
+    .default(''),
+});
+
+/** A member that the node runs, or an external etcd. */
+export const etcdSchema = z.union([managedEtcd, externalEtcd]);
+export type EtcdConfig = z.infer<typeof etcdSchema>;
+
+export const certificatesSchema = z.strictObject({
+  /** Lifetime of node certificates, in ms. They are renewed after half of it. Default: 30 days on installed hosts. */
+  lifeMs: ms.min(10_000).optional(),
+});
+
+export const httpSchema = z.strictObject({
+  /** Addresses other than loopback require a cluster certificate. Default: 127.0.0.1:7425 on installed hosts. */
+  listen: hostPort.or(z.literal('none')).optional(),
+  /** Allow read-only access without a login, for example for a wall display. */
+  anonymous: z.boolean().default(false),
+});
+
+export const probeSchema = z.strictObject({
+  /** Interval between writes to the store, in ms. 0 disables the probe. */
+  everyMs: z.int().min(50).max(60_000).or(z.literal(0)).default(0),
+});
+
+export const backupSchema = z.strictObject({
+  /** Interval between backups, in ms; 0 means only before updates. Default: a day. */
+  everyMs: z.int().nonnegative().default(86_400_000),
+  /** Number of backups to keep on this disk. */
+  keep: z.int().min(1).max(1000).default(14),
+  /** Maximum age, in ms. The newest backup is always kept. Default: 30 days. */
+  keepMs: ms.default(30 * 86_400_000),
+  /** A P-256 key that backups are encrypted for, as PEM or a path. Default: no encryption. */
+  publicKey: z.string().optional(),
+  /** Start an update only if its backup succeeded. */
+  required: z.boolean().default(false),
+});
 
 const nodeId = z
   .string()
@@ -27,7 +103,7 @@ const hook = z.strictObject({
 /**
  * Settings that may get new values, with the fallback for an unknown one. An unknown value must not prevent a start.
  */
-const growing = {
+const extensibleSettings = {
   logLevel: { known: ['debug', 'info', 'warn', 'error'], instead: 'info' },
   stragglers: { known: ['update', 'leave'], instead: 'leave' },
   approval: { known: ['none', 'required'], instead: 'required' },
@@ -50,25 +126,25 @@ const nodeConfigSchema = z.strictObject({
   /** Address of the join listener, which is open while a token exists. Default: none. */
   join: hostPort.optional(),
   /** Whether an operator must approve a host that joins with a token. The same on every voter. */
-  approval: z.enum(growing.approval.known).default('none'),
+  approval: z.enum(extensibleSettings.approval.known).default('none'),
   /** Required on voters. A worker may have it from 0.1.0, and uses it only while no voter accepts its stream. */
-  etcd: etcd.optional(),
+  etcd: etcdSchema.optional(),
   /** gRPC addresses of the voters that a worker contacts first. They tell it about the others. */
   voters: z.array(hostPort).min(1).optional(),
   /** The nodeIds that may answer at these addresses. Default: any node, until a voter has sent the list of voters. */
   voterIds: z.array(nodeId).min(1).optional(),
-  tls,
+  tls: tlsSchema,
   /** Settings for the node certificates that a voter issues. The same on every voter. */
-  certificates: certificates.prefault({}),
+  certificates: certificatesSchema.prefault({}),
   /** Membership heartbeat, ms. */
   heartbeatMs: ms.default(5000),
   /** Lease of the node's record and of the leadership, ms. etcd counts whole seconds, and at least 2. */
   leaseMs: ms.default(5000),
   /** With `require: signed` the node accepts only signed releases. The same on every node. */
   releases: releaseRules.default({ require: 'none' }),
-  ...releaseBounds,
+  ...releaseLimits,
   /** Backups of the store, which the leader writes to its own disk. The same on every voter. */
-  backup: backup.prefault({}),
+  backup: backupSchema.prefault({}),
   /** For this many ms after its update, a committed release that keeps failing still rolls back. */
   probationMs: ms.default(600_000),
   /** Allow `claudecluster exec` on this node. Default: true, except on installed hosts. */
@@ -92,14 +168,14 @@ const nodeConfigSchema = z.strictObject({
   /** /metrics for Prometheus. Addresses other than loopback require a cluster certificate. Default: disabled. */
   metrics: z.strictObject({ listen: hostPort }).optional(),
   /** Where a voter serves the page. */
-  http: http.optional(),
+  http: httpSchema.optional(),
   /** Lets a voter write to the store continuously, to measure gaps in its availability. */
-  probe: probe.prefault({}),
+  probe: probeSchema.prefault({}),
   /** Number of finished updates that keep their record and events. The same on every voter. */
   history: z.strictObject({ keep: z.int().min(1).max(1_000).default(50) }).prefault({}),
   /** Whether the leader updates a node that returns with an outdated release. */
-  stragglers: z.enum(growing.stragglers.known).default('update'),
-  logLevel: z.enum(growing.logLevel.known).default('info'),
+  stragglers: z.enum(extensibleSettings.stragglers.known).default('update'),
+  logLevel: z.enum(extensibleSettings.logLevel.known).default('info'),
 });
 export type NodeConfig = Omit<z.infer<typeof nodeConfigSchema>, 'own'> & {
   file: string;
@@ -117,7 +193,7 @@ const clientConfigSchema = z.strictObject({
   addresses: z.array(hostPort).min(1),
   /** The nodeIds that may answer at these addresses. Default: any node of the cluster. */
   nodes: z.array(nodeId).min(1).optional(),
-  tls,
+  tls: tlsSchema,
 });
 export type ClientConfig = z.infer<typeof clientConfigSchema> & { file: string; warnings: string[] };
 
@@ -147,7 +223,7 @@ function readSettings(file: string): Settings {
 function check<T>(schema: z.ZodType<T>, { value, text }: Settings, file: string): { config: T; warnings: string[] } {
   const { known, warnings } = dropUnknownKeys(schema, value);
   warnings.push(...replaceUnknownValues(known));
-  const odd = oddLine(text);
+  const odd = findPasteArtifact(text);
   // An invisible character in pasted text can hide a setting or change its value.
   if (odd !== null && (warnings.length > 0 || JSON.stringify(value).includes('\ufffd'))) warnings.push(odd);
   const parsed = schema.safeParse(known);
@@ -166,7 +242,7 @@ function check<T>(schema: z.ZodType<T>, { value, text }: Settings, file: string)
 function replaceUnknownValues(value: unknown): string[] {
   if (typeof value !== 'object' || value === null) return [];
   const settings = value as Record<string, unknown>;
-  return Object.entries(growing).flatMap(([name, { known, instead }]) => {
+  return Object.entries(extensibleSettings).flatMap(([name, { known, instead }]) => {
     const given = settings[name];
     if (typeof given !== 'string' || (known as readonly string[]).includes(given)) return [];
     settings[name] = instead;
@@ -193,7 +269,7 @@ export function loadNodeConfig(path: string): NodeConfig {
     );
   }
   const dir = dirname(file);
-  needWayToCluster(config, file);
+  requireClusterAccess(config, file);
   const etcd = config.etcd === undefined ? undefined : withAbsolutePaths(config.etcd, dir);
   const { publicKey } = config.backup;
   return {
@@ -215,7 +291,7 @@ function withAbsolutePaths(etcd: EtcdConfig, dir: string): EtcdConfig {
   return { ...etcd, ...tls, ...(etcd.peerTls === undefined ? {} : { peerTls: absoluteTls(etcd.peerTls, dir) }) };
 }
 
-function needWayToCluster({ role, etcd, voters, backup }: z.infer<typeof nodeConfigSchema>, file: string): void {
+function requireClusterAccess({ role, etcd, voters, backup }: z.infer<typeof nodeConfigSchema>, file: string): void {
   if (backup.required && etcd !== undefined && 'endpoints' in etcd) {
     const next = 'remove backup.required, and back up the external etcd separately';
     throw new ClusterError(

@@ -1,13 +1,13 @@
 /** Asks the cluster whether a node may fetch a release (P9, cluster/may-fetch.ts). Without an answer, it may. */
 import { ClusterError } from '../errors.ts';
-import type { OwnQuestions } from '../host/own-questions.ts';
+import type { ClusterQueries } from '../host/cluster-queries.ts';
 import type { Clock } from '../ports/clock.ts';
 import { isRevoked } from '../release/signed/admit.ts';
 import { isDirectory, releasePath } from '../release/store.ts';
 
 export interface FetchRightsDeps {
   base: string;
-  questions: Pick<OwnQuestions, 'mayFetch'>;
+  questions: Pick<ClusterQueries, 'mayFetch'>;
   clock: Clock;
 }
 

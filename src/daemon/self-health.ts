@@ -2,8 +2,8 @@
 import type { LiveWait, NodeHealth } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { ReleaseRef } from '../ports/releases.ts';
-import type { Room } from '../release/room.ts';
-import { readProbationView } from '../trial/probation-view.ts';
+import type { DiskSpace } from '../release/disk-space.ts';
+import { readProbationView } from '../trial/probation-lifecycle.ts';
 import { readLastRollback, readTrialView } from '../trial/trial-view.ts';
 import type { EtcdMemberState } from './etcd/member.ts';
 
@@ -53,7 +53,7 @@ export interface HealthReportDeps {
   draining(): boolean;
   runningTasks(): number;
   /** Throws ClusterError 'disk'. */
-  diskRoom(): Promise<Room>;
+  diskSpace(): Promise<DiskSpace>;
   /** Why a failed trial could not roll back automatically, or '' if it could. Never rejects. */
   wayBack(): Promise<string>;
   /** What the update waits for, or null if it does not wait or this node is not the leader. */
@@ -82,13 +82,13 @@ export async function healthReport(deps: HealthReportDeps): Promise<NodeHealth> 
       return otherwise;
     }
   };
-  const [appliedIndex, staged, room, wayBack, nextEtcd] = await Promise.all([
+  const [appliedIndex, staged, space, wayBack, nextEtcd] = await Promise.all([
     deps.appliedIndex().catch(() => null),
     deps.staged().catch((thrown): string[] => {
       problem('releases')(thrown);
       return [];
     }),
-    deps.diskRoom().catch((thrown): Room => {
+    deps.diskSpace().catch((thrown): DiskSpace => {
       problem('disk')(thrown);
       return { freeBytes: 0, reserveBytes: 0, freeInodes: null, reserveInodes: 0 };
     }),
@@ -119,9 +119,9 @@ export async function healthReport(deps: HealthReportDeps): Promise<NodeHealth> 
     appliedIndex,
     draining: deps.draining(),
     runningTasks: deps.runningTasks(),
-    diskFreeBytes: room.freeBytes,
-    diskReserveBytes: room.reserveBytes,
-    ...(room.freeInodes === null ? {} : { diskFreeInodes: room.freeInodes, diskReserveInodes: room.reserveInodes }),
+    diskFreeBytes: space.freeBytes,
+    diskReserveBytes: space.reserveBytes,
+    ...(space.freeInodes === null ? {} : { diskFreeInodes: space.freeInodes, diskReserveInodes: space.reserveInodes }),
     heartbeatMs: deps.heartbeatMs,
     ...(waitsFor === null ? {} : { waitsFor }),
     ...(deps.needsVoter ? { needsVoter: true } : {}),

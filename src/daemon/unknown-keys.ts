@@ -5,13 +5,13 @@
 import type { z } from 'zod';
 
 /** Each round handles one more level of nesting. No configuration is this deep. */
-const mostRounds = 10;
+const maxRounds = 10;
 
 /** Returns `value` without its unknown keys, and validates nothing else. Never throws. */
 export function dropUnknownKeys(schema: z.ZodType, value: unknown): { known: unknown; warnings: string[] } {
   const known: unknown = structuredClone(value);
   const warnings: string[] = [];
-  for (let round = 0; round < mostRounds; round += 1) {
+  for (let round = 0; round < maxRounds; round += 1) {
     const parsed = schema.safeParse(known);
     const found = parsed.success ? [] : parsed.error.issues.flatMap((issue) => unrecognised(issue, known));
     if (found.length === 0) break;
@@ -19,7 +19,7 @@ export function dropUnknownKeys(schema: z.ZodType, value: unknown): { known: unk
       const parent = at(known, path);
       if (parent === null || !(key in parent)) continue;
       delete parent[key];
-      warnings.push(inWords([...path, key].join('.'), nearest(key, keysAt(schema, path))));
+      warnings.push(warningFor([...path, key].join('.'), nearest(key, keysAt(schema, path))));
     }
   }
   return { known, warnings };
@@ -62,7 +62,7 @@ function keysAt(schema: unknown, path: PropertyKey[]): string[] {
   return step === undefined ? Object.keys(def.shape) : keysAt(def.shape[String(step)] ?? {}, rest);
 }
 
-function inWords(name: string, meant: string | null): string {
+function warningFor(name: string, meant: string | null): string {
   const perhaps = meant === null ? 'unknown key' : `did you mean ${meant}?`;
   return `${name} is ignored: ${perhaps}`;
 }

@@ -2,20 +2,20 @@
 import type { Clock } from '../ports/clock.ts';
 import type { Store } from '../ports/store.ts';
 
-export interface Following {
+export interface PollOptions {
   store: Pick<Store, 'watch'>;
   clock: Pick<Clock, 'sleep'>;
   prefix: string;
   /** Poll interval without changes, in ms. */
   everyMs: number;
-  look(): Promise<void>;
+  poll(): Promise<void>;
   /** Called when the watch or the poll fails. Both are retried. */
   onFailure(thrown: unknown): void;
 }
 
 /** Polls now and after every change below the prefix, until `signal` aborts. Never rejects. */
-export async function whenChanged(following: Following, signal: AbortSignal): Promise<void> {
-  const { store, clock, prefix, everyMs, look, onFailure } = following;
+export async function whenChanged(options: PollOptions, signal: AbortSignal): Promise<void> {
+  const { store, clock, prefix, everyMs, poll, onFailure } = options;
   let wake = new AbortController();
   signal.addEventListener('abort', () => wake.abort(), { once: true });
   let watched = false;
@@ -24,7 +24,7 @@ export async function whenChanged(following: Following, signal: AbortSignal): Pr
     try {
       if (!watched) await store.watch(prefix, () => wake.abort());
       watched = true;
-      await look();
+      await poll();
     } catch (thrown) {
       onFailure(thrown);
     }

@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
-import { agreedProtocol, firstProtocol } from '../cluster/journal/agreed.ts';
+import { agreedProtocol, firstProtocol } from '../cluster/journal/agreed-protocol.ts';
 import { asClusterError } from '../errors.ts';
 import type { LiveMembership } from '../members/membership.ts';
 import { holdersOf, type News, votersOf } from '../members/news.ts';
@@ -51,7 +51,7 @@ export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
     become({ ...votersOf(nodes), holders: holdersOf(nodes) });
   });
 
-  const look = async (): Promise<void> => {
+  const poll = async (): Promise<void> => {
     protocol = agreedProtocol(await store.get(keys.protocol));
     if (!isStale) return;
     isStale = false;
@@ -75,7 +75,7 @@ export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
     },
     run: async (signal) => {
       while (!signal.aborted) {
-        await look().catch((thrown: unknown) => {
+        await poll().catch((thrown: unknown) => {
           logger.debug(
             { error: asClusterError(thrown).message },
             'cannot read the cluster state for workers, retrying',

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { steppedClock } from '../../test/support/stepped-clock.ts';
 import { keys } from '../base/store-keys.ts';
-import { summarise } from '../cluster/journal/summaries.ts';
+import { summarise } from '../cluster/journal/journal.ts';
 import { memoryStore } from '../cluster/testing/memory-store.ts';
 import { withGap, withGaps } from '../cluster/write-gaps.ts';
 import { ClusterError } from '../errors.ts';

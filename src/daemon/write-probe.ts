@@ -4,18 +4,23 @@
  */
 
 import { keys } from '../base/store-keys.ts';
-import { type GapNote, readNotes, withNote, writeNotes } from '../cluster/write-gaps.ts';
+import {
+  type GapMeasurement,
+  readGapMeasurements,
+  withGapMeasurement,
+  writeGapMeasurements,
+} from '../cluster/write-gaps.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Store } from '../ports/store.ts';
 
 /** Limit of pending writes. They overlap, so that a lost write does not delay the next. */
-const openMost = 20;
+const maxPendingWrites = 20;
 /** Interval for recording the longest gap of a running update, in ms. */
-const lookMs = 1_000;
+const pollMs = 1_000;
 /** If a write starts this many ms late, the process was paused, and the gap does not count against the store. */
 const lateMs = 500;
 /** Limit of gaps that are buffered between two scrapes. */
-const gapsMost = 10_000;
+const maxGaps = 10_000;
 /** The longest gap is reported for this many ms, so that a scrape every five minutes misses none. */
 const longestForMs = 300_000;
 
@@ -49,7 +54,7 @@ export function createWriteProbe({ store, clock, nodeId, everyMs, running }: Wri
   let peaks: { ms: number; endedMs: number }[] = [];
 
   const write = async (): Promise<void> => {
-    if (open >= openMost) return;
+    if (open >= maxPendingWrites) return;
     open += 1;
     try {
       await store.put(keys.probe(nodeId), clock.wallIso());
@@ -57,7 +62,7 @@ export function createWriteProbe({ store, clock, nodeId, everyMs, running }: Wri
       if (lastMs !== null) {
         const gap = now - lastMs;
         gaps.push(gap);
-        if (gaps.length > gapsMost) gaps.shift();
+        if (gaps.length > maxGaps) gaps.shift();
         longest = Math.max(longest, gap);
         peaks = [
           ...peaks.filter(({ ms, endedMs }) => ms > gap && now - endedMs < longestForMs),
@@ -82,33 +87,33 @@ export function createWriteProbe({ store, clock, nodeId, everyMs, running }: Wri
   };
 
   const noteAll = async (signal: AbortSignal): Promise<void> => {
-    let notes: GapNote[] | null = null;
+    let notes: GapMeasurement[] | null = null;
     while (!signal.aborted) {
       const seen = longest;
       longest = 0;
       try {
-        notes ??= await readNotes(store, nodeId);
+        notes ??= await readGapMeasurements(store, nodeId);
         const updateId = await running();
         const known = notes.find((note) => note.updateId === updateId)?.ms ?? 0;
         if (updateId !== null && seen > known) {
-          const more = withNote(notes, { updateId, ms: seen });
-          await writeNotes(store, nodeId, more);
+          const more = withGapMeasurement(notes, { updateId, ms: seen });
+          await writeGapMeasurements(store, nodeId, more);
           notes = more;
         }
       } catch {
         // The store is unavailable. The gap is recorded when it returns.
         longest = Math.max(longest, seen);
       }
-      await clock.sleep(lookMs, signal);
+      await clock.sleep(pollMs, signal);
     }
   };
 
   return {
     run: async (signal) => void (await Promise.all([writeAll(signal), noteAll(signal)])),
     gaps: () => {
-      const told = gaps;
+      const collected = gaps;
       gaps = [];
-      return told;
+      return collected;
     },
     longestMs: () => {
       if (lastMs === null) return null;

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { stringify } from 'yaml';
-import { record as aRecord } from '../../test/scenarios/a-record.ts';
+import { record as aRecord } from '../../test/scenarios/sample-record.ts';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { jumpingClock } from '../../test/support/jumping-clock.ts';
 import type { Control, StartRequest } from '../cluster/control/control-api.ts';

@@ -7,13 +7,13 @@ import { GrpcClientPool } from '../grpc/client-pool.ts';
 import { type ControlClientOptions, createControlClient } from '../grpc/control-client.ts';
 import { loadProto } from '../grpc/proto.ts';
 import { loadTls } from '../grpc/tls.ts';
-import { createTunnels } from '../grpc/tunnels.ts';
+import { createTunnels } from '../grpc/tunnel-client.ts';
 import { watchResilient } from '../grpc/watch-resilient.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Transfer } from '../ports/transfer.ts';
 import { pushRelease } from '../release/transfer.ts';
 import { rshCommand } from './rsh-command.ts';
-import type { NodePlace, Session } from './session.ts';
+import type { NodeEndpoint, Session } from './session.ts';
 
 /** Long enough for a complete release over a slow connection. */
 const pushTimeoutMs = 3_600_000;
@@ -36,14 +36,14 @@ export interface SessionDeps {
 export async function connectSession(file: string, deps: SessionDeps, via?: string): Promise<Session> {
   const config = loadClientConfig(file);
   config.warnings.forEach(deps.warn);
-  return sessionOf(config, deps, via === undefined ? directly : await reachVia(config, via, deps));
+  return sessionOf(config, deps, via === undefined ? directRouting : await routeVia(config, via, deps));
 }
 
 /** How the nodes of a cluster are reached from here. */
-interface Reach {
+interface NodeRouting {
   /** The only node to contact first. Default: the nodes in the configuration. */
-  first?: NodePlace;
-  to(node: NodePlace): Promise<string>;
+  first?: NodeEndpoint;
+  to(node: NodeEndpoint): Promise<string>;
   close(): void;
 }
 
@@ -52,9 +52,9 @@ const configured = ({ addresses, nodes }: ClientConfig): Pick<ControlClientOptio
   channel: { nodes },
 });
 
-const directly: Reach = { to: async ({ address }) => address, close: () => undefined };
+const directRouting: NodeRouting = { to: async ({ address }) => address, close: () => undefined };
 
-async function reachVia(config: ClientConfig, via: string, { warn }: SessionDeps): Promise<Reach> {
+async function routeVia(config: ClientConfig, via: string, { warn }: SessionDeps): Promise<NodeRouting> {
   const tls = loadTls(config.tls);
   const proto = loadProto();
   const control = createControlClient({ ...configured(config), tls, proto });
@@ -72,7 +72,7 @@ async function reachVia(config: ClientConfig, via: string, { warn }: SessionDeps
   };
 }
 
-function sessionOf(config: ClientConfig, { program, clock, transfer }: SessionDeps, reach: Reach): Session {
+function sessionOf(config: ClientConfig, { program, clock, transfer }: SessionDeps, reach: NodeRouting): Session {
   const tls = loadTls(config.tls);
   const proto = loadProto();
   const { first } = reach;
@@ -81,8 +81,8 @@ function sessionOf(config: ClientConfig, { program, clock, transfer }: SessionDe
   const pool = new GrpcClientPool({ tls, proto });
   return {
     control,
-    watch: (updateId, after, signal, onLooking) =>
-      watchResilient(control, updateId, signal, { clock, after, onLost: ({ message }) => onLooking(message) }),
+    watch: (updateId, after, signal, onReconnect) =>
+      watchResilient(control, updateId, signal, { clock, after, onLost: ({ message }) => onReconnect(message) }),
     push: async (node, dir, hash) =>
       pushRelease({
         transfer,

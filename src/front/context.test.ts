@@ -2,7 +2,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { hostPlaces } from '../host/managers/systemd/places.ts';
+import { hostPaths } from '../host/managers/systemd/host-paths.ts';
 import { configFile } from './context.ts';
 import { fakeWorld } from './testing/world.ts';
 
@@ -10,7 +10,7 @@ const root = tempDir('host');
 afterAll(() => removeDir(root));
 
 it('an installed host without a cluster gets an error that suggests init and join', () => {
-  const places = hostPlaces(root);
+  const places = hostPaths(root);
   const { ctx } = fakeWorld(undefined, { env: {} });
   const file = (): string => configFile(ctx, {}, 'operator', places);
   expect(file).toThrow('no configuration file was specified');

@@ -1,7 +1,7 @@
 /** Everything that a command uses of its environment, so that unit tests can run it against a fake. */
 import { existsSync } from 'node:fs';
 import { asClusterError, ClusterError } from '../errors.ts';
-import { type HostPlaces, hostPlaces } from '../host/managers/systemd/places.ts';
+import { type HostPaths, hostPaths } from '../host/managers/systemd/host-paths.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { VersionInfo } from '../ports/releases.ts';
 import { jsonForTerminal } from './render/text.ts';
@@ -95,7 +95,7 @@ export function configFile(
   ctx: Context,
   options: GlobalOptions,
   whose: 'operator' | 'node' = 'operator',
-  places: HostPlaces = hostPlaces(),
+  places: HostPaths = hostPaths(),
 ): string {
   const file = options.config ?? ctx.env.CLAUDECLUSTER_CONFIG;
   if (file) return file;

@@ -1,7 +1,7 @@
 /** The exit codes (docs/reference.md), and how errors and update outcomes map to them. */
 
 import type { UpdateRecord } from '../cluster/update/record.ts';
-import type { UpdatePlan } from '../cluster/update/update-plan.ts';
+import type { UpdatePlan } from '../cluster/update/request.ts';
 import type { ErrorCode } from '../errors.ts';
 
 export const exit = {
@@ -11,7 +11,7 @@ export const exit = {
   refused: 3,
   failed: 4,
   operator: 5,
-  lostSight: 6,
+  detached: 6,
 } as const;
 export type ExitCode = number;
 
@@ -59,7 +59,7 @@ export function exitOfRecord(record: Pick<UpdateRecord, 'outcome' | 'operatorMus
     case 'failed':
       return exit.failed;
     case null:
-      return exit.lostSight;
+      return exit.detached;
     default:
       return exit.unexpected; // an outcome of a newer build
   }

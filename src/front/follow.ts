@@ -6,14 +6,23 @@ import type { UpdateRecord } from '../cluster/update/record.ts';
 import { type Context, jsonLine, wantsColor } from './context.ts';
 import { formatDuration } from './duration.ts';
 import { type ExitCode, exit, exitOfRecord } from './exit-codes.ts';
-import { createLiveScreen } from './live.ts';
+import { createLiveScreen } from './live-screen.ts';
+import {
+  applyDisconnect,
+  applyEvent,
+  applyRecord,
+  applyStatus,
+  eventText,
+  startView,
+  type View,
+  viewLines,
+} from './live-view.ts';
 import { createProgressLog } from './progress-log.ts';
 import { reportLines } from './render/report.ts';
 import { line, paintAll } from './render/text.ts';
 import { reportOf } from './report.ts';
 import type { Session } from './session.ts';
 import { type Followed, followUpdate, type Observer } from './update-flow.ts';
-import { eventText, seeDisconnect, seeEvent, seeRecord, seeStatus, startView, type View, viewLines } from './view.ts';
 
 export interface FollowRequest {
   /** '' selects the running update, or else the latest one. */
@@ -35,13 +44,13 @@ const redrawMs = 200;
 const statusEveryMs = 1000;
 
 /** Shows the update until it ends or the user interrupts. Returns the exit code. */
-export async function follow(ctx: Context, session: Session, request: FollowRequest): Promise<ExitCode> {
+export async function showProgress(ctx: Context, session: Session, request: FollowRequest): Promise<ExitCode> {
   const interrupted = ctx.interrupts();
-  const show = request.json ? showJson : ctx.stdout.isTty && !request.verbose ? showLive : showPlain;
-  const followed = seenToItsEnd(request) ?? (await show(ctx, session, request, interrupted));
+  const show = request.json ? showJson : ctx.stdout.isTty && !request.verbose ? showLive : showLog;
+  const followed = alreadyEnded(request) ?? (await show(ctx, session, request, interrupted));
   // The connection is fine: the update needs an operator, and the error says what to do.
   if (followed.kind === 'lost' && followed.why.code === 'operator-needed') throw followed.why;
-  if (followed.kind !== 'ended') return lostSight(ctx, request, followed);
+  if (followed.kind !== 'ended') return reportDetached(ctx, request, followed);
   const elapsedMs = ctx.clock.nowMs() - request.startedMs;
   const report = reportOf(followed.record, request.pushedBytes, elapsedMs);
   if (request.json) await jsonLine(ctx, report);
@@ -50,11 +59,11 @@ export async function follow(ctx: Context, session: Session, request: FollowRequ
 }
 
 /** Detects that the last event was already seen. Waiting for another one would never end. */
-function seenToItsEnd({ record, after }: FollowRequest): Followed | null {
+function alreadyEnded({ record, after }: FollowRequest): Followed | null {
   return record !== null && record.outcome !== null && after >= record.lastEvent ? { kind: 'ended', record } : null;
 }
 
-async function lostSight(
+async function reportDetached(
   ctx: Context,
   request: FollowRequest,
   followed: Exclude<Followed, { kind: 'ended' }>,
@@ -74,7 +83,7 @@ async function lostSight(
       false,
     ),
   );
-  return exit.lostSight;
+  return exit.detached;
 }
 
 type Show = (ctx: Context, session: Session, request: FollowRequest, signal: AbortSignal) => Promise<Followed>;
@@ -82,10 +91,10 @@ type Show = (ctx: Context, session: Session, request: FollowRequest, signal: Abo
 const showJson: Show = (ctx, session, { updateId, after }, signal) =>
   followUpdate(ctx, session, updateId, after, signal, {
     event: (event) => jsonLine(ctx, { event }),
-    looking: () => undefined,
+    reconnecting: () => undefined,
   });
 
-const showPlain: Show = (ctx, session, { updateId, after, record, startedMs, verbose }, signal) => {
+const showLog: Show = (ctx, session, { updateId, after, record, startedMs, verbose }, signal) => {
   const lineOf = verbose ? eventText : createProgressLog(record, after);
   let isReconnecting = false;
   return followUpdate(ctx, session, updateId, after, signal, {
@@ -96,7 +105,7 @@ const showPlain: Show = (ctx, session, { updateId, after, record, startedMs, ver
       const elapsed = formatDuration(ctx.clock.nowMs() - startedMs).padStart(8);
       await ctx.stdout.write(paintAll([line(`${elapsed}  ${text}`)], false));
     },
-    looking: (why) => {
+    reconnecting: (why) => {
       if (verbose && !isReconnecting) void ctx.stderr.write(paintAll([line(`looking for the leader: ${why}`)], false));
       isReconnecting = true;
     },
@@ -111,10 +120,10 @@ const showLive: Show = async (ctx, session, request, signal) => {
     screen.draw(viewLines(view, ctx.clock.nowMs(), ctx.stdout.rows() - 1, ctx.stdout.columns()));
   const observer: Observer = {
     event: async (event) => {
-      view = seeEvent(view, event, ctx.clock.nowMs());
+      view = applyEvent(view, event, ctx.clock.nowMs());
     },
-    looking: (why) => {
-      view = seeDisconnect(view, why, ctx.clock.nowMs());
+    reconnecting: (why) => {
+      view = applyDisconnect(view, why, ctx.clock.nowMs());
     },
   };
   const repaint = async (): Promise<void> => {
@@ -127,7 +136,7 @@ const showLive: Show = async (ctx, session, request, signal) => {
     while (!ended.signal.aborted) {
       // Progress comes from the events. The status adds quorum and leader, so a failed poll does no harm.
       const status = await session.control.status().catch(() => null);
-      if (status && !ended.signal.aborted) view = seeStatus(view, status, ctx.clock.nowMs());
+      if (status && !ended.signal.aborted) view = applyStatus(view, status, ctx.clock.nowMs());
       await ctx.clock.sleep(statusEveryMs, ended.signal);
     }
   };
@@ -138,7 +147,7 @@ const showLive: Show = async (ctx, session, request, signal) => {
   await painting;
   // The last status call may hang on a lost connection. Its deadline ends it, so it is not awaited.
   void refreshing;
-  if (followed.kind === 'ended') view = seeRecord(view, followed.record, ctx.clock.nowMs());
+  if (followed.kind === 'ended') view = applyRecord(view, followed.record, ctx.clock.nowMs());
   await draw();
   await screen.end();
   return followed;

@@ -1,12 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { record } from '../../test/scenarios/a-record.ts';
-import type { UpdateRecord } from '../cluster/update/record.ts';
-import type { TaskPhase } from '../cluster/update/states.ts';
+import { record } from '../../test/scenarios/sample-record.ts';
+import type { TaskPhase, UpdateRecord } from '../cluster/update/record.ts';
 import { exitOfRecord } from './exit-codes.ts';
+import { applyRecord, startView, viewLines } from './live-view.ts';
 import { reportLines, updatesTable } from './render/report.ts';
 import { paintAll } from './render/text.ts';
 import { reportOf } from './report.ts';
-import { seeRecord, startView, viewLines } from './view.ts';
 
 /** A record from a future build, with an unknown value in every enumerated field. */
 const newer = {
@@ -18,7 +17,7 @@ const newer = {
 
 describe('a record written by a newer build (P11)', () => {
   it('shows an unknown phase unchanged in the live view', () => {
-    const view = seeRecord(startView('', null, 0), newer, 0);
+    const view = applyRecord(startView('', null, 0), newer, 0);
     expect(paintAll(viewLines(view, 1_000), false)).toMatch(/n2 +warming-up/);
   });
 

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { UpdateEvent } from '../cluster/update/event.ts';
-import type { UpdateRecord } from '../cluster/update/record.ts';
+import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import { createProgressLog } from './progress-log.ts';
 import { fakeEvent, fakeRecord, fakeTask } from './testing/documents.ts';
 

@@ -2,11 +2,9 @@
  * Chooses the few lines that an update prints when the output is not a terminal: start and end, the first occurrence of
  * each wait, each node's result, failures, leader changes and operator requests. `--verbose` prints all events instead.
  */
-import type { UpdateEvent } from '../cluster/update/event.ts';
-import type { UpdateRecord } from '../cluster/update/record.ts';
-import type { Waiting } from '../cluster/update/step.ts';
+import type { UpdateEvent, UpdateRecord, Waiting } from '../cluster/update/record.ts';
 import { describeWait, waitCode } from '../cluster/update/waits.ts';
-import { eventText } from './view.ts';
+import { eventText } from './live-view.ts';
 
 /** In a larger update, workers get lines of their own only if they fail or are slow. */
 const maxNamedNodes = 20;

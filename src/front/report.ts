@@ -1,9 +1,6 @@
 /** The final report of an update: the last line of `update --json`, and the source of the summary for people. */
-import type { Failure } from '../cluster/update/failure.ts';
-import type { UpdateRecord } from '../cluster/update/record.ts';
-import type { Refusal } from '../cluster/update/refusal.ts';
-import type { Outcome } from '../cluster/update/states.ts';
-import type { UpdatePlan } from '../cluster/update/update-plan.ts';
+import type { Failure, Outcome, UpdateRecord } from '../cluster/update/record.ts';
+import type { Refusal, UpdatePlan } from '../cluster/update/request.ts';
 import type { ReleaseRef } from '../ports/releases.ts';
 
 interface NodeReport {

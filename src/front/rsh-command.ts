@@ -3,13 +3,13 @@ import { ClusterError } from '../errors.ts';
 
 /**
  * The remote shell command that rsync starts for a transfer with a node. rsync appends its own arguments.
- * @param place HOST:PORT, or NODE@HOST:PORT to accept only that node
+ * @param endpoint HOST:PORT, or NODE@HOST:PORT to accept only that node
  */
-export function rshCommand(program: string[], configFile: string, place: string): string[] {
-  return [...program, 'rsh', configFile, place];
+export function rshCommand(program: string[], configFile: string, endpoint: string): string[] {
+  return [...program, 'rsh', configFile, endpoint];
 }
 
-export interface RshWords {
+export interface RshArguments {
   configFile: string;
   /** The node that must answer, or null for any node. */
   nodeId: string | null;
@@ -18,11 +18,11 @@ export interface RshWords {
 }
 
 /** @param argv what follows `rsh`. Throws ClusterError 'usage'. */
-export function parseRshWords(argv: string[]): RshWords {
-  const [configFile, place = '', ...rsyncArgv] = argv;
-  const at = place.indexOf('@');
-  const address = place.slice(at + 1);
-  if (configFile && address) return { configFile, nodeId: at > 0 ? place.slice(0, at) : null, address, rsyncArgv };
+export function parseRshArguments(argv: string[]): RshArguments {
+  const [configFile, endpoint = '', ...rsyncArgv] = argv;
+  const at = endpoint.indexOf('@');
+  const address = endpoint.slice(at + 1);
+  if (configFile && address) return { configFile, nodeId: at > 0 ? endpoint.slice(0, at) : null, address, rsyncArgv };
   throw new ClusterError('usage', 'claudecluster rsh is an internal command for rsync', {
     wanted: 'rsh CONFIG [NODE@]HOST:PORT, followed by the arguments of rsync',
   });

@@ -1,12 +1,12 @@
 /** The connection of the CLI or MCP server to a cluster: the control API, event streams, transfers and tasks. */
 
 import type { Control } from '../cluster/control/control-api.ts';
-import type { UpdateEvent } from '../cluster/update/event.ts';
+import type { UpdateEvent } from '../cluster/update/record.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import type { Task } from '../ports/agent.ts';
 
 /** A node and its address. No other node is accepted at that address. */
-export interface NodePlace {
+export interface NodeEndpoint {
   nodeId: string;
   address: string;
 }
@@ -29,23 +29,23 @@ export interface Session {
   control: Control;
   /**
    * Streams the events of an update ('' = the running or latest one) after number `after`, across leader changes and
-   * reconnects. Ends after the 'ended' event, or when `signal` aborts. `onLooking` receives the reason for each
+   * reconnects. Ends after the 'ended' event, or when `signal` aborts. `onReconnect` receives the reason for each
    * reconnect. Throws ClusterError 'unavailable' if no node responds for longer than a leader change takes.
    */
   watch(
     updateId: string,
     after: number,
     signal: AbortSignal,
-    onLooking: (why: string) => void,
+    onReconnect: (why: string) => void,
   ): AsyncIterable<UpdateEvent>;
   /**
    * Uploads a verified release directory, or a Node.js runtime named by its SHA-256, to the node. Throws ClusterError
    * 'transfer-failed', 'verify-failed', …
    */
-  push(node: NodePlace, dir: string, hash: string): Promise<{ bytesTransferred: number }>;
+  push(node: NodeEndpoint, dir: string, hash: string): Promise<{ bytesTransferred: number }>;
   /** Runs a task on that node. Throws ClusterError when it could not be run or its end is not known. */
-  exec(node: NodePlace, task: Task, sinks: TaskSinks, signal: AbortSignal): Promise<TaskEnd>;
+  exec(node: NodeEndpoint, task: Task, sinks: TaskSinks, signal: AbortSignal): Promise<TaskEnd>;
   /** The last `count` audit entries of the node, oldest first. */
-  lastChanges(node: NodePlace, count: number): Promise<AuditLine[]>;
+  lastChanges(node: NodeEndpoint, count: number): Promise<AuditLine[]>;
   close(): Promise<void>;
 }

@@ -3,13 +3,12 @@
  */
 import { statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { isBuildHash, isHashBeginning, wholeHash } from '../base/build-hash.ts';
+import { isBuildHash, isHashPrefix, resolveHashPrefix } from '../base/build-hash.ts';
 import type { ClusterStatus } from '../cluster/control/status.ts';
-import type { UpdateEvent } from '../cluster/update/event.ts';
-import type { UpdateRecord } from '../cluster/update/record.ts';
+import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Context, InspectedRelease } from './context.ts';
-import type { NodePlace, Session } from './session.ts';
+import type { NodeEndpoint, Session } from './session.ts';
 
 /** How often a push is attempted if the leader keeps changing. */
 const pushAttempts = 5;
@@ -27,16 +26,16 @@ export interface Target {
  * leader, or a directory or archive, which is verified here (P7) and pushed. Throws ClusterError 'usage',
  * 'release-invalid', 'transfer-failed', …
  */
-export async function bringRelease(
+export async function ensureReleaseOnLeader(
   ctx: Pick<Context, 'cwd' | 'clock' | 'inspectRelease'>,
   session: Session,
   named: string | undefined,
-  say: (text: string) => Promise<void>,
+  report: (text: string) => Promise<void>,
 ): Promise<Target> {
   if (named === undefined || named === '') return { bytesTransferred: 0 };
   const path = resolve(ctx.cwd, named);
-  if (!isThere(path)) {
-    if (isHashBeginning(named)) return { buildHash: await hashOnLeader(session, named), bytesTransferred: 0 };
+  if (!pathExists(path)) {
+    if (isHashPrefix(named)) return { buildHash: await hashOnLeader(session, named), bytesTransferred: 0 };
     throw new ClusterError('usage', `${named}: release not found`, {
       seen: 'not a directory, an archive or a buildHash',
       wanted:
@@ -46,7 +45,7 @@ export async function bringRelease(
   }
   const release = await ctx.inspectRelease(path);
   try {
-    const bytesTransferred = await pushToLeader(ctx, session, release, say);
+    const bytesTransferred = await pushToLeader(ctx, session, release, report);
     return { buildHash: release.version.buildHash, bytesTransferred };
   } finally {
     await release.done();
@@ -59,14 +58,14 @@ async function hashOnLeader(session: Session, given: string): Promise<string> {
   const leader = leaderOf(await session.control.status())?.nodeId ?? '';
   const rows = await session.control.listReleases();
   const there = rows.filter((row) => row.onNodes.includes(leader)).map((row) => row.buildHash);
-  return wholeHash(given, there, `on ${leader || 'the leader (none is elected)'}`);
+  return resolveHashPrefix(given, there, `on ${leader || 'the leader (none is elected)'}`);
 }
 
 /**
  * Explains a failed push. If the build differs from what was verified, another process wrote to it during the push. In
  * that case no node is at fault, and none was changed.
  */
-async function whyNotPushed(
+async function explainPushFailure(
   { inspectRelease }: Pick<Context, 'inspectRelease'>,
   { dir, version }: InspectedRelease,
   error: ClusterError,
@@ -96,20 +95,20 @@ async function pushToLeader(
   ctx: Pick<Context, 'clock' | 'inspectRelease'>,
   session: Session,
   release: InspectedRelease,
-  say: (text: string) => Promise<void>,
+  report: (text: string) => Promise<void>,
 ): Promise<number> {
   let bytes = 0;
   for (let attempt = 1; ; attempt++) {
     const leader = leaderOf(await session.control.status());
     if (leader) {
-      await say(`pushing ${release.version.buildHash.slice(0, 10)} to ${leader.nodeId}, the leader`);
-      const sent = await pushOnce(session, leader, release, say);
+      await report(`pushing ${release.version.buildHash.slice(0, 10)} to ${leader.nodeId}, the leader`);
+      const sent = await pushOnce(session, leader, release, report);
       bytes += sent.bytes;
       const after = leaderOf(await session.control.status());
       // The leader makes the plan and needs the release. After a leader change it is pushed to the new leader too.
       if (sent.error === null && after?.nodeId === leader.nodeId) return bytes;
       if (sent.error !== null && (after?.nodeId === leader.nodeId || attempt >= pushAttempts))
-        throw await whyNotPushed(ctx, release, sent.error);
+        throw await explainPushFailure(ctx, release, sent.error);
     }
     if (attempt >= pushAttempts) {
       throw new ClusterError('no-leader', 'cannot push the release to the leader', {
@@ -124,44 +123,44 @@ async function pushToLeader(
 
 async function pushOnce(
   session: Session,
-  node: NodePlace,
+  node: NodeEndpoint,
   release: InspectedRelease,
-  say: (text: string) => Promise<void>,
+  report: (text: string) => Promise<void>,
 ): Promise<{ bytes: number; error: ClusterError | null }> {
   try {
-    return { bytes: await pushWithNode(session, node, release, say), error: null };
+    return { bytes: await pushWithRuntime(session, node, release, report), error: null };
   } catch (thrown) {
     return { bytes: 0, error: asClusterError(thrown, 'transfer-failed') };
   }
 }
 
 /** Pushes the release. If an installed host lacks its Node.js and the archive includes it, pushes that first. */
-async function pushWithNode(
+async function pushWithRuntime(
   session: Session,
-  place: NodePlace,
+  target: NodeEndpoint,
   { dir, version, runtimes }: InspectedRelease,
-  say: (text: string) => Promise<void>,
+  report: (text: string) => Promise<void>,
 ): Promise<number> {
-  const push = async (): Promise<number> => (await session.push(place, dir, version.buildHash)).bytesTransferred;
+  const push = async (): Promise<number> => (await session.push(target, dir, version.buildHash)).bytesTransferred;
   try {
     return await push();
   } catch (thrown) {
     const { code, detail } = asClusterError(thrown);
     const { wanted = '' } = detail;
     const node = runtimes !== null && isBuildHash(wanted) ? join(runtimes, wanted) : '';
-    if (code !== 'not-found' || !isThere(node)) throw thrown;
-    await say(`pushing its Node.js runtime ${wanted.slice(0, 10)}`);
-    const { bytesTransferred } = await session.push(place, node, wanted);
+    if (code !== 'not-found' || !pathExists(node)) throw thrown;
+    await report(`pushing its Node.js runtime ${wanted.slice(0, 10)}`);
+    const { bytesTransferred } = await session.push(target, node, wanted);
     return bytesTransferred + (await push());
   }
 }
 
-function leaderOf(status: ClusterStatus): NodePlace | null {
+function leaderOf(status: ClusterStatus): NodeEndpoint | null {
   const node = status.nodes.find(({ nodeId }) => nodeId === status.cluster.leader);
   return node ? { nodeId: node.nodeId, address: node.address } : null;
 }
 
-function isThere(path: string): boolean {
+function pathExists(path: string): boolean {
   try {
     const stats = statSync(path);
     return stats.isDirectory() || stats.isFile();
@@ -173,7 +172,7 @@ function isThere(path: string): boolean {
 /** Receives the events of an update, and the reason for each reconnect. */
 export interface Observer {
   event(event: UpdateEvent): Promise<void>;
-  looking(why: string): void;
+  reconnecting(why: string): void;
 }
 
 export type Followed =
@@ -196,7 +195,7 @@ export async function followUpdate(
   let id = updateId;
   let ended = false;
   try {
-    for await (const event of session.watch(updateId, after, signal, (why) => observer.looking(why))) {
+    for await (const event of session.watch(updateId, after, signal, (why) => observer.reconnecting(why))) {
       if (signal.aborted) break;
       // A resumed stream may repeat events.
       if (event.number <= lastEvent && event.updateId === id) continue;

@@ -1,16 +1,15 @@
 /** The gRPC handlers of AgentService: tasks, health checks, drains and transfers. All effects are injected. */
 import { PassThrough, type Readable, Writable } from 'node:stream';
 import type { ServerDuplexStream, UntypedServiceImplementation } from '@grpc/grpc-js';
-import { errorLine } from '../base/error-line.ts';
+import { errorLine } from '../base/process-output.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import type { TaskRegistry } from '../host/tasks/registry.ts';
+import { requireUpdateCommand } from '../host/tasks/request.ts';
 import type { TaskStatus } from '../host/tasks/run.ts';
-import { needUpdateVerb } from '../host/tasks/update-verbs.ts';
 import type { NodeHealth } from '../ports/agent.ts';
 import type { Logger } from '../ports/logger.ts';
 import { callerGone, callerOf, fail, send, serverStream, unary } from './calls.ts';
-import { documentFor } from './for-viewers.ts';
 import type {
   DocumentMessage,
   DrainReplyMessage,
@@ -24,6 +23,7 @@ import type {
   TransferChunkMessage,
   TransferEndMessage,
 } from './proto.ts';
+import { documentFor } from './redact.ts';
 import { checkHash, checkSafeInteger, checkText, checkUpdateId } from './request-checks.ts';
 
 /** The server side of a transfer: serveRelease in src/release/transfer.ts. */
@@ -54,7 +54,7 @@ export interface AgentDeps {
   logger: Logger;
 }
 
-const changesMost = 200;
+const maxChanges = 200;
 /** Maximum size of one message, below every receiver's limit. */
 const maxChunkBytes = 256 * 1024;
 
@@ -71,7 +71,7 @@ function executeTask(deps: AgentDeps): unknown {
   return serverStream<TaskRequestMessage, TaskEventInput>(deps.logger, async (call, signal) => {
     const { argv, cwd, env, timeoutMs, stdin } = call.request;
     checkText('argv', argv.join(' '), 1 << 20);
-    if (callerOf(call).role === 'node') needUpdateVerb(call.request);
+    if (callerOf(call).role === 'node') requireUpdateCommand(call.request);
     const deliver = async (event: TaskEventInput): Promise<void> => {
       if (!(await send(call, event))) throw new ClusterError('unavailable', 'the caller disconnected');
     };
@@ -108,7 +108,7 @@ function drain(deps: AgentDeps): unknown {
 
 function listChanges(deps: AgentDeps): unknown {
   return unary<ListRequestMessage, DocumentMessage>(deps.logger, async ({ limit }) => ({
-    json: JSON.stringify(await deps.lastChanges(Math.min(limit || changesMost, changesMost))),
+    json: JSON.stringify(await deps.lastChanges(Math.min(limit || maxChanges, maxChanges))),
   }));
 }
 

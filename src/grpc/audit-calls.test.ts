@@ -4,7 +4,7 @@ import { auditInMemory } from '../../test/support/audit.ts';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { ClusterError } from '../errors.ts';
 import type { AuditEvent } from '../host/audit/line.ts';
-import { changes } from './audited.ts';
+import { changes } from './audit-calls.ts';
 import { methodRoles } from './authorise.ts';
 import { createChannel } from './channel.ts';
 import { GrpcClientPool } from './client-pool.ts';

@@ -1,4 +1,7 @@
-/** Where every call passes, before any other part of the server: what it changes, and every refusal, goes into the node's audit. */
+/**
+ * The server's first interceptor. It writes every change and every refusal to the node's audit log. The descriptions of
+ * changes never contain an environment, an input or a secret.
+ */
 import { randomBytes } from 'node:crypto';
 import {
   ResponderBuilder,
@@ -8,16 +11,34 @@ import {
   ServerListenerBuilder,
   status,
 } from '@grpc/grpc-js';
+import { parseAs } from '../base/parse-as.ts';
+import { notificationRequestSchema } from '../cluster/notifications/request.ts';
 import type { ErrorCode } from '../errors.ts';
 import type { Audit } from '../host/audit/audit.ts';
 import type { AuditEvent } from '../host/audit/line.ts';
-import { changeOf } from './audited.ts';
+import { redactCommand } from '../host/audit/secrets.ts';
+import { isNodeCommand } from '../host/tasks/request.ts';
+import { memberRequestSchema, sessionRequestSchema } from '../members/client-requests.ts';
+import { leaveRequestSchema, readvertiseRequestSchema, renewRequestSchema } from '../members/node-requests.ts';
 import { fromStatus, toStatus } from './errors.ts';
 import { fingerprintOf, identityOfAltName } from './identity.ts';
 import { attachPath } from './node-rights.ts';
+import {
+  type ApproveRequestMessage,
+  agentServiceName,
+  type ControlRequestMessage,
+  clusterServiceName,
+  type DocumentMessage,
+  type DrainRequestMessage,
+  type QuarantineRequestMessage,
+  type TaskRequestMessage,
+  type TransferChunkMessage,
+  type UpdateRequestMessage,
+  workerServiceName,
+} from './proto.ts';
 
 /** The result in the last message of a task or transfer. */
-interface LastWords {
+interface FinalMessage {
   status?: { exitCode?: number; signal?: string; spawnError?: string };
   end?: { exitCode?: number };
 }
@@ -36,44 +57,44 @@ function callerOf(call: ServerInterceptingCallInterface, path: string): Caller {
 }
 
 /** Audits one call: its start, if it changes something, and its outcome. */
-function follow(audit: Audit, path: string, call: ServerInterceptingCallInterface) {
+function auditCall(audit: Audit, path: string, call: ServerInterceptingCallInterface) {
   const caller = callerOf(call, path);
-  let heard = false;
+  let received = false;
   /** The call's change; null if it changes nothing or its first message has not arrived. */
   let begun: AuditEvent | null = null;
   let ended = false;
-  let said = 'done';
+  let result = 'done';
 
   // A call that fails before its first message exceeded a quota. A voter that cannot accept workers yet is not refusing
   // the caller.
-  const isRefusal = (code: ErrorCode): boolean => code === 'denied' || (!heard && path !== attachPath);
+  const isRefusal = (code: ErrorCode): boolean => code === 'denied' || (!received && path !== attachPath);
   return {
     /**
      * Returns null if the call may proceed immediately. Otherwise the call waits for the promise, and fails if it
      * rejects.
      */
-    hear(message: unknown): Promise<void> | null {
-      if (heard) return null;
-      heard = true;
+    onRequest(message: unknown): Promise<void> | null {
+      if (received) return null;
+      received = true;
       const change = changeOf(path, message);
       if (change === null) return null;
       begun = { ...caller, what: change.what, outcome: 'begun', call: randomBytes(6).toString('hex') };
       // The leader's commands never wait for the audit log: no operator is present to free disk space, and a node on
       // trial needs its commit.
-      if (!caller.who.startsWith('node/') && change.goesBack !== true) return audit.write(begun);
+      if (!caller.who.startsWith('node/') && change.stopsOrRollsBack !== true) return audit.write(begun);
       audit.note(begun);
       return null;
     },
-    say({ status: task, end }: LastWords): void {
+    onResponse({ status: task, end }: FinalMessage): void {
       const exitCode = task?.exitCode ?? end?.exitCode ?? 0;
-      if (exitCode !== 0) said = `exit ${exitCode}`;
-      if (task?.signal || task?.spawnError) said = task.signal || task.spawnError || said;
+      if (exitCode !== 0) result = `exit ${exitCode}`;
+      if (task?.signal || task?.spawnError) result = task.signal || task.spawnError || result;
     },
     end(outcome: { code?: number | null; details?: string | null }): void {
       if (ended) return;
       ended = true;
       const error = outcome.code === status.OK ? null : fromStatus({ details: '', ...outcome }, caller.peer);
-      const how = error === null ? { outcome: said } : { outcome: error.code, why: error.message };
+      const how = error === null ? { outcome: result } : { outcome: error.code, why: error.message };
       if (begun !== null) audit.note({ ...begun, ...how });
       else if (error !== null && isRefusal(error.code)) audit.refusal({ ...caller, what: '', ...how });
     },
@@ -91,33 +112,139 @@ function follow(audit: Audit, path: string, call: ServerInterceptingCallInterfac
 
 export function auditingInterceptor(audit: Audit): ServerInterceptor {
   return (method, call) => {
-    const story = follow(audit, method.path, call);
+    const audited = auditCall(audit, method.path, call);
     const listener = new ServerListenerBuilder()
       .withOnReceiveMessage((message, next) => {
-        const written = story.hear(message);
+        const written = audited.onRequest(message);
         if (written === null) return next(message);
         written.then(
           () => next(message),
           (thrown: unknown) => {
-            story.forget();
+            audited.forget();
             call.sendStatus(toStatus(thrown));
           },
         );
       })
       // Runs at the end of every call, regardless of its outcome.
-      .withOnCancel(story.cancel)
+      .withOnCancel(audited.cancel)
       .build();
     const responder = new ResponderBuilder()
       .withStart((next) => next(listener))
       .withSendMessage((message, next) => {
-        story.say(message as LastWords);
+        audited.onResponse(message as FinalMessage);
         next(message);
       })
       .withSendStatus((outcome, next) => {
-        story.end(outcome);
+        audited.end(outcome);
         next(outcome);
       })
       .build();
     return new ServerInterceptingCall(call, responder);
   };
+}
+
+export interface Change {
+  what: string;
+  /** The call stops something or rolls back, so it never waits for the audit log. */
+  stopsOrRollsBack?: boolean;
+}
+
+/** null: this message changes nothing. */
+type Describe = (message: never) => Change | null;
+
+const reasonSuffix = (why: string): string => (why === '' ? '' : `: ${why}`);
+
+function describeTask({ argv }: TaskRequestMessage): Change | null {
+  const command = isNodeCommand(argv) ? argv[2] : undefined;
+  if (command === 'status' || command === 'rehearse') return null;
+  return { what: redactCommand(argv), stopsOrRollsBack: command === 'rollback' };
+}
+
+function describeMemberChange({ json }: DocumentMessage): Change | null {
+  const parsed = parseAs(json, memberRequestSchema);
+  if ('problem' in parsed) return { what: 'invalid membership request' };
+  const asked = parsed.value;
+  switch (asked.do) {
+    case 'remove':
+      return { what: `remove ${asked.node}${asked.dead ? ', dead' : ''}` };
+    case 'revoke':
+      return { what: `revoke ${asked.who}${reasonSuffix(asked.why)}` };
+    case 'certify':
+      return { what: `issue a certificate for ${asked.role}/${asked.name}, ${asked.days} days` };
+    case 'change-cas':
+      return { what: `CA rotation: ${asked.step}` };
+    case 'list-tokens':
+      return null;
+    case 'revoke-token':
+      return { what: `revoke token ${asked.id}` };
+    case 'create-token':
+      return { what: `create a token for ${asked.uses} ${asked.role}, ${asked.node ?? 'any name'}, ${asked.ttlMs} ms` };
+  }
+}
+
+/** Omits the address and the secret, because either may grant access to another system. */
+function describeNotificationChange({ json }: DocumentMessage): Change | null {
+  const parsed = parseAs(json, notificationRequestSchema);
+  if ('problem' in parsed) return { what: 'invalid notification request' };
+  const wanted = parsed.value;
+  return wanted.do === 'list' ? null : { what: `notifications: ${wanted.do} ${wanted.name}` };
+}
+
+/** Most requests from nodes are queries, which change nothing. */
+function asked({ json }: DocumentMessage): Change | null {
+  const moves = parseAs(json, readvertiseRequestSchema);
+  if ('value' in moves) return { what: `change address to ${moves.value.address}` };
+  if ('value' in parseAs(json, leaveRequestSchema)) return { what: 'leave the cluster' };
+  return 'value' in parseAs(json, renewRequestSchema) ? { what: 'renew node certificate' } : null;
+}
+
+/** The methods that can change something. */
+export const changes: ReadonlyMap<string, Describe> = new Map<string, Describe>([
+  [`/${agentServiceName}/ExecuteTask`, describeTask],
+  [
+    `/${agentServiceName}/Drain`,
+    ({ draining, updateId, epoch }: DrainRequestMessage) => ({
+      what: `${draining ? 'drain' : 'end drain'}, update ${updateId || 'none'}, epoch ${epoch}`,
+    }),
+  ],
+  [
+    `/${agentServiceName}/Transfer`,
+    ({ open }: TransferChunkMessage) => (open?.direction === 'PUSH' ? { what: `push of ${open.buildHash}` } : null),
+  ],
+  [
+    `/${clusterServiceName}/StartUpdate`,
+    ({ buildHash, optionsJson, by }: UpdateRequestMessage) => ({
+      what: `update to ${buildHash || "the leader's release"}, by ${by || 'unknown'} ${optionsJson}`.trim(),
+    }),
+  ],
+  [
+    `/${clusterServiceName}/ControlUpdate`,
+    ({ updateId, action, why }: ControlRequestMessage) => ({
+      what: `${action} ${updateId || 'the running update'}${reasonSuffix(why)}`,
+      stopsOrRollsBack: action !== 'resume',
+    }),
+  ],
+  [
+    `/${clusterServiceName}/SetQuarantine`,
+    ({ buildHash, quarantined, why }: QuarantineRequestMessage) => ({
+      what: `${quarantined ? 'quarantine' : 'end of the quarantine'} of ${buildHash}${reasonSuffix(why)}`,
+    }),
+  ],
+  [`/${clusterServiceName}/ApproveNode`, ({ nodeId }: ApproveRequestMessage) => ({ what: `approve ${nodeId}` })],
+  [`/${clusterServiceName}/ChangeMembers`, describeMemberChange],
+  [`/${clusterServiceName}/ChangeNotices`, describeNotificationChange],
+  [
+    `/${clusterServiceName}/OpenSession`,
+    ({ json }: DocumentMessage) => {
+      const parsed = parseAs(json, sessionRequestSchema);
+      const renews = 'value' in parsed && parsed.value.renews;
+      return { what: renews ? 'renew own certificate' : 'open a page session for eight hours' };
+    },
+  ],
+  [`/${workerServiceName}/Ask`, asked],
+]);
+
+/** Describes the change that a call's first message requests, or returns null. */
+export function changeOf(path: string, message: unknown): Change | null {
+  return changes.get(path)?.(message as never) ?? null;
 }

@@ -15,7 +15,7 @@ import { ClusterError } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
 import { toStatus } from './errors.ts';
 import { type Identity, identityOfAltName, type Role } from './identity.ts';
-import { checkNode, type NodeRights, tellingFounding } from './node-rights.ts';
+import { checkNode, type NodeRights, withGeneration } from './node-rights.ts';
 import { agentServiceName, clusterServiceName, workerServiceName } from './proto.ts';
 import type { Revoked } from './revoked.ts';
 
@@ -111,7 +111,7 @@ export function authorisingInterceptor(
   const check = async (shown: PeerCertificate | undefined, path: string): Promise<void> => {
     const { role, name } = authorise(clusterId, shown?.subjectaltname, path);
     const refusal = shown === undefined ? null : revoked.refusal(shown);
-    if (refusal !== null) throw role === 'node' ? tellingFounding(refusal, rights) : refusal;
+    if (refusal !== null) throw role === 'node' ? withGeneration(refusal, rights) : refusal;
     if (role === 'node') await checkNode(name, path, rights);
   };
   return (method: ServerMethodDefinition<unknown, unknown>, call: ServerInterceptingCallInterface) => {

@@ -1,7 +1,9 @@
-/** A cluster's own certificate authority: ECDSA P-256, PEM. Loaded only where certificates are made. */
-import type { webcrypto } from 'node:crypto';
+/**
+ * The cluster's certificate authority (ECDSA P-256, PEM): creates keys, CAs, certificates, and revocation lists for
+ * etcd. The X.509 library is loaded on first use.
+ */
+import { createPublicKey, webcrypto } from 'node:crypto';
 import { ClusterError } from '../errors.ts';
-import { importKey, keyAlgorithm, loadX509, newKeys, pairOf, signingAlgorithm, type X509 } from './ca-keys.ts';
 import { type Identity, identityUri, pageSessionUri, type Role } from './identity.ts';
 import { validity } from './validity.ts';
 
@@ -132,7 +134,7 @@ export async function issueCert(ca: Ca, request: CertRequest): Promise<Issued> {
  * Cross-signs a CA's key with the root, so that a host that knows the root's hash can verify the CA. The host then
  * trusts only that CA's own certificate, never certificates from the root's other CAs.
  */
-export async function certifyCa(root: Ca, ca: Ca, now: Date = new Date()): Promise<string> {
+export async function crossSignCa(root: Ca, ca: Ca, now: Date = new Date()): Promise<string> {
   const x509 = await loadX509();
   const [issuer, subject] = [new x509.X509Certificate(root.certPem), new x509.X509Certificate(ca.certPem)];
   const certificate = await x509.X509CertificateGenerator.create({
@@ -148,4 +150,86 @@ export async function certifyCa(root: Ca, ca: Ca, now: Date = new Date()): Promi
     ],
   });
   return `${certificate.toString('pem')}\n`;
+}
+
+export type X509 = typeof import('@peculiar/x509');
+
+export const keyAlgorithm = { name: 'ECDSA', namedCurve: 'P-256' } as const;
+export const signingAlgorithm = { name: 'ECDSA', hash: 'SHA-256' } as const;
+
+/**
+ * Loads the X.509 library on first use, which saves the daemon 0.2 s and several MB. The library's dependency container
+ * needs three functions of the Reflect metadata proposal, so they are polyfilled here.
+ */
+export async function loadX509(): Promise<X509> {
+  const reflect = Reflect as unknown as Record<string, unknown>;
+  if (reflect.getMetadata === undefined) {
+    const tables = new WeakMap<object, Map<unknown, unknown>>();
+    const own = (key: unknown, target: object): unknown => tables.get(target)?.get(key);
+    reflect.getOwnMetadata = own;
+    reflect.getMetadata = (key: unknown, target: object): unknown => {
+      for (let at: object | null = target; at !== null; at = Reflect.getPrototypeOf(at)) {
+        if (tables.get(at)?.has(key)) return own(key, at);
+      }
+      return undefined;
+    };
+    reflect.defineMetadata = (key: unknown, value: unknown, target: object): void => {
+      const table = tables.get(target) ?? new Map<unknown, unknown>();
+      tables.set(target, table.set(key, value));
+    };
+  }
+  const x509 = await import('@peculiar/x509');
+  // Node.js and the DOM declare different types for the same object.
+  x509.cryptoProvider.set(webcrypto as Crypto);
+  return x509;
+}
+
+export async function newKeys(): Promise<{ keys: webcrypto.CryptoKeyPair; keyPem: string }> {
+  const keys = await webcrypto.subtle.generateKey(keyAlgorithm, true, ['sign', 'verify']);
+  const pkcs8 = await webcrypto.subtle.exportKey('pkcs8', keys.privateKey);
+  const lines =
+    Buffer.from(pkcs8)
+      .toString('base64')
+      .match(/.{1,64}/g) ?? [];
+  return { keys, keyPem: `-----BEGIN PRIVATE KEY-----\n${lines.join('\n')}\n-----END PRIVATE KEY-----\n` };
+}
+
+/** Derives the key pair from a private key. Throws ClusterError 'config' if the key is unusable. */
+export async function pairOf(keyPem: string): Promise<webcrypto.CryptoKeyPair> {
+  const privateKey = await importKey(keyPem);
+  const spki = createPublicKey(keyPem).export({ type: 'spki', format: 'der' });
+  return { privateKey, publicKey: await webcrypto.subtle.importKey('spki', spki, keyAlgorithm, true, ['verify']) };
+}
+
+/** Imports a signing key. Throws ClusterError 'config'. */
+export async function importKey(pem: string): Promise<webcrypto.CryptoKey> {
+  const body = pem.replace(/-----[^-]+-----/g, '').replace(/\s+/g, '');
+  try {
+    return await webcrypto.subtle.importKey('pkcs8', Buffer.from(body, 'base64'), keyAlgorithm, false, ['sign']);
+  } catch (cause) {
+    throw new ClusterError('config', 'the key is not a PKCS#8 P-256 key', {}, cause);
+  }
+}
+
+/**
+ * A prebuilt empty CRL in DER. etcd reads only the serial numbers, so a node need not load the X.509 library to sign
+ * one.
+ */
+export const emptyCrl: Buffer = Buffer.from(
+  'MIGYMEACAQEwCgYIKoZIzj0EAwIwIDEeMBwGA1UEAxMVY2xhdWRlY2x1c3RlciBDQSBub25lFw0yNjAxMDEwMDAwMDBaMAoGCCqGSM49BAMCA0gA' +
+    'MEUCIGapjqFTRZ4+QoEq8xXhINaRdgdC5Lx6R4Ak7TAZXfp7AiEAh/b55hDuOQzD29siCt4lqKHXmI7bJN3tosDRmDvg9HY=',
+  'base64',
+);
+
+/** @param serials hexadecimal. Returns DER. Throws ClusterError 'config' for a CA that cannot sign. */
+export async function createCrl(ca: Ca, serials: readonly string[], now: Date = new Date()): Promise<Buffer> {
+  const x509 = await loadX509();
+  const crl = await x509.X509CrlGenerator.create({
+    issuer: new x509.X509Certificate(ca.certPem).subject,
+    thisUpdate: now,
+    entries: serials.map((serialNumber) => ({ serialNumber, revocationDate: now })),
+    signingAlgorithm,
+    signingKey: await importKey(ca.keyPem),
+  });
+  return Buffer.from(crl.rawData);
 }

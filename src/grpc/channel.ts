@@ -1,19 +1,20 @@
-/** One channel to one node, with the calls that the clients are made of: every one has a deadline and can be cut off. */
+/** A gRPC channel to one node, on which all clients are built. Every call has a deadline and can be cancelled. */
 import {
   type CallOptions,
+  type ChannelOptions,
   Client,
   type ClientDuplexStream,
   type ClientReadableStream,
+  connectivityState,
+  logVerbosity,
   Metadata,
   type MethodDefinition,
   type ServiceError,
+  setLogVerbosity,
 } from '@grpc/grpc-js';
 import { isAddress } from '../base/address.ts';
 import { ClusterError } from '../errors.ts';
-import { callsUnderWay, held } from './calls-under-way.ts';
-import { type ChannelSettings, channelOptions, connected, deadlineIn, defaultConnectTimeoutMs } from './dial.ts';
 import { fromStatus } from './errors.ts';
-import { quietLibrary } from './library.ts';
 import { channelCredentials, type Tls } from './tls.ts';
 
 interface CallLimits {
@@ -47,11 +48,11 @@ export function createChannel(address: string, tls: Tls, settings: ChannelSettin
   if (!isAddress(address)) {
     throw new ClusterError('usage', 'invalid node address', { seen: JSON.stringify(address), wanted: 'host:port' });
   }
-  quietLibrary();
+  silenceGrpcLogs();
   // The explicit scheme prevents any part of the address from being parsed as one.
   const client = new Client(`dns:${address}`, channelCredentials(tls, settings.nodes), channelOptions(settings));
   const connectTimeoutMs = settings.connectTimeoutMs ?? defaultConnectTimeoutMs;
-  const underWay = callsUnderWay();
+  const activeCalls = createActiveCalls();
   let closed = false;
 
   const gone = (why: string): ClusterError =>
@@ -86,29 +87,142 @@ export function createChannel(address: string, tls: Tls, settings: ChannelSettin
           options(limits),
           done,
         );
-        const forget = underWay.track(call, limits.signal);
+        const forget = activeCalls.track(call, limits.signal);
       });
     },
     serverStream: async (method, request, limits) => {
       await ready(limits);
       const { path, requestSerialize, responseDeserialize } = method;
-      const call = held(
+      const call = holdForReader(
         client.makeServerStreamRequest(path, requestSerialize, responseDeserialize, request, options(limits)),
       );
-      call.once('status', underWay.track(call, limits.signal));
+      call.once('status', activeCalls.track(call, limits.signal));
       return call;
     },
     duplex: async (method, limits) => {
       await ready(limits);
       const { path, requestSerialize, responseDeserialize } = method;
-      const call = held(client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, options(limits)));
-      call.once('status', underWay.track(call, limits.signal));
+      const call = holdForReader(
+        client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, options(limits)),
+      );
+      call.once('status', activeCalls.track(call, limits.signal));
       return call;
     },
     close: () => {
       closed = true;
-      underWay.cancelAll();
+      activeCalls.cancelAll();
       client.close();
     },
   };
+}
+
+export interface ChannelSettings {
+  /** Connection timeout, needed because a host that is off never responds. Default: 3,000 ms. */
+  connectTimeoutMs?: number;
+  /**
+   * An idle peer is pinged after this time, and must respond within the same time (at most 3,000 ms). Default: 5,000
+   * ms.
+   */
+  keepaliveMs?: number;
+  /** Maximum size of one message from the node. Default: 16 MiB. */
+  maxReceiveBytes?: number;
+  /** The nodeIds that may answer. Default: any node of the cluster. */
+  nodes?: readonly string[] | undefined;
+}
+
+export const defaultConnectTimeoutMs = 3000;
+
+export function channelOptions(settings: ChannelSettings): ChannelOptions {
+  return {
+    // A node restarts in about a second, so reconnect faster than gRPC's default backoff of a second or more.
+    'grpc.initial_reconnect_backoff_ms': 50,
+    'grpc.max_reconnect_backoff_ms': 1000,
+    'grpc.dns_min_time_between_resolutions_ms': 1000,
+    // A host that died sends no FIN.
+    'grpc.keepalive_time_ms': settings.keepaliveMs ?? 5000,
+    'grpc.keepalive_timeout_ms': Math.min(settings.keepaliveMs ?? 3000, 3000),
+    'grpc.keepalive_permit_without_calls': 1,
+    // Channels must not share connections, so that closing a channel closes its connection.
+    'grpc.use_local_subchannel_pool': 1,
+    'grpc.max_receive_message_length': settings.maxReceiveBytes ?? 16 * 1024 * 1024,
+    'grpc.max_send_message_length': 4 * 1024 * 1024,
+    // Cluster traffic ignores http_proxy.
+    'grpc.enable_http_proxy': 0,
+    'grpc.service_config_disable_resolution': 1,
+    // TLS does not allow an IP address as server name. The certificate identifies the server (checkNodeIdentity).
+    'grpc.ssl_target_name_override': 'node.claudecluster.internal',
+    'grpc.enable_channelz': 0,
+  };
+}
+
+/** grpc-js expects a wall-clock deadline, which it immediately converts to a timer. */
+export const deadlineIn = (timeoutMs: number): number => Date.now() + timeoutMs;
+
+/**
+ * Waits for a connection attempt. Returns true if it succeeded or failed (the call will report which), and false on
+ * timeout or abort.
+ */
+export async function connected(client: Client, timeoutMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+  const channel = client.getChannel();
+  const until = deadlineIn(timeoutMs);
+  for (;;) {
+    const state = channel.getConnectivityState(true);
+    if (state !== connectivityState.IDLE && state !== connectivityState.CONNECTING) return true;
+    const changed = await new Promise<boolean>((resolve) => {
+      const aborted = (): void => resolve(false);
+      signal?.addEventListener('abort', aborted, { once: true });
+      channel.watchConnectivityState(state, until, (error) => {
+        signal?.removeEventListener('abort', aborted);
+        resolve(error === undefined || error === null);
+      });
+    });
+    if (!changed) return false;
+  }
+}
+
+interface Cancellable {
+  cancel(): void;
+}
+
+/** Tracks the active calls of one channel. */
+export function createActiveCalls(): {
+  /** Lets the signal or `cancelAll` cancel the call, until the returned function is called. */
+  track: (call: Cancellable, signal: AbortSignal | undefined) => () => void;
+  cancelAll: () => void;
+} {
+  const calls = new Set<Cancellable>();
+  return {
+    track: (call, signal) => {
+      const cancel = (): void => call.cancel();
+      calls.add(call);
+      signal?.addEventListener('abort', cancel, { once: true });
+      return () => {
+        calls.delete(call);
+        signal?.removeEventListener('abort', cancel);
+      };
+    },
+    cancelAll: () => {
+      for (const call of [...calls]) call.cancel();
+    },
+  };
+}
+
+/**
+ * Prepares a stream that may be read later. An early error must not crash the process (the reader still gets it). The
+ * first read enables back-pressure: until then grpc-js buffers everything that arrives.
+ */
+export function holdForReader<
+  Stream extends { on(event: 'error', listener: () => void): unknown; read(size: number): unknown },
+>(stream: Stream): Stream {
+  stream.on('error', () => {});
+  stream.read(0);
+  return stream;
+}
+
+/**
+ * Stops grpc-js from logging to stderr, which is reserved for progress. Callers still get the errors. Set
+ * GRPC_VERBOSITY to enable the logging for debugging.
+ */
+export function silenceGrpcLogs(): void {
+  if (process.env.GRPC_VERBOSITY === undefined) setLogVerbosity(logVerbosity.NONE);
 }

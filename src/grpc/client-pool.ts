@@ -1,12 +1,11 @@
 /** A pool of connections to the cluster's nodes, used by the updater and by `exec`. */
 import type { ClientReadableStream } from '@grpc/grpc-js';
-import { createTail } from '../base/tail.ts';
+import { createTail } from '../base/process-output.ts';
 import { ClusterError } from '../errors.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import { defaultTaskTimeoutMs } from '../host/tasks/request.ts';
 import type { AgentClient, ClientPool, NodeHealth, Task, TaskResult } from '../ports/agent.ts';
-import { type Channel, createChannel } from './channel.ts';
-import type { ChannelSettings } from './dial.ts';
+import { type Channel, type ChannelSettings, createChannel } from './channel.ts';
 import { readAuditLines, readNodeHealth } from './documents.ts';
 import { fromStatus } from './errors.ts';
 import { loadProto, type Proto, type TaskEventMessage, type TaskStatusMessage } from './proto.ts';

@@ -1,19 +1,16 @@
 /** The gRPC handlers of ClusterService, which exposes the Control port. Documents are sent as JSON. */
 import { Metadata, type UntypedServiceImplementation } from '@grpc/grpc-js';
 import type { z } from 'zod';
-import { checkHashBeginning } from '../base/build-hash.ts';
+import { checkHashPrefix } from '../base/build-hash.ts';
 import { withSignals } from '../base/signals.ts';
 import type { Control, ControlAction, StartRequest } from '../cluster/control/control-api.ts';
 import { parseUpdateOptions } from '../cluster/control/update-options.ts';
-import { noticeRequestSchema } from '../cluster/notices/request.ts';
-import type { AskedOptions } from '../cluster/update/options.ts';
+import { notificationRequestSchema } from '../cluster/notifications/request.ts';
+import type { RequestedOptions } from '../cluster/update/options.ts';
 import { ClusterError } from '../errors.ts';
-import { certificateCheckSchema } from '../members/certificate-check.ts';
-import { memberRequestSchema } from '../members/member-request.ts';
-import { sessionRequestSchema } from '../members/page-session.ts';
+import { certificateCheckSchema, memberRequestSchema, sessionRequestSchema } from '../members/client-requests.ts';
 import type { Logger } from '../ports/logger.ts';
 import { callerOf, send, serverStream, unary } from './calls.ts';
-import { documentFor } from './for-viewers.ts';
 import type { Identity } from './identity.ts';
 import type {
   ApproveRequestMessage,
@@ -27,8 +24,9 @@ import type {
   UpdateRequestMessage,
   WatchRequestMessage,
 } from './proto.ts';
+import { documentFor } from './redact.ts';
 import { checkHash, checkNodeId, checkSafeInteger, checkText, checkUpdateId, parseObject } from './request-checks.ts';
-import { type PlaceOf, tunnel } from './tunnel-service.ts';
+import { type NodeAddressLookup, tunnel } from './tunnel-service.ts';
 
 const actions: readonly ControlAction[] = ['pause', 'resume', 'abort', 'revert'];
 const maxOptionsLength = 16 * 1024;
@@ -54,13 +52,13 @@ export function recordedBy(caller: Identity, by: string): string {
 }
 
 /** Options of an update; '' for none. Throws ClusterError 'usage'. */
-export function optionsOf(json: string): AskedOptions {
+export function optionsOf(json: string): RequestedOptions {
   return json === '' ? {} : parseUpdateOptions(parseObject('options', json, maxOptionsLength));
 }
 
 function startRequest(request: UpdateRequestMessage, caller: Identity): StartRequest {
   if (request.buildHash !== '') checkHash(request.buildHash);
-  if (request.planHash !== '') checkHashBeginning(request.planHash, 'the hash of a plan');
+  if (request.planHash !== '') checkHashPrefix(request.planHash, 'the hash of a plan');
   return {
     ...(request.buildHash === '' ? {} : { buildHash: request.buildHash }),
     ...(request.planHash === '' ? {} : { planHash: request.planHash }),
@@ -81,7 +79,7 @@ function actionOf(text: string): ControlAction {
 }
 
 /** Throws ClusterError 'usage'. */
-function changeOf<T>(json: string, schema: z.ZodType<T>, of: string): T {
+function parseRequest<T>(json: string, schema: z.ZodType<T>, of: string): T {
   const parsed = schema.safeParse(parseObject('the request', json, maxOptionsLength));
   if (parsed.success) return parsed.data;
   const [issue] = parsed.error.issues;
@@ -118,13 +116,13 @@ function watchUpdate(control: Control, logger: Logger, stopping: AbortSignal): u
 /**
  * Handlers of ClusterService, for createGrpcServer.
  * @param stopping aborts when the server begins to stop
- * @param placeOf resolves the destinations of tunnels
+ * @param addressOf resolves the destinations of tunnels
  */
 export function createClusterService(
   control: Control,
   logger: Logger,
   stopping: AbortSignal,
-  placeOf: PlaceOf,
+  addressOf: NodeAddressLookup,
 ): UntypedServiceImplementation {
   return {
     GetStatus: unary<StatusRequestMessage, DocumentMessage>(logger, async (_, caller) =>
@@ -167,24 +165,24 @@ export function createClusterService(
       await control.approveNode(nodeId);
       return document(null);
     }),
-    Tunnel: tunnel(placeOf),
+    Tunnel: tunnel(addressOf),
     ChangeMembers: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, caller) => {
-      const request = changeOf(json, memberRequestSchema, 'membership');
+      const request = parseRequest(json, memberRequestSchema, 'membership');
       return document(await control.changeMembers(request, recordedBy(caller, '')));
     }),
     ListNotices: unary<ListRequestMessage, DocumentMessage>(logger, async ({ limit }, caller) =>
       document(await control.listNotices(listLimit(limit)), caller),
     ),
     ChangeNotices: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, caller) => {
-      const request = changeOf(json, noticeRequestSchema, 'notification');
+      const request = parseRequest(json, notificationRequestSchema, 'notification');
       return document(await control.changeNotices(request, recordedBy(caller, '')));
     }),
     OpenSession: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, { role, name }, fingerprint) => {
-      const request = changeOf(json, sessionRequestSchema, 'session');
+      const request = parseRequest(json, sessionRequestSchema, 'session');
       return document(await control.openSession(request, { role, name, fingerprint }));
     }),
     CheckCertificate: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }) =>
-      document(await control.checkCertificate(changeOf(json, certificateCheckSchema, 'certificate check'))),
+      document(await control.checkCertificate(parseRequest(json, certificateCheckSchema, 'certificate check'))),
     ),
   } as UntypedServiceImplementation;
 }

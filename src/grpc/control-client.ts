@@ -3,16 +3,13 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { linkSignals } from '../base/signals.ts';
 import type { Control, StartRequest } from '../cluster/control/control-api.ts';
-import type { NoticeAnswer } from '../cluster/notices/request.ts';
-import type { UpdateEvent } from '../cluster/update/event.ts';
-import type { UpdateRecord } from '../cluster/update/record.ts';
+import type { NotificationResponse } from '../cluster/notifications/request.ts';
+import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import { verdictSchema } from '../members/certificate-check.ts';
-import type { MemberAnswer } from '../members/member-request.ts';
-import type { SessionAnswer } from '../members/page-session.ts';
+import { type MemberAnswer, type SessionAnswer, verdictSchema } from '../members/client-requests.ts';
 import {
   readClusterStatus,
-  readNotices,
+  readNotifications,
   readReleaseRows,
   readUpdateEvent,
   readUpdatePlan,
@@ -20,6 +17,7 @@ import {
   readUpdateSummaries,
 } from './documents.ts';
 import { fromStatus } from './errors.ts';
+import { createFailoverClient, type FailoverClient, type FailoverOptions, shouldFailOver } from './failover-client.ts';
 import {
   type DocumentMessage,
   loadProto,
@@ -27,9 +25,8 @@ import {
   type UpdateEventMessage,
   type UpdateRequestMessage,
 } from './proto.ts';
-import { createTurn, type Turn, type TurnOptions, worthAnother } from './turn.ts';
 
-export interface ControlClientOptions extends TurnOptions {
+export interface ControlClientOptions extends FailoverOptions {
   proto?: Proto;
   /** Timeout for one query. Default: 10,000 ms. */
   callTimeoutMs?: number;
@@ -58,7 +55,7 @@ function updateRequest(request: StartRequest): UpdateRequestMessage {
 /** Creates the client. Throws ClusterError 'usage' for invalid addresses, and 'config' for invalid TLS settings. */
 export function createControlClient(options: ControlClientOptions): ControlClient {
   const proto = options.proto ?? loadProto();
-  const turn = createTurn(options);
+  const failover = createFailoverClient(options);
   const callTimeoutMs = options.callTimeoutMs ?? 10_000;
   const planTimeoutMs = options.planTimeoutMs ?? 120_000;
 
@@ -67,7 +64,7 @@ export function createControlClient(options: ControlClientOptions): ControlClien
     request: Request,
     read: (json: string, address: string) => T,
     timeoutMs: number = callTimeoutMs,
-  ): Promise<T> => turn.ask({ method, request, read, timeoutMs });
+  ): Promise<T> => failover.ask({ method, request, read, timeoutMs });
 
   /**
    * Never retries, because the update may have started even if the response was lost. A status query first finds a node
@@ -77,7 +74,7 @@ export function createControlClient(options: ControlClientOptions): ControlClien
     await ask(proto.cluster.GetStatus, {}, readClusterStatus);
     const question = { request: updateRequest(request), read: readUpdateRecord, timeoutMs: planTimeoutMs };
     try {
-      return await turn.askLeader({ method: proto.cluster.StartUpdate, ...question });
+      return await failover.askLeader({ method: proto.cluster.StartUpdate, ...question });
     } catch (thrown) {
       const error = asClusterError(thrown);
       if (error.code !== 'unavailable') throw error;
@@ -96,7 +93,7 @@ export function createControlClient(options: ControlClientOptions): ControlClien
   ): Promise<Answer> => {
     await ask(proto.cluster.GetStatus, {}, readClusterStatus);
     const question = { request: { json: JSON.stringify(request) }, timeoutMs: 3 * callTimeoutMs };
-    return turn.askLeader({ method, ...question, read: (json) => JSON.parse(json) as Answer });
+    return failover.askLeader({ method, ...question, read: (json) => JSON.parse(json) as Answer });
   };
 
   const nothing = (): void => {};
@@ -104,7 +101,7 @@ export function createControlClient(options: ControlClientOptions): ControlClien
     status: () => ask(proto.cluster.GetStatus, {}, readClusterStatus),
     plan: (request) => ask(proto.cluster.PlanUpdate, updateRequest(request), readUpdatePlan, planTimeoutMs),
     start,
-    watch: (updateId, after, signal, onOpen) => watchUpdate(turn, proto, updateId, after, signal, onOpen),
+    watch: (updateId, after, signal, onOpen) => watchUpdate(failover, proto, updateId, after, signal, onOpen),
     listUpdates: (limit) => ask(proto.cluster.ListUpdates, { limit }, readUpdateSummaries),
     getUpdate: (updateId) => ask(proto.cluster.GetUpdate, { updateId }, readUpdateRecord),
     controlUpdate: (updateId, action, by, why) =>
@@ -114,26 +111,26 @@ export function createControlClient(options: ControlClientOptions): ControlClien
       ask(proto.cluster.SetQuarantine, { buildHash, quarantined, by, why }, nothing),
     approveNode: (nodeId) => ask(proto.cluster.ApproveNode, { nodeId }, nothing),
     changeMembers: (request) => change<MemberAnswer>(proto.cluster.ChangeMembers, request),
-    listNotices: (limit) => ask(proto.cluster.ListNotices, { limit }, readNotices),
-    changeNotices: (request) => change<NoticeAnswer>(proto.cluster.ChangeNotices, request),
+    listNotices: (limit) => ask(proto.cluster.ListNotices, { limit }, readNotifications),
+    changeNotices: (request) => change<NotificationResponse>(proto.cluster.ChangeNotices, request),
     openSession: (request) => change<SessionAnswer>(proto.cluster.OpenSession, request),
     checkCertificate: (request) =>
       ask(proto.cluster.CheckCertificate, { json: JSON.stringify(request) }, (json) =>
         verdictSchema.parse(JSON.parse(json)),
       ),
-    close: turn.close,
+    close: failover.close,
   };
 }
 
 async function* watchUpdate(
-  turn: Turn,
+  failover: FailoverClient,
   proto: Proto,
   updateId: string,
   after: number,
   signal: AbortSignal,
   onOpen?: () => void,
 ): AsyncGenerator<UpdateEvent> {
-  const channel = turn.first();
+  const channel = failover.first();
   if (signal.aborted) return;
   const request = { updateId, afterEvent: after };
   const ended = new AbortController();
@@ -148,7 +145,7 @@ async function* watchUpdate(
   } catch (thrown) {
     if (signal.aborted) return;
     const error = fromStatus(thrown, channel.address);
-    if (worthAnother(error)) turn.failed(channel, error);
+    if (shouldFailOver(error)) failover.failed(channel, error);
     throw error;
   } finally {
     ended.abort(); // a reader that stops early must not leave the node sending

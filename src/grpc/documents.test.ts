@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { readClusterStatus, readNodeHealth, readUpdateEvent, readUpdateRecord } from './documents.ts';
-import { documentFor } from './for-viewers.ts';
+import { documentFor } from './redact.ts';
 
 const target = { buildHash: 'a'.repeat(64), version: '1.0.0', gitCommit: 'abc' };
 const cluster = { leader: 'n1', epoch: 1, raftLeader: 'n1', voters: 3, quorum: 2 };

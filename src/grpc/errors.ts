@@ -2,7 +2,7 @@
 import { Metadata, type StatusObject, status } from '@grpc/grpc-js';
 import { z } from 'zod';
 import { addressPattern } from '../base/address.ts';
-import { saysBrokenConnection } from '../base/broken-connection.ts';
+import { isBrokenConnectionMessage } from '../base/broken-connection.ts';
 import { asClusterError, ClusterError, type ErrorCode, type ErrorDetail, errorCodes } from '../errors.ts';
 
 /** Trailer with the error as JSON; the suffix makes it binary-safe. */
@@ -131,7 +131,7 @@ function codeWithoutTrailer(like: StatusLike): ErrorCode {
   const known = clusterCodes[like.code as status];
   if (known !== undefined) return known;
   const transport = like.code === status.INTERNAL || like.code === status.UNKNOWN;
-  return transport && saysBrokenConnection(like.details) ? 'unavailable' : 'internal';
+  return transport && isBrokenConnectionMessage(like.details) ? 'unavailable' : 'internal';
 }
 
 /**
@@ -149,11 +149,11 @@ export function fromStatus(like: unknown, peer: string): ClusterError {
   const detail: ErrorDetail = { seen: `${name}: ${like.details}` };
   if (code === 'denied') detail.next = 'use a certificate of this cluster with a role that permits this';
   if (like.code === status.UNIMPLEMENTED) detail.next = `${peer} runs a build that does not support this call`;
-  return new ClusterError(code, `${peer}: ${inWords(like, name)}`, detail, like);
+  return new ClusterError(code, `${peer}: ${describeStatus(like, name)}`, detail, like);
 }
 
 /** Summarises the failure for an operator. The library's original text goes into `seen`. */
-function inWords(like: StatusLike, name: string): string {
+function describeStatus(like: StatusLike, name: string): string {
   if (like.code === status.DEADLINE_EXCEEDED) return 'did not answer in time';
   if (like.code === status.UNAVAILABLE && like.details.includes('ECONNREFUSED')) return 'refuses connections';
   if (like.code === status.UNAVAILABLE && /ECONNRESET|socket hang up/.test(like.details))

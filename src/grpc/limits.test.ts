@@ -11,8 +11,8 @@ import { issueCert } from './ca.ts';
 import { createChannel } from './channel.ts';
 import { GrpcClientPool } from './client-pool.ts';
 import { createControlClient } from './control-client.ts';
+import { callQuotas, connectionQuotas } from './listener.ts';
 import { loadProto, workerServiceName } from './proto.ts';
-import { callShares, connectionShares } from './shares.ts';
 import { type Tls, tlsFromPem } from './tls.ts';
 
 let fixture: Fixture;
@@ -46,7 +46,7 @@ function say(socket: Socket, ...bytes: (string | Buffer)[]): Promise<Buffer> {
 describe('concurrent gRPC calls', () => {
   it('of a viewer are refused above its quota until one ends, while nodes are still served', async () => {
     let waiting = 0;
-    const shares = { ...callShares, viewer: { each: 3, all: 3 } };
+    const shares = { ...callQuotas, viewer: { each: 3, all: 3 } };
     const { address } = await fixture.serve({
       limits: { calls: shares },
       control: {
@@ -81,7 +81,7 @@ describe('concurrent gRPC calls', () => {
   });
 
   it('release their quota when they end, so sequential calls are unlimited', async () => {
-    const { address } = await fixture.serve({ limits: { calls: { ...callShares, viewer: { each: 1, all: 1 } } } });
+    const { address } = await fixture.serve({ limits: { calls: { ...callQuotas, viewer: { each: 1, all: 1 } } } });
     const viewer = createChannel(address, await tlsFor(fixture.ca, 'viewer', 'tv'));
     closers.push(viewer.close);
     for (let time = 0; time < 50; time += 1) {
@@ -95,7 +95,7 @@ describe('concurrent gRPC calls', () => {
 
 describe('concurrent gRPC connections', () => {
   it("above a caller's quota get an error and are closed", async () => {
-    const connections = { ...connectionShares, viewer: { each: 1, all: 9 } };
+    const connections = { ...connectionQuotas, viewer: { each: 1, all: 9 } };
     const { address } = await fixture.serve({ limits: { connections } });
     const tls = await tlsFor(fixture.ca, 'viewer', 'tv');
     const pool = (): Promise<unknown> => {

@@ -5,8 +5,8 @@ import { steppedClock } from '../../test/support/stepped-clock.ts';
 import { keys } from '../base/store-keys.ts';
 import { memoryStore } from '../cluster/testing/memory-store.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import type { KnownNode } from '../host/own-questions.ts';
-import { askingCallers, seeingCallers } from '../members/who-is.ts';
+import type { KnownNode } from '../host/cluster-queries.ts';
+import { callersFromStore, callersFromVoters } from '../members/callers.ts';
 import { methodRoles } from './authorise.ts';
 import { type Channel, createChannel } from './channel.ts';
 import { GrpcClientPool } from './client-pool.ts';
@@ -28,7 +28,7 @@ const cluster = {
 function rightsBy(entries: Record<string, string>, olderBuilds = false): NodeRights {
   const { store } = memoryStore(entries);
   return {
-    callers: seeingCallers({
+    callers: callersFromStore({
       store,
       membership: { member: () => ({ role: null, approved: false }) },
       lastLeader: () => null,
@@ -198,7 +198,7 @@ describe('a node without a store', () => {
 
   it('looks up the leader before each command, and uses the last answer if no voter responds', async () => {
     let answer: () => Promise<KnownNode> = async () => known;
-    const rights = { callers: askingCallers(() => answer(), steppedClock()), olderBuilds: false };
+    const rights = { callers: callersFromVoters(() => answer(), steppedClock()), olderBuilds: false };
     const order = () => checkNode('n1', '/claudecluster.v1.AgentService/ExecuteTask', rights);
     await expect(order()).resolves.toBeUndefined();
     answer = async () => ({ ...known, leader: 'n2' });
@@ -211,7 +211,7 @@ describe('a node without a store', () => {
 
   it('answers health checks before its first membership read, and checks commands against the store', async () => {
     const { store } = memoryStore(cluster);
-    const callers = seeingCallers({ store, membership: { member: () => null }, lastLeader: () => null });
+    const callers = callersFromStore({ store, membership: { member: () => null }, lastLeader: () => null });
     const { HealthCheck, ExecuteTask, Drain, ...others } = await allowed('n1', { callers, olderBuilds: false });
     expect([HealthCheck, ExecuteTask, Drain]).toEqual(['yes', 'yes', 'yes']);
     expect(new Set(Object.values(others))).toEqual(new Set(['unavailable', 'denied']));
@@ -219,7 +219,7 @@ describe('a node without a store', () => {
 
   it('refuses commands from an unverified caller, unless its voters may run 0.1.0', async () => {
     const nobody = () => Promise.reject(new ClusterError('unavailable', 'no voter answers'));
-    const callers = askingCallers(nobody, steppedClock());
+    const callers = callersFromVoters(nobody, steppedClock());
     const order = (olderBuilds: boolean) =>
       checkNode('n1', '/claudecluster.v1.AgentService/Drain', { callers, olderBuilds });
     await expect(order(false)).rejects.toMatchObject({ code: 'unavailable' });
@@ -229,7 +229,7 @@ describe('a node without a store', () => {
   it("detects a node's removal within two seconds, and caches lookups between health checks", async () => {
     const clock = steppedClock();
     let asked = 0;
-    const callers = askingCallers(async () => {
+    const callers = callersFromVoters(async () => {
       asked += 1;
       return asked === 1 ? known : { role: null, approved: false, leader: 'n1' };
     }, clock);

@@ -3,8 +3,8 @@
  * itself. Only the leader may send update commands. The caller's membership is checked on every call.
  */
 import { ClusterError } from '../errors.ts';
-import type { KnownNode } from '../host/own-questions.ts';
-import type { Callers } from '../members/who-is.ts';
+import type { KnownNode } from '../host/cluster-queries.ts';
+import type { Callers } from '../members/callers.ts';
 import { agentServiceName, clusterServiceName, workerServiceName } from './proto.ts';
 
 export interface NodeRights {
@@ -21,9 +21,9 @@ export interface NodeRights {
 }
 
 /** The update commands, which only the leader may send. */
-const orders = [`/${agentServiceName}/ExecuteTask`, `/${agentServiceName}/Drain`];
+const updateCommands = [`/${agentServiceName}/ExecuteTask`, `/${agentServiceName}/Drain`];
 /** The requests that nodes of 0.1.0 forward to the leader. */
-const passedOn = [`/${clusterServiceName}/PlanUpdate`, `/${clusterServiceName}/StartUpdate`];
+const forwarded = [`/${clusterServiceName}/PlanUpdate`, `/${clusterServiceName}/StartUpdate`];
 const healthPath = `/${agentServiceName}/HealthCheck`;
 /** A worker registers through this call, so it is allowed while approval is pending. */
 export const attachPath = `/${workerServiceName}/Attach`;
@@ -36,10 +36,10 @@ export async function checkNode(nodeId: string, path: string, rights: NodeRights
   const { callers, olderBuilds } = rights;
   const refuse = (why: string, next: string): ClusterError =>
     new ClusterError('denied', `${nodeId} may not call ${path}: ${why}`, { nodeId, next });
-  if (passedOn.includes(path) && !olderBuilds) throw refuse('it is a node', 'use the certificate of an operator');
-  const isOrder = orders.includes(path);
-  const now = isOrder ? await callers.now(nodeId) : null;
-  const known = isOrder ? now : await callers.member(nodeId);
+  if (forwarded.includes(path) && !olderBuilds) throw refuse('it is a node', 'use the certificate of an operator');
+  const isUpdateCommand = updateCommands.includes(path);
+  const now = isUpdateCommand ? await callers.now(nodeId) : null;
+  const known = isUpdateCommand ? now : await callers.member(nodeId);
   if (known === null) {
     // A node that cannot reach its cluster must still be able to report its health and the reason.
     if (olderBuilds || path === healthPath) return;
@@ -49,20 +49,20 @@ export async function checkNode(nodeId: string, path: string, rights: NodeRights
   }
   if (path === attachPath && (known.role !== null || olderBuilds)) return;
   if (known.role === null) {
-    throw tellingFounding(refuse('it does not belong to the cluster', 'join it again with a new token'), rights);
+    throw withGeneration(refuse('it does not belong to the cluster', 'join it again with a new token'), rights);
   }
   if (!known.approved) throw refuse('it awaits approval', `claudecluster nodes approve ${nodeId}`);
-  if (known.role === 'worker' && passedOn.includes(path)) throw refuse('it is a worker', 'ask a voter');
-  if (now !== null) needLeader(nodeId, path, now);
+  if (known.role === 'worker' && forwarded.includes(path)) throw refuse('it is a worker', 'ask a voter');
+  if (now !== null) requireLeader(nodeId, path, now);
 }
 
 /** Adds the cluster's generation to a refusal, so that a removed node learns about a recovery. */
-export function tellingFounding({ code, message, detail }: ClusterError, rights: NodeRights): ClusterError {
+export function withGeneration({ code, message, detail }: ClusterError, rights: NodeRights): ClusterError {
   const founding = rights.founding?.();
   return new ClusterError(code, message, { ...detail, ...(founding === undefined ? {} : { founding }) });
 }
 
-function needLeader(nodeId: string, path: string, { role, leader }: KnownNode): void {
+function requireLeader(nodeId: string, path: string, { role, leader }: KnownNode): void {
   if (leader === nodeId) return;
   const seen = leader === null ? 'there is no leader' : `${leader} is the leader`;
   const detail = { nodeId, seen, wanted: `${nodeId} to be the leader` };

@@ -6,8 +6,8 @@ import { createPrivateKey, type KeyObject, sign, verify, X509Certificate } from 
 import { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
 import { checkNodeIdentity, type Tls } from './tls.ts';
-import { caThatCertified } from './trust.ts';
-import { lifeOf } from './validity.ts';
+import { findIssuingCa } from './trust.ts';
+import { lifetimeOf } from './validity.ts';
 
 /** The client's challenge: 32 random bytes in hex. */
 export const challengePattern = /^[0-9a-f]{64}$/;
@@ -48,17 +48,17 @@ export function provenVoter(answer: string, { challenge, tls, voters, nowMs }: P
   if ('problem' in parsed) throw new Error('it gave no proof');
   const { certificate, signature } = parsed.value;
   const shown = new X509Certificate(certificate);
-  caThatCertified(certificate, String(tls.ca));
-  const { fromMs, endsMs } = lifeOf(certificate);
+  findIssuingCa(certificate, String(tls.ca));
+  const { fromMs, endsMs } = lifetimeOf(certificate);
   if (nowMs < fromMs || nowMs >= endsMs) throw new Error('its certificate is not valid at this time');
-  const stranger = checkNodeIdentity(tls.identity.clusterId, shown.subjectAltName, voters);
-  if (stranger !== undefined) throw stranger;
-  const isIts = verify(
+  const identityError = checkNodeIdentity(tls.identity.clusterId, shown.subjectAltName, voters);
+  if (identityError !== undefined) throw identityError;
+  const isSignatureValid = verify(
     digestFor(shown.publicKey),
     signed(challenge),
     shown.publicKey,
     Buffer.from(signature, 'base64'),
   );
-  if (!isIts) throw new Error('its signature does not match its certificate');
+  if (!isSignatureValid) throw new Error('its signature does not match its certificate');
   return certificate;
 }

@@ -15,7 +15,7 @@ export interface TlsPaths {
 /** Checks whether the text is PEM rather than a path. */
 export const isPem = (text: string): boolean => text.startsWith('-----BEGIN ');
 
-async function writeWhole(file: string, text: string, mode: number): Promise<void> {
+async function writeAtomic(file: string, text: string, mode: number): Promise<void> {
   await mkdir(dirname(file), { recursive: true, mode: 0o700 });
   const temporary = `${file}.${randomBytes(4).toString('hex')}.tmp`;
   try {
@@ -31,17 +31,17 @@ async function writeWhole(file: string, text: string, mode: number): Promise<voi
 export async function writeIdentity(dir: string, caPem: string, issued: Issued): Promise<TlsPaths> {
   const name = issued.identity.name;
   const paths = { ca: join(dir, 'ca.pem'), cert: join(dir, `${name}.pem`), key: join(dir, `${name}.key`) };
-  await writeWhole(paths.ca, caPem, 0o644);
-  await writeWhole(paths.cert, issued.certPem, 0o644);
-  await writeWhole(paths.key, issued.keyPem, 0o600);
+  await writeAtomic(paths.ca, caPem, 0o644);
+  await writeAtomic(paths.cert, issued.certPem, 0o644);
+  await writeAtomic(paths.key, issued.keyPem, 0o600);
   return paths;
 }
 
 /** Writes the CA itself (`ca.pem`, `ca.key` 0600, `cluster-id`): only where certificates are to be issued. */
 export async function writeCa(dir: string, ca: Ca): Promise<void> {
-  await writeWhole(join(dir, 'ca.key'), ca.keyPem, 0o600);
-  await writeWhole(join(dir, 'ca.pem'), ca.certPem, 0o644);
-  await writeWhole(join(dir, 'cluster-id'), `${ca.clusterId}\n`, 0o644);
+  await writeAtomic(join(dir, 'ca.key'), ca.keyPem, 0o600);
+  await writeAtomic(join(dir, 'ca.pem'), ca.certPem, 0o644);
+  await writeAtomic(join(dir, 'cluster-id'), `${ca.clusterId}\n`, 0o644);
 }
 
 /** Reads what writeCa wrote. Throws ClusterError 'config'. */

@@ -12,8 +12,8 @@ import { type Revocation, revocationOf, revocationSchema } from '../members/revo
 import type { Logger } from '../ports/logger.ts';
 import { fingerprintOf, identityOfAltName } from './identity.ts';
 import type { Tls } from './tls.ts';
-import { caThatCertified } from './trust.ts';
-import { lifeBetween, lifeOf } from './validity.ts';
+import { findIssuingCa } from './trust.ts';
+import { lifetimeBetween, lifetimeOf } from './validity.ts';
 
 export interface Revoked {
   /** Returns the error for a revoked certificate, or null. */
@@ -36,8 +36,8 @@ export function refusalOfPem(
 ): string | null {
   try {
     const shown = new X509Certificate(pem);
-    caThatCertified(pem, String(tls.ca));
-    const { fromMs, endsMs } = lifeOf(pem);
+    findIssuingCa(pem, String(tls.ca));
+    const { fromMs, endsMs } = lifetimeOf(pem);
     if (nowMs < fromMs || nowMs >= endsMs) return 'this certificate is not valid at this time';
     if (identityOfAltName(shown.subjectAltName)?.clusterId !== tls.identity.clusterId)
       return 'this certificate belongs to another cluster';
@@ -58,7 +58,7 @@ export function createRevoked(file: string, logger: Pick<Logger, 'warn'>): Revok
       if (revoked.length === 0) return null;
       const { role = '', name = '' } = identityOfAltName(certificate.subjectaltname) ?? {};
       const fingerprint = fingerprintOf(certificate);
-      const { issuedMs } = lifeBetween(certificate.valid_from, certificate.valid_to);
+      const { issuedMs } = lifetimeBetween(certificate.valid_from, certificate.valid_to);
       const found = revocationOf(revoked, { fingerprint, role, name, issuedMs });
       if (found === undefined) return null;
       return new ClusterError('denied', `this certificate of ${role} ${name} was revoked`, {

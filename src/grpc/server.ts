@@ -6,27 +6,31 @@ import {
   type ServiceDefinition,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
-import { warnSeldom } from '../base/seldom.ts';
+import { rateLimitedWarn } from '../base/rate-limited-warn.ts';
 import type { Control } from '../cluster/control/control-api.ts';
 import type { Audit } from '../host/audit/audit.ts';
 import type { Logger } from '../ports/logger.ts';
 import { auditingInterceptor } from './audit-calls.ts';
 import { authorisingInterceptor } from './authorise.ts';
+import { silenceGrpcLogs } from './channel.ts';
 import { createClusterService } from './cluster-service.ts';
-import { createDoor, type Door, type DoorLimits, defaultDoorLimits } from './door.ts';
-import { createHealthService } from './health-service.ts';
-import { quietLibrary } from './library.ts';
-import { limitingInterceptor } from './limit-calls.ts';
+import {
+  callQuotas,
+  createGrpcListener,
+  defaultListenerLimits,
+  type GrpcListener,
+  type ListenerLimits,
+  limitingInterceptor,
+  type Quotas,
+} from './listener.ts';
 import type { NodeRights } from './node-rights.ts';
 import { agentServiceName, clusterServiceName, loadProto, type Proto, workerServiceName } from './proto.ts';
-import { addReflection } from './reflection-service.ts';
 import type { Revoked } from './revoked.ts';
-import { callShares, type Shares } from './shares.ts';
-import { loadStandardProtos } from './standard-protos.ts';
+import { addReflection, createHealthService, loadStandardProtos } from './standard-services.ts';
 import type { Tls } from './tls.ts';
-import type { PlaceOf } from './tunnel-service.ts';
+import type { NodeAddressLookup } from './tunnel-service.ts';
 
-interface GrpcServerLimits extends DoorLimits {
+interface GrpcServerLimits extends ListenerLimits {
   /** Maximum size of one message from a caller. Default 4 MiB. */
   maxReceiveBytes: number;
   /** Maximum size of one message to a caller. Default 16 MiB. */
@@ -34,7 +38,7 @@ interface GrpcServerLimits extends DoorLimits {
   /** Concurrent calls on one connection. Default 256. */
   maxStreams: number;
   /** Concurrent calls, by role. */
-  calls: Shares;
+  calls: Quotas;
 }
 
 export interface GrpcServerDeps {
@@ -47,7 +51,7 @@ export interface GrpcServerDeps {
   agent: UntypedServiceImplementation;
   control: Control;
   /** Resolves the destinations of tunnels. */
-  placeOf: PlaceOf;
+  placeOf: NodeAddressLookup;
   /** Handlers of WorkerService (createWorkerService): on voters. */
   workers?: UntypedServiceImplementation;
   rights: NodeRights;
@@ -73,8 +77,8 @@ const defaultLimits: GrpcServerLimits = {
   maxReceiveBytes: 4 * 1024 * 1024,
   maxSendBytes: 16 * 1024 * 1024,
   maxStreams: 256,
-  calls: callShares,
-  ...defaultDoorLimits,
+  calls: callQuotas,
+  ...defaultListenerLimits,
 };
 
 function newServer(limits: GrpcServerLimits, interceptors: ServerInterceptor[]): Server {
@@ -90,8 +94,8 @@ function newServer(limits: GrpcServerLimits, interceptors: ServerInterceptor[]):
   });
 }
 
-async function stopServer(server: Server, door: Door, graceMs: number): Promise<void> {
-  door.close();
+async function stopServer(server: Server, listener: GrpcListener, graceMs: number): Promise<void> {
+  listener.close();
   let timer: NodeJS.Timeout | undefined;
   const ended = new Promise<void>((resolve) => server.tryShutdown(() => resolve()));
   const late = new Promise<void>((resolve) => {
@@ -105,20 +109,20 @@ async function stopServer(server: Server, door: Door, graceMs: number): Promise<
 /** Starts to serve. Throws ClusterError 'unavailable' when the address cannot be listened on, 'config' for bad TLS. */
 export async function createGrpcServer(deps: GrpcServerDeps): Promise<GrpcServer> {
   const clusterId = deps.clusterId ?? deps.tls.identity.clusterId;
-  quietLibrary();
+  silenceGrpcLogs();
   const proto = deps.proto ?? loadProto();
   const standard = loadStandardProtos();
   const stopping = new AbortController();
   const names = [agentServiceName, clusterServiceName, ...(deps.workers ? [workerServiceName] : [])];
   const health = createHealthService(names, deps.logger, stopping.signal);
   const limits = { ...defaultLimits, ...deps.limits };
-  const warn = warnSeldom(deps.logger);
+  const warn = rateLimitedWarn(deps.logger);
   const { revoked = { refusal: () => null, onChange: () => undefined } } = deps;
-  const door = createDoor({ tls: deps.tls, revoked, warn, limits });
+  const listener = createGrpcListener({ tls: deps.tls, revoked, warn, limits });
   const server = newServer(limits, [
     auditingInterceptor(deps.audit),
     authorisingInterceptor(clusterId, { warn }, deps.rights, revoked),
-    limitingInterceptor(limits.calls, door.callerAt, warn),
+    limitingInterceptor(limits.calls, listener.callerAt, warn),
   ]);
   server.addService(proto.agent, deps.agent);
   server.addService(proto.cluster, createClusterService(deps.control, deps.logger, stopping.signal, deps.placeOf));
@@ -129,7 +133,7 @@ export async function createGrpcServer(deps: GrpcServerDeps): Promise<GrpcServer
   addReflection(server, standard.reflection, all);
   // The listener has already completed mutual TLS, so gRPC needs no credentials of its own.
   const { injectConnection } = server.createConnectionInjector(ServerCredentials.createInsecure());
-  const port = await door.open(deps.listen, injectConnection);
+  const port = await listener.open(deps.listen, injectConnection);
   let stopped: Promise<void> | null = null;
   return {
     address: deps.listen.replace(/\d+$/, String(port)),
@@ -137,7 +141,7 @@ export async function createGrpcServer(deps: GrpcServerDeps): Promise<GrpcServer
     stop: (graceMs = 2000) => {
       health.setServing(false);
       stopping.abort();
-      stopped ??= stopServer(server, door, graceMs);
+      stopped ??= stopServer(server, listener, graceMs);
       return stopped;
     },
   };

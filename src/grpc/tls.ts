@@ -5,7 +5,7 @@ import { createSecureContext, type PeerCertificate, type Server } from 'node:tls
 import type { ChannelCredentials } from '@grpc/grpc-js';
 import { readTextOrNull } from '../base/files.ts';
 import { type LivePem, liveCredentials } from '../base/live-tls.ts';
-import { encodingOf, oddLine, readPemText } from '../base/written-text.ts';
+import { encodingOf, findPasteArtifact, readPemText } from '../base/user-text.ts';
 import { ClusterError } from '../errors.ts';
 import { type Identity, identityOfAltName, identityOfPem } from './identity.ts';
 import { isPem } from './pem-files.ts';
@@ -32,7 +32,7 @@ function readPem(file: string, what: string): Buffer {
     );
   }
   if (text.includes('-----BEGIN ')) return Buffer.from(text);
-  const seen = oddLine(text) ?? 'no line begins with -----BEGIN';
+  const seen = findPasteArtifact(text) ?? 'no line begins with -----BEGIN';
   throw new ClusterError('config', `${what} is not PEM: ${file}`, { seen, next: 'copy the whole file again' });
 }
 
@@ -139,7 +139,7 @@ export function channelCredentials(tls: Tls, nodes?: readonly string[]): Channel
 }
 
 /** Makes a running server use the current contents of `tls` for each new connection. */
-export function showRenewed(server: Server, tls: Tls): void {
+export function serveRenewedCertificates(server: Server, tls: Tls): void {
   let shown = { ca: tls.ca, cert: tls.cert };
   // Before the server's own listener, which begins the handshake.
   server.prependListener('connection', () => {

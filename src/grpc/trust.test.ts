@@ -1,13 +1,13 @@
 import { beforeAll, describe, expect, it } from 'vitest';
-import { type Ca, certifyCa, createCa, createRequest, issueCert } from './ca.ts';
-import { caThatCertified, checkTrust, fingerprint, type Trust } from './trust.ts';
+import { type Ca, createCa, createRequest, crossSignCa, issueCert } from './ca.ts';
+import { checkTrust, findIssuingCa, fingerprint, type Trust } from './trust.ts';
 
 let root: Ca;
 let trust: Trust;
 beforeAll(async () => {
   root = await createCa('c1');
   const [nodes, etcd, peers] = await Promise.all([createCa('c1'), createCa('c1'), createCa('c1')]);
-  const [forNodes, forEtcd, forPeers] = await Promise.all([nodes, etcd, peers].map((ca) => certifyCa(root, ca)));
+  const [forNodes, forEtcd, forPeers] = await Promise.all([nodes, etcd, peers].map((ca) => crossSignCa(root, ca)));
   trust = {
     clusterId: 'c1',
     root: root.certPem,
@@ -26,7 +26,7 @@ describe("a cluster's chain of trust", () => {
     expect(() => checkTrust(trust, fingerprint(other.certPem))).toThrow('the token does not match this cluster');
     const authorities = { ...trust.authorities, nodes: other.certPem };
     expect(() => checkTrust({ ...trust, authorities }, fingerprint(root.certPem))).toThrow('the CA for nodes');
-    const certified = { ...trust.certified, nodes: await certifyCa(other, other) };
+    const certified = { ...trust.certified, nodes: await crossSignCa(other, other) };
     expect(() => checkTrust({ ...trust, authorities, certified }, fingerprint(root.certPem))).toThrow(
       'the CA for nodes',
     );
@@ -51,6 +51,6 @@ it("a certificate is issued for the request's key, which stays with its owner", 
 it('the issuing CA is found among old and new CAs, so voters can decrypt data encrypted for it', async () => {
   const [old, fresh, other] = await Promise.all([createCa('c1'), createCa('c1'), createCa('c1')]);
   const { certPem } = await issueCert(fresh, { role: 'operator', name: 'ada', days: 1 });
-  expect(caThatCertified(certPem, old.certPem + fresh.certPem).trim()).toBe(fresh.certPem.trim());
-  expect(() => caThatCertified(certPem, old.certPem + other.certPem)).toThrow('none of the trusted CAs');
+  expect(findIssuingCa(certPem, old.certPem + fresh.certPem).trim()).toBe(fresh.certPem.trim());
+  expect(() => findIssuingCa(certPem, old.certPem + other.certPem)).toThrow('none of the trusted CAs');
 });

@@ -1,10 +1,15 @@
 /**
- * What a cluster is trusted by: an offline root, and below it a CA for nodes and people, one for who may speak to etcd, and one
- * for etcd's members among themselves. A new node knows the root by the hash in its token, and everything else by the root.
+ * A cluster's chain of trust: an offline root, and below it one CA each for nodes and users, etcd clients, and etcd
+ * peers. A new node verifies the root by the hash in its token, and the CAs by the root. Every node keeps the
+ * certificates in trust.json; only voters keep the keys, in issuing.json.
  */
 import { createHash, X509Certificate } from 'node:crypto';
+import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { z } from 'zod';
+import { writeJsonAtomic } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
+import type { Ca } from './ca.ts';
 
 export const issuers = ['nodes', 'etcd', 'peers'] as const;
 export type Issuer = (typeof issuers)[number];
@@ -56,7 +61,7 @@ export function checkTrust(trust: Trust, rootFingerprint: string): void {
  * none did.
  * @param bundle concatenated PEM certificates
  */
-export function caThatCertified(certificate: string, bundle: string): string {
+export function findIssuingCa(certificate: string, bundle: string): string {
   const trusted = bundle.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
   const own = parse(certificate);
   const found = trusted.find((one) => own.verify(parse(one).publicKey));
@@ -71,5 +76,53 @@ function parse(certificate: string): X509Certificate {
     return new X509Certificate(certificate);
   } catch (cause) {
     throw new ClusterError('denied', 'the certificate cannot be parsed', {}, cause);
+  }
+}
+
+/** Keys of the issuing CAs, PEM. */
+export type IssuingKeys = Record<Issuer, string>;
+
+const trustFile = (data: string): string => join(data, 'trust.json');
+/** Anyone who can read this file can issue certificates. */
+export const issuingKeysFile = (data: string): string => join(data, 'issuing.json');
+
+/** False for a cluster that was created without a root CA, as by 0.1.0. */
+export const hasTrust = (data: string): boolean => existsSync(trustFile(data));
+
+/** Checks whether this node has the keys of the issuing CAs. */
+export const canIssue = (data: string): boolean => hasTrust(data) && existsSync(issuingKeysFile(data));
+
+export function writeTrust(data: string, trust: Trust): void {
+  writeJsonAtomic(trustFile(data), trust);
+}
+
+export function writeIssuingKeys(data: string, keys: IssuingKeys): void {
+  writeJsonAtomic(issuingKeysFile(data), keys);
+}
+
+/** Throws ClusterError 'config' if the cluster has no root CA or the file is damaged. */
+export function readTrust(data: string): Trust {
+  return trustSchema.parse(readOr(trustFile(data), 'cannot create tokens or admit nodes'));
+}
+
+/** Throws ClusterError 'config'. */
+export function readIssuingCas(data: string): Record<Issuer, Ca> {
+  const { clusterId, authorities } = readTrust(data);
+  const keys = readOr(issuingKeysFile(data), 'this node cannot issue certificates') as IssuingKeys;
+  const caOf = (issuer: Issuer): Ca => ({ clusterId, certPem: authorities[issuer], keyPem: keys[issuer] });
+  return Object.fromEntries(issuers.map((issuer) => [issuer, caOf(issuer)])) as Record<Issuer, Ca>;
+}
+
+function readOr(file: string, what: string): unknown {
+  try {
+    return JSON.parse(readFileSync(file, 'utf8'));
+  } catch (cause) {
+    const next = 'use a voter that was set up with `claudecluster init` or `join`';
+    throw new ClusterError(
+      'config',
+      `${what}: ${file} cannot be read`,
+      { seen: (cause as Error).message, next },
+      cause,
+    );
   }
 }

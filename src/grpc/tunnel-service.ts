@@ -8,18 +8,18 @@ import type { TunnelChunkMessage } from './proto.ts';
 import { checkNodeId } from './request-checks.ts';
 
 /** Returns a node's gRPC address, or null if the node is unknown. Throws ClusterError 'unavailable'. */
-export type PlaceOf = (nodeId: string) => Promise<string | null>;
+export type NodeAddressLookup = (nodeId: string) => Promise<string | null>;
 
 type Call = ServerDuplexStream<TunnelChunkMessage, TunnelChunkMessage>;
 
 const connectTimeoutMs = 3_000;
 
-export function tunnel(placeOf: PlaceOf): (call: Call) => void {
+export function tunnel(addressOf: NodeAddressLookup): (call: Call) => void {
   return (call) => {
     call.on('error', () => {}); // It ends as `cancelled`.
     call.once('data', (first: TunnelChunkMessage) => {
       call.pause();
-      open(placeOf, first.nodeId ?? '').then(
+      open(addressOf, first.nodeId ?? '').then(
         (socket) => join(call, socket),
         (thrown: unknown) => fail(call, thrown),
       );
@@ -28,9 +28,9 @@ export function tunnel(placeOf: PlaceOf): (call: Call) => void {
 }
 
 /** Connects only to cluster nodes, by name. The caller cannot choose an address. */
-async function open(placeOf: PlaceOf, nodeId: string): Promise<Socket> {
+async function open(addressOf: NodeAddressLookup, nodeId: string): Promise<Socket> {
   checkNodeId(nodeId);
-  const address = await placeOf(nodeId);
+  const address = await addressOf(nodeId);
   if (address === null) {
     throw new ClusterError('not-found', `there is no node ${nodeId}`, {
       next: 'list the nodes with `claudecluster status`',

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { createCa, issueCert } from './ca.ts';
-import { lifeOf } from './validity.ts';
+import { lifetimeOf } from './validity.ts';
 
 const now = new Date('2026-02-17T15:00:00Z');
 
@@ -9,6 +9,6 @@ it.each([
   ['of a short life no earlier than it lasts', 1 / 1_440, 60_000],
 ])('a certificate begins %s', async (_, days, earlierMs) => {
   const { certPem } = await issueCert(await createCa('c'), { role: 'node', name: 'n1', days, now });
-  const { fromMs, issuedMs, endsMs } = lifeOf(certPem);
+  const { fromMs, issuedMs, endsMs } = lifetimeOf(certPem);
   expect([fromMs, issuedMs, endsMs].map((ms) => ms - now.getTime())).toEqual([-earlierMs, 0, days * 86_400_000]);
 });

@@ -10,20 +10,20 @@ export function validity(now: Date, lifeMs: number): { notBefore: Date; notAfter
 }
 
 /** Wall-clock ms. */
-export interface Life {
+export interface CertificateLifetime {
   /** The certificate is not valid before this time. */
   fromMs: number;
   issuedMs: number;
   endsMs: number;
 }
 
-export function lifeOf(pem: string | Buffer): Life {
+export function lifetimeOf(pem: string | Buffer): CertificateLifetime {
   const { validFrom, validTo } = new X509Certificate(pem);
-  return lifeBetween(validFrom, validTo);
+  return lifetimeBetween(validFrom, validTo);
 }
 
-/** Like `lifeOf`, for the two dates as Node.js prints them. */
-export function lifeBetween(validFrom: string, validTo: string): Life {
+/** Like `lifetimeOf`, for the two dates as Node.js prints them. */
+export function lifetimeBetween(validFrom: string, validTo: string): CertificateLifetime {
   const [fromMs, endsMs] = [Date.parse(validFrom), Date.parse(validTo)];
   const wholeMs = endsMs - fromMs;
   return { fromMs, issuedMs: fromMs + (wholeMs >= 2 * backdatedMs ? backdatedMs : wholeMs / 2), endsMs };
@@ -31,8 +31,8 @@ export function lifeBetween(validFrom: string, validTo: string): Life {
 
 /**
  * Returns a time between 50 and 66 % of the lifetime, so that certificates issued together are not renewed together.
- * @param lot a random number from 0 to 1
+ * @param jitter a random number from 0 to 1
  */
-export function renewalMs({ issuedMs, endsMs }: Omit<Life, 'fromMs'>, lot: number): number {
-  return issuedMs + (0.5 + 0.16 * lot) * (endsMs - issuedMs);
+export function renewalMs({ issuedMs, endsMs }: Omit<CertificateLifetime, 'fromMs'>, jitter: number): number {
+  return issuedMs + (0.5 + 0.16 * jitter) * (endsMs - issuedMs);
 }

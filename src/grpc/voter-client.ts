@@ -2,11 +2,10 @@
 import { type ClientDuplexStream, type StatusObject, status as statusCodes } from '@grpc/grpc-js';
 import { parseAs } from '../base/parse-as.ts';
 import { ClusterError } from '../errors.ts';
+import type { VoterConnection, VoterStream } from '../members/link.ts';
 import { type Reply, replySchema } from '../members/news.ts';
 import type { NodeRecord } from '../members/records.ts';
-import type { VoterConnection, VoterStream } from '../members/voter-way.ts';
-import { createChannel } from './channel.ts';
-import type { ChannelSettings } from './dial.ts';
+import { type ChannelSettings, createChannel } from './channel.ts';
 import { fromStatus } from './errors.ts';
 import type { DocumentMessage, Proto } from './proto.ts';
 import type { Tls } from './tls.ts';
@@ -20,7 +19,7 @@ export function connectVoter(proto: Proto, address: string, tls: Tls, settings: 
     address,
     async attach(timeoutMs, lifeMs) {
       const call = await channel.duplex(proto.worker.Attach, { timeoutMs: lifeMs });
-      return taken(call, address, timeoutMs);
+      return acceptedStream(call, address, timeoutMs);
     },
     async ask(json, timeoutMs) {
       try {
@@ -34,7 +33,7 @@ export function connectVoter(proto: Proto, address: string, tls: Tls, settings: 
 }
 
 /** Resolves when the voter's headers confirm the stream. Throws ClusterError if the voter does not accept it. */
-function taken(call: Call, address: string, timeoutMs: number): Promise<VoterStream> {
+function acceptedStream(call: Call, address: string, timeoutMs: number): Promise<VoterStream> {
   const ended = new AbortController();
   call.once('status', (status: StatusObject) => {
     const isOver = status.code === statusCodes.OK;
@@ -49,7 +48,7 @@ function taken(call: Call, address: string, timeoutMs: number): Promise<VoterStr
     );
   });
   ended.signal.addEventListener('abort', () => {
-    for (const tell of waiting.splice(0)) tell(ended.signal.reason);
+    for (const settle of waiting.splice(0)) settle(ended.signal.reason);
   });
   const report = (record: NodeRecord): Promise<Reply> =>
     new Promise((resolve, reject) => {

@@ -1,6 +1,6 @@
 /** Watches an update to its end, and reconnects when a node fails. The CLI and the MCP server show progress from it. */
-import type { UpdateEvent } from '../cluster/update/event.ts';
-import { asClusterError, ClusterError, isPassing } from '../errors.ts';
+import type { UpdateEvent } from '../cluster/update/record.ts';
+import { asClusterError, ClusterError, isTransient } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 
 /** Control's watch. A gRPC client also reports when a node has accepted it. */
@@ -62,7 +62,7 @@ export async function* watchResilient(
       lost = asClusterError(thrown);
     }
     if (signal.aborted) return;
-    if (!isPassing(lost.code)) throw lost; // A retry would get the same error from any node.
+    if (!isTransient(lost.code)) throw lost; // A retry would get the same error from any node.
     if (lostAtMs === null) {
       lostAtMs = clock.nowMs();
       options.onLost?.(lost);

@@ -2,16 +2,19 @@
 import { Metadata, type ServerDuplexStream, type UntypedServiceImplementation } from '@grpc/grpc-js';
 import { parseAs } from '../base/parse-as.ts';
 import { ClusterError } from '../errors.ts';
-import { answerQuestion, type OwnQuestions } from '../host/own-questions.ts';
+import { answerQuery, type ClusterQueries } from '../host/cluster-queries.ts';
 import type { Attached, Attachment } from '../members/attached.ts';
-import { type LeaveAnswer, leaveRequestSchema } from '../members/leave-documents.ts';
 import {
+  type LeaveAnswer,
+  leaveRequestSchema,
   type ReadvertiseAnswer,
   type ReadvertiseRequest,
+  type RenewAnswer,
+  type RenewRequest,
   readvertiseRequestSchema,
-} from '../members/readvertise-documents.ts';
+  renewRequestSchema,
+} from '../members/node-requests.ts';
 import { type NodeRecord, nodeRecordSchema } from '../members/records.ts';
-import { type RenewAnswer, type RenewRequest, renewRequestSchema } from '../members/renew-documents.ts';
 import type { Logger } from '../ports/logger.ts';
 import { callerOf, fail, send, unary } from './calls.ts';
 import { attachPath, checkNode, type NodeRights } from './node-rights.ts';
@@ -25,7 +28,7 @@ const maxQuestionLength = 4 * 1024;
 export interface WorkerServiceDeps {
   attached: Attached;
   /** @param nodeId the caller */
-  answers(nodeId: string): OwnQuestions;
+  answers(nodeId: string): ClusterQueries;
   rights: NodeRights;
   /** Changes a node's address. Throws ClusterError. */
   readvertise(nodeId: string, request: ReadvertiseRequest): Promise<ReadvertiseAnswer>;
@@ -55,7 +58,7 @@ function readReport(json: string, caller: string): NodeRecord {
  * Answers reports in order. Uses events, because async iteration would destroy the call when the worker closes its
  * half.
  */
-function hear(call: Call, worker: string, attachment: Attachment, { rights, logger }: WorkerServiceDeps): void {
+function serveReports(call: Call, worker: string, attachment: Attachment, { rights, logger }: WorkerServiceDeps): void {
   let over = false;
   const end = (thrown: unknown): void => {
     if (over) return;
@@ -91,7 +94,7 @@ export function createWorkerService(deps: WorkerServiceDeps): UntypedServiceImpl
         checkNodeId(name);
         const attachment = attached.attach(name);
         call.sendMetadata(new Metadata()); // Confirms that this voter accepts the stream.
-        hear(call, name, attachment, deps);
+        serveReports(call, name, attachment, deps);
       } catch (thrown) {
         fail(call, thrown);
       }
@@ -103,7 +106,7 @@ export function createWorkerService(deps: WorkerServiceDeps): UntypedServiceImpl
       if ('value' in parseAs(json, leaveRequestSchema)) return { json: JSON.stringify(await deps.leave(name)) };
       const renews = parseAs(json, renewRequestSchema);
       if ('value' in renews) return { json: JSON.stringify(await deps.renew(name, renews.value)) };
-      return { json: await answerQuestion(json, answers(name)) };
+      return { json: await answerQuery(json, answers(name)) };
     }),
   } as unknown as UntypedServiceImplementation;
 }

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { identify } from '../base/boot.ts';
 import { createDisk } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
-import { admitEpoch, type EpochDeps, mendEpoch, readEpoch, refuseFormer } from './epoch.ts';
+import { admitEpoch, type EpochDeps, readEpoch, refuseStaleEpoch, repairEpoch } from './epoch.ts';
 
 let base = '';
 beforeEach(() => {
@@ -102,10 +102,10 @@ describe('a node with a saved epoch that the cluster never reached', () => {
   });
 
   it('corrects the epoch when it connects to its cluster', async () => {
-    expect(await mendEpoch(nodeAt(7))).toBe(far);
+    expect(await repairEpoch(nodeAt(7))).toBe(far);
     expect(readEpoch(base)).toBe(7);
-    expect(await mendEpoch(nodeAt(7))).toBeNull();
-    expect(await mendEpoch(nodeAt(9))).toBeNull();
+    expect(await repairEpoch(nodeAt(7))).toBeNull();
+    expect(await repairEpoch(nodeAt(9))).toBeNull();
     expect(readEpoch(base)).toBe(7);
   });
 });
@@ -127,9 +127,9 @@ it('an epoch saved by a concurrent command is checked again and never lowered', 
 
 it('a rollback refuses a former leader without querying the store or saving the epoch', async () => {
   await admitEpoch(nodeAt(5), 5);
-  refuseFormer(base, 9, 'n1');
+  refuseStaleEpoch(base, 9, 'n1');
   expect(readEpoch(base)).toBe(5);
-  expect(() => refuseFormer(base, 4, 'n1')).toThrow(expect.objectContaining({ code: 'stale-epoch' }));
+  expect(() => refuseStaleEpoch(base, 4, 'n1')).toThrow(expect.objectContaining({ code: 'stale-epoch' }));
 });
 
 it('an invalid epoch file refuses every epoch and explains the fix', async () => {

@@ -57,7 +57,7 @@ export interface EpochDeps {
  * after an error.
  */
 export async function admitEpoch(deps: EpochDeps, epoch: number): Promise<void> {
-  needEpoch(deps.nodeId, epoch);
+  requireValidEpoch(deps.nodeId, epoch);
   for (;;) {
     const kept = readEpoch(deps.base);
     if (epoch === kept) return;
@@ -65,7 +65,7 @@ export async function admitEpoch(deps: EpochDeps, epoch: number): Promise<void> 
     // that the saved one is wrong.
     const present = await presentEpoch(deps, kept, epoch);
     if (epoch < present) throw stale(deps.nodeId, `${deps.nodeId} has seen epoch ${present}`, present, epoch);
-    if (epoch > present) throw neverLed(deps.nodeId, present, epoch);
+    if (epoch > present) throw unknownEpochError(deps.nodeId, present, epoch);
     if (exchangeEpoch(deps, kept, epoch)) return;
   }
 }
@@ -73,8 +73,8 @@ export async function admitEpoch(deps: EpochDeps, epoch: number): Promise<void> 
 /**
  * For commands that must work without quorum: checks only the saved epoch and saves nothing. Throws like admitEpoch.
  */
-export function refuseFormer(base: string, epoch: number, nodeId: string): void {
-  needEpoch(nodeId, epoch);
+export function refuseStaleEpoch(base: string, epoch: number, nodeId: string): void {
+  requireValidEpoch(nodeId, epoch);
   const kept = readEpoch(base);
   if (epoch < kept) throw stale(nodeId, `${nodeId} has seen epoch ${kept}`, kept, epoch);
 }
@@ -83,7 +83,7 @@ export function refuseFormer(base: string, epoch: number, nodeId: string): void 
  * Corrects a saved epoch that the cluster never reached, which would make this node refuse every leader. Returns the
  * old value, or null if it was correct. Throws ClusterError 'unavailable', 'operator-needed' or 'disk'.
  */
-export async function mendEpoch(deps: EpochDeps): Promise<number | null> {
+export async function repairEpoch(deps: EpochDeps): Promise<number | null> {
   const kept = readEpoch(deps.base);
   if (kept === 0) return null;
   const present = await deps.storeEpoch();
@@ -98,7 +98,7 @@ async function presentEpoch(deps: EpochDeps, kept: number, epoch: number): Promi
   return Math.min(kept, await deps.storeEpoch().catch(() => kept));
 }
 
-function needEpoch(nodeId: string, epoch: number): void {
+function requireValidEpoch(nodeId: string, epoch: number): void {
   if (Number.isSafeInteger(epoch) && epoch >= 0) return;
   throw new ClusterError('usage', `invalid epoch: ${epoch}`, { nodeId, wanted: 'an integer, 0 or more' });
 }
@@ -124,8 +124,8 @@ function exchangeEpoch({ base, nodeId, disk = createDisk() }: EpochDeps, kept: n
   }
 }
 
-function stale(nodeId: string, words: string, present: number, epoch: number): ClusterError {
-  return new ClusterError('stale-epoch', `${words}; this command has epoch ${epoch}`, {
+function stale(nodeId: string, reason: string, present: number, epoch: number): ClusterError {
+  return new ClusterError('stale-epoch', `${reason}; this command has epoch ${epoch}`, {
     nodeId,
     seen: `epoch ${epoch}`,
     wanted: `epoch ${present} or higher`,
@@ -133,7 +133,7 @@ function stale(nodeId: string, words: string, present: number, epoch: number): C
   });
 }
 
-function neverLed(nodeId: string, present: number, epoch: number): ClusterError {
+function unknownEpochError(nodeId: string, present: number, epoch: number): ClusterError {
   return new ClusterError('refused', `this cluster never had a leader with epoch ${epoch}`, {
     nodeId,
     seen: `epoch ${epoch}`,

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { systemClock } from '../adapters/system-clock.ts';
 import { identify } from '../base/boot.ts';
-import { tellPeople } from '../base/wall.ts';
+import { notifyLoggedInUsers } from '../base/wall.ts';
 import type { Logger } from '../ports/logger.ts';
 import { createHooks, type HookOutcome, type Hooks, type HooksConfig } from './hooks.ts';
 
@@ -111,10 +111,10 @@ describe('the hook after a restart', () => {
 
 describe('the message to logged-in users', () => {
   it('is passed as one argument, and a failing or slow command is ignored', async () => {
-    await tellPeople('claudecluster: n1 restarts; $(id)', '/bin/true');
-    await tellPeople('x', '/no/such/wall');
+    await notifyLoggedInUsers('claudecluster: n1 restarts; $(id)', '/bin/true');
+    await notifyLoggedInUsers('x', '/no/such/wall');
     const before = systemClock.nowMs();
-    await tellPeople('60', '/bin/sleep');
+    await notifyLoggedInUsers('60', '/bin/sleep');
     expect(systemClock.nowMs() - before).toBeLessThan(10_000);
   });
 });

@@ -1,6 +1,7 @@
 /**
- * Commands that an operator wants run around a restart: out of the load balancer before, back into it after. The one
- * before may say no, and then nothing was touched; the one after may not, for the restart has happened.
+ * Runs the operator's hooks. beforeRestart and afterRestart surround a restart, for example to update a load balancer.
+ * A failing beforeRestart cancels the activation before any change; afterRestart cannot, because the restart has
+ * happened. The notification hook receives notifications.
  */
 import { join } from 'node:path';
 import { errno, quietly, readTextOrNull, removeDurable, writeJsonAtomic } from '../base/files.ts';
@@ -8,6 +9,7 @@ import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
+import type { Delivery } from '../ports/webhooks.ts';
 import { runTask } from './tasks/run.ts';
 
 interface Hook {
@@ -67,7 +69,7 @@ export interface HooksDeps {
 const tailChars = 2_000;
 const lastHookFile = (base: string): string => join(nodePaths(base).data, 'last-hook.json');
 /** Exists between the two hooks, and names the restart for which afterRestart is pending. */
-const dueFile = (base: string): string => join(nodePaths(base).data, 'hook-due.json');
+const pendingHookFile = (base: string): string => join(nodePaths(base).data, 'hook-due.json');
 
 /** The hooks of one node. */
 export function createHooks(deps: HooksDeps): Hooks {
@@ -78,14 +80,14 @@ export function createHooks(deps: HooksDeps): Hooks {
         const outcome = await runHook(deps, 'beforeRestart', config.beforeRestart, subject);
         if (!outcome.ok) throw refusal(deps, config.beforeRestart, outcome);
       }
-      if (config.afterRestart !== undefined) await noteDue(deps, config.afterRestart, subject);
+      if (config.afterRestart !== undefined) await recordPendingHook(deps, config.afterRestart, subject);
     },
     async afterRestart() {
       try {
-        const subject = readDue(base);
+        const subject = readPendingHook(base);
         if (subject === null || config.afterRestart === undefined) return;
         // Remove the file first, so that a hook that crashes the daemon does not run forever.
-        removeDurable(dueFile(base));
+        removeDurable(pendingHookFile(base));
         await runAfter(deps, config.afterRestart, subject);
       } catch (thrown) {
         deps.logger?.warn({ seen: String(thrown) }, 'the afterRestart hook was not run');
@@ -95,13 +97,13 @@ export function createHooks(deps: HooksDeps): Hooks {
 }
 
 /** The next process learns of the pending hook only from this file. Without it the node would stay out of service. */
-async function noteDue(deps: HooksDeps, after: Hook, subject: HookSubject): Promise<void> {
+async function recordPendingHook(deps: HooksDeps, after: Hook, subject: HookSubject): Promise<void> {
   try {
-    writeJsonAtomic(dueFile(deps.base), subject);
+    writeJsonAtomic(pendingHookFile(deps.base), subject);
   } catch (cause) {
     if (deps.config.beforeRestart !== undefined) await runAfter(deps, after, subject);
     const next = 'free up disk space or make the disk writable; the node still runs the same release';
-    const seen = `${dueFile(deps.base)}: ${errno(cause) || String(cause)}`;
+    const seen = `${pendingHookFile(deps.base)}: ${errno(cause) || String(cause)}`;
     const what = 'cannot record the pending afterRestart hook';
     throw new ClusterError('disk', what, { nodeId: deps.nodeId, seen, next }, cause);
   }
@@ -112,9 +114,9 @@ async function runAfter(deps: HooksDeps, after: Hook, subject: HookSubject): Pro
   if (!outcome.ok) deps.logger?.warn({ ...outcome }, 'the afterRestart hook failed');
 }
 
-function readDue(base: string): HookSubject | null {
+function readPendingHook(base: string): HookSubject | null {
   try {
-    const value = JSON.parse(readTextOrNull(dueFile(base)) ?? 'null') as Partial<HookSubject> | null;
+    const value = JSON.parse(readTextOrNull(pendingHookFile(base)) ?? 'null') as Partial<HookSubject> | null;
     return value === null ? null : { updateId: String(value.updateId ?? ''), release: String(value.release ?? '') };
   } catch {
     return { updateId: '', release: '' };
@@ -159,7 +161,7 @@ async function runHook(
 }
 
 function refusal(deps: HooksDeps, hook: Hook, outcome: HookOutcome): ClusterError {
-  const ended = howItEnded(hook, outcome);
+  const ended = describeHookExit(hook, outcome);
   return new ClusterError('refused', `the beforeRestart hook failed on ${deps.nodeId}: ${ended}`, {
     nodeId: deps.nodeId,
     seen: outcome.outputTail.trim() === '' ? `${hook.argv[0]}: ${ended}, no output` : outcome.outputTail.trim(),
@@ -168,8 +170,35 @@ function refusal(deps: HooksDeps, hook: Hook, outcome: HookOutcome): ClusterErro
   });
 }
 
-function howItEnded(hook: Hook, outcome: HookOutcome): string {
+function describeHookExit(hook: Hook, outcome: HookOutcome): string {
   if (outcome.spawnError !== '') return `it could not be started (${outcome.spawnError})`;
   if (outcome.timedOut) return `it ran longer than ${hook.timeoutMs} ms`;
   return outcome.signal === null ? `exit code ${outcome.exitCode}` : `killed by ${outcome.signal}`;
+}
+
+export interface NotificationHookDeps {
+  base: string;
+  nodeId: string;
+  argv: string[];
+  timeoutMs: number;
+  signal: AbortSignal;
+}
+
+/** Passes a notification to the hook on standard input. Exit code 0 means delivered. Never rejects. */
+export async function runNotificationHook(deps: NotificationHookDeps, type: string, body: string): Promise<Delivery> {
+  const { base, nodeId, argv, timeoutMs, signal } = deps;
+  const env = { CLAUDECLUSTER_HOOK: 'notice', CLAUDECLUSTER_NODE: nodeId, CLAUDECLUSTER_NOTICE: type };
+  const nothing = (): void => undefined;
+  try {
+    const { exitCode, timedOut, spawnError } = await runTask(
+      { base, ownArgv: ['claudecluster'], env },
+      { argv, timeoutMs, stdin: Buffer.from(`${body}\n`) },
+      { onStdout: nothing, onStderr: nothing, signal },
+    );
+    if (exitCode === 0) return { kind: 'delivered' };
+    const seen = spawnError || (timedOut ? `it ran longer than ${timeoutMs} ms` : `exit code ${exitCode ?? 'none'}`);
+    return { kind: 'failed', seen: `${argv[0]}: ${seen}` };
+  } catch (thrown) {
+    return { kind: 'failed', seen: thrown instanceof Error ? thrown.message : String(thrown) };
+  }
 }

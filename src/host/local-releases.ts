@@ -1,5 +1,5 @@
 import { asClusterError } from '../errors.ts';
-import type { LocalReleases } from '../ports/local-releases.ts';
+import type { LocalReleases } from '../ports/releases.ts';
 import type { Admit } from '../release/signed/admit.ts';
 import { verifyRelease } from '../release/store.ts';
 import { readInstalled } from '../trial/trial-view.ts';

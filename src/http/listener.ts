@@ -3,11 +3,10 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import type { TLSSocket } from 'node:tls';
-import { hostAndPort, isLoopback } from '../base/address.ts';
-import { listenAt } from '../base/listen.ts';
+import { hostAndPort, isLoopback, listenAt } from '../base/address.ts';
 import { identityOfAltName } from '../grpc/identity.ts';
 import type { Revoked } from '../grpc/revoked.ts';
-import { showRenewed, type Tls } from '../grpc/tls.ts';
+import { serveRenewedCertificates, type Tls } from '../grpc/tls.ts';
 
 export type Route = (response: ServerResponse) => Promise<void>;
 
@@ -38,7 +37,9 @@ export async function listenHttp(deps: ListenerDeps): Promise<HttpListener> {
   const { listen, tls, revoked, routes, others, connectionsMost = 32 } = deps;
   const { host } = hostAndPort(listen);
   const answer = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
-    const refused = isLoopback(host) ? nameOf(request) : refusalOf(request.socket as TLSSocket, tls, revoked);
+    const refused = isLoopback(host)
+      ? hostRefusal(request)
+      : certificateRefusal(request.socket as TLSSocket, tls, revoked);
     const path = (request.url ?? '').split('?')[0] ?? '';
     const route = routes[path];
     if (refused !== null) return plain(response, 403, refused);
@@ -68,18 +69,18 @@ export async function listenHttp(deps: ListenerDeps): Promise<HttpListener> {
 function secure(tls: Tls, serve: (request: IncomingMessage, response: ServerResponse) => void): Server {
   const { ca, cert, key } = tls;
   const server = createSecureServer({ ca, cert, key, requestCert: true, rejectUnauthorized: true }, serve);
-  showRenewed(server, tls);
+  serveRenewedCertificates(server, tls);
   return server as unknown as Server;
 }
 
 /** Refuses a Host header that is not loopback, to prevent DNS rebinding. Returns the reason, or null to accept. */
-function nameOf({ headers }: IncomingMessage): string | null {
+function hostRefusal({ headers }: IncomingMessage): string | null {
   const name = (headers.host ?? '').replace(/:\d+$/, '');
   return isLoopback(name.replace(/^\[|\]$/g, '')) ? null : 'invalid Host header: use localhost or a loopback address';
 }
 
 /** Returns the reason to refuse, or null. Every valid certificate of this cluster has read access. */
-function refusalOf(socket: TLSSocket, tls: Tls, revoked: ListenerDeps['revoked']): string | null {
+function certificateRefusal(socket: TLSSocket, tls: Tls, revoked: ListenerDeps['revoked']): string | null {
   const certificate = socket.getPeerCertificate();
   const identity = identityOfAltName(certificate.subjectaltname);
   if (identity?.clusterId !== tls.identity.clusterId) return 'this certificate belongs to another cluster';

@@ -1,9 +1,7 @@
 /** Prometheus metrics. Every node reports on itself, and the leader also on the cluster. Label sets are bounded. */
 import { Counter, collectDefaultMetrics, Gauge, Histogram, type OpenMetricsContentType, Registry } from 'prom-client';
 import type { ClusterStatus } from '../cluster/control/status.ts';
-import { failureKinds } from '../cluster/update/failure.ts';
-import type { UpdateRecord } from '../cluster/update/record.ts';
-import { type TaskPhase, taskTransitions } from '../cluster/update/states.ts';
+import { failureKinds, type TaskPhase, taskTransitions, type UpdateRecord } from '../cluster/update/record.ts';
 import type { VersionInfo } from '../ports/releases.ts';
 
 /** The state of the scraped node. */
@@ -135,21 +133,21 @@ export function createMetrics(deps: MetricsDeps): Metrics {
     registers,
   });
 
-  const tellNode = ({ healthy, leads, certificateUntil, trial, now, probe }: NodeFacts): void => {
+  const recordNode = ({ healthy, leads, certificateUntil, trial, now, probe }: NodeFacts): void => {
     for (const ms of probe?.gapsMs ?? []) writeGaps.observe(ms / 1_000);
     if (typeof probe?.lastMsAgo === 'number') lastWrite.set(seconds(now) - probe.lastMsAgo / 1_000);
     if (typeof probe?.longestMs === 'number') longestGap.set(probe.longestMs / 1_000);
     own.healthy.set(Number(healthy));
     own.leads.set(Number(leads));
     if (certificateUntil !== '') own.certificate.set(seconds(certificateUntil));
-    const tellDeadline = (deadline: Gauge, inMs: number | null): void => {
+    const recordDeadline = (deadline: Gauge, inMs: number | null): void => {
       if (inMs === null) deadline.remove();
       else deadline.set(seconds(now) + inMs / 1_000);
     };
-    tellDeadline(own.deadline, trial?.commitInMs ?? null);
-    tellDeadline(own.healthyBy, trial?.healthyInMs ?? null);
+    recordDeadline(own.deadline, trial?.commitInMs ?? null);
+    recordDeadline(own.healthyBy, trial?.healthyInMs ?? null);
   };
-  const tellCluster = (status: ClusterStatus, quarantined: number | null): void => {
+  const recordCluster = (status: ClusterStatus, quarantined: number | null): void => {
     const { voters, healthyVoters, quorum, store } = status.cluster;
     cluster.voters.set(voters);
     cluster.healthy.set(healthyVoters);
@@ -160,9 +158,9 @@ export function createMetrics(deps: MetricsDeps): Metrics {
     for (const { nodeId, clockAheadMs } of status.nodes) {
       if (clockAheadMs !== undefined) clocks.set({ node: nodeId }, clockAheadMs / 1_000);
     }
-    const there = status.nodes.filter(({ status: is }) => is === 'active' || is === 'draining');
-    cluster.ill.set(there.filter(({ healthy }) => !healthy).length);
-    const behind = there.filter(({ release }) => status.release !== null && release?.buildHash !== status.release);
+    const online = status.nodes.filter(({ status: is }) => is === 'active' || is === 'draining');
+    cluster.ill.set(online.filter(({ healthy }) => !healthy).length);
+    const behind = online.filter(({ release }) => status.release !== null && release?.buildHash !== status.release);
     cluster.stragglers.set(status.update === null ? behind.length : 0);
     // A reverted node has a second task, and the later one counts.
     const now = [...new Map(status.update?.tasks.map(({ nodeId, phase }) => [nodeId, phase])).values()];
@@ -178,7 +176,7 @@ export function createMetrics(deps: MetricsDeps): Metrics {
     if (status.backup?.last) cluster.backup.set(seconds(status.backup.last.at));
     cluster.backupFailed.set(Number(Boolean(status.backup?.problem)));
   };
-  const tellEnded = ({ outcome, tasks }: UpdateRecord): void => {
+  const recordEnded = ({ outcome, tasks }: UpdateRecord): void => {
     if (outcome !== null) updates.inc({ outcome });
     for (const { failure, durations } of tasks) {
       if (failure !== null) failures.inc({ kind: failure.kind });
@@ -202,10 +200,10 @@ export function createMetrics(deps: MetricsDeps): Metrics {
         facts.leads ? deps.status().catch(() => null) : null,
         facts.leads ? deps.quarantined().catch(() => null) : null,
       ]);
-      tellNode(facts);
+      recordNode(facts);
       forgetCluster();
-      if (status !== null) tellCluster(status, quarantined);
-      ended.forEach(tellEnded);
+      if (status !== null) recordCluster(status, quarantined);
+      ended.forEach(recordEnded);
       return registry.metrics();
     },
   };

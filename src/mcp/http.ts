@@ -10,15 +10,14 @@ import { createServer } from 'node:https';
 import type { TLSSocket } from 'node:tls';
 import { toNodeHandler } from '@modelcontextprotocol/node';
 import { createMcpHandler, InMemoryServerEventBus } from '@modelcontextprotocol/server';
-import { hostAndPort, isLoopback } from '../base/address.ts';
-import { listenAt } from '../base/listen.ts';
+import { hostAndPort, isLoopback, listenAt } from '../base/address.ts';
 import { asClusterError } from '../errors.ts';
 import { type Context, withSession } from '../front/context.ts';
 import { isUnknownCall } from '../grpc/errors.ts';
 import { identityOfAltName } from '../grpc/identity.ts';
 import type { Tls } from '../grpc/tls.ts';
-import { tellChanges } from './changes.ts';
 import { createMcpServer } from './server.ts';
+import { notifyResourceChanges } from './subscriptions.ts';
 
 export interface McpHttpOptions {
   /** HOST:PORT; port 0 takes a free one. */
@@ -38,9 +37,9 @@ export interface McpHttp {
 }
 
 const path = '/mcp';
-const connectionsMost = 64;
+const maxConnections = 64;
 /** Size of the cache of certificate checks. One name has only a few certificates. */
-const verdictsMost = 256;
+const maxCachedVerdicts = 256;
 
 /** Throws ClusterError 'unavailable' if it cannot listen on the address. */
 export async function serveMcpHttp(ctx: Context, config: string, options: McpHttpOptions): Promise<McpHttp> {
@@ -54,10 +53,13 @@ export async function serveMcpHttp(ctx: Context, config: string, options: McpHtt
     onerror,
   });
   const answer = toNodeHandler(handler);
-  const judge = createJudge(ctx, config);
+  const checkCertificate = createCertificateCheck(ctx, config);
   const serve = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     const socket = request.socket as TLSSocket;
-    const refused = refusalOf(socket, tls) ?? pageOf(request, host) ?? (await judge(socket.getPeerCertificate().raw));
+    const refused =
+      identityRefusal(socket, tls) ??
+      originRefusal(request, host) ??
+      (await checkCertificate(socket.getPeerCertificate().raw));
     const isHere = (request.url ?? '').split('?')[0] === path;
     if (refused === null && isHere) return void answer(request as Parameters<typeof answer>[0], response);
     response.writeHead(refused === null ? 404 : 403, { 'content-type': 'text/plain; charset=utf-8' });
@@ -82,7 +84,7 @@ export async function serveMcpHttp(ctx: Context, config: string, options: McpHtt
       );
     }
   });
-  server.maxConnections = connectionsMost;
+  server.maxConnections = maxConnections;
   const port = await listenAt(server, listen, 'choose another address with --listen HOST:PORT');
   const ending = new AbortController();
   const listeners = {
@@ -90,7 +92,7 @@ export async function serveMcpHttp(ctx: Context, config: string, options: McpHtt
     updated: handler.notify.resourceUpdated,
     listChanged: handler.notify.resourcesChanged,
   };
-  void tellChanges(ctx, config, listeners, ending.signal);
+  void notifyResourceChanges(ctx, config, listeners, ending.signal);
   return {
     url: `https://${listen.replace(/\d+$/, String(port))}${path}`,
     close: async () => {
@@ -103,7 +105,7 @@ export async function serveMcpHttp(ctx: Context, config: string, options: McpHtt
 }
 
 /** Rejects cross-origin requests, so that another site cannot use a browser's certificate. Returns null if allowed. */
-function pageOf({ headers: { origin } }: IncomingMessage, host: string): string | null {
+function originRefusal({ headers: { origin } }: IncomingMessage, host: string): string | null {
   const from = origin !== undefined && URL.canParse(origin) ? new URL(origin).hostname.replace(/^\[|\]$/g, '') : '';
   const isOwn = origin === undefined || isLoopback(from) || from === host;
   return isOwn ? null : `requests from origin ${origin} are not allowed`;
@@ -115,9 +117,9 @@ const verdictMs = { usual: 5_000, silent: 600_000 };
 /**
  * Asks the cluster about a certificate (DER), because only it knows revocations and retired CAs. Null means accepted.
  */
-function createJudge(ctx: Context, config: string): (der: Buffer) => Promise<string | null> {
+function createCertificateCheck(ctx: Context, config: string): (der: Buffer) => Promise<string | null> {
   const verdicts = new Map<string, { refused: string | null; atMs: number }>();
-  let told = false;
+  let warned = false;
   return async (der) => {
     const shown = new X509Certificate(der);
     const known = verdicts.get(shown.fingerprint256);
@@ -128,15 +130,15 @@ function createJudge(ctx: Context, config: string): (der: Buffer) => Promise<str
       const { refused } = await withSession(ctx, { config }, ({ control }) =>
         control.checkCertificate({ certificate }),
       );
-      if (verdicts.size >= verdictsMost) verdicts.clear();
+      if (verdicts.size >= maxCachedVerdicts) verdicts.clear();
       verdicts.set(shown.fingerprint256, { refused, atMs: ctx.clock.nowMs() });
       return refused;
     } catch (thrown) {
       const error = asClusterError(thrown);
       if (isUnknownCall(error)) {
-        const said = "the cluster's release cannot report revoked certificates: clients are checked by name only";
-        if (!told) await ctx.stderr.write(`claudecluster mcp: ${said} until the cluster is updated\n`);
-        told = true;
+        const warning = "the cluster's release cannot report revoked certificates: clients are checked by name only";
+        if (!warned) await ctx.stderr.write(`claudecluster mcp: ${warning} until the cluster is updated\n`);
+        warned = true;
         return null;
       }
       if (known !== undefined && ageMs < verdictMs.silent) return known.refused;
@@ -146,7 +148,7 @@ function createJudge(ctx: Context, config: string): (der: Buffer) => Promise<str
 }
 
 /** Returns null if the client has this server's identity and is not a page session, which has fewer rights. */
-function refusalOf(socket: TLSSocket, { identity }: Tls): string | null {
+function identityRefusal(socket: TLSSocket, { identity }: Tls): string | null {
   const caller = identityOfAltName(socket.getPeerCertificate().subjectaltname);
   const [seen, wanted] = [caller, identity].map((one) => one && `${one.clusterId} ${one.role}/${one.name}`);
   if (caller?.isPageSession) return 'page session certificates are not accepted';

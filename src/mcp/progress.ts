@@ -1,5 +1,12 @@
-/** Progress notifications of one call. They also keep a client from giving up on a long wait, so silence is filled. */
+/**
+ * Reports the events of an update as MCP progress notifications. Keep-alives prevent client timeouts during long waits.
+ */
 import type { ServerContext } from '@modelcontextprotocol/server';
+import type { UpdateRecord } from '../cluster/update/record.ts';
+import type { Context } from '../front/context.ts';
+import { applyEvent, eventText, startView, type View, waitingText } from '../front/live-view.ts';
+import type { Session } from '../front/session.ts';
+import { type Followed, followUpdate } from '../front/update-flow.ts';
 import type { Clock } from '../ports/clock.ts';
 
 /** By default, clients time out after 60 s without a message. */
@@ -17,10 +24,10 @@ export function createProgress(clock: Clock, request: ServerContext): Progress {
   const token = request.mcpReq._meta?.progressToken;
   const ended = new AbortController();
   let count = 0;
-  let saidMs = clock.nowMs();
+  let sentMs = clock.nowMs();
   const send = async (message: string): Promise<void> => {
     if (token === undefined || ended.signal.aborted || request.mcpReq.signal.aborted) return;
-    saidMs = clock.nowMs();
+    sentMs = clock.nowMs();
     // The protocol requires an increasing number. The total is unknown.
     count += 1;
     const params = { progressToken: token, progress: count, message };
@@ -29,14 +36,44 @@ export function createProgress(clock: Clock, request: ServerContext): Progress {
   return {
     send,
     whenQuiet(message) {
-      const beat = async (): Promise<void> => {
+      const keepAlive = async (): Promise<void> => {
         while (!ended.signal.aborted && token !== undefined) {
           await clock.sleep(1000, ended.signal);
-          if (clock.nowMs() - saidMs >= quietMs) await send(message());
+          if (clock.nowMs() - sentMs >= quietMs) await send(message());
         }
       };
-      void beat();
+      void keepAlive();
     },
     end: () => ended.abort(),
   };
+}
+
+export interface Watched {
+  followed: Followed;
+  /** The state of the update when watching stopped. */
+  view: View;
+}
+
+/**
+ * Reports the update's events after number `after` as progress, until it ends or `signal` aborts. Cluster errors do not
+ * throw.
+ */
+export async function followWithProgress(
+  ctx: Context,
+  session: Session,
+  record: UpdateRecord,
+  after: number,
+  signal: AbortSignal,
+  progress: Progress,
+): Promise<Watched> {
+  let view: View = startView(record.id, record, ctx.clock.nowMs());
+  progress.whenQuiet(() => waitingText(view, ctx.clock.nowMs()) || `update ${record.id} is running`);
+  const followed = await followUpdate(ctx, session, record.id, after, signal, {
+    event: async (event) => {
+      view = applyEvent(view, event, ctx.clock.nowMs());
+      await progress.send(eventText(event));
+    },
+    reconnecting: (why) => void progress.send(`looking for the leader: ${why}`),
+  });
+  return { followed, view };
 }

@@ -15,7 +15,7 @@ export function registerResources(server: McpServer, ctx: Context, config: strin
   const read = (body: (session: Session) => Promise<unknown>): Promise<unknown> => withSession(ctx, { config }, body);
   const asContents = (uri: URL, value: unknown) => {
     const text = JSON.stringify(value);
-    const warnings = warningsFor(text).map((said) => ({ uri: uri.href, mimeType: 'text/plain', text: said }));
+    const warnings = warningsFor(text).map((warning) => ({ uri: uri.href, mimeType: 'text/plain', text: warning }));
     return { contents: [{ uri: uri.href, ...json, text }, ...warnings] };
   };
   server.registerResource(

@@ -1,7 +1,7 @@
 /** The input and output schemas of the tools. Documents passed on from the cluster may have additional fields. */
 import { z } from 'zod';
-import { isHashBeginning } from '../base/build-hash.ts';
-import { defaultWaitSeconds, mostWaitSeconds } from './wait-tool.ts';
+import { isHashPrefix } from '../base/build-hash.ts';
+import { defaultWaitSeconds, maxWaitSeconds } from './wait-tool.ts';
 
 const release = z
   .looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() })
@@ -65,7 +65,7 @@ export const updateInput = z.strictObject({
     ),
   plan: z
     .string()
-    .refine(isHashBeginning, '8 to 64 lower-case hexadecimal digits')
+    .refine(isHashPrefix, '8 to 64 lower-case hexadecimal digits')
     .optional()
     .describe(
       'planHash returned by an earlier call. The update starts only if the plan is unchanged. ' +
@@ -128,9 +128,9 @@ export const waitInput = z.strictObject({
   atMostSeconds: z
     .int()
     .min(1)
-    .max(mostWaitSeconds)
+    .max(maxWaitSeconds)
     .optional()
-    .describe(`seconds to wait for the update to end, 1 to ${mostWaitSeconds}. Default ${defaultWaitSeconds}`),
+    .describe(`seconds to wait for the update to end, 1 to ${maxWaitSeconds}. Default ${defaultWaitSeconds}`),
 });
 
 export const waitOutput = z.looseObject({

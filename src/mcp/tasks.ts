@@ -29,17 +29,17 @@ const taskId = z.looseObject({ taskId: z.string().min(1).max(200) });
 const pollIntervalMs = 2_000;
 
 /** Whether the client accepts a task as the response, instead of waiting for the result. */
-export const takesTasks = ({ mcpReq }: ServerContext): boolean => declared.safeParse(mcpReq.envelope).success;
+export const acceptsTasks = ({ mcpReq }: ServerContext): boolean => declared.safeParse(mcpReq.envelope).success;
 
 /** Throws -32021 if the client sends its capabilities with each request and did not declare tasks. */
 function refuseUndeclared(context: ServerContext): void {
-  if (context.mcpReq.envelope === undefined || takesTasks(context)) return;
+  if (context.mcpReq.envelope === undefined || acceptsTasks(context)) return;
   throw new MissingRequiredClientCapabilityError({ requiredCapabilities: { extensions: { [tasksExtension]: {} } } });
 }
 
 /** The response to a call whose update is still running. It includes the ordinary result for clients that read it. */
-export const asTask = (record: UpdateRecord, said: CallToolResult, nowIso: string): CallToolResult => ({
-  ...said,
+export const asTask = (record: UpdateRecord, result: CallToolResult, nowIso: string): CallToolResult => ({
+  ...result,
   resultType: 'task',
   ...taskOf(record, nowIso),
 });
@@ -66,7 +66,7 @@ export function registerTasks(
   config: string,
   resultOf: (record: UpdateRecord) => CallToolResult,
 ): void {
-  const look = async (id: string, context: ServerContext): Promise<UpdateRecord> => {
+  const readRecord = async (id: string, context: ServerContext): Promise<UpdateRecord> => {
     refuseUndeclared(context);
     return withSession(ctx, { config }, ({ control }) => control.getUpdate(id)).catch((thrown: unknown) => {
       const { code, message, detail } = asClusterError(thrown);
@@ -75,18 +75,18 @@ export function registerTasks(
     });
   };
   server.setRequestHandler('tasks/get', { params: taskId }, async ({ taskId: id }, context) => {
-    const record = await look(id, context);
+    const record = await readRecord(id, context);
     const task = taskOf(record, ctx.clock.wallIso());
     return record.endedAt === '' ? task : { ...task, result: { ...resultOf(record), resultType: 'complete' } };
   });
   // Like a cancelled call, this only stops watching. Stopping an update requires one of the dedicated tools.
   server.setRequestHandler('tasks/cancel', { params: taskId }, async ({ taskId: id }, context) => {
-    await look(id, context);
+    await readRecord(id, context);
     return {};
   });
   // An update never requests input, so responses are accepted and ignored.
   server.setRequestHandler('tasks/update', { params: taskId }, async ({ taskId: id }, context) => {
-    await look(id, context);
+    await readRecord(id, context);
     return {};
   });
 }

@@ -7,12 +7,12 @@ import { ClusterError } from '../errors.ts';
 import type { Session } from '../front/session.ts';
 import {
   fakeEvent,
+  fakeEvents,
   fakePlan,
   fakeRecord,
   fakeStatus,
   newVersion,
   planHash,
-  story,
 } from '../front/testing/documents.ts';
 import { fakeSession, fakeWorld, unavailable } from '../front/testing/world.ts';
 import { createMcpServer } from './server.ts';
@@ -126,7 +126,7 @@ describe('initiate_rolling_update', () => {
     expect(progress.map(({ message }) => message)).toEqual([
       'pushing 1f3c1f3c1f to n1, the leader',
       'update u-1 started. It continues if this call is interrupted: follow it with wait_update {"updateId":"u-1"} or get_update',
-      ...story.map(({ text }) => text),
+      ...fakeEvents.map(({ text }) => text),
     ]);
     expect(progress.map((each) => each.progress)).toEqual([1, 2, 3, 4, 5]);
   });

@@ -7,8 +7,8 @@ import { recordHead, reportLines } from '../front/render/report.ts';
 import { statusLines } from '../front/render/status.ts';
 import { line } from '../front/render/text.ts';
 import { reportOf } from '../front/report.ts';
+import { updateToControl, updateToShow } from '../front/select-update.ts';
 import type { Session } from '../front/session.ts';
-import { updateToShow, updateToSteer } from '../front/which-update.ts';
 import { toolError, toolResult } from './results.ts';
 import {
   controlInput,
@@ -166,7 +166,7 @@ function registerControl(server: McpServer, ctx: Context, config: string, action
 }
 
 const running = (session: Session, action: ControlAction): Promise<string> =>
-  updateToSteer(session, action, 'cluster_status shows the cluster, get_update the last update');
+  updateToControl(session, action, 'cluster_status shows the cluster, get_update the last update');
 
 const runningOrLast = (session: Session): Promise<string> =>
   updateToShow(session, 'there is no update', 'initiate_rolling_update {"dryRun": true} shows what one would do');

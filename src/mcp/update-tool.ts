@@ -3,7 +3,7 @@ import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server
 import type { z } from 'zod';
 import type { StartRequest } from '../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
-import type { UpdatePlan } from '../cluster/update/update-plan.ts';
+import type { UpdatePlan } from '../cluster/update/request.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Context } from '../front/context.ts';
 import { exitOfRecord } from '../front/exit-codes.ts';
@@ -12,12 +12,11 @@ import { reportLines } from '../front/render/report.ts';
 import { line } from '../front/render/text.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../front/report.ts';
 import type { Session } from '../front/session.ts';
-import { bringRelease, type Followed } from '../front/update-flow.ts';
-import { followWithProgress } from './follow.ts';
-import { createProgress } from './progress.ts';
+import { ensureReleaseOnLeader, type Followed } from '../front/update-flow.ts';
+import { createProgress, followWithProgress } from './progress.ts';
 import { toolResult } from './results.ts';
 import type { updateInput } from './schemas.ts';
-import { asTask, takesTasks } from './tasks.ts';
+import { acceptsTasks, asTask } from './tasks.ts';
 
 type Input = z.infer<typeof updateInput>;
 
@@ -30,7 +29,7 @@ export async function initiateRollingUpdate(
   const startedMs = ctx.clock.nowMs();
   const progress = createProgress(ctx.clock, request);
   try {
-    const target = await bringRelease(ctx, session, input.release, (text) => progress.send(text));
+    const target = await ensureReleaseOnLeader(ctx, session, input.release, (text) => progress.send(text));
     const start: StartRequest = { by: `mcp:${ctx.user}` };
     if (target.buildHash) start.buildHash = target.buildHash;
     if (input.plan) start.planHash = input.plan;
@@ -41,13 +40,13 @@ export async function initiateRollingUpdate(
     if (!input.plan) return planFirstResult(plan, input, target.bytesTransferred, elapsedMs());
     if (request.mcpReq.signal.aborted) throw new ClusterError('usage', 'the call was cancelled: nothing was started');
     const record = await startOrRefuse(session, start);
-    if (takesTasks(request)) {
-      const said = toolResult([line(howToFollow(record.id))], goesOnOutput(plan, record, elapsedMs()));
-      return asTask(record, said, ctx.clock.wallIso());
+    if (acceptsTasks(request)) {
+      const message = toolResult([line(howToFollow(record.id))], runningOutput(plan, record, elapsedMs()));
+      return asTask(record, message, ctx.clock.wallIso());
     }
     await progress.send(howToFollow(record.id));
     const { followed } = await followWithProgress(ctx, session, record, 0, request.mcpReq.signal, progress);
-    if (followed.kind !== 'ended') return goesOnResult(ctx, request, plan, record, followed, elapsedMs());
+    if (followed.kind !== 'ended') return runningResult(ctx, request, plan, record, followed, elapsedMs());
     return endedResult(followed.record, plan, target.bytesTransferred, elapsedMs());
   } finally {
     progress.end();
@@ -63,7 +62,7 @@ function endedResult(record: UpdateRecord, plan: UpdatePlan | null, bytes: numbe
 export const endedUpdate = (record: UpdateRecord): CallToolResult =>
   endedResult(record, null, 0, Date.parse(record.endedAt) - Date.parse(record.startedAt));
 
-const goesOnOutput = (plan: UpdatePlan, record: UpdateRecord, elapsedMs: number): object => ({
+const runningOutput = (plan: UpdatePlan, record: UpdateRecord, elapsedMs: number): object => ({
   ...outputOf({ ...reportOf(record, 0, elapsedMs), outcome: null }, plan, false),
   running: true,
 });
@@ -98,8 +97,8 @@ function planFirstResult(plan: UpdatePlan, { release }: Input, bytes: number, el
   const again = { ...(release ? { release: plan.target.buildHash } : {}), plan: plan.planHash };
   const next = `initiate_rolling_update ${JSON.stringify(again)}`;
   const report = { ...refusedReport(plan, bytes, elapsedMs), outcome: null };
-  const said = line(`Nothing was started: an update requires a confirmed plan. To run this one: ${next}`);
-  return toolResult([...planLines(plan), [], said], { ...outputOf(report, plan, true), next });
+  const message = line(`Nothing was started: an update requires a confirmed plan. To run this one: ${next}`);
+  return toolResult([...planLines(plan), [], message], { ...outputOf(report, plan, true), next });
 }
 
 function refusedResult(plan: UpdatePlan, bytes: number, elapsedMs: number): CallToolResult {
@@ -107,7 +106,7 @@ function refusedResult(plan: UpdatePlan, bytes: number, elapsedMs: number): Call
 }
 
 /** The result when the client cancelled or no node responded before the update ended. The update continues. */
-async function goesOnResult(
+async function runningResult(
   ctx: Context,
   request: ServerContext,
   plan: UpdatePlan,
@@ -116,13 +115,13 @@ async function goesOnResult(
   elapsedMs: number,
 ): Promise<CallToolResult> {
   const why = followed.kind === 'stopped' ? 'the call was cancelled' : followed.why.message;
-  const said =
+  const message =
     `${why}: stopped watching, but update ${record.id} continues. ` +
     `Follow it with wait_update {"updateId":"${record.id}"} or get_update; stop it with pause_update, abort_update or revert_update.`;
   // The protocol sends no result for a cancelled call, so also report it on stderr and as a log message.
-  await ctx.stderr.write(`${said}\n`);
-  await request.mcpReq.log('notice', said).catch(() => undefined);
-  return toolResult([line(said)], goesOnOutput(plan, record, elapsedMs), followed.kind === 'lost');
+  await ctx.stderr.write(`${message}\n`);
+  await request.mcpReq.log('notice', message).catch(() => undefined);
+  return toolResult([line(message)], runningOutput(plan, record, elapsedMs), followed.kind === 'lost');
 }
 
 /** Builds the output. The SDK validates it against `updateOutput`. */

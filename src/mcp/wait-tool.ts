@@ -4,20 +4,19 @@ import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server
 import { withSignals } from '../base/signals.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { Context } from '../front/context.ts';
+import { startView, type View, waitingLeftMs, waitingText } from '../front/live-view.ts';
 import { recordHead, reportLines } from '../front/render/report.ts';
 import { type Line, line } from '../front/render/text.ts';
 import { reportOf } from '../front/report.ts';
 import type { Session } from '../front/session.ts';
-import { startView, type View, waitingLeftMs, waitingText } from '../front/view.ts';
-import { followWithProgress } from './follow.ts';
-import { createProgress } from './progress.ts';
+import { createProgress, followWithProgress } from './progress.ts';
 import { toolResult } from './results.ts';
 
 /** By default, clients time out after 60 s. The wait and the final read together stay below that. */
 export const defaultWaitSeconds = 45;
-export const mostWaitSeconds = 55;
+export const maxWaitSeconds = 55;
 /** Timeout of the final read of the record. If it expires, the earlier record is used. */
-const lastLookMs = 3000;
+const finalReadMs = 3000;
 
 /** Waits up to `atMostSeconds` for an existing update to end. */
 export async function waitUpdate(
@@ -38,7 +37,7 @@ export async function waitUpdate(
     );
     if (followed.kind === 'ended') return endedResult(followed.record);
     const why = followed.kind === 'lost' ? followed.why.message : null;
-    return goesOnResult((await lastLook(ctx, session, record.id)) ?? record, view, ctx.clock.nowMs(), why);
+    return runningResult((await finalRead(ctx, session, record.id)) ?? record, view, ctx.clock.nowMs(), why);
   } finally {
     over.abort();
     await timeOver;
@@ -47,9 +46,9 @@ export async function waitUpdate(
 }
 
 /** Reads the current record. Returns null if no node responds in time. */
-async function lastLook(ctx: Context, session: Session, updateId: string): Promise<UpdateRecord | null> {
+async function finalRead(ctx: Context, session: Session, updateId: string): Promise<UpdateRecord | null> {
   const answered = new AbortController();
-  const late = ctx.clock.sleep(lastLookMs, answered.signal).then(() => null);
+  const late = ctx.clock.sleep(finalReadMs, answered.signal).then(() => null);
   const record = session.control.getUpdate(updateId).catch(() => null);
   return Promise.race([record, late]).finally(() => answered.abort());
 }
@@ -60,7 +59,7 @@ function endedResult(record: UpdateRecord): CallToolResult {
 }
 
 /** @param lost the reason why no node responds, or null if the wait timed out */
-function goesOnResult(record: UpdateRecord, view: View, nowMs: number, lost: string | null): CallToolResult {
+function runningResult(record: UpdateRecord, view: View, nowMs: number, lost: string | null): CallToolResult {
   if (record.outcome !== null) return endedResult(record);
   const seen: Pick<View, 'waiting'> = view.waiting ? view : startView(record.id, record, nowMs);
   const output = outputOf(record, seen, nowMs);

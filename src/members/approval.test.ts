@@ -1,8 +1,7 @@
 import { expect, it } from 'vitest';
 import { keys } from '../base/store-keys.ts';
 import { memoryStore } from '../cluster/testing/memory-store.ts';
-import { isApproved } from './approval.ts';
-import { approveMember } from './registration.ts';
+import { approveMember, isApproved } from './registration.ts';
 
 const from = (csr: string) => ({
   nodeId: 'n4',

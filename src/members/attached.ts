@@ -1,24 +1,26 @@
 /**
- * The workers of this voter (ADR 19): each has one stream to one voter, which keeps its record in the store. worker-streams:
- * who is heard, and when a stream is ended · worker-record: what is written, and when · settle-records: what is written again ·
- * news: what workers are told.
+ * The workers attached to this voter (ADR 19). Each worker has one stream to one voter, which keeps its record in the
+ * store. The voter closes a stream when the worker stops reporting or the voter has no lease. It rewrites records after
+ * a new lease, or when the store differs from what it wrote. worker-record.ts writes a single record; news.ts defines
+ * what workers receive.
  */
-import type { ClusterError } from '../errors.ts';
+import { keys } from '../base/store-keys.ts';
+import { asClusterError, ClusterError } from '../errors.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Logger } from '../ports/logger.ts';
 import type { Lease, Store } from '../ports/store.ts';
 import type { LiveMembership } from './membership.ts';
 import type { News, Reply } from './news.ts';
 import type { NodeRecord } from './records.ts';
 import { registerMember } from './registration.ts';
-import { type SettleDeps, settleSeen, writeAgain } from './settle-records.ts';
-import { createWorkerRecord } from './worker-record.ts';
-import { createWorkerStreams, type Heard, type StreamsDeps } from './worker-streams.ts';
+import { createWorkerRecord, type WorkerRecord } from './worker-record.ts';
 
 /** Interval between checks for workers that have stopped reporting. */
-const lookMs = 250;
+const sweepMs = 250;
 /** A stream is closed if its first report does not arrive within this time. */
 const firstReportMs = 5_000;
 
-export interface AttachedDeps extends StreamsDeps, SettleDeps {
+export interface AttachedDeps extends StreamsDeps, RepairDeps {
   store: Store;
   membership: Pick<LiveMembership, 'onChange' | 'lastView' | 'getAllNodes'>;
   onLease(listener: () => void): () => void;
@@ -58,8 +60,8 @@ export function createAttached(deps: AttachedDeps): Attached {
   const { nodeId: via, store, clock } = deps;
   const streams = createWorkerStreams(deps);
   let stopping = false;
-  deps.membership.onChange(() => settleSeen(deps, streams));
-  deps.onLease(() => void writeAgain(deps, streams));
+  deps.membership.onChange(() => repairRecords(deps, streams));
+  deps.onLease(() => void rewriteRecords(deps, streams));
 
   return {
     attach(nodeId) {
@@ -67,9 +69,9 @@ export function createAttached(deps: AttachedDeps): Attached {
       if (deps.lease() === null) throw streams.away('has no lease in the store');
       const record = createWorkerRecord({ store, via, nodeId });
       const times = { heardMs: clock.nowMs(), silentMs: firstReportMs, leaseMs: firstReportMs, leftMs: null };
-      const one: Heard = { nodeId, record, ...times, end: new AbortController() };
+      const one: AttachedWorker = { nodeId, record, ...times, end: new AbortController() };
       streams.add(one);
-      let told: News | null = null;
+      let lastSent: News | null = null;
       return {
         ended: one.end.signal,
         async report(given) {
@@ -78,8 +80,8 @@ export function createAttached(deps: AttachedDeps): Attached {
           await recordReport(deps, one, given, lease);
           if (one.end.signal.aborted) throw one.end.signal.reason as ClusterError;
           const news = deps.news();
-          const isNew = news !== told;
-          told = news;
+          const isNew = news !== lastSent;
+          lastSent = news;
           return { recorded: given.seq, wall: clock.wallIso(), ...(isNew ? { news } : {}) };
         },
         async close(goodbye) {
@@ -93,8 +95,8 @@ export function createAttached(deps: AttachedDeps): Attached {
     },
     async run(signal) {
       while (!signal.aborted) {
-        streams.look();
-        await clock.sleep(lookMs, signal);
+        streams.sweep();
+        await clock.sleep(sweepMs, signal);
       }
     },
     async sendAway(ms) {
@@ -112,7 +114,7 @@ export function createAttached(deps: AttachedDeps): Attached {
   };
 }
 
-async function recordReport(deps: AttachedDeps, one: Heard, given: NodeRecord, lease: Lease): Promise<void> {
+async function recordReport(deps: AttachedDeps, one: AttachedWorker, given: NodeRecord, lease: Lease): Promise<void> {
   const { store, clock } = deps;
   one.heardMs = clock.nowMs();
   one.leaseMs = given.leaseMs;
@@ -135,4 +137,163 @@ async function recordReport(deps: AttachedDeps, one: Heard, given: NodeRecord, l
   // sequence number does not grow.
   const always = given.trial !== null || given.status !== 'active' || deps.protocol() < 2;
   await one.record.keep(given, lease, always);
+}
+
+/** How long a voter keeps its workers after losing its lease. A new lease often follows immediately. */
+const leaseGraceMs = 1_000;
+
+export interface StreamsDeps {
+  /** This voter's nodeId. */
+  nodeId: string;
+  clock: Clock;
+  logger: Logger;
+  lease(): Lease | null;
+}
+
+/** A worker with an open or recently broken stream. */
+export interface AttachedWorker {
+  nodeId: string;
+  record: WorkerRecord;
+  /** The time of the last report, or of the stream's start. */
+  heardMs: number;
+  /** The stream is closed after this long without a report. */
+  silentMs: number;
+  /** The worker goes offline this long after its stream broke. */
+  leaseMs: number;
+  /** When the stream broke, or null. */
+  leftMs: number | null;
+  end: AbortController;
+}
+
+export interface WorkerStreams {
+  get(nodeId: string): AttachedWorker | undefined;
+  /** Adds a stream, and closes the worker's previous one. */
+  add(one: AttachedWorker): void;
+  /** Lists the workers that have an open stream and are still reporting. */
+  open(): AttachedWorker[];
+  /** Closes the stream and sends the reason to the worker. The record stays. */
+  end(one: AttachedWorker, why: ClusterError): void;
+  endAll(why: string): void;
+  /** Deletes the worker's record. Never rejects. */
+  remove(one: AttachedWorker): Promise<void>;
+  /** Drops workers that stopped reporting or did not reconnect, and all workers if this voter has no lease. */
+  sweep(): void;
+  /** Creates the error that sends a worker to another voter. */
+  away(why: string): ClusterError;
+}
+
+export function createWorkerStreams(deps: StreamsDeps): WorkerStreams {
+  const { nodeId: via, clock, logger } = deps;
+  const workers = new Map<string, AttachedWorker>();
+  let withoutLeaseMs: number | null = null;
+
+  const away = (why: string): ClusterError =>
+    new ClusterError('unavailable', `${via} ${why}`, { nodeId: via, next: 'connect to another voter' });
+  const end = (one: AttachedWorker, why: ClusterError): void => {
+    if (workers.get(one.nodeId) === one) workers.delete(one.nodeId);
+    one.record.stop();
+    one.end.abort(why);
+  };
+  const endAll = (why: string): void => {
+    for (const one of [...workers.values()]) end(one, away(why));
+  };
+  const remove = (one: AttachedWorker): Promise<void> =>
+    one.record.remove().catch((thrown: unknown) => {
+      // The record will expire with the lease.
+      logger.debug({ worker: one.nodeId, error: asClusterError(thrown).message }, 'cannot remove a worker record');
+    });
+  const isOver = ({ leftMs, heardMs, leaseMs, silentMs }: AttachedWorker): boolean =>
+    leftMs === null ? clock.nowMs() - heardMs > silentMs : clock.nowMs() - leftMs > leaseMs;
+
+  return {
+    away,
+    end,
+    endAll,
+    remove,
+    get: (nodeId) => workers.get(nodeId),
+    add(one) {
+      const before = workers.get(one.nodeId);
+      if (before !== undefined) end(before, away(`has a newer stream from ${one.nodeId}`));
+      workers.set(one.nodeId, one);
+    },
+    open: () => [...workers.values()].filter((one) => one.leftMs === null && !isOver(one)),
+    sweep() {
+      withoutLeaseMs = deps.lease() === null ? (withoutLeaseMs ?? clock.nowMs()) : null;
+      const hasNone = withoutLeaseMs !== null && clock.nowMs() - withoutLeaseMs > leaseGraceMs;
+      if (hasNone && workers.size > 0) endAll('has no lease in the store');
+      for (const one of [...workers.values()].filter(isOver)) {
+        if (one.leftMs === null) logger.info({ worker: one.nodeId }, 'worker is not responding');
+        end(one, away(`received no report from ${one.nodeId} for ${one.silentMs} ms`));
+        void remove(one);
+      }
+    },
+  };
+}
+
+/** etcd allows 128 operations per transaction. */
+const perTransaction = 100;
+
+export interface RepairDeps {
+  /** This voter's nodeId. */
+  nodeId: string;
+  store: Pick<Store, 'list' | 'txn'>;
+  logger: Logger;
+  lease(): Lease | null;
+  membership: Pick<LiveMembership, 'lastView'>;
+}
+
+/** Closes the stream if another voter has the worker now. A live worker reconnects, and its new stream wins. */
+const settle = (streams: WorkerStreams, one: AttachedWorker, lease: Lease): Promise<void> =>
+  one.record.settle(lease).catch((thrown: unknown) => streams.end(one, asClusterError(thrown)));
+
+/**
+ * Repairs records after each membership read: an old stream's write may have arrived late, or a lease may have expired.
+ */
+export function repairRecords({ nodeId: via, lease, membership }: RepairDeps, streams: WorkerStreams): void {
+  const on = lease();
+  const ours = new Map(streams.open().map((one) => [one.nodeId, one]));
+  if (on === null || ours.size === 0) return;
+  for (const node of membership.lastView().nodes) {
+    const one = ours.get(node.nodeId);
+    const last = one?.record.last();
+    if (one === undefined || !last) continue;
+    if (node.via !== via || node.incarnation !== last.incarnation) void settle(streams, one, on);
+  }
+}
+
+/** Rewrites all worker records on this voter's current lease, in batches. Never rejects. */
+export async function rewriteRecords(deps: RepairDeps, streams: WorkerStreams): Promise<void> {
+  const lease = deps.lease();
+  const all = streams.open().filter((one) => one.record.last() !== null);
+  if (lease === null || all.length === 0) return;
+  try {
+    const kvs = await deps.store.list(keys.nodes, { keysOnly: true });
+    const there = new Map(kvs.map((kv) => [kv.key, kv.modRevision]));
+    for (let at = 0; at < all.length; at += perTransaction) {
+      const some = all.slice(at, at + perTransaction);
+      const left = await writeBatch(deps.store, some, there, lease);
+      await Promise.all(left.map((one) => settle(streams, one, lease)));
+    }
+  } catch (thrown) {
+    deps.logger.warn({ err: asClusterError(thrown).toJSON() }, 'cannot rewrite the worker records');
+    streams.endAll('cannot write its worker records to the store');
+  }
+}
+
+/** Writes one batch, and returns the workers that must be handled individually. */
+async function writeBatch(
+  store: Pick<Store, 'txn'>,
+  some: AttachedWorker[],
+  there: Map<string, number>,
+  lease: Lease,
+): Promise<AttachedWorker[]> {
+  const writes = some.map((one) => one.record.again(lease, there.get(keys.node(one.nodeId)) ?? 0));
+  const able = writes.filter((one) => one !== null);
+  if (able.length === 0) return some;
+  const compares = able.map((one) => one.compare);
+  const ops = able.map((one) => one.op);
+  const revision = await store.txn(compares, ops);
+  if (revision === 0) return some;
+  for (const one of able) one.done(revision);
+  return some.filter((_, index) => writes[index] === null);
 }

@@ -9,7 +9,7 @@ import { type AuditHead, auditHeadSchema } from '../host/audit/line.ts';
 import type { Store } from '../ports/store.ts';
 
 /** To hide a change, an attacker would have to displace this many entries, each with a new audit line. */
-const headsMost = 32;
+const maxHeads = 32;
 
 /**
  * Stores `head` if it is newer than the stored heads, and returns all of them, oldest first. Throws ClusterError
@@ -26,7 +26,7 @@ export async function auditHeads(
   const parsed = parseAs(found?.value ?? '[]', z.array(auditHeadSchema));
   const known = 'value' in parsed ? parsed.value : [];
   if (head === null || head.seq <= (known.at(-1)?.seq ?? 0)) return known;
-  const heads = [...known, head].slice(-headsMost);
+  const heads = [...known, head].slice(-maxHeads);
   // Only the same node can race with this write, through another voter. It reports again with its next line.
   const written = await store.txn(
     [{ key, modRevision: found?.modRevision ?? 0 }],

@@ -1,4 +1,4 @@
-/** The steps of a CA rotation, and each node's progress through them (daemon/certificates/authorities.ts). */
+/** The steps of a CA rotation, and each node's progress through them (daemon/certificates/ca-rotation.ts). */
 import { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
@@ -35,10 +35,11 @@ export async function readCaProgress(store: Pick<Store, 'get'>): Promise<CaProgr
 }
 
 /** Returns the command that continues a rotation from this step. Any operator may run it. */
-export const goesOnWith = (step: string): string => `claudecluster ca rotate${step === 'trust' ? '' : ' --continue'}`;
+export const continueRotationCommand = (step: string): string =>
+  `claudecluster ca rotate${step === 'trust' ? '' : ' --continue'}`;
 
 /** The progress marker that a node reports. It equals the cluster's once the node has completed the step. */
-export const caWord = ({ id, step }: CaProgress): string => `${id} ${step}`;
+export const caProgressMarker = ({ id, step }: CaProgress): string => `${id} ${step}`;
 
 /**
  * Returns the online nodes that have not completed the current step; none if no rotation is running. An offline worker
@@ -49,16 +50,18 @@ export function lateNodes(
   progress: CaProgress | undefined,
 ): string[] {
   if (progress === undefined || progress.step === 'done') return [];
-  const late = nodes.filter(({ status, certificate }) => status !== 'offline' && certificate?.cas !== caWord(progress));
+  const late = nodes.filter(
+    ({ status, certificate }) => status !== 'offline' && certificate?.cas !== caProgressMarker(progress),
+  );
   return late.map(({ nodeId }) => nodeId);
 }
 
 /** A host that joined during a rotation would trust only some nodes. Throws ClusterError 'refused' or 'unavailable'. */
-export async function refuseAmidNewCas(store: Pick<Store, 'get'>): Promise<void> {
+export async function refuseDuringCaRotation(store: Pick<Store, 'get'>): Promise<void> {
   const progress = await readCaProgress(store);
   if (progress === null || progress.step === 'done') return;
   throw new ClusterError('refused', 'no host can join during a CA rotation', {
     seen: `the rotation is at step "${progress.step}"`,
-    next: `finish the rotation first: ${goesOnWith(progress.step)}`,
+    next: `finish the rotation first: ${continueRotationCommand(progress.step)}`,
   });
 }

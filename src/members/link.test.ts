@@ -4,13 +4,12 @@ import { afterEach, expect, it } from 'vitest';
 import { steppedClock } from '../../test/support/stepped-clock.ts';
 import { tempDir } from '../../test/support/temp.ts';
 import { ClusterError } from '../errors.ts';
-import type { OwnQuestions } from '../host/own-questions.ts';
+import type { ClusterQueries } from '../host/cluster-queries.ts';
 import type { Logger } from '../ports/logger.ts';
-import { createLink, type DirectWay, type Link } from './link.ts';
+import { createVoterList } from './ask-voters.ts';
+import { createLink, type DirectConnection, type Link, type VoterConnection } from './link.ts';
 import type { News } from './news.ts';
 import type { NodeRecord } from './records.ts';
-import { createVoterBook } from './voter-book.ts';
-import type { VoterConnection } from './voter-way.ts';
 
 const logger = { debug: () => undefined, info: () => undefined, warn: () => undefined } as unknown as Logger;
 const root = tempDir('link');
@@ -62,8 +61,8 @@ function setup(voters: Record<string, Voter>, options: { direct?: boolean; confi
       close: () => ended.abort(unavailable('closed')),
     };
   };
-  const questions = { storeEpoch: async () => 5 } as unknown as OwnQuestions;
-  const direct = (): DirectWay => {
+  const questions = { storeEpoch: async () => 5 } as unknown as ClusterQueries;
+  const direct = (): DirectConnection => {
     told.push('store opened');
     return {
       questions,
@@ -74,7 +73,7 @@ function setup(voters: Record<string, Voter>, options: { direct?: boolean; confi
       close: async () => void told.push('store closed'),
     };
   };
-  const book = createVoterBook({
+  const book = createVoterList({
     base,
     configured: { voters: options.configured ?? Object.keys(voters) },
     clock,
@@ -200,9 +199,9 @@ it('a worker saves the addresses that voters send, and ignores an unreadable vot
   await link.report(record(1));
   expect([heard, link.news()]).toEqual([[state.news], state.news]);
   expect(JSON.parse(readFileSync(file, 'utf8'))).toEqual({ v: 1, voters: ['n1:1', 'n3:1'], voterIds: ['n1', 'n3'] });
-  const book = () => createVoterBook({ base, configured: { voters: ['n2:1'], voterIds: ['n2'] }, clock, logger });
-  expect(book().turn('n1:1')).toEqual(['n3:1', 'n2:1', 'n1:1']);
+  const book = () => createVoterList({ base, configured: { voters: ['n2:1'], voterIds: ['n2'] }, clock, logger });
+  expect(book().dialOrder('n1:1')).toEqual(['n3:1', 'n2:1', 'n1:1']);
   expect(book().voterIds(), 'nobody else may answer there').toEqual(['n1', 'n3']);
   writeFileSync(file, '{"voters":[');
-  expect([book().turn(), book().voterIds()]).toEqual([['n2:1'], ['n2']]);
+  expect([book().dialOrder(), book().voterIds()]).toEqual([['n2:1'], ['n2']]);
 });

@@ -1,6 +1,6 @@
 /** Decides from observed facts whether this host may recover its cluster. Pure. */
 import { ClusterError } from '../errors.ts';
-import type { StoodDown } from './founding.ts';
+import type { VoterExclusion } from './generation.ts';
 
 export interface RecoverFacts {
   nodeId: string;
@@ -17,7 +17,7 @@ export interface RecoverFacts {
   /** Other members that run, without a quorum. */
   others: readonly { address: string; index: number }[];
   /** A voter of a later generation of the same cluster. */
-  later: StoodDown | null;
+  later: VoterExclusion | null;
   from: 'snapshot' | 'survivor';
 }
 

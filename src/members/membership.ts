@@ -1,15 +1,20 @@
-/** Who belongs to the cluster and who is there: the members' list joined with the live records. */
+/**
+ * The nodes of the cluster and their status. Follows the member records and the live records in the store, and decides
+ * from the time of each node's last heartbeat whether it is online.
+ */
+import type { z } from 'zod';
+import { parseAs } from '../base/parse-as.ts';
 import { withSignals } from '../base/signals.ts';
 import { keys } from '../base/store-keys.ts';
 import { asClusterError } from '../errors.ts';
-import type { KnownNode } from '../host/own-questions.ts';
+import type { KnownNode } from '../host/cluster-queries.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Membership, NodeInfo } from '../ports/membership.ts';
-import type { Store, Watch } from '../ports/store.ts';
-import { createRecordReader, type View } from './read-records.ts';
-import { sharedRead } from './shared-read.ts';
-import { asMember } from './who-is.ts';
+import type { Changes, Store, Watch } from '../ports/store.ts';
+import { asMember } from './callers.ts';
+import { clockDifference, clockSkews } from './clock-skew.ts';
+import { type MemberRecord, memberRecordSchema, type NodeRecord, nodeRecordSchema } from './records.ts';
 
 export interface MembershipOptions {
   store: Store;
@@ -83,4 +88,227 @@ export function createMembership(options: MembershipOptions): LiveMembership {
       await running;
     },
   };
+}
+
+export interface View {
+  members: Records<MemberRecord>;
+  records: Records<NodeRecord>;
+  readAtMs: number;
+}
+
+export interface RecordReader {
+  read(): Promise<View>;
+  /** Returns every node of a view, with its status as of now. */
+  nodesOf(view: View): NodeInfo[];
+}
+
+const isAttached = ({ via }: NodeRecord): boolean => via !== undefined;
+
+export function createRecordReader(deps: { store: Store; clock: Clock; logger: Logger }): RecordReader {
+  const { clock, store } = deps;
+  const members = followRecords({ ...deps, prefix: keys.members, schema: memberRecordSchema });
+  const records = followRecords({ ...deps, prefix: keys.nodes, schema: nodeRecordSchema });
+  const sightings = new Map<string, Sighting>();
+
+  /** Between changes of its record, a worker counts as seen at each heartbeat of its voter. */
+  const sight = (live: Records<NodeRecord>, atMs: number): void => {
+    const records = [...live.values()].filter((one) => one !== null);
+    // Process voters first, because their workers depend on them.
+    const wall = clock.wallIso();
+    for (const { nodeId, incarnation, seq, via, ...record } of records.sort(
+      (one, two) => +isAttached(one) - +isAttached(two),
+    )) {
+      const last = sightings.get(nodeId);
+      const isNew = last?.incarnation !== incarnation || last.seq !== seq;
+      const heardMs = via !== undefined && live.get(via) ? (sightings.get(via)?.atMs ?? 0) : 0;
+      const clockMs = isNew ? clockDifference(record.wall, wall) : last.clockMs;
+      sightings.set(nodeId, { incarnation, seq, atMs: isNew ? atMs : Math.max(last.atMs, heardMs), clockMs });
+    }
+  };
+
+  return {
+    async read() {
+      const [ofMembers, ofNodes] = (await store.changesOf([members.question(), records.question()])) as [
+        Changes,
+        Changes,
+      ];
+      const [all, live] = await Promise.all([members.take(ofMembers), records.take(ofNodes)]);
+      const readAtMs = clock.nowMs();
+      sight(live, readAtMs);
+      return { members: all, records: live, readAtMs };
+    },
+    nodesOf(view) {
+      const nowMs = clock.nowMs();
+      const present = [...view.records].flatMap(([nodeId, record]) => (record === null ? [] : [nodeId]));
+      const clocks = [...sightings].flatMap(([nodeId, { clockMs }]) =>
+        clockMs === undefined ? [] : [[nodeId, clockMs] as const],
+      );
+      const live = [...view.records.values()].filter((one) => one !== null);
+      const skews = clockSkews(live, new Map(clocks));
+      const ids = [...new Set([...view.members.keys(), ...present])].sort();
+      return ids.map((nodeId) => {
+        const record = view.records.get(nodeId) ?? undefined;
+        // A node with a damaged member record still belongs to the cluster, and must still count for the quorum.
+        const known = view.members.get(nodeId);
+        const member = known === null ? damagedMember(nodeId, record) : known;
+        const voter = record?.via === undefined ? undefined : (view.records.get(record.via) ?? null);
+        return nodeInfoOf(
+          { nodeId, member, record, voter, sighting: sightings.get(nodeId), clockAheadMs: skews.get(nodeId) },
+          nowMs,
+        );
+      });
+    },
+  };
+}
+
+export interface FollowDeps<T extends { nodeId: string }> {
+  store: Pick<Store, 'changes'>;
+  logger: Logger;
+  prefix: string;
+  schema: z.ZodType<T>;
+}
+
+/** Records by nodeId. null stands for an invalid record. */
+export type Records<T> = ReadonlyMap<string, T | null>;
+
+export interface FollowedRecords<T> {
+  /** Returns the store query whose result `take` expects. */
+  question(): { prefix: string; since: number };
+  /** Applies the changes and returns all records. Calls must not overlap. Throws ClusterError 'unavailable'. */
+  take(news: Changes): Promise<Records<T>>;
+}
+
+/**
+ * Follows the records below one prefix incrementally, so the cost grows with the changes and not with the cluster
+ * (P12). If the store counts fewer records than are known, some were deleted, and all are read again.
+ */
+export function followRecords<T extends { nodeId: string }>(deps: FollowDeps<T>): FollowedRecords<T> {
+  const { store, logger, prefix, schema } = deps;
+  let known: Records<T> = new Map();
+  let since = 0;
+  const warned = new Map<string, string>();
+
+  const parse = (nodeId: string, text: string): T | null => {
+    const parsed = parseAs(text, schema);
+    if ('value' in parsed && parsed.value.nodeId === nodeId) {
+      warned.delete(nodeId);
+      return parsed.value;
+    }
+    const problem = 'problem' in parsed ? parsed.problem : `it names ${parsed.value.nodeId}`;
+    // Once per problem: a record may be written every heartbeat.
+    if (warned.get(nodeId) !== problem) logger.warn({ nodeId, prefix, problem }, 'record cannot be used');
+    warned.set(nodeId, problem);
+    return null;
+  };
+
+  const merge = (before: Records<T>, { changed }: Changes): Records<T> => {
+    if (changed.length === 0) return before;
+    const entries = changed.map(({ key, value }): [string, T | null] => {
+      const nodeId = key.slice(prefix.length);
+      return [nodeId, parse(nodeId, value)];
+    });
+    return new Map([...before, ...entries]);
+  };
+
+  return {
+    question: () => ({ prefix, since }),
+    async take(news) {
+      const merged = merge(known, news);
+      // A store that was restored from a backup continues from an earlier revision.
+      const isComplete = merged.size === news.count && news.revision >= since;
+      const all = isComplete ? news : await store.changes(prefix, 0);
+      known = isComplete ? merged : merge(new Map(), all);
+      since = all.revision;
+      return known;
+    },
+  };
+}
+
+/** When this observer last saw the node's heartbeat change. Uses only the observer's clock. */
+export interface Sighting {
+  incarnation: string;
+  seq: number;
+  /** For an attached worker: the later of its own last change and its voter's last heartbeat. */
+  atMs: number;
+  /** The node's clock minus the observer's, at the time of reading. */
+  clockMs?: number | undefined;
+}
+
+/** Everything that the observer knows about one node. */
+export interface NodeFacts {
+  nodeId: string;
+  member: MemberRecord | undefined;
+  record: NodeRecord | undefined;
+  /** The record of the worker's voter. null if it is gone; undefined if the node writes its own record. */
+  voter: NodeRecord | null | undefined;
+  sighting: Sighting | undefined;
+  /** The result of `clockSkews` for this node. */
+  clockAheadMs?: number | undefined;
+}
+
+/** One node as an observer sees it at `nowMs`. Pure. */
+export function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
+  const { nodeId, member, record, voter, sighting, clockAheadMs } = of;
+  const lastSeenMsAgo = sighting ? nowMs - sighting.atMs : null;
+  // An attached worker's record is written only when it changes, so its voter's heartbeats count instead.
+  const beats = voter === undefined ? record : voter;
+  // A lease can outlive the heartbeats (a full store, a hung daemon). Such a node is offline.
+  const staleMs = beats ? Math.max(beats.leaseMs, 3 * beats.heartbeatMs) : 0;
+  const live = record && beats && lastSeenMsAgo !== null && lastSeenMsAgo <= staleMs ? record : null;
+  const known = record ?? member;
+  const common = {
+    nodeId,
+    address: known?.address ?? '',
+    role: known?.role ?? 'voter',
+    lastSeen: sighting?.atMs ?? null,
+    lastSeenMsAgo,
+    protocol: known?.protocol ?? { min: 0, max: 0 },
+    ...(known?.needsVoter === true ? { needsVoter: true } : {}),
+  } as const;
+  const approved = member?.approved ?? false;
+  if (!live) {
+    const status = approved ? 'offline' : 'pending_approval';
+    return { ...common, status, incarnation: '', heartbeatSeq: 0, release: member?.release ?? null, trial: null };
+  }
+  return {
+    ...common,
+    status: approved ? live.status : 'pending_approval',
+    incarnation: live.incarnation,
+    heartbeatSeq: live.seq,
+    release: live.release,
+    trial: live.trial,
+    ...(live.damaged === true ? { damaged: true } : {}),
+    ...(live.via === undefined ? {} : { via: live.via }),
+    ...(live.healthy === undefined ? {} : { healthy: live.healthy }),
+    ...(live.host === undefined ? {} : { host: live.host }),
+    ...(live.certificate === undefined ? {} : { certificate: live.certificate }),
+    ...(clockAheadMs === undefined ? {} : { clockAheadMs }),
+  };
+}
+
+export function damagedMember(nodeId: string, record: NodeRecord | undefined): MemberRecord {
+  const { address = '', role = 'voter', protocol = { min: 0, max: 0 } } = record ?? {};
+  return { nodeId, address, role, approved: true, protocol, release: null };
+}
+
+/** Lets concurrent callers share one read, but only a read that began after their call. */
+export function sharedRead<T>(read: () => Promise<T>): () => Promise<T> {
+  let reading: Promise<T> | null = null;
+  let next: Promise<T> | null = null;
+  const shared = (): Promise<T> => {
+    if (!reading) {
+      reading = read().finally(() => {
+        reading = null;
+      });
+      return reading;
+    }
+    next ??= reading
+      .catch(() => undefined)
+      .then(() => {
+        next = null;
+        return shared();
+      });
+    return next;
+  };
+  return shared;
 }

@@ -45,8 +45,8 @@ export type Reply = z.infer<typeof replySchema>;
 /** Lists all voters, online voters first. */
 export function votersOf(nodes: readonly NodeInfo[]): Pick<News, 'voters' | 'voterIds'> {
   const voters = nodes.filter((one) => one.role === 'voter' && one.status !== 'pending_approval' && one.address !== '');
-  const isAway = (one: NodeInfo): number => (one.status === 'offline' ? 1 : 0);
-  const inTurn = voters.toSorted((one, two) => isAway(one) - isAway(two)).map((one) => one.address);
+  const isOffline = (one: NodeInfo): number => (one.status === 'offline' ? 1 : 0);
+  const inTurn = voters.toSorted((one, two) => isOffline(one) - isOffline(two)).map((one) => one.address);
   return voters.length === 0 ? { voters: [] } : { voters: inTurn, voterIds: voters.map((one) => one.nodeId) };
 }
 

@@ -1,6 +1,6 @@
 /** Finds a node's etcd member, by name or by the peer address in the node's record. */
 import { keys } from '../base/store-keys.ts';
-import type { RaftMember } from '../ports/raft-admin.ts';
+import type { RaftMember } from '../ports/raft.ts';
 import type { Store } from '../ports/store.ts';
 
 /** Returns a member's peer address (host:port), as stored in the `peer` field of a node's record. */

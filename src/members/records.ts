@@ -9,12 +9,12 @@ import type { NodeRole } from '../ports/membership.ts';
 const releaseRef = z.looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() });
 const protocol = z.looseObject({ min: z.int(), max: z.int() });
 /** An unknown role counts as voter. That is the safer choice: voters are updated one at a time, with a reservation. */
-const role = z.string().transform((said): NodeRole => (said === 'worker' ? 'worker' : 'voter'));
+const role = z.string().transform((value): NodeRole => (value === 'worker' ? 'worker' : 'voter'));
 /** An unknown status is kept. It is not `active`, so preflight reports it. */
 const status = z
   .string()
   .min(1)
-  .transform((said) => said as 'active' | 'draining');
+  .transform((value) => value as 'active' | 'draining');
 
 /** /claudecluster/nodes/<id>: exists while the node is online. */
 export const nodeRecordSchema = z.looseObject({

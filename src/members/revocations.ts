@@ -26,7 +26,7 @@ export type Revocation = z.infer<typeof revocationSchema>;
 export const rootAt = (nodeId: string): string => `root@${nodeId}`;
 
 /** The certificate that a caller presented. */
-export interface Shown {
+export interface PresentedCertificate {
   fingerprint: string;
   role: string;
   name: string;
@@ -35,7 +35,7 @@ export interface Shown {
 }
 
 /** Finds the revocation that covers the certificate, if any. */
-export function revocationOf(revoked: readonly Revocation[], shown: Shown): Revocation | undefined {
+export function revocationOf(revoked: readonly Revocation[], shown: PresentedCertificate): Revocation | undefined {
   return revoked.find(({ fingerprint, name, ofNode, at }) => {
     if (fingerprint !== '') return fingerprint === shown.fingerprint;
     return name === shown.name && ofNode === (shown.role === 'node') && shown.issuedMs <= Date.parse(at);

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { keys } from '../base/store-keys.ts';
 import { memoryStore } from '../cluster/testing/memory-store.ts';
 import type { Clock } from '../ports/clock.ts';
-import { createToken, listTokens, lookAtToken, parseToken, redeemToken, revokeToken, tokenText } from './tokens.ts';
+import { checkJoinToken, createToken, listTokens, parseToken, redeemToken, revokeToken, tokenText } from './tokens.ts';
 
 let made = 0;
 const clock = {
@@ -22,7 +22,7 @@ describe('a join token', () => {
     const token = await createToken({ store, clock }, { ...request, uses: 2 });
     expect(held[keys.token(token.id)]).not.toContain(token.secret);
     for (const node of ['w1', 'w2']) {
-      expect(await lookAtToken({ store, clock }, token, node)).toMatchObject({ role: 'worker' });
+      expect(await checkJoinToken({ store, clock }, token, node)).toMatchObject({ role: 'worker' });
       await redeemToken({ store, clock }, token, node);
     }
     await expect(redeemToken({ store, clock }, token, 'w3')).rejects.toThrow('this token was used by w2');
@@ -45,7 +45,7 @@ describe('a join token', () => {
       await createToken({ store, clock }, { ...request, node: 'w9' }),
     ];
     await revokeToken(store, lost.id, 'bob');
-    await expect(lookAtToken({ store, clock }, lost, 'w1')).rejects.toThrow('this token was revoked by bob');
+    await expect(checkJoinToken({ store, clock }, lost, 'w1')).rejects.toThrow('this token was revoked by bob');
     const listed = await listTokens({ store, clock });
     const until = '2026-02-17T15:01:00.000Z';
     expect(listed.find(({ id }) => id === kept.id)).toMatchObject({ node: 'w9', uses: 1, by: 'ann', until });
@@ -65,11 +65,11 @@ describe('a join token', () => {
   it('is refused with a wrong secret or node name', async () => {
     const { store } = memoryStore();
     const token = await createToken({ store, clock }, { ...request, node: 'w9' });
-    await expect(lookAtToken({ store, clock }, { ...token, secret: 'x' }, 'w9')).rejects.toThrow(
+    await expect(checkJoinToken({ store, clock }, { ...token, secret: 'x' }, 'w9')).rejects.toThrow(
       'this token is invalid',
     );
-    await expect(lookAtToken({ store, clock }, token, 'w1')).rejects.toThrow('for w9, not for w1');
-    expect(await lookAtToken({ store, clock }, token, 'w9')).toMatchObject({ role: 'worker' });
+    await expect(checkJoinToken({ store, clock }, token, 'w1')).rejects.toThrow('for w9, not for w1');
+    expect(await checkJoinToken({ store, clock }, token, 'w9')).toMatchObject({ role: 'worker' });
   });
 
   it('is parsed from pasted text, and never appears in an error', () => {

@@ -40,7 +40,7 @@ type TokenRecord = z.infer<typeof recordSchema>;
 export type TokenView = Pick<TokenRecord, 'role' | 'node' | 'uses' | 'by' | 'at' | 'until' | 'ended'> & { id: string };
 
 /** Invalidates a token. The reason stays visible until the token would have expired. */
-const endOf = ({ key, leaseId }: KeyValue, { secretHash: _, ...record }: TokenRecord, why: string): Op[] => [
+const invalidateOps = ({ key, leaseId }: KeyValue, { secretHash: _, ...record }: TokenRecord, why: string): Op[] => [
   { remove: key },
   { put: keys.endedToken(key.slice(keys.tokens.length)), value: JSON.stringify({ ...record, ended: why }), leaseId },
 ];
@@ -83,7 +83,7 @@ export async function createToken(
   return { id, secret };
 }
 
-interface Good {
+interface ValidToken {
   kv: KeyValue;
   value: z.infer<typeof recordSchema>;
 }
@@ -94,15 +94,15 @@ export interface TokenDeps {
 }
 
 /** The lease can outlive the token, because etcd resets every TTL when the Raft leader changes. */
-const isOver = ({ until }: TokenRecord, clock: TokenDeps['clock']): boolean =>
+const isExpired = ({ until }: TokenRecord, clock: TokenDeps['clock']): boolean =>
   until !== undefined && Date.parse(until) <= Date.parse(clock.wallIso());
 
 /** Returns the token if it is valid for `node`. Throws ClusterError 'denied' with the reason, or 'unavailable'. */
-async function goodToken(
+async function readValidToken(
   { store, clock }: TokenDeps,
   { id, secret }: { id: string; secret: string },
   node: string,
-): Promise<Good> {
+): Promise<ValidToken> {
   const refuse = (why: string, next = 'create a new token: claudecluster token create'): ClusterError =>
     new ClusterError('denied', why, { next });
   const kv = await store.get(keys.token(id));
@@ -117,7 +117,7 @@ async function goodToken(
   const { value } = parsed;
   const [known, shown] = [value.secretHash, hashOf(secret)].map((hash) => Buffer.from(hash)) as [Buffer, Buffer];
   if (known.length !== shown.length || !timingSafeEqual(known, shown)) throw refuse('this token is invalid');
-  if (isOver(value, clock)) throw refuse('this token has expired');
+  if (isExpired(value, clock)) throw refuse('this token has expired');
   if (value.node !== null && value.node !== node) throw refuse(`this token is for ${value.node}, not for ${node}`);
   return { kv, value };
 }
@@ -126,22 +126,22 @@ async function goodToken(
  * Returns the token's role and lease without using it up. Throws ClusterError 'denied' with the reason, or
  * 'unavailable'.
  */
-export async function lookAtToken(
+export async function checkJoinToken(
   deps: TokenDeps,
   token: { id: string; secret: string },
   node: string,
 ): Promise<{ role: NodeRole; leaseId: string }> {
-  const { kv, value } = await goodToken(deps, token, node);
+  const { kv, value } = await readValidToken(deps, token, node);
   return { role: value.role, leaseId: kv.leaseId };
 }
 
-/** Consumes one use of the token. Throws as `lookAtToken` does. */
+/** Consumes one use of the token. Throws as `checkJoinToken` does. */
 export async function redeemToken(deps: TokenDeps, token: { id: string; secret: string }, node: string): Promise<void> {
   for (;;) {
-    const { kv, value } = await goodToken(deps, token, node);
+    const { kv, value } = await readValidToken(deps, token, node);
     const { key, modRevision, leaseId } = kv;
     const left = { put: key, value: JSON.stringify({ ...value, uses: value.uses - 1 }), leaseId };
-    const ops = value.uses === 1 ? endOf(kv, value, `was used by ${node}`) : [left];
+    const ops = value.uses === 1 ? invalidateOps(kv, value, `was used by ${node}`) : [left];
     if (await deps.store.txn([{ key, modRevision }], ops)) return;
   }
 }
@@ -157,7 +157,7 @@ export async function listTokens({
   const [good, over] = await Promise.all([store.list(keys.tokens), store.list(keys.endedTokens)]);
   const all = [...good, ...over].flatMap(({ key, value }) => {
     const parsed = parseAs(value, recordSchema);
-    if ('problem' in parsed || isOver(parsed.value, clock)) return [];
+    if ('problem' in parsed || isExpired(parsed.value, clock)) return [];
     const { role, node, uses, by, at, until, ended } = parsed.value;
     return [{ id: key.slice(key.lastIndexOf('/') + 1), role, node, uses, by, at, until, ended }];
   });
@@ -175,7 +175,7 @@ export async function revokeToken(store: Pick<Store, 'get' | 'txn'>, id: string,
     }
     const { key, modRevision } = kv;
     // An unreadable record from a newer build is deleted. The token is then reported as expired.
-    const ops = 'problem' in parsed ? [{ remove: key }] : endOf(kv, parsed.value, `was revoked by ${by}`);
+    const ops = 'problem' in parsed ? [{ remove: key }] : invalidateOps(kv, parsed.value, `was revoked by ${by}`);
     if (await store.txn([{ key, modRevision }], ops)) return;
   }
 }

@@ -58,7 +58,7 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
     via,
     leaseId: lease.id,
   });
-  const sayingOf = (record: NodeRecord): string => JSON.stringify({ ...record, seq: 0 });
+  const contentOf = (record: NodeRecord): string => JSON.stringify({ ...record, seq: 0 });
   const put = (record: NodeRecord): Op => ({ put: key, value: JSON.stringify(record), leaseId: record.leaseId });
 
   /** The revision to replace. Throws 'conflict' for a newer report than ours. */
@@ -73,7 +73,7 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
   };
 
   /** Serialises writes, so that a repair cannot restore a record that a report has just replaced. */
-  const inTurn = <T>(work: () => Promise<T>): Promise<T> => {
+  const serialised = <T>(work: () => Promise<T>): Promise<T> => {
     const mine = turn.then(work);
     turn = mine.catch(() => undefined);
     return mine;
@@ -82,7 +82,7 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
   const keep: WorkerRecord['keep'] = async (given, lease, always) => {
     if (over) throw superseded(nodeId, null);
     const record = recordOn(given, lease);
-    const said = sayingOf(record);
+    const said = contentOf(record);
     if (!always && written?.said === said) return;
     let replaces = written?.revision ?? (await replaceable(record));
     for (;;) {
@@ -97,7 +97,7 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
   };
 
   return {
-    keep: (record, lease, always) => inTurn(() => keep(record, lease, always)),
+    keep: (record, lease, always) => serialised(() => keep(record, lease, always)),
     again(lease, present) {
       if (over || written === null || (present !== 0 && present !== written.revision)) return null;
       const record = recordOn(written.record, lease);
@@ -106,13 +106,13 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
         op: put(record),
         done: (revision) => {
           if (written !== null && written.revision > revision) return; // A report came after it.
-          written = { record, said: sayingOf(record), revision };
+          written = { record, said: contentOf(record), revision };
         },
       };
     },
     last: () => written?.record ?? null,
     settle: (lease) =>
-      inTurn(async () => {
+      serialised(async () => {
         if (over || written === null) return;
         const isThere = (await store.get(key))?.modRevision === written.revision;
         if (isThere && written.record.leaseId === lease.id) return;
@@ -123,7 +123,7 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
     },
     remove: () => {
       over = true;
-      return inTurn(async () => {
+      return serialised(async () => {
         if (written === null) return;
         const { record, revision } = written;
         const removeAt = (modRevision: number) => store.txn([{ key, modRevision }], [{ remove: key }]);

@@ -115,7 +115,7 @@ export interface NodeHealth {
   /** This node reaches the cluster only through voters, so 0.1.0 cannot run on it. Absent: false. */
   needsVoter?: boolean;
   /**
-   * The cluster generation of this voter (members/founding.ts). Absent for the first, for workers, and in older
+   * The cluster generation of this voter (members/generation.ts). Absent for the first, for workers, and in older
    * releases.
    */
   founding?: string;

@@ -1,3 +1,5 @@
+/** The metadata of a release, and access to the releases on the leader's disk. */
+
 /** The content of a release's `version.json`. */
 export interface VersionInfo {
   /** SHA-256 (64 lower-case hex) over every entry of the tree but version.json; the release's name. */
@@ -32,4 +34,15 @@ export interface ReleaseRef {
   buildHash: string;
   version: string;
   gitCommit: string;
+}
+
+/** The releases on the leader's disk, as preflight needs them. */
+export interface LocalReleases {
+  /**
+   * Verifies the whole tree of a release on this node (P7); by default the one that `dist` points to. For an invalid
+   * release it returns the problem and what to do. `inodes` counts files, links and directories.
+   */
+  inspect(
+    buildHash: string | undefined,
+  ): Promise<{ version: VersionInfo; sizeBytes: number; inodes?: number } | { invalid: string; next: string }>;
 }

@@ -4,7 +4,7 @@ import type { Readable, Writable } from 'node:stream';
 export type Direction = 'pull' | 'push';
 
 /** What a transfer cost. */
-export interface Moved {
+export interface TransferStats {
   /** Over the wire, both ways. */
   bytesTransferred: number;
   durationMs: number;
@@ -57,7 +57,7 @@ export interface ServeRequest {
 }
 
 /** The result on the server's side. */
-export interface Served {
+export interface ServeResult {
   /** The exit code that is passed to the client; null if a signal ended the program. */
   exitCode: number | null;
   stderr: string;
@@ -71,15 +71,15 @@ export interface Served {
  * 'disk', or the server's error.
  */
 export interface Transfer {
-  pull(request: PullRequest): Promise<Moved>;
+  pull(request: PullRequest): Promise<TransferStats>;
   /** Like `pull`, on a tree that should be complete. `changed` lists the entries that differed from the server's. */
-  pullItemized(request: PullRequest): Promise<Moved & { changed: string[] }>;
-  push(request: PushRequest): Promise<Moved>;
+  pullItemized(request: PullRequest): Promise<TransferStats & { changed: string[] }>;
+  push(request: PushRequest): Promise<TransferStats>;
   /** From directory to directory on this host. */
-  copy(request: CopyRequest): Promise<Moved>;
+  copy(request: CopyRequest): Promise<TransferStats>;
   /**
    * Runs the server side, with arguments that it builds itself. Ends when the client ends, a stream breaks, or `signal`
    * aborts. Throws ClusterError 'usage' for invalid capabilities.
    */
-  serve(request: ServeRequest): Promise<Served>;
+  serve(request: ServeRequest): Promise<ServeResult>;
 }

@@ -1,6 +1,6 @@
 /** Sends notifications to webhooks. */
 
-export interface Letter {
+export interface WebhookMessage {
   /** The same for every attempt, so that the receiver can detect duplicates. */
   id: string;
   /** JSON. */
@@ -19,4 +19,4 @@ export interface Webhook {
 export type Delivery = { kind: 'delivered' | 'gone' } | { kind: 'failed'; seen: string };
 
 /** Never rejects, and times out if the receiver hangs. */
-export type SendLetter = (to: Webhook, letter: Letter) => Promise<Delivery>;
+export type SendWebhook = (to: Webhook, message: WebhookMessage) => Promise<Delivery>;

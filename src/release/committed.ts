@@ -17,7 +17,7 @@ interface Committed {
 }
 
 /** More than any node keeps on its disk. */
-const entriesMost = 32;
+const maxEntries = 32;
 
 /** Parses the list, oldest commit first. Returns [] if the text is malformed. */
 function parseCommitted(text: string | null): Committed[] {
@@ -50,7 +50,7 @@ export function committedHere(base: string): string[] {
 function write(base: string, releases: Committed[], disk: Disk): void {
   const path = join(base, committedFile);
   disk.mkdir(dirname(path));
-  writeJsonAtomic(path, { v: 1, releases: releases.slice(-entriesMost) }, disk);
+  writeJsonAtomic(path, { v: 1, releases: releases.slice(-maxEntries) }, disk);
 }
 
 /** Records a release as the latest commit. Durable when it returns. Throws errno errors. */

@@ -1,9 +1,14 @@
-/** Puts a verified tree into the store: the one place where a directory gets a release's name (P2, P7). */
+/**
+ * Turns a partial (`releases/<hash>.partial`) into a release. No other code gives a directory a release's name (P2,
+ * P7). Each partial has a lock, because two transfers into one tree would undo each other's work. Unlocking is retried:
+ * a lock that the long-lived daemon failed to remove would block that release until the daemon exits.
+ */
 import { chmod, mkdir, rename } from 'node:fs/promises';
+import { join } from 'node:path';
+import { type LockAttempt, tryLock, unlockInBackground } from '../base/lock.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
-import { compareEntries, hashRelease, type TreeEntry } from './hash.ts';
-import { readOrder, writeManifest } from './manifest.ts';
+import { compareEntries, hashRelease, readOrder, type TreeEntry, writeManifest } from './hash.ts';
 import { protectedHashes, removeDirectory } from './prune.ts';
 import type { Admit } from './signed/admit.ts';
 import {
@@ -38,13 +43,13 @@ export function diskError(thrown: unknown, doing: string): unknown {
   );
 }
 
-const unasked: Admit = async () => 'unasked';
+const admitAll: Admit = async () => 'unasked';
 
 /**
  * Returns the verified release if it is on disk and intact. Returns null if it is missing or damaged, or if it is
  * admitted only because it ran here before, so that a properly signed copy can replace it. Throws ClusterError 'disk'.
  */
-export async function goodRelease(base: string, hash: string, admit = unasked): Promise<VerifiedRelease | null> {
+export async function findIntactRelease(base: string, hash: string, admit = admitAll): Promise<VerifiedRelease | null> {
   try {
     const release = await verifyRelease(base, hash);
     return (await admit(release.path, hash)) === 'known' ? null : release;
@@ -58,7 +63,7 @@ export async function goodRelease(base: string, hash: string, admit = unasked): 
  * Repairs a running release or a rollback target in place, because dist must never dangle (P2). Each bad entry is
  * replaced with a rename, so a crash in between leaves the release less damaged.
  */
-async function heal(release: string, partial: string, seen: TreeEntry[], wanted: TreeEntry[]): Promise<void> {
+async function repairInPlace(release: string, partial: string, seen: TreeEntry[], wanted: TreeEntry[]): Promise<void> {
   const key = (entry: TreeEntry): string => entry.path.toString('latin1');
   const have = new Map(seen.map((entry) => [key(entry), entry]));
   await chmod(release, 0o755);
@@ -86,7 +91,7 @@ async function replaceDamaged(base: string, verified: VerifiedRelease): Promise<
     return;
   }
   const { entries } = await hashRelease(release);
-  await heal(release, partialPath(base, hash), entries, verified.tree.entries);
+  await repairInPlace(release, partialPath(base, hash), entries, verified.tree.entries);
 }
 
 export interface InstallOptions {
@@ -109,11 +114,15 @@ export async function installPartial(base: string, hash: string, options: Instal
   }
 }
 
-async function install(base: string, hash: string, { reference, admit = unasked }: InstallOptions): Promise<Installed> {
+async function install(
+  base: string,
+  hash: string,
+  { reference, admit = admitAll }: InstallOptions,
+): Promise<Installed> {
   const { releases } = nodePaths(base);
   const partial = partialPath(base, hash);
   const release = releasePath(base, hash);
-  const there = await goodRelease(base, hash, admit);
+  const there = await findIntactRelease(base, hash, admit);
   if (there !== null) {
     await removeTree(partial);
     return { release: there, alreadyThere: true };
@@ -140,7 +149,7 @@ async function install(base: string, hash: string, { reference, admit = unasked 
 }
 
 /** Installs the partial. An invalid partial is removed, because resuming it cannot succeed. */
-export async function keepOrRemove(base: string, hash: string, admit?: Admit): Promise<Installed> {
+export async function installOrDiscard(base: string, hash: string, admit?: Admit): Promise<Installed> {
   try {
     return await installPartial(base, hash, { admit });
   } catch (thrown) {
@@ -149,14 +158,71 @@ export async function keepOrRemove(base: string, hash: string, admit?: Admit): P
   }
 }
 
-const hopeless = ['verify-failed', 'release-invalid', 'self-test-failed', 'disk', 'refused'];
+const unresumableCodes = ['verify-failed', 'release-invalid', 'self-test-failed', 'disk', 'refused'];
 
 /**
  * Removes a partial that failed verification, is too large or filled the disk: etcd and the daemon need the space.
  * After a broken connection the partial is kept for the next attempt.
  */
 export async function removePartialIfBad(base: string, hash: string, thrown: unknown): Promise<void> {
-  if (!(thrown instanceof ClusterError) || !hopeless.includes(thrown.code)) return;
+  if (!(thrown instanceof ClusterError) || !unresumableCodes.includes(thrown.code)) return;
   // Best effort: a cleanup error must not hide the original failure.
   await removeTree(partialPath(base, hash)).catch(() => {});
+}
+
+const pollMs = 50;
+
+const pause = (ms: number): Promise<void> => new Promise((done) => setTimeout(done, ms));
+
+function tryPartialLock(path: string, what: string): LockAttempt {
+  try {
+    return tryLock(path, what);
+  } catch (thrown) {
+    throw diskError(thrown, 'locking the release');
+  }
+}
+
+const lockFile = (base: string, hash: string): string => join(nodePaths(base).run, `stage-${hash}.lock`);
+
+/** Runs `work` under the lock of `releases/<hash>.partial`. Returns false at once if the lock is held. */
+export async function tryWithPartialLock(base: string, hash: string, work: () => Promise<unknown>): Promise<boolean> {
+  const lock = tryPartialLock(lockFile(base, hash), `cleaning up release ${hash.slice(0, 12)}`);
+  if (!lock.held) return false;
+  try {
+    await work();
+  } finally {
+    unlockInBackground(lock);
+  }
+  return true;
+}
+
+/**
+ * Runs `work` under the lock of `releases/<hash>.partial`. Waits for the lock until `signal` aborts, then throws
+ * ClusterError 'transfer-failed' naming the holder.
+ */
+export async function withPartialLock<T>(
+  base: string,
+  hash: string,
+  signal: AbortSignal | undefined,
+  work: () => Promise<T>,
+): Promise<T> {
+  const path = lockFile(base, hash);
+  for (;;) {
+    const lock = tryPartialLock(path, `receiving release ${hash.slice(0, 12)}`);
+    if (lock.held) {
+      try {
+        return await work();
+      } finally {
+        unlockInBackground(lock);
+      }
+    }
+    if (signal?.aborted) {
+      throw new ClusterError('transfer-failed', 'another transfer of this release is under way', {
+        seen: lock.by === null ? `${path} is held` : `process ${lock.by.pid} (${lock.by.what})`,
+        wanted: 'one transfer of a release at a time',
+        next: 'wait for it to finish, then try again',
+      });
+    }
+    await pause(pollMs);
+  }
 }

@@ -5,9 +5,8 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { manyFiles, sharedInodes, stampTree, storeRelease, writeFiles } from '../../test/support/releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { rsync } from '../adapters/rsync/index.ts';
-import { type CloneFile, seedByClone } from './seed.ts';
 import { partialPath, releasePath, verifyRelease, verifyTree } from './store.ts';
-import { copyIntoPartial } from './transfer.ts';
+import { type CloneFile, copyIntoPartial, seedByClone } from './transfer.ts';
 import { removeTree } from './tree.ts';
 
 let base: string;

@@ -4,7 +4,7 @@ import { basename } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
 import { nodePaths } from '../base/paths.ts';
 import { committedHere } from './committed.ts';
-import { removeManifest } from './manifest.ts';
+import { removeManifest } from './hash.ts';
 import { hashesByInstall, releaseHashes, releasePath } from './store.ts';
 import { removeTree, syncDirectory } from './tree.ts';
 
@@ -25,7 +25,7 @@ export async function protectedHashes(base: string): Promise<Set<string>> {
   ]);
 }
 
-/** Renames the release before deleting it. `removeStale` (tidy.ts) completes an interrupted removal. */
+/** Renames the release before deleting it. `removeStale` (cleanup.ts) completes an interrupted removal. */
 export async function removeDirectory(release: string): Promise<void> {
   const gone = `${release}.gone`;
   await removeTree(gone);

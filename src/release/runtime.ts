@@ -2,7 +2,7 @@
  * The Node.js runtime of a release on an installed host (docs/adr/0025). `runtime.json`, which the release hash covers,
  * has its SHA-256 for each architecture. The executable is `<base>/runtimes/<sha256>/node`.
  *
- * stage-runtime.ts fetches a runtime, and root imports it in host/managers/systemd/take-in-runtime.ts. Daemons of `dev
+ * stage.ts fetches a runtime, and root imports it in host/managers/systemd/import-release.ts. Daemons of `dev
  * up` run on the Node.js that started them.
  */
 import { createHash } from 'node:crypto';
@@ -13,8 +13,8 @@ import { checkBuildHash, isBuildHash } from '../base/build-hash.ts';
 import { readTextOrNull } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
+import { fileSystemNowMs } from './cleanup.ts';
 import { isDirectory, releaseHashes, releasePath } from './store.ts';
-import { nowThereMs } from './tidy.ts';
 import { removeTree } from './tree.ts';
 
 const file = 'runtime.json';
@@ -34,7 +34,7 @@ export const runtimeProgram = 'node';
 export function runtimeOf(dir: string): string | null {
   const text = readTextOrNull(join(dir, file));
   if (text === null) return null;
-  const hash = namedHere(text);
+  const hash = hashForPlatform(text);
   if (isBuildHash(hash)) return hash;
   throw new ClusterError('release-invalid', `the release names no Node.js runtime for ${platform}`, {
     seen: text.slice(0, 200),
@@ -43,7 +43,7 @@ export function runtimeOf(dir: string): string | null {
   });
 }
 
-function namedHere(text: string): unknown {
+function hashForPlatform(text: string): unknown {
   try {
     return (JSON.parse(text) as Record<string, unknown> | null)?.[platform];
   } catch {
@@ -90,13 +90,13 @@ export async function hasRuntime(base: string, hash: string): Promise<boolean> {
  * Whether the runtime was imported. It does not hash the 127 MB: root does that before it imports a release that uses
  * it (P7).
  */
-export const cameIn = (base: string, hash: string): Promise<boolean> => isDirectory(runtimePath(base, hash));
+export const isRuntimeImported = (base: string, hash: string): Promise<boolean> => isDirectory(runtimePath(base, hash));
 
 /**
  * Checks that the runtime of the release in `dir` is on this host and intact (P7). Throws ClusterError 'not-found' with
  * the SHA-256 in `wanted`, so that the caller can send that runtime and retry.
  */
-export async function needRuntime(base: string, dir: string): Promise<void> {
+export async function requireRuntime(base: string, dir: string): Promise<void> {
   const hash = runtimeOf(dir);
   if (hash === null || (await hasRuntime(base, hash))) return;
   throw new ClusterError('not-found', 'the release needs a Node.js runtime that this host does not have', {
@@ -109,7 +109,7 @@ export async function needRuntime(base: string, dir: string): Promise<void> {
 const hashes = /[0-9a-f]{64}/g;
 
 /** A runtime arrives before its release. It is kept this long while it waits for that release. */
-export const runtimeWaitsMs = 3_600_000;
+export const runtimeGraceMs = 3_600_000;
 
 /**
  * Removes incomplete runtimes, and runtimes that no release on disk uses and that are older than `keepYoungerMs`
@@ -123,10 +123,10 @@ export async function pruneRuntimes(base: string, keepYoungerMs = 0): Promise<vo
   const wanted = new Set(texts.flatMap((text) => text.match(hashes) ?? []));
   const { runtimes } = nodePaths(base);
   const unnamed = (await readdir(runtimes).catch(() => [])).filter((name) => !wanted.has(name));
-  const nowMs = keepYoungerMs === 0 || unnamed.length === 0 ? null : await nowThereMs(runtimes);
+  const nowMs = keepYoungerMs === 0 || unnamed.length === 0 ? null : await fileSystemNowMs(runtimes);
   for (const name of unnamed) {
-    const cameMs = (await lstat(join(runtimes, name)).catch(() => null))?.ctimeMs ?? 0;
-    const waits = isBuildHash(name) && nowMs !== null && nowMs - cameMs < keepYoungerMs;
+    const importedMs = (await lstat(join(runtimes, name)).catch(() => null))?.ctimeMs ?? 0;
+    const waits = isBuildHash(name) && nowMs !== null && nowMs - importedMs < keepYoungerMs;
     if (!waits) await removeTree(join(runtimes, name));
   }
 }

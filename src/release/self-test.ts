@@ -1,15 +1,15 @@
 /** Runs a build's self-test, which checks that it can run on this host, before it is installed as a release. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { join } from 'node:path';
-import { setNice, verbNice } from '../base/priority.ts';
-import { createTail } from '../base/tail.ts';
+import { nodeCommandNice, setNice } from '../base/priority.ts';
+import { createTail } from '../base/process-output.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 
 /** A self-test that takes longer than this has failed. */
 export const defaultSelfTestMs = 30_000;
 const keptBytes = 4 * 1024;
 
-function endGroup(child: ChildProcess): void {
+function killGroup(child: ChildProcess): void {
   if (child.pid === undefined) return;
   try {
     process.kill(-child.pid, 'SIGKILL');
@@ -19,7 +19,7 @@ function endGroup(child: ChildProcess): void {
 }
 
 /** How a self-test ended. */
-export interface Ended {
+export interface SelfTestResult {
   exitCode: number | null;
   signal: string | null;
   timedOut: boolean;
@@ -27,18 +27,18 @@ export interface Ended {
   output: string;
 }
 
-function run(dir: string, timeoutMs: number, signal?: AbortSignal): Promise<Ended> {
+function run(dir: string, timeoutMs: number, signal?: AbortSignal): Promise<SelfTestResult> {
   return new Promise((resolve, reject) => {
     const argv = [join(dir, 'index.js'), 'self-test'];
     // Use a separate process group, so that the build's child processes can be killed with it.
     const child = spawn(process.execPath, argv, { cwd: '/', detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
-    if (child.pid !== undefined) setNice(child.pid, verbNice);
+    if (child.pid !== undefined) setNice(child.pid, nodeCommandNice);
     const kept = createTail(keptBytes);
     let timedOut = false;
     // Despite their type, the streams are missing if file descriptors ran out. An 'error' event follows.
     child.stdout?.on('data', kept.add);
     child.stderr?.on('data', kept.add);
-    const stop = (): void => endGroup(child);
+    const stop = (): void => killGroup(child);
     const timer = setTimeout(() => {
       timedOut = true;
       stop();
@@ -56,7 +56,7 @@ function run(dir: string, timeoutMs: number, signal?: AbortSignal): Promise<Ende
     // At 'exit', not at 'close': a process that it left behind may hold the pipes open.
     child.once('exit', (exitCode, how) => {
       done();
-      endGroup(child);
+      killGroup(child);
       setImmediate(() => resolve({ exitCode, signal: how, timedOut, output: kept.text() }));
     });
   });
@@ -70,7 +70,7 @@ export async function runSelfTest(dir: string, timeoutMs: number, signal?: Abort
   const ended = await run(dir, timeoutMs, signal).catch((cause: Error) => {
     throw hostFailed(`it could not be started: ${cause.message}`, cause);
   });
-  needPassed(ended, timeoutMs);
+  requireSelfTestPassed(ended, timeoutMs);
 }
 
 /** A failure of the host says nothing about the release, and must not put it into quarantine (P10). */
@@ -88,7 +88,10 @@ export function hostFailed(seen: string, cause?: unknown): ClusterError {
  * host is at fault. Otherwise the new release is retried once, because the host may have been briefly overloaded.
  * `known` is null if no release is running. Throws like `runSelfTest`.
  */
-export async function judgeFairly(test: () => Promise<void>, known: (() => Promise<void>) | null): Promise<void> {
+export async function selfTestWithControl(
+  test: () => Promise<void>,
+  known: (() => Promise<void>) | null,
+): Promise<void> {
   try {
     await test();
   } catch (thrown) {
@@ -105,7 +108,7 @@ export async function judgeFairly(test: () => Promise<void>, known: (() => Promi
  * Throws ClusterError 'self-test-failed' unless the self-test passed, or 'service-manager' if the OOM killer or an
  * operator killed it.
  */
-export function needPassed(ended: Ended, timeoutMs: number): void {
+export function requireSelfTestPassed(ended: SelfTestResult, timeoutMs: number): void {
   if (ended.exitCode === 0 && !ended.timedOut) return;
   if (ended.signal === 'SIGKILL' && !ended.timedOut) throw hostFailed('it was killed (SIGKILL): out of memory?');
   const how = ended.timedOut

@@ -1,15 +1,19 @@
-/** Brings a release onto this node's disk, ready to be activated: what `node stage` does, and its local sibling. */
+/**
+ * Stages a release from another node (`node stage`) or from a local directory, so that it can be activated. On an
+ * installed host a missing Node.js runtime is fetched from the same source, and root imports it.
+ */
 import { readLinkHash } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import type { VersionInfo } from '../ports/releases.ts';
 import type { Transfer } from '../ports/transfer.ts';
-import { goodRelease, type Installed, installPartial, removePartialIfBad } from './install.ts';
-import { withPartial } from './partial-lock.ts';
-import { defaultSelfTestMs, judgeFairly, runSelfTest } from './self-test.ts';
+import { findIntactRelease, type Installed, installPartial, removePartialIfBad, withPartialLock } from './install.ts';
+import { hasRuntime, requireRuntime, runtimeOf } from './runtime.ts';
+import { defaultSelfTestMs, runSelfTest, selfTestWithControl } from './self-test.ts';
 import type { Admit } from './signed/admit.ts';
 import { partialPath, releasePath, verifyTree } from './store.ts';
-import { copyIntoPartial, limitedBy, type PullOptions, pullItemized, pullRelease } from './transfer.ts';
+import { copyIntoPartial, type PullOptions, pullItemized, pullRelease, withTimeLimit } from './transfer.ts';
+import { removeTree } from './tree.ts';
 import { readVersion } from './version.ts';
 
 export interface Staged {
@@ -81,7 +85,7 @@ async function fetchAndInstall(
   const selfTest = (dir: string): Promise<void> => runSelfTest(dir, selfTestTimeoutMs, signal);
   const runs = readLinkHash(nodePaths(base).dist);
   const known = runs === null ? null : () => selfTest(releasePath(base, runs));
-  const { onVerified = (dir) => judgeFairly(() => selfTest(dir), known) } = options;
+  const { onVerified = (dir) => selfTestWithControl(() => selfTest(dir), known) } = options;
   try {
     // Verify the tree before its code runs (P7), and again afterwards, because that code may have modified it.
     const bytesTransferred = await pullVerified(options);
@@ -105,13 +109,13 @@ export async function stageRelease(options: StageOptions): Promise<Staged> {
   const elapsed = stopwatch();
   const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
   const once = async (signal: AbortSignal): Promise<Staged> => {
-    const there = await goodRelease(base, hash, options.admit);
+    const there = await findIntactRelease(base, hash, options.admit);
     if (there !== null)
       return { version: there.version, bytesTransferred: 0, alreadyThere: true, durationMs: elapsed() };
     const { installed, bytesTransferred } = await fetchAndInstall({ ...options, signal, timeoutMs });
     return { version: installed.release.version, bytesTransferred, alreadyThere: false, durationMs: elapsed() };
   };
-  return limitedBy(options.signal, timeoutMs, (signal) => withPartial(base, hash, signal, () => once(signal)));
+  return withTimeLimit(options.signal, timeoutMs, (signal) => withPartialLock(base, hash, signal, () => once(signal)));
 }
 
 export interface ImportOptions {
@@ -133,7 +137,7 @@ export async function importDirectory({ transfer, base, dir, reserveBytes, signa
   const version = await readVersion(dir);
   const hash = version.buildHash;
   const once = async (limit: AbortSignal): Promise<Staged> => {
-    const there = await goodRelease(base, hash);
+    const there = await findIntactRelease(base, hash);
     if (there !== null)
       return { version: there.version, bytesTransferred: 0, alreadyThere: true, durationMs: elapsed() };
     const source = await verifyTree(dir, hash);
@@ -155,5 +159,69 @@ export async function importDirectory({ transfer, base, dir, reserveBytes, signa
       throw thrown;
     }
   };
-  return limitedBy(signal, defaultTimeoutMs, (limit) => withPartial(base, hash, limit, () => once(limit)));
+  return withTimeLimit(signal, defaultTimeoutMs, (limit) => withPartialLock(base, hash, limit, () => once(limit)));
+}
+
+/** Asks root to import the runtime from `releases/<sha256>.partial` in the daemon's directory. */
+export type RuntimeImporter = (hash: string) => Promise<void>;
+
+/**
+ * Fills the partial with `fetch`, has root import it, and removes it. A partial with the wrong hash is removed too; an
+ * interrupted one is kept for the next attempt. Throws the errors of `fetch` and of root.
+ */
+export async function handOverRuntime(
+  { base, hash, signal }: { base: string; hash: string; signal?: AbortSignal },
+  importAsRoot: RuntimeImporter,
+  fetch: () => Promise<unknown> = async () => undefined,
+): Promise<void> {
+  await withPartialLock(base, hash, signal, async () => {
+    try {
+      await fetch();
+      await importAsRoot(hash);
+      await removeTree(partialPath(base, hash));
+    } catch (thrown) {
+      await removePartialIfBad(base, hash, thrown);
+      throw thrown;
+    }
+  });
+}
+
+/**
+ * Fetches the runtime of the release in `dir` unless the host has it. `base` is the daemon's directory and `store` the
+ * host's. Throws ClusterError 'not-found' if the source lacks it too, or the error of the transfer.
+ * @param isThere default: checks that the runtime exists and is intact
+ */
+export async function stageRuntime(
+  options: Omit<PullOptions, 'hash'> & { store: string },
+  dir: string,
+  importAsRoot: RuntimeImporter,
+  isThere = hasRuntime,
+): Promise<void> {
+  const { base, store, signal } = options;
+  const hash = runtimeOf(dir);
+  if (hash === null || (await isThere(store, hash))) return;
+  const fetch = (): Promise<unknown> => pullRelease({ ...options, hash });
+  const lock = { base, hash, ...(signal === undefined ? {} : { signal }) };
+  await handOverRuntime(lock, importAsRoot, fetch).catch(async (thrown: unknown) => {
+    // The source reports a missing release. Replace that with the more specific error about the runtime.
+    if (thrown instanceof ClusterError && thrown.code === 'not-found') await requireRuntime(store, dir);
+    throw thrown;
+  });
+}
+
+/**
+ * Has root import a release, which verifies its runtime. If the runtime has been damaged, root reports it as missing.
+ * `refetchRuntime` then fetches it, and the import is retried once.
+ */
+export async function importWithRuntime(
+  importAsRoot: () => Promise<void>,
+  refetchRuntime: () => Promise<void>,
+): Promise<void> {
+  try {
+    await importAsRoot();
+  } catch (thrown) {
+    if (!(thrown instanceof ClusterError) || thrown.code !== 'not-found') throw thrown;
+    await refetchRuntime();
+    await importAsRoot();
+  }
 }

@@ -2,8 +2,8 @@
  * Lists and verifies the releases on a node's disk: the immutable trees `<base>/releases/<buildHash>` (P2). A directory
  * gets that name only after it is verified and durable. Until then it is a partial, `<buildHash>.partial`.
  *
- * stage.ts and transfer.ts fetch releases, install.ts installs them, and prune.ts removes them. room.ts protects the
- * disk reserve, and tidy.ts cleans up after crashes.
+ * stage.ts and transfer.ts fetch releases, install.ts installs them, and prune.ts removes them. disk-space.ts protects the
+ * disk reserve, and cleanup.ts cleans up after crashes.
  */
 import { lstat, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -11,8 +11,7 @@ import { checkBuildHash, isBuildHash } from '../base/build-hash.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import type { VersionInfo } from '../ports/releases.ts';
-import { compareTrees, hashRelease, type TreeHash } from './hash.ts';
-import { readManifest, readOrder } from './manifest.ts';
+import { compareTrees, hashRelease, readManifest, readOrder, type TreeHash } from './hash.ts';
 import { readVersion } from './version.ts';
 
 export interface StoredRelease {

@@ -1,22 +1,28 @@
 /**
- * Brings the bytes of a release to a node's disk and from it. What moves them is handed in (src/ports/transfer.ts);
- * whatever arrives is only a partial: install.ts decides whether it is a release.
+ * Sends and receives the files of a release through a Transfer (src/ports/transfer.ts). A received tree is only a
+ * partial until install.ts has verified it.
  */
-import { mkdir } from 'node:fs/promises';
+import { constants } from 'node:fs';
+import { copyFile, mkdir, readdir } from 'node:fs/promises';
 import type { Readable, Writable } from 'node:stream';
 import { checkBuildHash } from '../base/build-hash.ts';
-import { errorLine } from '../base/error-line.ts';
+import { errorLine } from '../base/process-output.ts';
 import { withSignals } from '../base/signals.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import type { Channel, Direction, Moved, Transfer, TransferLimits } from '../ports/transfer.ts';
-import { diskError, keepOrRemove, removePartialIfBad } from './install.ts';
-import { withPartial } from './partial-lock.ts';
-import { bytesOfTree, defaultPushBytesMax, diskRoom, overBound, shortOfRoom, underWatch } from './room.ts';
+import type { Channel, Direction, Transfer, TransferLimits, TransferStats } from '../ports/transfer.ts';
+import {
+  bytesOfTree,
+  defaultPushBytesMax,
+  diskSpaceError,
+  pushLimitError,
+  readDiskSpace,
+  withPeriodicCheck,
+} from './disk-space.ts';
+import { diskError, installOrDiscard, removePartialIfBad, withPartialLock } from './install.ts';
 import { runtimePath } from './runtime.ts';
-import { seedByClone } from './seed.ts';
 import type { Admit } from './signed/admit.ts';
 import { hashesByInstall, isDirectory, partialPath, releasePath, type VerifiedRelease } from './store.ts';
-import { removeTree, unshareTree } from './tree.ts';
+import { below, removeTree, unshareTree } from './tree.ts';
 
 /** The partial to fill, and its limits. */
 export interface PartialOptions {
@@ -38,7 +44,7 @@ const serveLimitMs = 3_600_000;
 export const finishWaitMs = 120_000;
 
 /** Runs `work` with a signal that aborts with the caller's, or when the time is up. */
-export function limitedBy<T>(
+export function withTimeLimit<T>(
   signal: AbortSignal | undefined,
   timeoutMs: number,
   work: (signal: AbortSignal) => Promise<T>,
@@ -66,7 +72,7 @@ export async function preparePartial(
   return { into, have };
 }
 
-interface Filling extends PartialOptions {
+interface FillOptions extends PartialOptions {
   signal?: AbortSignal;
   /** Expected size, if known. */
   bytes?: number;
@@ -78,30 +84,33 @@ interface Filling extends PartialOptions {
 
 /** Lets `work` fill the partial. Throws ClusterError 'disk' if space runs out, or 'refused' above `bytesMax`. */
 async function fill<T>(
-  { base, hash, store, reserveBytes, signal, bytes = 0, inodes = 0, bytesMax }: Filling,
+  { base, hash, store, reserveBytes, signal, bytes = 0, inodes = 0, bytesMax }: FillOptions,
   work: (tree: { into: string; have: string[]; signal: AbortSignal }) => Promise<T>,
 ): Promise<T> {
-  const short = shortOfRoom(await diskRoom(base, reserveBytes), bytes, inodes);
+  const short = diskSpaceError(await readDiskSpace(base, reserveBytes), bytes, inodes);
   if (short !== null) throw short;
   const tree = await preparePartial(base, hash, store);
-  const look = async (): Promise<ClusterError | null> =>
-    shortOfRoom(await diskRoom(base, reserveBytes), 0) ??
-    (bytesMax === undefined ? null : overBound(await bytesOfTree(tree.into), bytesMax));
-  return underWatch(signal, look, (ends) => work({ ...tree, signal: ends }));
+  const checkLimits = async (): Promise<ClusterError | null> =>
+    diskSpaceError(await readDiskSpace(base, reserveBytes), 0) ??
+    (bytesMax === undefined ? null : pushLimitError(await bytesOfTree(tree.into), bytesMax));
+  return withPeriodicCheck(signal, checkLimits, (ends) => work({ ...tree, signal: ends }));
 }
 
 /**
  * Receives the release into `releases/<hash>.partial`, resuming an existing partial. Files that a local release already
  * has are not transferred. Throws ClusterError 'transfer-failed', 'disk', or the server's error.
  */
-export async function pullRelease({ transfer, ...options }: PullOptions): Promise<Moved> {
+export async function pullRelease({ transfer, ...options }: PullOptions): Promise<TransferStats> {
   return fill(options, (tree) => transfer.pull({ ...options, ...tree }));
 }
 
 /**
  * Like `pullRelease`, for a partial that should be complete. `changed` lists the files that differed from the source.
  */
-export async function pullItemized({ transfer, ...options }: PullOptions): Promise<Moved & { changed: string[] }> {
+export async function pullItemized({
+  transfer,
+  ...options
+}: PullOptions): Promise<TransferStats & { changed: string[] }> {
   return fill(options, (tree) => transfer.pullItemized({ ...options, ...tree }));
 }
 
@@ -115,7 +124,7 @@ export interface CopyOptions extends TransferLimits, PartialOptions {
 }
 
 /** Fills the partial from a directory of this host. Throws as `pullRelease`. */
-export async function copyIntoPartial({ transfer, from, ...options }: CopyOptions): Promise<Moved> {
+export async function copyIntoPartial({ transfer, from, ...options }: CopyOptions): Promise<TransferStats> {
   return fill(options, (tree) => transfer.copy({ from, ...options, ...tree }));
 }
 
@@ -126,7 +135,7 @@ export async function copyIntoPartial({ transfer, from, ...options }: CopyOption
 export async function pushRelease({
   transfer,
   ...request
-}: { transfer: Transfer; dir: string; hash: string } & Channel): Promise<Moved> {
+}: { transfer: Transfer; dir: string; hash: string } & Channel): Promise<TransferStats> {
   checkBuildHash(request.hash);
   return transfer.push(request);
 }
@@ -154,9 +163,9 @@ const failedExit = 4;
 
 async function servePull({ transfer, base, hash, ...request }: ServeOptions): Promise<ServedRelease> {
   // The hash may also name a Node.js runtime.
-  const places = [releasePath(base, hash), runtimePath(base, hash)];
-  const there = await Promise.all(places.map(isDirectory));
-  const directory = places[there.indexOf(true)];
+  const candidates = [releasePath(base, hash), runtimePath(base, hash)];
+  const there = await Promise.all(candidates.map(isDirectory));
+  const directory = candidates[there.indexOf(true)];
   if (directory === undefined) {
     throw new ClusterError('not-found', `this node does not have release ${hash.slice(0, 12)}`, {
       seen: 'no such release on disk',
@@ -174,7 +183,7 @@ async function servePush({
   ...request
 }: ServeOptions): Promise<ServedRelease> {
   const { base, hash } = request;
-  return withPartial(base, hash, request.signal, async () => {
+  return withPartialLock(base, hash, request.signal, async () => {
     try {
       const { exitCode, stderr, diskFailed } = await fill({ ...request, bytesMax: pushBytesMax }, ({ into, ...tree }) =>
         transfer.serve({ ...request, ...tree, directory: into }),
@@ -200,7 +209,7 @@ export async function serveRelease(request: ServeOptions): Promise<ServedRelease
   try {
     checkBuildHash(request.hash);
     const serve = request.direction === 'pull' ? servePull : servePush;
-    return await limitedBy(request.signal, serveLimitMs, (signal) => serve({ ...request, signal }));
+    return await withTimeLimit(request.signal, serveLimitMs, (signal) => serve({ ...request, signal }));
   } catch (thrown) {
     request.output.end();
     const error = asClusterError(thrown);
@@ -218,13 +227,48 @@ export async function finishPush(
   pushBytesMax = defaultPushBytesMax,
   admit?: Admit,
 ): Promise<VerifiedRelease> {
-  return withPartial(base, hash, AbortSignal.timeout(finishWaitMs), async () => {
+  return withPartialLock(base, hash, AbortSignal.timeout(finishWaitMs), async () => {
     // A fast push can complete between two checks of `fill`.
-    const over = overBound(await bytesOfTree(partialPath(base, hash)), pushBytesMax);
+    const over = pushLimitError(await bytesOfTree(partialPath(base, hash)), pushBytesMax);
     if (over !== null) {
       await removeTree(partialPath(base, hash));
       throw over;
     }
-    return (await keepOrRemove(base, hash, admit)).release;
+    return (await installOrDiscard(base, hash, admit)).release;
   });
+}
+
+/** Creates a file that shares the blocks of another one, or fails. It never falls back to copying. */
+export type CloneFile = (from: Buffer, to: Buffer) => Promise<void>;
+
+const reflink: CloneFile = (from, to) => copyFile(from, to, constants.COPYFILE_FICLONE_FORCE | constants.COPYFILE_EXCL);
+
+const isExistsError = (thrown: unknown): boolean => (thrown as NodeJS.ErrnoException).code === 'EEXIST';
+
+/**
+ * Clones (reflinks) the files of `release` that are missing in `into`, which costs neither time nor space. It stops at
+ * the first error and never copies, because a copy may not be needed; the transfer copies equal files itself
+ * (docs/adr/0012). No inode is shared (P7), and the transfer still compares every file by content.
+ * Returns the number of cloned files. Never throws.
+ */
+export async function seedByClone(into: string, release: string, clone: CloneFile = reflink): Promise<number> {
+  let cloned = 0;
+  const walk = async (dir: Buffer): Promise<void> => {
+    for (const entry of await readdir(below(release, dir), { withFileTypes: true, encoding: 'buffer' })) {
+      const path = dir.length === 0 ? entry.name : below(dir, entry.name);
+      if (entry.isDirectory()) {
+        await mkdir(below(into, path), { recursive: true });
+        await walk(path);
+      } else if (entry.isFile()) {
+        try {
+          await clone(below(release, path), below(into, path));
+          cloned += 1;
+        } catch (thrown) {
+          if (!isExistsError(thrown)) throw thrown;
+        }
+      }
+    }
+  };
+  await walk(Buffer.alloc(0)).catch(() => {});
+  return cloned;
 }

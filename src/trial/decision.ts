@@ -1,6 +1,8 @@
-/** The words of a decision about a trial: what goes in, what comes out. Plain data. */
+/**
+ * The input and output of a guard decision as plain data, with the queries on the input that all decisions share. Pure.
+ */
 import type { Holder } from './holders-file.ts';
-import type { HealthyMarker, LastExit, RollbackCause, Trial } from './trial-file.ts';
+import type { HealthyMarker, LastExit, RollbackCause, Trial, TrialProgress } from './trial-file.ts';
 
 export type DistState =
   | { kind: 'link'; hash: string | null /** Points to a runnable directory outside releases/. */; foreign: boolean }
@@ -44,7 +46,7 @@ export interface TrialInput {
 }
 
 /** The trial or probation that a rollback ends. */
-export type Ended = Pick<Trial, 'id' | 'updateId' | 'release' | 'knownGood' | 'epoch'>;
+export type EndedTrial = Pick<Trial, 'id' | 'updateId' | 'release' | 'knownGood' | 'epoch'>;
 
 /** One change of the disk. Names are relative to the base. `bestEffort`: its failure does not stop the rest. */
 export type Effect =
@@ -57,7 +59,14 @@ export type Effect =
   | { do: 'mark'; release: string; why: string; bestEffort: true }
   /** Removes a release from the list of committed releases. */
   | { do: 'forget'; hash: string; bestEffort: true }
-  | { do: 'evidence'; trial: Ended | null; cause: RollbackCause; why: string; to: string | null; bestEffort: true };
+  | {
+      do: 'evidence';
+      trial: EndedTrial | null;
+      cause: RollbackCause;
+      why: string;
+      to: string | null;
+      bestEffort: true;
+    };
 
 type DecisionKind =
   | 'verify'
@@ -86,15 +95,38 @@ export interface Decision {
   run: string | 'dist' | null;
   /** The release to run if the effects cannot be written. */
   fallback: string | 'dist' | null;
-  rollback: { trial: Ended | null; cause: RollbackCause; why: string } | null;
+  rollback: { trial: EndedTrial | null; cause: RollbackCause; why: string } | null;
   /** A release that the guard must verify before a decision is possible. */
   verify?: string;
 }
 
 /** Defaults for a decision without effects. */
-export const plain = { effects: [] as Effect[], again: false, needsLock: false, rollback: null };
+export const noEffects = { effects: [] as Effect[], again: false, needsLock: false, rollback: null };
 
 /** The hash that dist points to, or null if it is not a link to a release. */
 export function distHash(input: TrialInput): string | null {
   return input.dist.kind === 'link' ? input.dist.hash : null;
+}
+
+/**
+ * Maximum number of uncounted starts in a trial. Endless external restarts must not keep a node on trial forever (P3).
+ */
+export const maxSparedStarts = 3;
+
+/**
+ * Whether systemd was told to stop or restart the last process of this release (by an operator, a host upgrade or a
+ * shutdown). That is not the release's fault, so the next start does not count. Each exit excuses one start: `seen` is
+ * the time of the last exit that did.
+ */
+export function wasStoppedExternally({ lastExit }: TrialInput, release: string, seen: string | undefined): boolean {
+  return lastExit?.outside === true && lastExit.release === release && lastExit.at !== seen;
+}
+
+/** Whether external stops disrupted this trial. If so, the release is not blamed for the rollback (P10). */
+export function wasDisruptedExternally(
+  input: TrialInput,
+  release: string,
+  { spared = 0, exitSeen }: TrialProgress,
+): boolean {
+  return spared >= maxSparedStarts || wasStoppedExternally(input, release, exitSeen);
 }

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { readTextOrNull } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import type { RollbackView } from '../ports/agent.ts';
-import type { Ended } from './decision.ts';
+import type { EndedTrial } from './decision.ts';
 import { type LastExit, parseLastExit, type RollbackCause } from './trial-file.ts';
 
 /** Content of `data/last-rollback.json`: the reported rollback and the trial that it ended. */
@@ -28,8 +28,8 @@ export function startLine(release: string, atIso: string): string {
 
 /** Matches the marker as a line of its own, or as the message of a JSON line from the guard of an installed host. */
 const startOf = /^(?:\{.*"msg":")?== start of releases\/([0-9a-f]{64}) at /;
-/** The guard shares the log with the release. Its JSON lines begin with the time as a string (systemd/root-log.ts). */
-const isOfGuard = (line: string): boolean => startOf.test(line) || line.startsWith('{"time":"');
+/** The guard shares the log with the release. Its JSON lines begin with the time as a string (systemd/root-ports.ts). */
+const isGuardLine = (line: string): boolean => startOf.test(line) || line.startsWith('{"time":"');
 
 /**
  * Returns up to 30 lines of up to 500 characters from the last 64 KiB of a log, without the guard's lines. With
@@ -44,7 +44,7 @@ function readLogTail(file: string, release: string | null): string[] {
   }
   const lines = text.split('\n').filter((line) => line !== '');
   return ownLines(lines, release)
-    .filter((line) => !isOfGuard(line))
+    .filter((line) => !isGuardLine(line))
     .slice(-tailLines)
     .map((line) => line.slice(0, lineChars));
 }
@@ -75,7 +75,7 @@ function readTail(file: string): string {
 /** Builds the record of a rollback. Unreadable parts stay empty. Never throws. */
 export function rollbackRecord(
   base: string,
-  ended: { trial: Ended | null; cause: RollbackCause; why: string; to: string | null; atIso: string },
+  ended: { trial: EndedTrial | null; cause: RollbackCause; why: string; to: string | null; atIso: string },
 ): RollbackRecord {
   const paths = nodePaths(base);
   const { trial, cause, why, to, atIso } = ended;

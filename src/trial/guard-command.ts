@@ -4,33 +4,32 @@
  */
 import { resolve } from 'node:path';
 import { monotonicMs, readBootId } from '../base/boot.ts';
-import { runGuard } from './guard.ts';
-import type { GuardResult } from './guard-result.ts';
+import { type GuardResult, runGuard } from './guard.ts';
 
 const usage = 'usage: guard.js start|check --base BASE [--json]';
 
 /** Runs the guard's command line; returns the exit code. */
 export function guardCommand(args: string[]): number {
-  const [verb, ...rest] = args.filter((arg) => arg !== '--json');
+  const [command, ...rest] = args.filter((arg) => arg !== '--json');
   const base = rest.length === 2 && rest[0] === '--base' ? rest[1] : undefined;
-  if ((verb !== 'start' && verb !== 'check') || base === undefined || base === '') {
+  if ((command !== 'start' && command !== 'check') || base === undefined || base === '') {
     process.stderr.write(`${usage}\n`);
     return 2;
   }
   const result = runGuard({
     base: resolve(base),
-    reason: verb === 'start' ? 'start' : 'tick',
+    reason: command === 'start' ? 'start' : 'tick',
     bootId: readBootId(),
     nowMs: monotonicMs(),
     wallIso: new Date().toISOString(),
   });
   process.stdout.write(`${JSON.stringify(result)}\n`);
-  return exitCode(verb, result);
+  return exitCode(command, result);
 }
 
-function exitCode(verb: 'start' | 'check', result: GuardResult): number {
+function exitCode(command: 'start' | 'check', result: GuardResult): number {
   if (result.run === null) return 1;
   // A start runs whichever release was chosen. After a check, the service manager must restart the daemon.
-  const back = result.action === 'rolled-back' || result.action === 'disk-refused';
-  return verb === 'check' && back ? 10 : 0;
+  const mustRestart = result.action === 'rolled-back' || result.action === 'disk-refused';
+  return command === 'check' && mustRestart ? 10 : 0;
 }

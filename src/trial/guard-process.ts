@@ -4,8 +4,8 @@ import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { quietly } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
-import { completeReleases } from './complete.ts';
-import type { GuardResult } from './guard-result.ts';
+import type { GuardResult } from './guard.ts';
+import { completeReleases } from './release-integrity.ts';
 
 export interface GuardAnswer {
   result: GuardResult;
@@ -45,17 +45,17 @@ function bytesBelow(dir: string): number {
 export function askGuard(
   file: string,
   base: string,
-  verb: 'start' | 'check',
+  command: 'start' | 'check',
   timeoutMs: number,
 ): Promise<GuardAnswer | string> {
   const env = guardEnvironment(process.env);
   const options = { timeout: timeoutMs, killSignal: 'SIGKILL', maxBuffer: 1024 * 1024, cwd: base, env } as const;
   return new Promise((resolve) => {
-    execFile(process.execPath, [file, verb, '--base', base, '--json'], options, (error, stdout, stderr) => {
+    execFile(process.execPath, [file, command, '--base', base, '--json'], options, (error, stdout, stderr) => {
       const code = error === null ? 0 : error.code;
       const result = parseGuardResult(stdout);
       if (result === null || (code !== 0 && code !== 1 && code !== 10)) {
-        resolve(`exit ${code ?? error?.signal ?? '?'}: ${lastWords(stderr)}`);
+        resolve(`exit ${code ?? error?.signal ?? '?'}: ${errorSummary(stderr)}`);
       } else {
         resolve({ result, restart: code === 10 });
       }
@@ -64,7 +64,7 @@ export function askGuard(
 }
 
 /** Drops stack frames, which would crowd out the error message. */
-function lastWords(stderr: string): string {
+function errorSummary(stderr: string): string {
   const lines = stderr.split('\n').filter((line) => !/^\s+at /.test(line));
   return lines.join('\n').trim().slice(-500);
 }

@@ -2,7 +2,7 @@ import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { keepHolders, readHolders } from './holders-file.ts';
+import { readHolders, writeHolders } from './holders-file.ts';
 
 const file = (): string => join(base, 'data/holders.json');
 const n2 = { nodeId: 'n2', address: 'h2:1', release: 'a'.repeat(64) };
@@ -14,11 +14,11 @@ afterEach(() => removeDir(base));
 
 it('holders.json is written only if it changes', () => {
   expect(readHolders(base)).toEqual([]);
-  keepHolders(base, [n2]);
+  writeHolders(base, [n2]);
   const before = statSync(file()).ino;
-  keepHolders(base, [n2]);
+  writeHolders(base, [n2]);
   expect(statSync(file()).ino).toBe(before);
-  keepHolders(base, [{ ...n2, nodeId: 'n3' }]);
+  writeHolders(base, [{ ...n2, nodeId: 'n3' }]);
   expect(readHolders(base)).toEqual([{ ...n2, nodeId: 'n3' }]);
 });
 

@@ -20,7 +20,7 @@ export interface Holder {
 }
 
 /** These values must be safe in a command that an operator pastes into a root shell. */
-const isWord = (value: unknown): value is string =>
+const isShellSafe = (value: unknown): value is string =>
   typeof value === 'string' && /^[A-Za-z0-9[][A-Za-z0-9._:%[\]-]{0,299}$/.test(value);
 
 /** Skips invalid entries. Returns [] if the text is malformed. */
@@ -29,7 +29,7 @@ export function parseHolders(text: string): Holder[] {
   if (!Array.isArray(nodes)) return [];
   return nodes.flatMap((one: Partial<Holder> | null) => {
     const { nodeId, address, release } = one ?? {};
-    return isWord(nodeId) && isWord(address) && isBuildHash(release) ? [{ nodeId, address, release }] : [];
+    return isShellSafe(nodeId) && isShellSafe(address) && isBuildHash(release) ? [{ nodeId, address, release }] : [];
   });
 }
 
@@ -43,7 +43,7 @@ export function readHolders(base: string): Holder[] {
 }
 
 /** Writes the list if it has changed. Throws errno errors. */
-export function keepHolders(base: string, nodes: Holder[], disk: Disk = createDisk()): void {
+export function writeHolders(base: string, nodes: Holder[], disk: Disk = createDisk()): void {
   if (JSON.stringify(readHolders(base)) === JSON.stringify(nodes)) return;
   const path = join(base, holdersFile);
   disk.mkdir(dirname(path));

@@ -42,7 +42,7 @@ export interface ProbationCount {
 export const probationBootsMax = 3;
 
 /** A committed release rolls back after this many starts in total, even if it became healthy each time. */
-export const probationRunsMost = 10;
+export const probationRunsMax = 10;
 
 export const probationFile = 'probation.json';
 /** A rollback claims probation.json by renaming it to this. The switch of dist may still be pending. */

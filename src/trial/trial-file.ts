@@ -43,7 +43,7 @@ export interface TrialProgress {
   healthyFromMs: number;
   /** Why it is being rolled back: written before the rollback claims the trial. */
   ending: { cause: RollbackCause; why: string } | null;
-  /** Starts that did not count, because they followed an external stop or restart (`endedOutside`). Default 0. */
+  /** Starts that did not count, because they followed an external stop or restart (`wasStoppedExternally`). Default 0. */
   spared?: number;
   /** Reboots during the trial. Their starts count, but are not the release's fault. Default 0. */
   reboots?: number;

@@ -8,7 +8,7 @@ import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import type { RollbackView, TrialView } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { Ended } from './decision.ts';
+import type { EndedTrial } from './decision.ts';
 import type { RollbackRecord } from './evidence.ts';
 import { parseProbation } from './probation-file.ts';
 import {
@@ -55,7 +55,7 @@ export function readTrialView(base: string, clock: Clock, bootId: string = readB
  * Whether starts count against the running release, as they do on trial and on probation. True if the files are
  * unreadable.
  */
-export function areStartsJudged(base: string): boolean {
+export function isOnTrialOrProbation(base: string): boolean {
   const { trial, probation } = nodePaths(base);
   try {
     return [trial, probation].some((path) => readTextOrNull(path) !== null);
@@ -84,7 +84,7 @@ export function readLastRollback(base: string): RollbackView | null {
 }
 
 /** Parses the trial or probation file that the last rollback moved aside. */
-function parseEnded(text: string): (Ended & { at: string; cause: string }) | null {
+function parseEnded(text: string): (EndedTrial & { at: string; cause: string }) | null {
   const trial = parseTrial(text);
   if (trial !== null) return { ...trial, at: trial.armedAt, cause: 'unknown' };
   const probation = parseProbation(text);

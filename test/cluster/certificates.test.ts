@@ -29,28 +29,28 @@ afterAll(async () => {
 });
 
 const processes = () => cluster.nodes.map(({ base }) => [daemonOf(base)?.pid, etcdOf(base)?.pid]);
-const ends = async (): Promise<number[]> =>
+const expiryTimes = async (): Promise<number[]> =>
   (await cluster.status()).nodes.map(({ certificate }) => Date.parse(certificate?.until ?? ''));
 
-const well = async (): Promise<boolean> => {
+const allHealthy = async (): Promise<boolean> => {
   const { nodes, cluster: group } = await cluster.status();
-  const ill = nodes.filter(({ healthy }) => !healthy);
-  if (ill.length > 0) throw new Error(ill.map(({ nodeId, reasons }) => `${nodeId}: ${reasons}`).join('; '));
+  const unhealthy = nodes.filter(({ healthy }) => !healthy);
+  if (unhealthy.length > 0) throw new Error(unhealthy.map(({ nodeId, reasons }) => `${nodeId}: ${reasons}`).join('; '));
   return group.healthyVoters === 3;
 };
 
 it('every node renews its certificates before they expire, without a restart or a lost write', async () => {
-  const all = async () => (await ends()).every(Number.isFinite);
+  const all = async () => (await expiryTimes()).every(Number.isFinite);
   await waitFor('every node to be seen', all, { timeoutMs: 30_000 });
-  const [before, first] = [processes(), await ends()];
+  const [before, first] = [processes(), await expiryTimes()];
   const incarnations = async () => (await cluster.status()).nodes.map(({ incarnation }) => incarnation);
   const started = await incarnations();
   probe = await startWriteProbe(cluster);
-  const firstEnded = async (): Promise<boolean> => Date.now() > Math.max(...first) + 2_000;
-  await waitFor('the first certificates to expire', firstEnded, { timeoutMs: 2 * lifeMs, everyMs: 500 });
-  const now = await ends();
+  const firstExpired = async (): Promise<boolean> => Date.now() > Math.max(...first) + 2_000;
+  await waitFor('the first certificates to expire', firstExpired, { timeoutMs: 2 * lifeMs, everyMs: 500 });
+  const now = await expiryTimes();
   expect(now.map((end, at) => end > (first[at] ?? 0) && end > Date.now())).toEqual(now.map(() => true));
-  await waitFor('all nodes to be healthy', well, { timeoutMs: 60_000, everyMs: 250 });
+  await waitFor('all nodes to be healthy', allHealthy, { timeoutMs: 60_000, everyMs: 250 });
   expect([processes(), await incarnations()]).toEqual([before, started]);
   const { acknowledged, lost } = (await probe?.stop()) ?? { acknowledged: 0, lost: -1 };
   expect({ lost, wrote: acknowledged > 100 }).toEqual({ lost: 0, wrote: true });
@@ -58,17 +58,17 @@ it('every node renews its certificates before they expire, without a restart or 
   // The restarted etcd member must connect with the renewed certificates.
   const voter = cluster.nodes[0];
   killHard(etcdOf(voter?.base ?? '')?.pid);
-  await waitFor('its etcd member to rejoin', well, { timeoutMs: 60_000, everyMs: 250 });
+  await waitFor('its etcd member to rejoin', allHealthy, { timeoutMs: 60_000, everyMs: 250 });
 });
 
 it('`certs renew` renews the certificates of all nodes immediately', async () => {
-  const before = await ends();
+  const before = await expiryTimes();
   const { code, stdout, stderr } = await cluster.cli(['certs', 'renew', '--json']);
   expect(code, stdout + stderr + cluster.logs()).toBe(0);
   expect(stdout.trim().split('\n')).toHaveLength(cluster.nodes.length);
   await waitFor(
     'all nodes to report new certificates',
-    async () => (await ends()).every((end, at) => end > (before[at] ?? 0)),
+    async () => (await expiryTimes()).every((end, at) => end > (before[at] ?? 0)),
     {
       timeoutMs: 30_000,
     },
@@ -80,26 +80,26 @@ it('voters and workers refuse a revoked certificate and still accept the others'
   const file = join(tempDir('ann'), 'ann.yaml');
   writeFileSync(file, stdout);
   const pool = new GrpcClientPool({ tls: loadTls(loadClientConfig(file).tls) });
-  const looks = () =>
+  const checkAll = () =>
     Promise.all(
       cluster.nodes.map(async ({ address }) => {
-        const look = pool.getConnection(address).healthCheck(5_000);
-        return look.then(
+        const check = pool.getConnection(address).healthCheck(5_000);
+        return check.then(
           () => 'accepted',
           ({ code }: { code: string }) => code,
         );
       }),
     );
-  await waitFor('ann to be accepted', async () => (await looks()).every((said) => said === 'accepted'), {
+  await waitFor('ann to be accepted', async () => (await checkAll()).every((result) => result === 'accepted'), {
     timeoutMs: 30_000,
   });
   const revoked = await cluster.cli(['certs', 'revoke', 'ann', '--json']);
   expect(revoked.code, revoked.stderr).toBe(0);
-  await waitFor('ann to be refused', async () => (await looks()).every((said) => said === 'denied'), {
+  await waitFor('ann to be refused', async () => (await checkAll()).every((result) => result === 'denied'), {
     timeoutMs: 30_000,
   });
   pool.closeAll();
-  await waitFor('all nodes to be healthy', well, { timeoutMs: 60_000, everyMs: 250 });
+  await waitFor('all nodes to be healthy', allHealthy, { timeoutMs: 60_000, everyMs: 250 });
 });
 
 itWithOwnEtcd("etcd refuses a revoked voter's certificates and accepts the others", async () => {

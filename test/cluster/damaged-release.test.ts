@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { committedFile, committedHere } from '../../src/release/committed.ts';
 import { verifyRelease } from '../../src/release/store.ts';
-import { readDamage } from '../../src/trial/damage-file.ts';
-import { endProbation } from '../../src/trial/probation-view.ts';
+import { endProbation } from '../../src/trial/probation-lifecycle.ts';
+import { readDamage } from '../../src/trial/release-integrity.ts';
 import { readInstalled, readLastRollback, readTrial } from '../../src/trial/trial-view.ts';
 import { type BuildOptions, makeBuild, readVersion } from '../support/builds.ts';
 import { type CliResult, dist } from '../support/cli.ts';
@@ -53,7 +53,7 @@ const inPlace = (path: string, change: () => void): void => {
 };
 
 /** Waits until every node is healthy and reports no damage, then verifies each running release. */
-async function allWell(): Promise<void> {
+async function allHealthy(): Promise<void> {
   await waitFor(
     'every node to be healthy',
     async () => {
@@ -72,14 +72,14 @@ async function allWell(): Promise<void> {
  * Damages a follower's known-good release as soon as the build is on trial there. Returns the node after the update
  * ends.
  */
-async function spoilDuringTrial(dir: string, spoil: (node: DevNode, knownGood: string) => void): Promise<DevNode> {
+async function damageDuringTrial(dir: string, damage: (node: DevNode, knownGood: string) => void): Promise<DevNode> {
   const node = await follower();
   const ends = update(dir, '--only', node.nodeId);
   const knownGood = await waitFor('the trial', () => readTrial(node.base)?.knownGood ?? null, {
     timeoutMs: 60_000,
     everyMs: 5,
   });
-  spoil(node, knownGood);
+  damage(node, knownGood);
   expect(['rolled-back', 'failed']).toContain(outcomeOf(await ends));
   return node;
 }
@@ -90,7 +90,7 @@ describe('a build that truncates guard.js beside it and exits', () => {
     const { dir } = await build('spoils-guard');
     const result = await update(dir);
     expect([outcomeOf(result), result.code]).toEqual(['rolled-back', 4]);
-    await allWell();
+    await allHealthy();
     for (const { base } of cluster.nodes) {
       expect(readInstalled(base)).toBe(good);
       await verifyRelease(base, good);
@@ -102,12 +102,12 @@ describe('a known-good release that is damaged during a trial', () => {
   it('runs marked as damaged if no other release was committed, and is repaired automatically', async () => {
     const good = readVersion(dist).buildHash;
     const { dir } = await build('crash');
-    const node = await spoilDuringTrial(dir, (on, knownGood) => {
+    const node = await damageDuringTrial(dir, (on, knownGood) => {
       // A trailing byte changes the hash but not the behaviour.
       inPlace(file(on, knownGood, 'index.js'), () => appendFileSync(file(on, knownGood, 'index.js'), '\n'));
     });
     expect(readLastRollback(node.base)?.why).toContain('runs anyway');
-    await allWell();
+    await allHealthy();
     expect(readInstalled(node.base)).toBe(good);
   });
 
@@ -120,7 +120,7 @@ describe('a known-good release that is damaged during a trial', () => {
       expect(committedHere(base), readFileSync(join(base, committedFile), 'utf8')).toEqual([after, before]);
     }
     const { dir } = await build('crash');
-    const node = await spoilDuringTrial(dir, (on, knownGood) => {
+    const node = await damageDuringTrial(dir, (on, knownGood) => {
       inPlace(file(on, knownGood, 'guard.js'), () => truncateSync(file(on, knownGood, 'guard.js')));
     });
     expect(readLastRollback(node.base)).toMatchObject({ knownGood: before });
@@ -128,18 +128,18 @@ describe('a known-good release that is damaged during a trial', () => {
     await waitFor('the node to be updated', () => readInstalled(node.base) === after && readTrial(node.base) === null, {
       timeoutMs: 90_000,
     });
-    await allWell();
+    await allHealthy();
   });
 });
 
 describe('a committed release with a damaged entry point', () => {
   longer('is replaced by the previous release, then repaired, and the node is updated to it again', async () => {
     const node = await follower();
-    const [rotten = '', before = ''] = committedHere(node.base);
-    expect(readInstalled(node.base)).toBe(rotten);
+    const [damaged = '', before = ''] = committedHere(node.base);
+    expect(readInstalled(node.base)).toBe(damaged);
     // End the probation early, because it would otherwise count the failed starts.
     endProbation(node.base);
-    inPlace(file(node, rotten, 'index.js'), () => truncateSync(file(node, rotten, 'index.js')));
+    inPlace(file(node, damaged, 'index.js'), () => truncateSync(file(node, damaged, 'index.js')));
     const { pid } = JSON.parse(readFileSync(join(node.base, 'run/daemon.json'), 'utf8')) as { pid: number };
     process.kill(pid, 'SIGKILL');
     const seen: string[] = [];
@@ -148,14 +148,14 @@ describe('a committed release with a damaged entry point', () => {
       () => {
         const now = readInstalled(node.base) ?? '';
         if (seen.at(-1) !== now) seen.push(now);
-        return seen.length >= 3 && now === rotten && readTrial(node.base) === null;
+        return seen.length >= 3 && now === damaged && readTrial(node.base) === null;
       },
       { timeoutMs: 75_000, everyMs: 20 },
     ).catch((cause: unknown) => {
       throw new Error(`${node.nodeId} ran ${seen.join(', then ')}\n${cluster.logs()}`, { cause });
     });
-    expect(seen).toEqual([rotten, before, rotten]);
-    expect(readLastRollback(node.base)?.release).not.toBe(rotten);
-    await allWell();
+    expect(seen).toEqual([damaged, before, damaged]);
+    expect(readLastRollback(node.base)?.release).not.toBe(damaged);
+    await allHealthy();
   });
 });

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createEtcdStore } from '../../src/adapters/etcd/store.ts';
 import { systemClock as clock } from '../../src/adapters/system-clock.ts';
 import { identify } from '../../src/base/boot.ts';
-import { freePorts } from '../../src/cli/dev/ports.ts';
+import { freePorts } from '../../src/cli/dev/create.ts';
 import { etcdArgv } from '../../src/daemon/etcd/argv.ts';
 import { createEtcdMember, type EtcdMember } from '../../src/daemon/etcd/member.ts';
 import { ClusterError } from '../../src/errors.ts';

@@ -5,9 +5,9 @@
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { monotonicMs, readBootId } from '../../src/base/boot.ts';
 import { createDisk } from '../../src/base/files.ts';
-import { activate, commit, rollback, type VerbDeps } from '../../src/host/verbs.ts';
-import { completeReleases } from '../../src/trial/complete.ts';
+import { activate, commit, type NodeCommandDeps, rollback } from '../../src/host/commands/node-commands.ts';
 import { runGuard } from '../../src/trial/guard.ts';
+import { completeReleases } from '../../src/trial/release-integrity.ts';
 
 const [base = '', operation = '', k = '0'] = process.argv.slice(2);
 const release = process.env.FAKE_BAD ?? '';
@@ -18,7 +18,7 @@ const disk = createDisk(() => {
   if (changes === Number(k)) process.kill(process.pid, 'SIGKILL');
 });
 
-const deps: VerbDeps = {
+const deps: NodeCommandDeps = {
   base,
   nodeId: 'n1',
   service: 'claudecluster',

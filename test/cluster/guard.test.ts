@@ -7,9 +7,9 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { monotonicMs, readBootId } from '../../src/base/boot.ts';
 import { createDisk } from '../../src/base/files.ts';
-import { nodeStatus } from '../../src/host/verbs.ts';
+import { nodeStatus } from '../../src/host/commands/node-commands.ts';
 import { runGuard } from '../../src/trial/guard.ts';
-import { beginProbation } from '../../src/trial/probation-view.ts';
+import { beginProbation } from '../../src/trial/probation-lifecycle.ts';
 import { readLastRollback } from '../../src/trial/trial-view.ts';
 import { bad, bundle, type FakeNode, fakeNode, good, mountSmall, old } from './fake-node.ts';
 
@@ -401,7 +401,7 @@ describe('a power cut at every change of the disk', () => {
   };
 
   /** Expects the next start to complete the rollback to the previous release, with this cause. */
-  const backFor =
+  const expectRollback =
     (cause: string) =>
     (k: number): void => {
       expect([good, bad]).toContain(node.runs());
@@ -414,15 +414,15 @@ describe('a power cut at every change of the disk', () => {
     };
 
   it('of a probation rollback: the previous release runs', () => {
-    expect(atEvery('start', outOfStarts, backFor('probation'))).toBeGreaterThan(9);
+    expect(atEvery('start', outOfStarts, expectRollback('probation'))).toBeGreaterThan(9);
   });
 
   it('of a probation rollback of a damaged release: the build is not blamed', () => {
-    const rotten = (): void => {
+    const damaged = (): void => {
       outOfStarts();
       writeFileSync(join(node.base, 'releases', bad, 'index.js'), '#!');
     };
-    expect(atEvery('start', rotten, backFor('damaged'))).toBeGreaterThan(9);
+    expect(atEvery('start', damaged, expectRollback('damaged'))).toBeGreaterThan(9);
   });
 
   it('of a probation rollback, with another cut during recovery', () => {

@@ -4,7 +4,7 @@ import { Client } from '@modelcontextprotocol/client';
 import { StdioClientTransport } from '@modelcontextprotocol/client/stdio';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import type { UpdatePlan } from '../../src/cluster/update/update-plan.ts';
+import type { UpdatePlan } from '../../src/cluster/update/request.ts';
 import { type Build, makeBuild } from '../support/builds.ts';
 import { dist } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';

@@ -9,34 +9,33 @@ import { createEtcdStore } from '../../src/adapters/etcd/store.ts';
 import { systemClock as clock } from '../../src/adapters/system-clock.ts';
 import { nodePaths } from '../../src/base/paths.ts';
 import { keys } from '../../src/base/store-keys.ts';
-import { freePorts } from '../../src/cli/dev/ports.ts';
-import { foundCluster } from '../../src/cli/host/found.ts';
+import { freePorts } from '../../src/cli/dev/create.ts';
+import { createClusterFiles } from '../../src/cli/host/new-cluster.ts';
 import { writeNodeFiles } from '../../src/cli/host/node-files.ts';
-import { type MakeDeps, makeFresh, switchOver } from '../../src/cli/host/recover-make.ts';
+import { type PrepareRecoveryDeps, prepareRecovery, switchOver } from '../../src/cli/host/recover.ts';
 import { etcdTlsPaths, loadNodeConfig } from '../../src/daemon/config.ts';
 import { etcdArgv } from '../../src/daemon/etcd/argv.ts';
 import { createEtcdMember } from '../../src/daemon/etcd/member.ts';
-import { readTrust } from '../../src/grpc/issuing.ts';
 import { loadTls, type Tls } from '../../src/grpc/tls.ts';
-import { checkTrust, fingerprint } from '../../src/grpc/trust.ts';
+import { checkTrust, fingerprint, readTrust } from '../../src/grpc/trust.ts';
 import { saveBackup } from '../../src/host/backup/save.ts';
-import { minorOf, type SnapshotTool } from '../../src/host/backup/tool.ts';
-import { hostPlaces } from '../../src/host/managers/systemd/places.ts';
-import { forgetMembers } from '../../src/host/recover/database.ts';
+import { minorOf, type SnapshotTool } from '../../src/host/backup/snapshot-tool.ts';
+import { hostPaths } from '../../src/host/managers/systemd/host-paths.ts';
+import { clearMembers } from '../../src/host/recover/database.ts';
 import { freshDir } from '../../src/host/recover/progress.ts';
-import { needSnapshotTool } from '../../src/host/recover/restore.ts';
+import { requireSnapshotTool } from '../../src/host/recover/restore.ts';
 import { prepareEtcdStart } from '../../src/members/bootstrap.ts';
 import { bootstrapPaths } from '../../src/members/bootstrap-files.ts';
-import { readFounding } from '../../src/members/founding.ts';
-import type { RaftMember } from '../../src/ports/raft-admin.ts';
+import { readGeneration } from '../../src/members/generation.ts';
+import type { RaftMember } from '../../src/ports/raft.ts';
 import type { Store } from '../../src/ports/store.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { silent } from './support/etcd.ts';
 
 const root = tempDir('recover');
-const places = hostPlaces(root);
+const places = hostPaths(root);
 const { data, run, log } = nodePaths(places.own);
-let deps: MakeDeps;
+let deps: PrepareRecoveryDeps;
 const said: string[] = [];
 beforeAll(async () => {
   const [node, client, peer] = (await freePorts(3, clock)).map((port) => `127.0.0.1:${port}`) as [
@@ -46,10 +45,10 @@ beforeAll(async () => {
   ];
   const addresses = { nodeId: 'n1', node, join: '127.0.0.1:7421', etcdClient: client, etcdPeer: peer };
   const owner = { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
-  writeNodeFiles(places, owner, (await foundCluster('c1', addresses)).files);
+  writeNodeFiles(places, owner, (await createClusterFiles('c1', addresses)).files);
   const config = loadNodeConfig(places.nodeConfig);
   if (config.etcd === undefined || 'endpoints' in config.etcd) throw new Error('the node has no etcd member');
-  const tool = (): Promise<SnapshotTool> => needSnapshotTool({ path: 'etcd', version: null });
+  const tool = (): Promise<SnapshotTool> => requireSnapshotTool({ path: 'etcd', version: null });
   const say = async (text: string): Promise<void> => void said.push(text);
   deps = { config, etcd: config.etcd, places, owner, id: 'first', foundingId: 'aaaaaaaa', tool, say };
 });
@@ -114,16 +113,16 @@ it("recovery from a survivor's data keeps the keys, and creates a new Raft group
     ).toBeGreaterThan(0);
   });
   writeFileSync(database, behind);
-  await makeFresh(deps, { kind: 'survivor' });
+  await prepareRecovery(deps, { kind: 'survivor' });
   expect(said).toEqual(["replaying 2 writes from etcd's write-ahead log"]);
   // The old members must be gone from the database, because etcd 3.6 relies on it. 3.4 restores it with no members,
   // later versions with the new member.
   const copy = join(root, 'restored.db');
   copyFileSync(join(freshDir(data), 'etcd/member/snap/db'), copy);
-  expect(forgetMembers(copy)).toBe(minorOf((await deps.tool()).version) >= 3005);
+  expect(clearMembers(copy)).toBe(minorOf((await deps.tool()).version) >= 3005);
   const aside = await switchOver(deps);
   expect(existsSync(join(aside, 'etcd/member/wal'))).toBe(true);
-  expect(readFounding(data)).toBe('2-aaaaaaaa');
+  expect(readGeneration(data)).toBe('2-aaaaaaaa');
   const trust = readTrust(data);
   expect(fingerprint(trust.root)).not.toBe(before.root);
   checkTrust(trust, fingerprint(trust.root));
@@ -158,19 +157,21 @@ it('recovery from an encrypted backup drops later writes, and refuses a backup o
   });
   const file = join(data, 'backups', made.file);
   const again = { ...deps, id: 'second', foundingId: 'bbbbbbbb' };
-  await expect(makeFresh(again, { kind: 'snapshot', file })).rejects.toThrow('is not an intact snapshot');
-  await makeFresh(again, { kind: 'snapshot', file, key });
+  await expect(prepareRecovery(again, { kind: 'snapshot', file })).rejects.toThrow('is not an intact snapshot');
+  await prepareRecovery(again, { kind: 'snapshot', file, key });
   await switchOver(again);
-  expect(readFounding(data)).toBe('3-bbbbbbbb');
+  expect(readGeneration(data)).toBe('3-bbbbbbbb');
   await serving(async ({ store }) => {
     expect([(await store.get('/kept'))?.value, await store.get('/later')]).toEqual(['x', null]);
   });
   const trust = readFileSync(join(data, 'trust.json'), 'utf8');
   const other = { ...deps, config: { ...config, own: join(root, 'other') } };
   const files = (
-    await foundCluster('c2', { nodeId: 'n1', node: '127.0.0.1:1', join: '', etcdClient: '', etcdPeer: '' })
+    await createClusterFiles('c2', { nodeId: 'n1', node: '127.0.0.1:1', join: '', etcdClient: '', etcdPeer: '' })
   ).files;
   writeNodeFiles({ ...places, own: other.config.own, nodeConfig: join(root, 'other.yaml') }, deps.owner, files);
-  await expect(makeFresh(other, { kind: 'snapshot', file, key })).rejects.toThrow('does not belong to cluster c2');
+  await expect(prepareRecovery(other, { kind: 'snapshot', file, key })).rejects.toThrow(
+    'does not belong to cluster c2',
+  );
   expect(readFileSync(join(data, 'trust.json'), 'utf8')).toBe(trust);
 });

@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { ClusterError } from '../../src/errors.ts';
-import { type RehearseDeps, rehearse } from '../../src/host/rehearse.ts';
-import { diskFreeBytes } from '../../src/release/room.ts';
-import { beginProbation } from '../../src/trial/probation-view.ts';
+import { type RehearseDeps, rehearse } from '../../src/host/commands/rehearse.ts';
+import { diskFreeBytes } from '../../src/release/disk-space.ts';
+import { beginProbation } from '../../src/trial/probation-lifecycle.ts';
 import { bad, bundle, type FakeNode, fakeNode, good, mountSmall } from './fake-node.ts';
 
 let bundles = '';
@@ -33,7 +33,7 @@ function depsOf(of: FakeNode): RehearseDeps {
     clock: systemClock,
     verifyRelease: async () => {},
     diskFreeBytes,
-    serviceManagerAnswers: async () => 'supervisor 1: running',
+    probeServiceManager: async () => 'supervisor 1: running',
   };
 }
 

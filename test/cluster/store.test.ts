@@ -243,12 +243,12 @@ it('a full store accepts writes again after compaction, and loses no acknowledge
     const last = await fill();
     expect((await store.get('/full'))?.modRevision).toBe(last);
     const busy = async (): Promise<string> => 'an update runs, and waits for the store';
-    const done = await compactStore({ admin, clock, busy, say: async () => undefined });
+    const done = await compactStore({ admin, clock, busy, report: async () => undefined });
     expect([done.disarmed, done.members.length]).toEqual([true, 3]);
     for (const { beforeBytes, afterBytes } of done.members) expect(afterBytes).toBeLessThan(beforeBytes / 2);
     await store.put('/after', 'y');
     // The store is no longer full, so compaction is refused while the cluster is busy.
-    await expect(compactStore({ admin, clock, busy, say: async () => undefined })).rejects.toThrow('an update runs');
+    await expect(compactStore({ admin, clock, busy, report: async () => undefined })).rejects.toThrow('an update runs');
   } finally {
     await Promise.all([store.close(), admin.close()]);
     await etcd.stop();

@@ -1,5 +1,5 @@
 /**
- * Bundled and run by supervise.test.ts and succession.test.ts: `claudecluster supervise` without the rest.
+ * Bundled and run by supervise.test.ts and supervisor-handover.test.ts: `claudecluster supervise` without the rest.
  * `driver.js BASE OPTIONS-JSON [--take-over]`. The file named by FAILING_READS holds a path on each line: reading it fails
  * with EIO, as on a disk that begins to die.
  */
@@ -8,7 +8,7 @@ import { dirname } from 'node:path';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { stderrDestination } from '../../src/base/stderr.ts';
 import { asClusterError } from '../../src/errors.ts';
-import { predecessorOf } from '../../src/host/managers/supervisor/predecessor.ts';
+import { predecessorOf } from '../../src/host/managers/supervisor/handover.ts';
 import { runSupervisor, type SupervisorOptions } from '../../src/host/managers/supervisor/supervise.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 

@@ -14,8 +14,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { systemClock } from '../../src/adapters/system-clock.ts';
-import { createSupervisorClient, createSupervisorServiceManager } from '../../src/host/managers/supervisor/manager.ts';
-import { activate, commit, rollback } from '../../src/host/verbs.ts';
+import { activate, commit, rollback } from '../../src/host/commands/node-commands.ts';
+import {
+  createSupervisorClient,
+  createSupervisorServiceManager,
+} from '../../src/host/managers/supervisor/control-socket.ts';
 import { noteCommitted } from '../../src/release/committed.ts';
 import { alive, killHard } from '../support/processes.ts';
 import { waitFor } from '../support/wait.ts';

@@ -5,7 +5,7 @@
 import { appendFileSync, existsSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import { createSupervisorClient } from '../../src/host/managers/supervisor/manager.ts';
+import { createSupervisorClient } from '../../src/host/managers/supervisor/control-socket.ts';
 import { makeBuild } from '../support/builds.ts';
 import { cli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';

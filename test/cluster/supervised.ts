@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { systemClock } from '../../src/adapters/system-clock.ts';
-import { createSupervisorServiceManager } from '../../src/host/managers/supervisor/manager.ts';
-import type { VerbDeps } from '../../src/host/verbs.ts';
+import type { NodeCommandDeps } from '../../src/host/commands/node-commands.ts';
+import { createSupervisorServiceManager } from '../../src/host/managers/supervisor/control-socket.ts';
 import { processesUsing } from '../support/processes.ts';
 import { waitFor } from '../support/wait.ts';
 import { bad, bundle, type FakeNode, fakeNode, good } from './fake-node.ts';
@@ -13,7 +13,7 @@ import { bad, bundle, type FakeNode, fakeNode, good } from './fake-node.ts';
 export interface Supervised {
   node: FakeNode;
   child: ChildProcess;
-  deps: VerbDeps;
+  deps: NodeCommandDeps;
   output(): string;
 }
 
@@ -50,7 +50,7 @@ export function supervisorLab(): SupervisorLab {
         });
       }
       running.push({ child, node });
-      return { node, child, deps: verbDeps(node), output: () => output };
+      return { node, child, deps: commandDeps(node), output: () => output };
     },
     async start(behaviour, options = {}) {
       const node = fakeNode(guardFile);
@@ -82,7 +82,7 @@ export function supervisorLab(): SupervisorLab {
   return lab;
 }
 
-function verbDeps(node: FakeNode): VerbDeps {
+function commandDeps(node: FakeNode): NodeCommandDeps {
   return {
     base: node.base,
     nodeId: 'n1',

@@ -58,7 +58,7 @@ const outcomeOf = (result: CliResult): { outcome: string; updateId: string } =>
   result.json.at(-1) as { outcome: string; updateId: string };
 
 /** Expects every node to be healthy on the given release, with no trial and no update. */
-async function expectWell(hashes: Record<string, string>): Promise<void> {
+async function expectHealthy(hashes: Record<string, string>): Promise<void> {
   const status = await waitFor(
     'every node to be healthy',
     async () => {
@@ -107,7 +107,7 @@ describe('a transfer that goes wrong', () => {
     expect(record.failure?.next).not.toBe('');
     expect(await quarantined(version.buildHash)).toBe(false);
     expect((await cluster.status()).nodes.map((node) => node.incarnation)).toEqual(before);
-    await expectWell(allGood());
+    await expectHealthy(allGood());
   };
   const why = 'no node is touched, and the build is not blamed';
   longer(`rsync fails: ${why}`, () => isNotBlamed('fails', 'fetch'));
@@ -122,7 +122,7 @@ describe('a build that is bad', () => {
     expect([outcomeOf(result).outcome, result.code]).toEqual(['failed', 4]);
     expect((await recordOf(result)).failure).toMatchObject({ kind: 'self-test' });
     expect(await quarantined(version.buildHash)).toBe(true);
-    await expectWell(allGood());
+    await expectHealthy(allGood());
   });
 
   longer('crashes at start: the node rolls back automatically; a second attempt is refused', async () => {
@@ -134,7 +134,7 @@ describe('a build that is bad', () => {
     expect(record.failure?.evidence.length).toBeGreaterThan(0);
     expect(record.tasks.filter((task) => task.phase === 'rolled-back')).toHaveLength(1);
     expect(await quarantined(version.buildHash)).toBe(true);
-    await expectWell(allGood());
+    await expectHealthy(allGood());
     const again = await update(dir);
     expect([outcomeOf(again).outcome, again.code]).toEqual(['refused', 3]);
     expect(again.stdout).toContain('quarantined');
@@ -147,7 +147,7 @@ describe('a build that is bad', () => {
     const kind = (await recordOf(result)).failure?.kind;
     expect(['start', 'health']).toContain(kind);
     expect(await quarantined(version.buildHash)).toBe(true);
-    await expectWell(allGood());
+    await expectHealthy(allGood());
   });
 
   longer('gets healthy and dies before it is stable: not one node is committed', async () => {
@@ -158,7 +158,7 @@ describe('a build that is bad', () => {
     expect(record.failure).toMatchObject({ kind: 'stability' });
     expect(record.tasks.some((task) => task.phase === 'committed')).toBe(false);
     expect(await quarantined(version.buildHash)).toBe(true);
-    await expectWell(allGood());
+    await expectHealthy(allGood());
   });
 
   it("fails on the leader's own turn: the leader rolls back automatically, the others stay on what they committed", async () => {
@@ -174,7 +174,7 @@ describe('a build that is bad', () => {
     const expected = Object.fromEntries(
       cluster.nodes.map(({ nodeId }) => [nodeId, nodeId === leader ? good : version.buildHash]),
     );
-    await expectWell(expected);
+    await expectHealthy(expected);
   });
 });
 

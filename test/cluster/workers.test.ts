@@ -18,7 +18,7 @@ import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-c
 import { daemonOf, processesUsing } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
-import { wayToStore } from './support/way-to-store.ts';
+import { storeOptionsOf } from './support/store-access.ts';
 
 const long = { timeoutMs: 60_000, everyMs: 100 };
 const scratch = tempDir('workers');
@@ -27,7 +27,7 @@ let store: Store;
 
 beforeAll(async () => {
   cluster = await startDevCluster({ workers: 2 });
-  store = createEtcdStore(wayToStore(nodeOf('n1')));
+  store = createEtcdStore(storeOptionsOf(nodeOf('n1')));
 });
 afterAll(async () => {
   await store?.close();
@@ -47,7 +47,7 @@ const recordOf = async (nodeId: string): Promise<NodeRecord | null> => {
 };
 const seen = async (nodeId: string): Promise<NodeStatusView | undefined> =>
   (await cluster.status()).nodes.find((node) => node.nodeId === nodeId);
-const heardBy = (nodeId: string, fits: (via: string) => boolean): Promise<string> =>
+const waitForVoter = (nodeId: string, fits: (via: string) => boolean): Promise<string> =>
   waitFor(
     `${nodeId} to report to a voter`,
     async () => {
@@ -59,9 +59,9 @@ const heardBy = (nodeId: string, fits: (via: string) => boolean): Promise<string
 
 describe('a worker', () => {
   it('reports to a voter and has no connection to etcd', async () => {
-    const via = await heardBy('w1', () => true);
+    const via = await waitForVoter('w1', () => true);
     expect(await seen('w1')).toMatchObject({ status: 'active', healthy: true, via });
-    const ports = wayToStore(nodeOf('n1')).endpoints.map((address) => Number(address.split(':')[1]));
+    const ports = storeOptionsOf(nodeOf('n1')).endpoints.map((address) => Number(address.split(':')[1]));
     expect(ports).toHaveLength(3);
     expect(peerPorts(pidOf('n1')).some((port) => ports.includes(port))).toBe(true);
     const remote = peerPorts(pidOf('w1'));
@@ -70,32 +70,32 @@ describe('a worker', () => {
   });
 
   it('moves to another voter when its voter is killed', async () => {
-    const via = await heardBy('w1', () => true);
+    const via = await waitForVoter('w1', () => true);
     process.kill(pidOf(via), 'SIGKILL');
-    await heardBy('w1', (now) => now !== via);
+    await waitForVoter('w1', (now) => now !== via);
     expect((await recordOf('w1'))?.status).toBe('active');
     await waitFor(`${via} to be back`, async () => (await seen(via))?.healthy, long);
   });
 
   it('whose voter stops is handed over first: its record is never gone in between', async () => {
-    const via = await heardBy('w1', () => true);
-    let looksInVain = 0;
+    const via = await waitForVoter('w1', () => true);
+    let missingReads = 0;
     process.kill(pidOf(via), 'SIGTERM');
     const isElsewhere = async (): Promise<boolean> => {
       const record = await recordOf('w1');
-      if (record === null) looksInVain += 1;
+      if (record === null) missingReads += 1;
       return record !== null && record.via !== via;
     };
     await waitFor('w1 to report to another voter', isElsewhere, { ...long, everyMs: 1 });
-    expect(looksInVain).toBe(0);
+    expect(missingReads).toBe(0);
     await waitFor(`${via} to be back`, async () => (await seen(via))?.healthy, long);
   });
 
   it('moves to another voter when its voter is frozen, and stays there afterwards', async () => {
-    const via = await heardBy('w1', () => true);
+    const via = await waitForVoter('w1', () => true);
     const frozen = pidOf(via);
     process.kill(frozen, 'SIGSTOP');
-    const next = await heardBy('w1', (now) => now !== via).finally(() => process.kill(frozen, 'SIGCONT'));
+    const next = await waitForVoter('w1', (now) => now !== via).finally(() => process.kill(frozen, 'SIGCONT'));
     await waitFor(`${via} to be back`, async () => (await seen(via))?.healthy, long);
     expect(await seen('w1')).toMatchObject({ status: 'active', via: next });
   });

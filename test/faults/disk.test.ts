@@ -6,11 +6,11 @@ import { expect } from 'vitest';
 import { nodePaths } from '../../src/base/paths.ts';
 import { type Build, stamp } from '../support/builds.ts';
 import { waitFor } from '../support/wait.ts';
-import { type Case, faultRoom } from './support/case.ts';
+import { type Case, faultSuite } from './support/case.ts';
 import { bytesBelow, fill, smallDisks } from './support/disk.ts';
-import { killRsync } from './support/hands.ts';
+import { killRsync } from './support/fault-injector.ts';
 
-const { fault, variant } = faultRoom({
+const { fault, variant } = faultSuite({
   section: 'Transfer and disk',
   start: smallDisks(420),
   root: true,
@@ -42,38 +42,38 @@ async function cutHalfWay(c: Case, nodeId: string, build: Build): Promise<void> 
 
 fault('rsync killed at 50 %, once', 'P2 P7', async (c) => {
   const build = await heavy(c);
-  const walk = await c.update({ build, only: [c.follower] });
-  await walk.reaches('stage');
+  const update = await c.update({ build, only: [c.follower] });
+  await update.reaches('stage');
   await cutHalfWay(c, c.follower, build);
   c.note('the retry resumes the transfer');
-  await walk.ends('committed');
+  await update.ends('committed');
 });
 
 variant('rsync killed at 50 %, every time', 'P2', async (c) => {
   const build = await heavy(c);
-  const walk = await c.update({ build, only: [c.follower] });
-  await walk.reaches('stage');
+  const update = await c.update({ build, only: [c.follower] });
+  await update.reaches('stage');
   const partial = partialOf(c, c.follower, build);
   let cuts = 0;
   c.noteFault();
   const cutting = setInterval(() => {
     if (bytesBelow(partial) > ballastBytes / 2) cuts += killRsync(partial) > 0 ? 1 : 0;
   }, 5);
-  const record = await walk.ends('failed').finally(() => clearInterval(cutting));
+  const record = await update.ends('failed').finally(() => clearInterval(cutting));
   expect(cuts).toBeGreaterThan(1);
   // A build that could not be fetched is not a bad build (P10).
   expect(record.failure).toMatchObject({ nodeId: c.follower, kind: 'fetch' });
 });
 
 fault('a staged tree changed on the disk before its switch', 'P7', async (c) => {
-  const walk = await c.update({ only: [c.follower, c.other] });
-  await walk.reaches('trial', c.follower);
-  const notes = join(nodePaths(c.base(c.other)).releases, walk.to, 'NOTES.txt');
+  const update = await c.update({ only: [c.follower, c.other] });
+  await update.reaches('trial', c.follower);
+  const notes = join(nodePaths(c.base(c.other)).releases, update.to, 'NOTES.txt');
   chmodSync(notes, 0o644);
   appendFileSync(notes, 'rot');
   chmodSync(notes, 0o444);
   c.noteFault();
-  const record = await walk.ends('failed');
+  const record = await update.ends('failed');
   expect(record.failure).toMatchObject({ nodeId: c.other, kind: 'verify' });
 });
 
@@ -88,11 +88,11 @@ fault('disk too small for the build: found before anything begins', 'P8', async 
 
 variant('disk full while a build is staged', 'P2', async (c) => {
   const build = await heavy(c);
-  const walk = await c.update({ build, only: [c.follower] });
-  await walk.reaches('stage');
+  const update = await c.update({ build, only: [c.follower] });
+  await update.reaches('stage');
   const full = fill(c.base(c.follower), 5_000_000);
   c.noteFault();
-  const record = await walk.ends('failed');
+  const record = await update.ends('failed');
   full.empty();
   expect(record.failure).toMatchObject({ nodeId: c.follower, kind: 'fetch' });
 });
@@ -100,8 +100,8 @@ variant('disk full while a build is staged', 'P2', async (c) => {
 fault('disk full while a build that crashes is on trial', 'P3', async (c) => {
   const build = await c.build({ behaviour: 'crash' });
   const good = basename(readlinkSync(nodePaths(c.base(c.follower)).dist));
-  const walk = await c.update({ build, only: [c.follower] });
-  await walk.reaches('activate');
+  const update = await c.update({ build, only: [c.follower] });
+  await update.reaches('activate');
   await waitFor('the switch', () => existsSync(nodePaths(c.base(c.follower)).trial), {
     timeoutMs: 120_000,
     everyMs: 2,
@@ -113,5 +113,5 @@ fault('disk full while a build that crashes is on trial', 'P3', async (c) => {
   });
   c.note('the guard rolls back on the full disk');
   full.empty();
-  await walk.ends('rolled-back');
+  await update.ends('rolled-back');
 });

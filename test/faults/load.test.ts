@@ -1,9 +1,9 @@
 /** Updates while another client's writes slow the store down (P1, P4). */
 import { it } from 'vitest';
-import { type Case, type FaultTest, faultRoom } from './support/case.ts';
+import { type Case, type FaultTest, faultSuite } from './support/case.ts';
 import { hasEtcdctl, type LoadSize, startLoad } from './support/load.ts';
 
-const room = faultRoom({ section: 'A busy store' });
+const room = faultSuite({ section: 'A busy store' });
 const variant: FaultTest = hasEtcdctl()
   ? room.variant
   : (title) => void it(title, (context) => context.skip('it takes etcdctl, of the package etcd-client'));
@@ -22,8 +22,8 @@ const patient = [
 
 variant('an update under `etcdctl check perf --load=s` on the same hosts', 'P1 P4', async (c) => {
   await underLoad(c, 's', async () => {
-    const walk = await c.update({ flags: patient });
-    await walk.ends('committed', { withinMs: 130_000 });
+    const update = await c.update({ flags: patient });
+    await update.ends('committed', { withinMs: 130_000 });
   });
 });
 
@@ -31,8 +31,8 @@ variant('an update under `etcdctl check perf --load=s` on the same hosts', 'P1 P
 // a second, which must not count as a refusal.
 variant('an update of two followers under `etcdctl check perf --load=m` on the same hosts', 'P1 P4', async (c) => {
   await underLoad(c, 'm', async () => {
-    const walk = await c.update({ only: [c.follower, c.other], flags: patient });
-    await walk.ends('committed', { withinMs: 130_000 });
+    const update = await c.update({ only: [c.follower, c.other], flags: patient });
+    await update.ends('committed', { withinMs: 130_000 });
   });
 });
 

@@ -2,12 +2,11 @@
 import { appendFileSync, chmodSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import type { Build } from '../support/builds.ts';
-import { stamp } from '../support/builds.ts';
+import { type Build, stamp } from '../support/builds.ts';
 import { cliOk } from '../support/cli.ts';
-import { type Case, faultRoom } from './support/case.ts';
+import { type Case, faultSuite } from './support/case.ts';
 
-const { fault, variant } = faultRoom({ section: 'Operators and bad builds' });
+const { fault, variant } = faultSuite({ section: 'Operators and bad builds' });
 
 const steer = (c: Case, action: 'pause' | 'resume' | 'abort' | 'revert', id: string): Promise<unknown> =>
   cliOk(['updates', action, id], { config: c.cluster.config });
@@ -24,57 +23,57 @@ variant('two updates at once', 'P1 P6', async (c) => {
 });
 
 variant('paused between two nodes, leader killed, resumed', 'P5', async (c) => {
-  const walk = await c.update({ only: [c.follower, c.other] });
-  await walk.reaches('trial', c.follower);
-  await steer(c, 'pause', await walk.id());
-  await walk.reaches('committed', c.follower);
+  const update = await c.update({ only: [c.follower, c.other] });
+  await update.reaches('trial', c.follower);
+  await steer(c, 'pause', await update.id());
+  await update.reaches('committed', c.follower);
   c.kill(c.leader);
-  await walk.nextLeader();
-  await walk.hears('waiting', 'resume');
+  await update.nextLeader();
+  await update.hears('waiting', 'resume');
   expect((await c.cluster.status()).nodes.every((node) => node.trial === null)).toBe(true);
-  await steer(c, 'resume', await walk.id());
-  await walk.ends('committed');
+  await steer(c, 'resume', await update.id());
+  await update.ends('committed');
 });
 
 variant('aborted during a trial', 'P3', async (c) => {
-  const walk = await c.update({ only: [c.follower] });
-  await walk.reaches('trial');
+  const update = await c.update({ only: [c.follower] });
+  await update.reaches('trial');
   c.noteFault();
-  await steer(c, 'abort', await walk.id());
-  const record = await walk.ends('rolled-back');
+  await steer(c, 'abort', await update.id());
+  const record = await update.ends('rolled-back');
   expect(record.failure?.kind).toBe('operator');
 });
 
 fault('reverted in the middle, leader killed during the revert', 'P5', async (c) => {
-  const walk = await c.update({ only: [c.follower, c.other] });
-  await walk.reaches('committed', c.follower);
-  await steer(c, 'revert', await walk.id());
-  await walk.reaches('revert');
+  const update = await c.update({ only: [c.follower, c.other] });
+  await update.reaches('committed', c.follower);
+  await steer(c, 'revert', await update.id());
+  await update.reaches('revert');
   c.kill(c.leader);
-  await walk.ends('reverted');
+  await update.ends('reverted');
 });
 
 variant('a build that crashes at start, with onFailure revert, after a node was committed', 'P3 P10', async (c) => {
   const build = await failingOn(c, c.other);
   c.noteFault();
-  const walk = await c.update({ build, only: [c.follower, c.other], flags: ['--on-failure', 'revert'] });
-  const record = await walk.ends('reverted');
+  const update = await c.update({ build, only: [c.follower, c.other], flags: ['--on-failure', 'revert'] });
+  const record = await update.ends('reverted');
   expect(record.failure).toMatchObject({ nodeId: c.other, kind: 'start' });
 });
 
 variant('a build that crashes only on the leader', 'P3 P10', async (c) => {
-  const walk = await c.update({ build: await failingOn(c, c.leader), only: [c.leader] });
-  await walk.reaches('activate');
+  const update = await c.update({ build: await failingOn(c, c.leader), only: [c.leader] });
+  await update.reaches('activate');
   c.noteFault();
-  const record = await walk.ends('rolled-back');
+  const record = await update.ends('rolled-back');
   expect(record.failure).toMatchObject({ nodeId: c.leader, kind: 'start' });
 });
 
 fault('a build that gets healthy and dies, and the leader killed before it does', 'P3 P4 P5', async (c) => {
-  const walk = await c.update({ build: await c.build({ behaviour: 'dies-after=2500' }), only: [c.follower] });
-  await walk.reaches('trial');
+  const update = await c.update({ build: await c.build({ behaviour: 'dies-after=2500' }), only: [c.follower] });
+  await update.reaches('trial');
   c.kill(c.leader);
-  const record = await walk.ends('rolled-back');
+  const record = await update.ends('rolled-back');
   expect(record.failure?.nodeId).toBe(c.follower);
 });
 

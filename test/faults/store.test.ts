@@ -4,30 +4,30 @@ import { join } from 'node:path';
 import { expect } from 'vitest';
 import { removeDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
-import { type Case, faultRoom } from './support/case.ts';
+import { type Case, faultSuite } from './support/case.ts';
 
-const { fault, variant } = faultRoom({ section: 'The store' });
+const { fault, variant } = faultSuite({ section: 'The store' });
 
 variant('etcd of a follower killed while another node is staged', 'P1', async (c) => {
-  const walk = await c.update({ only: [c.follower] });
-  await walk.reaches('stage');
+  const update = await c.update({ only: [c.follower] });
+  await update.reaches('stage');
   c.killEtcd(c.other);
-  await walk.ends('committed');
+  await update.ends('committed');
 });
 
 variant('etcd of the node on trial killed', 'P4', async (c) => {
-  const walk = await c.update({ only: [c.follower] });
-  await walk.reaches('trial');
+  const update = await c.update({ only: [c.follower] });
+  await update.reaches('trial');
   c.killEtcd(c.follower);
   // The daemon keeps its incarnation. Its member must catch up, and the heartbeat count restarts.
-  await walk.ends('committed');
+  await update.ends('committed');
 });
 
 fault('etcd of the leader killed while a follower is on trial', 'P4 P5', async (c) => {
-  const walk = await c.update({ only: [c.follower] });
-  await walk.reaches('trial');
+  const update = await c.update({ only: [c.follower] });
+  await update.reaches('trial');
   c.killEtcd(c.leader);
-  await walk.ends('committed');
+  await update.ends('committed');
 });
 
 /** The node goes down, and comes back without its member's data; returns what gives them back. */
@@ -63,11 +63,11 @@ fault('data directory of etcd removed: no update begins', 'P1 P8', async (c) => 
 });
 
 variant('data directory of etcd removed during the trial of another node', 'P1 P8', async (c) => {
-  const walk = await c.update({ only: [c.follower, c.other], flags: ['--gate-timeout', '5s'] });
-  await walk.reaches('trial', c.follower);
+  const update = await c.update({ only: [c.follower, c.other], flags: ['--gate-timeout', '5s'] });
+  await update.reaches('trial', c.follower);
   const restore = loseData(c, c.other);
   // The node on trial proves itself; the next one is never taken out of service.
-  const record = await walk.ends('failed');
+  const record = await update.ends('failed');
   expect(record.failure).toMatchObject({ nodeId: c.other, kind: 'quorum' });
   expect(record.tasks.map(({ nodeId, phase }) => [nodeId, phase])).toEqual([
     [c.follower, 'committed'],

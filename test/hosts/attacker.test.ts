@@ -7,12 +7,21 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { createCa, issueCert } from '../../src/grpc/ca.ts';
-import { readIssuingCas } from '../../src/grpc/issuing.ts';
+import { readIssuingCas } from '../../src/grpc/trust.ts';
 import { readVersion } from '../support/builds.ts';
 import { certificateWith } from '../support/odd-certificates.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
-import { allWell, installedOn, join2, journal, property, state, statusOf, useHosts } from './support/cluster.ts';
+import {
+  installedOn,
+  joinCluster,
+  journal,
+  property,
+  state,
+  statusOf,
+  useHosts,
+  waitUntilHealthy,
+} from './support/cluster.ts';
 import type { Host, Ran } from './support/host.ts';
 import { longer } from './support/longer.ts';
 
@@ -39,12 +48,12 @@ beforeAll(async () => {
     const workers = await tokenFor('worker');
     token = await tokenFor('voter');
     secrets = [recoveryKey, ...[workers, token].map((one) => one.split('.').at(-1) ?? ''), 'PRIVATE KEY'];
-    const { code, stderr } = await join2(at(1), at(0), workers);
+    const { code, stderr } = await joinCluster(at(1), at(0), workers);
     expect(code, stderr).toBe(0);
   } finally {
     clearInterval(looking);
   }
-  await allWell(at(0), 2);
+  await waitUntilHealthy(at(0), 2);
 });
 
 function lookAtProcesses(): void {
@@ -61,7 +70,7 @@ function lookAtProcesses(): void {
 }
 
 /** Runs `attack` and checks throughout that no node restarts or misses a heartbeat. */
-async function unmoved<T>(attack: () => Promise<T>): Promise<T> {
+async function expectUndisturbed<T>(attack: () => Promise<T>): Promise<T> {
   const before = await Promise.all([at(0), at(1)].map(pidOf));
   let isOver = false;
   const over = attack().finally(() => {
@@ -87,7 +96,7 @@ describe('a client without a certificate', () => {
   it('receives only TLS alerts on every port for 10,000 malformed frames', async () => {
     const ports = ['7420', '7421', '2379', '2380'];
     const attack = (port: string) => run(fleet().nodeInLan, [stranger, 'frames', at(0).address, port, '10000']);
-    const heard = await unmoved(() => Promise.all(ports.map(attack)));
+    const heard = await expectUndisturbed(() => Promise.all(ports.map(attack)));
     for (const [index, { stdout }] of heard.entries()) {
       const { connections, served } = JSON.parse(stdout) as { connections: number; served: number };
       expect([ports[index], served, connections > 900]).toEqual([ports[index], 0, true]);
@@ -105,12 +114,12 @@ describe('a client without a certificate', () => {
         holders.map(async ({ stdout }) => String(await once(stdout as NonNullable<typeof stdout>, 'data'))),
       );
       expect(open.map(Number)).toEqual([1_000, 1_000]);
-      const { code, stderr } = await unmoved(() => join2(at(2), at(0), token));
+      const { code, stderr } = await expectUndisturbed(() => joinCluster(at(2), at(0), token));
       expect(code, stderr + (await journal(at(0)))).toBe(0);
     } finally {
       for (const holder of holders) holder.stdin?.end();
     }
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
   });
 });
 
@@ -160,8 +169,8 @@ describe('the key of a node', () => {
     const runs = installedOn(at(1));
     /** Activates the current release, which changes nothing if it is allowed. */
     const order = async (by: Host, of: number): Promise<[number, string]> => {
-      const verb = ['claudecluster', 'node', 'activate', runs, '--update', 'by-a-thief', '--epoch', String(of)];
-      const { code, stdout, stderr } = await asNodeOf(by, 'exec', 'host2', '--', ...verb);
+      const nodeCommand = ['claudecluster', 'node', 'activate', runs, '--update', 'by-a-thief', '--epoch', String(of)];
+      const { code, stdout, stderr } = await asNodeOf(by, 'exec', 'host2', '--', ...nodeCommand);
       return [code, stdout + stderr];
     };
     const before = await pidOf(at(1));
@@ -186,7 +195,7 @@ describe('the key of a node', () => {
     await at(0).ok(['sh', '-c', 'mkdir /root/waits && tar -xpzf /packages/good-1.tar.gz -C /root/waits']);
     await at(0).ok(['/usr/lib/claudecluster/helper', 'seed', '/root/waits']);
     const { buildHash } = readVersion(join(at(0).root, 'root/waits'));
-    const { code, stdout, stderr } = await unmoved(() =>
+    const { code, stdout, stderr } = await expectUndisturbed(() =>
       at(1).run(['claudecluster', 'node', 'stage', buildHash, '--from', 'host1']),
     );
     expect([code, stdout + stderr]).toEqual([1, expect.stringContaining('host2 is a worker, and may not fetch')]);
@@ -217,8 +226,8 @@ describe('secrets on a host', () => {
     });
     expect(await journal(at(1))).toContain('chmod 600 /var/lib/claudecluster/node/data/tls/node.key');
     chmodSync(key, 0o600);
-    const isWell = async (): Promise<boolean> =>
+    const isHealthy = async (): Promise<boolean> =>
       (await statusOf(at(0))).nodes.some(({ nodeId, healthy }) => nodeId === 'host2' && healthy);
-    await waitFor('it to start by itself', isWell, { timeoutMs: 60_000 });
+    await waitFor('it to start by itself', isHealthy, { timeoutMs: 60_000 });
   });
 });

@@ -7,16 +7,16 @@ import { keys } from '../../src/base/store-keys.ts';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
 import {
-  allWell,
   etcdMembers,
   installedOn,
-  join2,
+  joinCluster,
   startCommand,
   state,
   statusOf,
   storeValue,
   update,
   useHosts,
+  waitUntilHealthy,
 } from './support/cluster.ts';
 import type { Host, Ran } from './support/host.ts';
 import { longest } from './support/longer.ts';
@@ -80,7 +80,7 @@ const advised = (said: string): string[] =>
     ?.split(' ') ?? [];
 
 /** The output of `ca status`. Retries, because voters may be restarting. */
-const toldByStatus = (): Promise<string> =>
+const readCaStatus = (): Promise<string> =>
   waitFor(
     'the cluster to name a command',
     async () => {
@@ -97,16 +97,16 @@ describe('an interrupted CA rotation', () => {
     await waitFor('a host to trust others', () => trustedOn(voters()).some((ca) => !before.includes(ca)), {
       timeoutMs: 60_000,
     });
-    const callOff = async (): Promise<boolean> =>
+    const abort = async (): Promise<boolean> =>
       (await at(1).run(['claudecluster', 'ca', 'rotate', '--abort'])).code === 0;
-    await waitFor('the abort to succeed', callOff, { timeoutMs: 60_000, everyMs: 300 });
+    await waitFor('the abort to succeed', abort, { timeoutMs: 60_000, everyMs: 300 });
     await waitFor('all voters to trust only the old CAs', () => trustedOn(voters()).join() === before.join(), {
       timeoutMs: 60_000,
     });
     // An update can start once the last voter to restart has released the voter hold.
     const plan = ['claudecluster', 'update', '/packages/good-1.tar.gz', '--dry-run'];
     await waitFor('an update to be possible', async () => (await at(0).run(plan)).code === 0, { timeoutMs: 90_000 });
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
   });
 
   longest('completes with the commands suggested after each interruption', async () => {
@@ -118,15 +118,15 @@ describe('an interrupted CA rotation', () => {
     expect([first.code === 0, advised(first.stderr)], first.stderr).toEqual([false, ['claudecluster', 'ca', 'rotate']]);
     // A killed command prints no advice, so ask the cluster.
     await interruptedAt('people', 'KILL', ...advised(first.stderr));
-    const told = await toldByStatus();
+    const told = await readCaStatus();
     expect(told).toContain('claudecluster operator renew');
     for (const host of [at(1), at(2)]) await host.ok(['claudecluster', 'operator', 'renew']);
     await at(1).ok(['claudecluster', 'operator', 'renew', '--config', '/root/ann.yaml']);
     const third = await interruptedAt('reissue', 'INT', ...advised(told));
     await interruptedAt('drop', 'KILL', ...advised(third.stderr));
-    const ended = await at(0).run(advised(await toldByStatus()), { timeoutMs: 200_000 });
+    const ended = await at(0).run(advised(await readCaStatus()), { timeoutMs: 200_000 });
     expect([ended.code, ended.stdout], ended.stderr + (await logs())).toEqual([0, expect.stringContaining('new CAs')]);
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
 
     for (const host of voters()) {
       for (const { ca, cert } of certificatesOn(host)) {
@@ -144,9 +144,9 @@ describe('an interrupted CA rotation', () => {
 
 describe('a CA rotation', () => {
   longest('loses no writes when the leader dies at each step, and an offline worker rejoins with a token', async () => {
-    const joined = await join2(at(3), at(0), await workerToken());
+    const joined = await joinCluster(at(3), at(0), await workerToken());
     expect(joined.code, joined.stderr).toBe(0);
-    await allWell(at(0), 4);
+    await waitUntilHealthy(at(0), 4);
     await at(3).ok(['systemctl', 'stop', unit]);
     await at(0).ok(['cp', '-a', '/etc/claudecluster', '/root/stolen']);
     await at(0).ok(['cp', '-a', '/var/lib/claudecluster/node/data/tls/etcd', '/root/stolen-etcd']);
@@ -184,12 +184,12 @@ describe('a CA rotation', () => {
     expect([store.code, store.stdout]).toEqual([1, '']);
 
     await at(3).ok(['systemctl', 'start', unit]);
-    const back = await join2(at(3), at(0), await workerToken());
+    const back = await joinCluster(at(3), at(0), await workerToken());
     expect([back.code, back.stdout], back.stderr + (await logs())).toEqual([
       0,
       expect.stringContaining('host4 is a healthy worker'),
     ]);
-    await allWell(at(0), 4);
+    await waitUntilHealthy(at(0), 4);
 
     // The worker missed an update, and no CA rotation can start until it has caught up.
     const isUpToDate = async (): Promise<boolean> =>

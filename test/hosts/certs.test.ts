@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { describe, expect } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
-import { allWell, join2, property, state, statusOf, useHosts } from './support/cluster.ts';
+import { joinCluster, property, state, statusOf, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import { longest } from './support/longer.ts';
 
 const lifeMs = 90_000;
@@ -17,9 +17,9 @@ const allEnded = () => new Promise((done) => setTimeout(done, lifeMs + 2_000));
 
 describe('certificates', () => {
   longest('are renewed without lost writes or daemon restarts', async () => {
-    const { code, stderr } = await join2(at(2), at(0), await token());
+    const { code, stderr } = await joinCluster(at(2), at(0), await token());
     expect(code, stderr + (await logs())).toBe(0);
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
     const before = await pids();
     const tls = state(at(0), 'node/data/tls/etcd');
     const files = { ca: join(tls, 'ca.pem'), cert: join(tls, 'etcd.pem'), key: join(tls, 'etcd.key') };
@@ -27,7 +27,7 @@ describe('certificates', () => {
     const probe = await startWriteProbe({ endpoints, tls: files }, {}, fleet().nodeInLan);
     await at(0).ok(['claudecluster', 'certs', 'renew']);
     await allEnded();
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
     const { acknowledged, lost } = await probe.stop();
     expect({ lost, wrote: acknowledged > 100 }, await logs()).toEqual({ lost: 0, wrote: true });
     expect(await pids()).toEqual(before);
@@ -45,9 +45,9 @@ describe('certificates', () => {
     const isMissed = async (): Promise<boolean> =>
       (await statusOf(at(0))).nodes.some(({ nodeId, status }) => nodeId === 'host3' && status === 'offline');
     await waitFor('the worker to be offline', isMissed, { timeoutMs: 60_000, everyMs: 500 });
-    const { code, stdout, stderr } = await join2(at(2), at(0), await token());
+    const { code, stdout, stderr } = await joinCluster(at(2), at(0), await token());
     expect([code, stdout], stderr + (await logs())).toEqual([0, expect.stringContaining('host3 is a healthy worker')]);
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
     expect(config()).toBe(was);
     expect(await property(at(2), unit, 'MainPID')).not.toBe(incarnation);
   });
@@ -56,6 +56,6 @@ describe('certificates', () => {
     await at(1).ok(['systemctl', 'stop', unit]);
     await allEnded();
     await at(1).ok(['systemctl', 'start', unit]);
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
   });
 });

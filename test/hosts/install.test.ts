@@ -16,7 +16,7 @@ import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import { makePackages } from '../../scripts/package.js';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
-import { found, journal, property, startCommand, state } from './support/cluster.ts';
+import { initCluster, journal, property, startCommand, state } from './support/cluster.ts';
 import { type Fleet, startFleet } from './support/fleet.ts';
 import type { Host, Ran } from './support/host.ts';
 import { longer } from './support/longer.ts';
@@ -151,7 +151,7 @@ describe.each(ways.map((way, at) => ({ ...way, at })))(
       await waitFor('its configuration', () => existsSync(config), { timeoutMs: 60_000, everyMs: 5 });
       await killed.signal('KILL');
       await killed.ended;
-      await found(host());
+      await initCluster(host());
     });
 
     it('reinstalling does not restart the node, and removal is refused during a trial', async () => {

@@ -1,7 +1,7 @@
 /** A joining voter that cannot catch up. The timeout is five minutes, so this test has its own file. */
 import { expect } from 'vitest';
 import { waitFor } from '../support/wait.ts';
-import { allWell, etcdMembers, join2, useHosts } from './support/cluster.ts';
+import { etcdMembers, joinCluster, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import { longest } from './support/longer.ts';
 
 const { at, fleet, logs } = useHosts(3, { voters: 2 });
@@ -28,9 +28,9 @@ longest(
     expect(await names()).toEqual(['host1', 'host2']);
     fleet().heal(at(2));
     const left = await at(2).run(['claudecluster', 'leave']);
-    const again = await join2(at(2), at(0), token);
+    const again = await joinCluster(at(2), at(0), token);
     expect(again.code, left.stdout + left.stderr + again.stderr + (await logs())).toBe(0);
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
     expect(await names()).toEqual(['host1', 'host2', 'host3']);
   },
   600_000,

@@ -4,15 +4,15 @@ import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import {
-  allWell,
   etcdMembers,
-  found,
-  join2,
+  initCluster,
+  joinCluster,
   journal,
   property,
   statusOf,
   update,
   useHosts,
+  waitUntilHealthy,
 } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
 import { longest } from './support/longer.ts';
@@ -20,7 +20,7 @@ import { longest } from './support/longer.ts';
 const { hosts, at } = useHosts(4, { by: 'ipv6', voters: 0 });
 let voters: string;
 beforeAll(async () => {
-  voters = await found(at(0));
+  voters = await initCluster(at(0));
 });
 
 const token = async (...flags: string[]): Promise<string> =>
@@ -28,7 +28,7 @@ const token = async (...flags: string[]): Promise<string> =>
 
 describe('a token', () => {
   const refusedWith = async (text: string, ...flags: string[]): Promise<string> => {
-    const { code, stderr } = await join2(at(1), at(0), text, ...flags);
+    const { code, stderr } = await joinCluster(at(1), at(0), text, ...flags);
     expect(code).not.toBe(0);
     expect(await property(at(1), 'claudecluster.service', 'ActiveState')).toBe('inactive');
     return stderr;
@@ -69,12 +69,12 @@ describe('a token', () => {
 
   it('determines the role: two voters, one worker', async () => {
     for (const next of [at(1), at(2)]) {
-      const { code, stderr } = await join2(next, at(0), voters);
+      const { code, stderr } = await joinCluster(next, at(0), voters);
       expect(code, stderr + (await journal(next))).toBe(0);
     }
-    const { code, stdout, stderr } = await join2(at(3), at(0), await token('--role', 'worker'));
+    const { code, stdout, stderr } = await joinCluster(at(3), at(0), await token('--role', 'worker'));
     expect([code, stdout], stderr + (await journal(at(3)))).toEqual([0, expect.stringContaining('a healthy worker')]);
-    await allWell(at(0), 4);
+    await waitUntilHealthy(at(0), 4);
     expect((await etcdMembers(at(0))).map(({ name }) => name).sort()).toEqual(['host1', 'host2', 'host3']);
     // A worker has no way into the store, and no key that opens one.
     const keys = await at(3).run([
@@ -260,9 +260,9 @@ describe('a node', () => {
     expect((await etcdMembers(at(0))).map(({ name }) => name).sort()).toEqual(['host1', 'host2']);
     expect((await statusOf(at(0))).nodes.map(({ nodeId }) => nodeId)).not.toContain('host3');
     expect(await property(at(2), 'claudecluster.service', 'ActiveState')).toBe('inactive');
-    const { code, stderr } = await join2(at(2), at(0), await token('--role', 'voter'));
+    const { code, stderr } = await joinCluster(at(2), at(0), await token('--role', 'voter'));
     expect(code, stderr + (await journal(at(2)))).toBe(0);
-    await allWell(at(0), 4);
+    await waitUntilHealthy(at(0), 4);
   });
 
   it('that died is removed, and another host takes its place', async () => {
@@ -283,12 +283,12 @@ describe('a node', () => {
       stderr: expect.stringMatching(/does not belong|was revoked/),
     });
     const another = await token('--role', 'voter');
-    const early = await join2(at(3), at(0), another);
+    const early = await joinCluster(at(3), at(0), another);
     expect([early.code, early.stderr]).toEqual([3, expect.stringContaining('claudecluster nodes remove host2 --dead')]);
     const successor = await at(0).ok(['claudecluster', 'nodes', 'replace', 'host2', '--with', 'host4']);
-    const { code, stderr } = await join2(at(3), at(0), successor);
+    const { code, stderr } = await joinCluster(at(3), at(0), successor);
     expect(code, stderr + (await journal(at(3)))).toBe(0);
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
     expect((await etcdMembers(at(0))).map(({ name }) => name).sort()).toEqual(['host1', 'host3', 'host4']);
   });
 });

@@ -5,16 +5,16 @@ import { describe, expect } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
 import {
-  allWell,
   etcdMembers,
-  found,
+  initCluster,
   installedOn,
-  join2,
+  joinCluster,
   renumber,
   state,
   statusOf,
   update,
   useHosts,
+  waitUntilHealthy,
 } from './support/cluster.ts';
 import { longest } from './support/longer.ts';
 
@@ -22,14 +22,14 @@ const { hosts, at, logs, fleet } = useHosts(4, { by: 'name', voters: 0 });
 
 describe('hosts that know each other by name', () => {
   longest('become a cluster of three voters and a worker', async () => {
-    const voters = await found(at(0));
+    const voters = await initCluster(at(0));
     const joins = async (number: number, token: string): Promise<void> => {
-      const { code, stderr } = await join2(at(number), at(0), token, '--advertise', at(number).address);
+      const { code, stderr } = await joinCluster(at(number), at(0), token, '--advertise', at(number).address);
       expect(code, stderr + (await logs())).toBe(0);
     };
     for (const number of [1, 2]) await joins(number, voters);
     await joins(3, (await at(0).ok(['claudecluster', 'token', 'create', '--role', 'worker'])).trim());
-    await allWell(at(0), 4);
+    await waitUntilHealthy(at(0), 4);
     const { nodes } = await statusOf(at(3));
     expect(nodes.map(({ address }) => address).sort()).toEqual(hosts.map(({ address }) => `${address}:7420`));
   });
@@ -59,7 +59,7 @@ describe('hosts that know each other by name', () => {
     expect({ lost, wrote: acknowledged > 100 }).toEqual({ lost: 0, wrote: true });
     expect(hosts.map(installedOn)).toEqual(hosts.map(() => installedOn(at(0))));
     expect(installedOn(at(0))).not.toBe(before);
-    await allWell(at(0), 4);
+    await waitUntilHealthy(at(0), 4);
   });
 
   longest('find a host whose IP address changed, without reconfiguration', async () => {
@@ -71,6 +71,6 @@ describe('hosts that know each other by name', () => {
       const names = join(host.root, 'etc/hosts');
       writeFileSync(names, readFileSync(names, 'utf8').replace('10.77.0.3 ', '10.77.0.103 '));
     }
-    await allWell(at(0), 4);
+    await waitUntilHealthy(at(0), 4);
   });
 });

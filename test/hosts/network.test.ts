@@ -3,8 +3,8 @@ import { chmodSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect } from 'vitest';
 import { waitFor } from '../support/wait.ts';
-import { bring } from './support/bring.ts';
-import { allWell, installedOn, property, update, useHosts } from './support/cluster.ts';
+import { makeArchive } from './support/archive.ts';
+import { installedOn, property, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import { longer } from './support/longer.ts';
 
 const { hosts, fleet, roles, logs } = useHosts(3, { diskMiB: 1_200 });
@@ -20,7 +20,7 @@ describe('a host that is cut off', () => {
     await waitFor('the rollback', () => installedOn(victim) === before, { timeoutMs: 90_000 });
     fleet().heal(victim);
     expect((await running).outcome, await logs()).toBe('rolled-back');
-    await allWell(leads, 3);
+    await waitUntilHealthy(leads, 3);
   });
 
   longer('from the leader blocks updates only until it reconnects', async () => {
@@ -29,7 +29,7 @@ describe('a host that is cut off', () => {
     const { outcome } = await update(leads, 'good-2');
     expect(outcome).toBe('refused');
     fleet().heal(victim);
-    await allWell(leads, 3);
+    await waitUntilHealthy(leads, 3);
     const again = await update(leads, 'good-2');
     expect(again.outcome, again.ran.stderr + (await logs())).toBe('committed');
   });
@@ -38,7 +38,7 @@ describe('a host that is cut off', () => {
 longer('a host whose rsync fails ends the update with nothing switched, and the next one works', async () => {
   const { leads, victim } = await roles();
   const before = hosts.map(installedOn);
-  const name = await bring('fetched-in-vain');
+  const name = await makeArchive('fetched-in-vain');
   const real = join(victim.root, 'usr/bin/rsync');
   renameSync(real, `${real}.real`);
   const fails = 'echo "rsync: out of order" >&2; exit 12';
@@ -55,7 +55,7 @@ longer('a host whose rsync fails ends the update with nothing switched, and the 
   } finally {
     renameSync(`${real}.real`, real);
   }
-  await allWell(leads, 3);
+  await waitUntilHealthy(leads, 3);
   const again = await update(leads, name);
   expect(again.outcome, again.ran.stderr + (await logs())).toBe('committed');
   expect(new Set(hosts.map(installedOn)).size).toBe(1);
@@ -77,5 +77,5 @@ longer('a host whose disk fills up during a trial rolls back and is healthy once
   await waitFor('the previous release to run', runsBefore, { timeoutMs: 60_000 });
   await victim.ok(['rm', filler]);
   expect((await running).outcome, await logs()).toBe('rolled-back');
-  await allWell(leads, 3);
+  await waitUntilHealthy(leads, 3);
 });

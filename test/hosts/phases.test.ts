@@ -1,10 +1,10 @@
 /** Power loss and network partitions at each point of a node's update. The tests share one cluster of three. */
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { expect } from 'vitest';
-import type { UpdateEvent } from '../../src/cluster/update/event.ts';
+import type { UpdateEvent } from '../../src/cluster/update/record.ts';
 import { waitFor } from '../support/wait.ts';
-import { bring } from './support/bring.ts';
-import { allWell, installedOn, state, storyOf, update, useHosts } from './support/cluster.ts';
+import { makeArchive } from './support/archive.ts';
+import { eventLogOf, installedOn, state, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
 import { longer, longest } from './support/longer.ts';
 
@@ -15,9 +15,9 @@ type Point = 'staged' | 'activate' | 'trial' | 'committed';
 
 /** Has the update that `by` watches come to that point with `host`? */
 function has(by: Host, host: Host, point: Point): boolean {
-  if (!existsSync(storyOf(by))) return false;
-  const story = readFileSync(storyOf(by), 'utf8').split('\n').slice(0, -1);
-  return story.some((line) => {
+  if (!existsSync(eventLogOf(by))) return false;
+  const lines = readFileSync(eventLogOf(by), 'utf8').split('\n').slice(0, -1);
+  return lines.some((line) => {
     const { event } = JSON.parse(line) as { event?: UpdateEvent };
     return event?.nodeId === host.name && [event.phase, event.step?.kind].includes(point);
   });
@@ -63,20 +63,20 @@ const faults: Fault[] = [
 const each = faults.flatMap((fault) => fault.points.map((point) => [fault.what, point, fault] as const));
 const isUsual = ([what, point]: (typeof each)[number]): boolean => what === 'loses its power' || point === 'trial';
 const title = 'a host that %s at "%s" recovers on the old or the new release';
-longer.each(each.filter(isUsual))(title, isSoonWhole);
-longest.each(each.filter((one) => !isUsual(one)))(title, isSoonWhole);
+longer.each(each.filter(isUsual))(title, expectRecovery);
+longest.each(each.filter((one) => !isUsual(one)))(title, expectRecovery);
 
-async function isSoonWhole(what: string, point: Point, { begin, end }: Fault): Promise<void> {
+async function expectRecovery(what: string, point: Point, { begin, end }: Fault): Promise<void> {
   const { leads, victim } = await roles();
   const before = installedOn(victim);
-  const name = await bring(`${what.replaceAll(' ', '-')}-${point}`);
-  rmSync(storyOf(leads), { force: true });
+  const name = await makeArchive(`${what.replaceAll(' ', '-')}-${point}`);
+  rmSync(eventLogOf(leads), { force: true });
   const running = update(leads, name, '--only', victim.name);
   await waitFor(`it to come to ${point}`, () => has(leads, victim, point), { timeoutMs: 120_000, everyMs: 20 });
   await begin(victim, leads);
   await end(victim);
   const { outcome } = await running;
-  await allWell(leads, 3);
+  await waitUntilHealthy(leads, 3);
   const now = installedOn(victim);
   expect([outcome, existsSync(state(victim, 'trial.json'))], await logs()).toEqual([
     now === before ? expect.stringMatching(/rolled-back|failed/) : 'committed',

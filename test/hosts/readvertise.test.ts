@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { beforeAll, describe, expect } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe, type WriteProbe } from '../support/write-probe.ts';
-import { allWell, etcdMembers, join2, state, statusOf, useHosts } from './support/cluster.ts';
+import { etcdMembers, joinCluster, state, statusOf, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
 import { longest } from './support/longer.ts';
 
@@ -12,8 +12,8 @@ const token = async (role: string): Promise<string> =>
   (await at(1).ok(['claudecluster', 'token', 'create', '--role', role])).trim();
 
 beforeAll(async () => {
-  expect((await join2(at(3), at(0), await token('worker'))).code).toBe(0);
-  await allWell(at(1), 4);
+  expect((await joinCluster(at(3), at(0), await token('worker'))).code).toBe(0);
+  await waitUntilHealthy(at(1), 4);
 });
 
 /** Replaces the host's IP address. */
@@ -45,7 +45,7 @@ describe('a host that got another address', () => {
     await move(at(0), '10.77.0.101');
     const { code, stdout, stderr } = await at(0).run(['claudecluster', 'node', 'readvertise', '10.77.0.101']);
     expect(code, stdout + stderr + (await logs())).toBe(0);
-    await allWell(at(1), 4);
+    await waitUntilHealthy(at(1), 4);
     const { acknowledged, lost } = await probe.stop();
     expect({ lost, wrote: acknowledged > 100 }).toEqual({ lost: 0, wrote: true });
     expect(await addressesIn(at(1))).toContain('10.77.0.101:7420');
@@ -61,7 +61,7 @@ describe('a host that got another address', () => {
     const { code, stdout, stderr } = await at(3).run(['claudecluster', 'node', 'readvertise', '10.77.0.104']);
     expect(code, stdout + stderr + (await logs())).toBe(0);
     expect(await addressesIn(at(1))).toContain('10.77.0.104:7420');
-    await allWell(at(1), 4);
+    await waitUntilHealthy(at(1), 4);
   });
 });
 
@@ -88,7 +88,7 @@ describe('while an update runs', () => {
     const probe = await client(at(0), at(1));
     await at(3).ok(['claudecluster', 'leave']);
     const successor = await at(0).ok(replace);
-    const { code, stderr } = await join2(at(3), at(0), successor);
+    const { code, stderr } = await joinCluster(at(3), at(0), successor);
     expect(code, stderr + (await logs())).toBe(0);
     const { acknowledged, lost } = await probe.stop();
     expect({ lost, wrote: acknowledged > 100 }).toEqual({ lost: 0, wrote: true });

@@ -4,15 +4,15 @@ import { join } from 'node:path';
 import { expect } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import {
-  allWell,
   etcdMembers,
-  join2,
+  joinCluster,
   journal,
   property,
   state,
   statusOf,
   update,
   useHosts,
+  waitUntilHealthy,
 } from './support/cluster.ts';
 import type { Host, Ran } from './support/host.ts';
 import { longest } from './support/longer.ts';
@@ -34,7 +34,7 @@ const recover = (host: Host, ...from: string[]): Promise<Ran> =>
   host.run(['claudecluster', 'recover', ...from, '--yes', '--json'], { timeoutMs: 200_000 });
 
 /** Waits until the host reports where the recovered cluster runs and has stopped its etcd. */
-const stoodDown = (host: Host): Promise<true> =>
+const waitUntilExcluded = (host: Host): Promise<true> =>
   waitFor(
     `${host.name} to be excluded`,
     async () => {
@@ -45,8 +45,8 @@ const stoodDown = (host: Host): Promise<true> =>
     { timeoutMs: 90_000, everyMs: 500 },
   );
 
-const joinAnew = async (host: Host, token: string, flag = '--rejoin'): Promise<void> => {
-  const { code, stderr } = await join2(host, at(0), token, flag);
+const rejoin = async (host: Host, token: string, flag = '--rejoin'): Promise<void> => {
+  const { code, stderr } = await joinCluster(host, at(0), token, flag);
   expect(code, stderr + (await logs())).toBe(0);
   expect(stderr).toContain(`moved the previous data of ${host.name} to /var/lib/claudecluster/node.former-`);
 };
@@ -63,7 +63,7 @@ async function rotateCas(): Promise<void> {
   await rotate('--root-key', '/root/ca.key');
   for (const host of [at(0), at(1), at(2)]) await host.ok(['claudecluster', 'operator', 'renew']);
   await rotate('--continue');
-  await allWell(at(0), 3);
+  await waitUntilHealthy(at(0), 3);
 }
 
 longest('a surviving voter recovers the cluster after a CA rotation and keeps its old data', async () => {
@@ -78,13 +78,13 @@ longest('a surviving voter recovers the cluster after a CA rotation and keeps it
 
   // The former majority returns and learns of the recovery before it serves requests.
   await Promise.all([at(1).boot(), at(2).boot()]);
-  await Promise.all([stoodDown(at(1)), stoodDown(at(2))]);
+  await Promise.all([waitUntilExcluded(at(1)), waitUntilExcluded(at(2))]);
   // An excluded node redirects clients.
   expect((await statusOf(at(1))).cluster).toMatchObject({ leader: 'host1', voters: 1 });
 
-  await joinAnew(at(1), done.token);
-  await joinAnew(at(2), done.token, '--anew'); // The flag's former name.
-  await allWell(at(0), 3);
+  await rejoin(at(1), done.token);
+  await rejoin(at(2), done.token, '--anew'); // The flag's former name.
+  await waitUntilHealthy(at(0), 3);
   const { outcome, ran: updated } = await update(at(0), 'good-1', ...patient);
   expect(outcome, updated.stderr + (await logs())).toBe('committed');
 });
@@ -97,10 +97,10 @@ longest('recovery from a backup excludes a running former majority when it recon
   const ran = await recover(at(0), '--from-snapshot', id);
   expect(ran.code, ran.stdout + ran.stderr + (await journal(at(0)))).toBe(0);
   for (const other of [at(1), at(2)]) fleet().heal(other);
-  await Promise.all([stoodDown(at(1)), stoodDown(at(2))]);
-  await joinAnew(at(1), (JSON.parse(ran.stdout) as Recovered).token);
+  await Promise.all([waitUntilExcluded(at(1)), waitUntilExcluded(at(2))]);
+  await rejoin(at(1), (JSON.parse(ran.stdout) as Recovered).token);
   await at(0).ok(['claudecluster', 'nodes', 'remove', 'host3', '--dead']);
-  await allWell(at(0), 2);
+  await waitUntilHealthy(at(0), 2);
   expect(existsSync(state(at(1), 'node/data/stood-down.json'))).toBe(false);
 });
 
@@ -110,13 +110,13 @@ longest('recovery from a backup works on a new host with the name of a lost node
   copyFileSync(state(at(0), `node/data/backups/${id}.db`), join(at(3).root, 'root/kept.db'));
   await Promise.all([at(0).cutPower(), at(1).cutPower()]);
   const fresh = at(3);
-  const founds = ['--advertise', fresh.address, '--cluster', cluster.id, '--node', 'host1'];
-  await fresh.ok(['claudecluster', 'init', ...founds], { timeoutMs: 120_000 });
+  const initFlags = ['--advertise', fresh.address, '--cluster', cluster.id, '--node', 'host1'];
+  await fresh.ok(['claudecluster', 'init', ...initFlags], { timeoutMs: 120_000 });
   const ran = await recover(fresh, '--from-snapshot', '/root/kept.db');
   expect(ran.code, ran.stdout + ran.stderr + (await journal(fresh))).toBe(0);
   expect(JSON.parse(ran.stdout)).toMatchObject({ newHost: true, others: ['host2'] });
   await fresh.ok(['claudecluster', 'nodes', 'remove', 'host2', '--dead']);
-  await allWell(fresh, 1);
+  await waitUntilHealthy(fresh, 1);
   // The lost host's audit is not this one's.
   const audit = await fresh.run(['claudecluster', 'audit', 'verify']);
   expect(audit.code, audit.stdout + audit.stderr).toBe(0);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, inject } from 'vitest';
 import { makeBuild, stamp } from '../support/builds.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
-import { allWell, installedOn, property, state, update, useHosts } from './support/cluster.ts';
+import { installedOn, property, state, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import { longer, longest } from './support/longer.ts';
 
 const { hosts, at, logs } = useHosts(3);
@@ -58,7 +58,7 @@ describe('the Node.js runtime of a release', () => {
     const { outcome, ran } = await update(at(0), 'other-node');
     expect(outcome, ran.stdout + ran.stderr + (await logs())).toBe('committed');
     expect(new Set(await nodes())).toEqual(new Set([program(hash)]));
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
   });
 
   longer('is rolled back if the daemon cannot start on it', async () => {
@@ -68,7 +68,7 @@ describe('the Node.js runtime of a release', () => {
     const { outcome, ran } = await update(at(0), 'crashing-node');
     expect(outcome, ran.stdout + ran.stderr + (await logs())).toBe('rolled-back');
     expect(hosts.map(installedOn)).toEqual(releases);
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
     expect(await nodes()).toEqual(before);
   });
 
@@ -77,7 +77,7 @@ describe('the Node.js runtime of a release', () => {
     await archiveWith('hanging-node', badFor('exec sleep 1000000'));
     const { outcome } = await update(at(0), 'hanging-node');
     expect(outcome, await logs()).toBe('rolled-back');
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
     expect(await nodes()).toEqual(before);
   });
 
@@ -85,7 +85,7 @@ describe('the Node.js runtime of a release', () => {
     const victim = at(2);
     const restart = async (): Promise<string> => {
       await victim.ok(['systemctl', 'restart', 'claudecluster']);
-      await allWell(at(0), 3);
+      await waitUntilHealthy(at(0), 3);
       return (await nodes())[2] ?? '';
     };
     const before = (await nodes())[2] ?? '';

@@ -5,7 +5,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
-import { allWell, installedOn, property, state, update, useHosts } from './support/cluster.ts';
+import { installedOn, property, state, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Ran } from './support/host.ts';
 import { longer } from './support/longer.ts';
 
@@ -13,7 +13,7 @@ const { hosts, at, logs } = useHosts(2);
 beforeAll(async () => {
   await at(1).ok(['sh', '-c', 'echo "exec: true" >> /etc/claudecluster/config.yaml']);
   await at(1).ok(['systemctl', 'restart', 'claudecluster.service']);
-  await allWell(at(0), 2);
+  await waitUntilHealthy(at(0), 2);
 });
 
 /** By an operator, from the other host. */
@@ -109,7 +109,7 @@ describe('a command of an operator', () => {
     await bomb;
     await waitFor('the end of all of them', async () => (await units()) === '', { timeoutMs: 30_000 });
     expect([await daemonPid(), await property(at(1), 'claudecluster.service', 'NRestarts')]).toEqual([pid, '0']);
-    await allWell(at(0), 2);
+    await waitUntilHealthy(at(0), 2);
     for (const name of ['MemoryMax', 'TasksMax'])
       expect(await property(at(1), 'claudecluster-task@x.service', name)).toMatch(/^\d+$/);
   });

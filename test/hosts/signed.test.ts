@@ -3,13 +3,12 @@ import { execFileSync } from 'node:child_process';
 import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, inject } from 'vitest';
-import { readPrivateKey } from '../../src/release/signed/envelope.ts';
-import type { KeyRing } from '../../src/release/signed/ring.ts';
-import { signRelease } from '../../src/release/signed/sign.ts';
+import { type KeyRing, readPrivateKey } from '../../src/release/signed/keys.ts';
+import { signRelease } from '../../src/release/signed/signature.ts';
 import { type BuildOptions, makeBuild, readVersion } from '../support/builds.ts';
 import { cliOk } from '../support/cli.ts';
 import { waitFor } from '../support/wait.ts';
-import { allWell, installedOn, join2, state, statusOf, update, useHosts } from './support/cluster.ts';
+import { installedOn, joinCluster, state, statusOf, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
 import { longer, longest } from './support/longer.ts';
 
@@ -79,7 +78,7 @@ beforeAll(async () => {
     const config = join(host.root, 'etc/claudecluster/config.yaml');
     writeFileSync(config, `${readFileSync(config, 'utf8')}\nreleases: { require: signed }\n`);
     await host.ok(['systemctl', 'restart', unit]);
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
   }
 });
 
@@ -139,7 +138,7 @@ describe('an unsigned release that root imported on the leader', () => {
   longer('cannot be staged on a new node, which inherits the policy and the keys', async () => {
     // A worker would not be served it at all.
     const token = (await at(0).ok(['claudecluster', 'token', 'create', '--role', 'voter'])).trim();
-    const joined = await join2(at(3), at(0), token);
+    const joined = await joinCluster(at(3), at(0), token);
     expect(joined.code, joined.stderr + (await logs())).toBe(0);
     const { code, stdout } = await at(3).run(['claudecluster', 'node', 'stage', hash, '--from', there.name]);
     expect([code, stdout]).toEqual([3, expect.stringContaining('is not signed')]);
@@ -185,6 +184,6 @@ describe('a rollback by the guard', () => {
     expect(gone.outcome, gone.ran.stderr + (await logs())).toBe('rolled-back');
     expect(runs()).toEqual([expiring.hash]);
     expect(readFileSync(state(at(0), `releases/${expiring.hash}/version.json`), 'utf8')).toContain('signature');
-    await allWell(at(0), 3);
+    await waitUntilHealthy(at(0), 3);
   });
 });

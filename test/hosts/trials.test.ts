@@ -3,17 +3,17 @@ import { chmodSync, existsSync, readFileSync, renameSync, writeFileSync } from '
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { waitFor } from '../support/wait.ts';
-import { type BringOptions, bring } from './support/bring.ts';
-import { allWell, installedOn, property, state, statusOf, update, useHosts } from './support/cluster.ts';
+import { type ArchiveOptions, makeArchive } from './support/archive.ts';
+import { installedOn, property, state, statusOf, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
 import { longer } from './support/longer.ts';
 
 const { hosts, fleet, roles, logs } = useHosts(3);
 
 /** Returns when that release is what the host starts; the update goes on. */
-async function putOnTrial(victim: Host, by: Host, name: string, options: BringOptions = {}) {
+async function putOnTrial(victim: Host, by: Host, name: string, options: ArchiveOptions = {}) {
   const before = installedOn(victim);
-  const running = update(by, await bring(name, options), '--only', victim.name);
+  const running = update(by, await makeArchive(name, options), '--only', victim.name);
   await waitFor('the trial', () => installedOn(victim) !== before, { timeoutMs: 90_000, everyMs: 20 });
   return { before, running };
 }
@@ -31,7 +31,7 @@ longer('a package upgrade does not affect a running trial', async () => {
   expect((await running).outcome, await logs()).toBe('committed');
   expect([installedOn(victim), await runs(victim, onTrial)]).toEqual([onTrial, true]);
   expect(await property(victim, 'claudecluster-guard.path', 'ActiveState')).toBe('active');
-  await allWell(leads, 3);
+  await waitUntilHealthy(leads, 3);
 });
 
 longer('the leader hands over and rolls back a build that crashes after becoming healthy', async () => {
@@ -39,12 +39,12 @@ longer('the leader hands over and rolls back a build that crashes after becoming
   const before = installedOn(leads);
   const { outcome } = await update(
     other,
-    await bring('dies-later', { behaviour: 'dies-after=1500' }),
+    await makeArchive('dies-later', { behaviour: 'dies-after=1500' }),
     '--only',
     leads.name,
   );
   expect([outcome, installedOn(leads)], await logs()).toEqual(['rolled-back', before]);
-  await allWell(other, 3);
+  await waitUntilHealthy(other, 3);
 });
 
 longer('a host rolls back a build that exhausts its memory', async () => {
@@ -57,7 +57,7 @@ longer('a host rolls back a build that exhausts its memory', async () => {
   expect([outcome, installedOn(victim)], await logs()).toEqual(['rolled-back', before]);
   const { logTail, signal } = JSON.parse(await victim.ok(['cat', '/var/lib/claudecluster/data/last-rollback.json']));
   expect(signal, String(logTail)).toBe('SIGKILL');
-  await allWell(leads, 3);
+  await waitUntilHealthy(leads, 3);
 });
 
 longer('a host that reboots during a trial rolls back automatically', async () => {
@@ -71,7 +71,7 @@ longer('a host that reboots during a trial rolls back automatically', async () =
   const start = said.find((line) => line.includes(`start of releases/${onTrial}`)) ?? '{}';
   const update = { updateId: expect.any(String), epoch: expect.any(Number) };
   expect(JSON.parse(start)).toMatchObject({ nodeId: victim.name, ...update });
-  await allWell(leads, 3);
+  await waitUntilHealthy(leads, 3);
 });
 
 longer('a node that is restarted manually during a trial is checked again and commits', async () => {
@@ -83,7 +83,7 @@ longer('a node that is restarted manually during a trial is checked again and co
   await victim.ok(['systemctl', 'restart', 'claudecluster']);
   expect((await running).outcome, await logs()).toBe('committed');
   expect(await logs()).toContain('this start does not count');
-  await allWell(leads, 3);
+  await waitUntilHealthy(leads, 3);
 });
 
 longer('a guard that is killed after a rollback still restarts the daemon', async () => {
@@ -108,7 +108,7 @@ longer('a guard that is killed after a rollback still restarts the daemon', asyn
   } finally {
     restore();
   }
-  await allWell(leads, 3);
+  await waitUntilHealthy(leads, 3);
 });
 
 longer('a host whose clock jumps by an hour in a trial keeps its deadlines', async () => {
@@ -120,7 +120,7 @@ longer('a host whose clock jumps by an hour in a trial keeps its deadlines', asy
   // For every process that systemd starts from here on: daemon, guard and helper.
   await victim.ok(['systemctl', 'set-environment', `LD_PRELOAD=${library}`, ...jumping]);
   await victim.ok(['systemctl', 'restart', 'claudecluster']);
-  await allWell(leads, 3);
+  await waitUntilHealthy(leads, 3);
   /** What the daemon takes for the time, seconds ahead of it. */
   const ahead = async (): Promise<number> => {
     const times = `journalctl -o cat -n 50 -u claudecluster | sed -n 's/.*"time":\\([0-9]*\\).*/\\1/p' | tail -n 1`;
@@ -130,7 +130,7 @@ longer('a host whose clock jumps by an hour in a trial keeps its deadlines', asy
   writeFileSync(clock, '+3600\n');
   expect((await good.running).outcome, await logs()).toBe('committed');
   await victim.ok(['systemctl', 'restart', 'claudecluster']);
-  await allWell(leads, 3);
+  await waitUntilHealthy(leads, 3);
   expect(await ahead()).toBeGreaterThan(3_000);
   const bad = await putOnTrial(victim, leads, 'clock-back', { behaviour: 'hang' });
   writeFileSync(clock, '+0\n');
@@ -138,7 +138,7 @@ longer('a host whose clock jumps by an hour in a trial keeps its deadlines', asy
   expect(installedOn(victim)).toBe(bad.before);
   await victim.ok(['systemctl', 'unset-environment', 'LD_PRELOAD']);
   await victim.ok(['systemctl', 'restart', 'claudecluster']);
-  await allWell(leads, 3);
+  await waitUntilHealthy(leads, 3);
 });
 
 longer('a host that cannot send to the leader either commits or rolls back', async () => {
@@ -149,7 +149,7 @@ longer('a host that cannot send to the leader either commits or rolls back', asy
   await waitFor('the end of its trial', () => !trialIsOpen(victim), { timeoutMs: 90_000 });
   fleet().heal(victim);
   const { outcome } = await running;
-  await allWell(leads, 3);
+  await waitUntilHealthy(leads, 3);
   expect(installedOn(victim), `${outcome}\n${await logs()}`).toBe(outcome === 'committed' ? onTrial : before);
 });
 
@@ -161,7 +161,7 @@ longer('a trial is rolled back after all hosts lose power', async () => {
   await lostSight;
   await Promise.all(hosts.map((host) => host.boot()));
   await waitFor('the rollback', () => installedOn(victim) === before, { timeoutMs: 90_000 });
-  await allWell(leads, 3);
+  await waitUntilHealthy(leads, 3);
   const listed = (): Promise<string> => leads.ok(['claudecluster', 'updates', 'list', '--limit', '1', '--json']);
   const ended = async (): Promise<string | false> => ((await statusOf(leads)).update === null ? listed() : false);
   const said = await waitFor('the update to end', ended, { timeoutMs: 90_000, everyMs: 500 });

@@ -13,7 +13,7 @@ import type { JsonRpcResponse } from '@modelcontextprotocol/ext-tasks/client';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { parse } from 'yaml';
 import { inspectorFile, simulationNode } from '../../scripts/lib/setup.js';
-import type { UpdatePlan } from '../../src/cluster/update/update-plan.ts';
+import type { UpdatePlan } from '../../src/cluster/update/request.ts';
 import { makeBuild } from '../support/builds.ts';
 import { repoRoot, spawnCli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';

@@ -11,7 +11,7 @@ import { type Browser, chromium, type Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { findProgram } from '../../scripts/lib/setup.js';
 import { systemClock } from '../../src/adapters/system-clock.ts';
-import { freePorts } from '../../src/cli/dev/ports.ts';
+import { freePorts } from '../../src/cli/dev/create.ts';
 import { makeBuild } from '../support/builds.ts';
 import { repoRoot, spawnCli } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';

@@ -2,12 +2,17 @@
  * Generators for fast-check: observations from plausible to hostile, and records that legal transitions can produce.
  */
 import fc from 'fast-check';
-import { type Failure, failureKinds } from '../../src/cluster/update/failure.ts';
-import { newRecord } from '../../src/cluster/update/new-record.ts';
 import type { NodeObservation, Observation } from '../../src/cluster/update/observation.ts';
 import { defaultOptions, type UpdateOptions } from '../../src/cluster/update/options.ts';
-import type { NodeTask, UpdateRecord } from '../../src/cluster/update/record.ts';
-import { inFlightPhases, type TaskPhase } from '../../src/cluster/update/states.ts';
+import { newRecord } from '../../src/cluster/update/preflight.ts';
+import {
+  type Failure,
+  failureKinds,
+  inFlightPhases,
+  type NodeTask,
+  type TaskPhase,
+  type UpdateRecord,
+} from '../../src/cluster/update/record.ts';
 import type { NodeHealth, RollbackView, TrialView } from '../../src/ports/agent.ts';
 import type { RaftPeer } from '../../src/ports/raft.ts';
 import { releaseRef, versionOf } from './world.ts';

@@ -17,13 +17,13 @@ import { type Command, parseTime } from './language.ts';
 import { nodeIn, restart, stage, switchBack, type World, type WorldNode } from './world.ts';
 
 export function changeNode(world: World, record: UpdateRecord | null, command: Command): string[] {
-  const [nodeId = '', verb = '', ...words] = command.words;
+  const [nodeId = '', action = '', ...words] = command.words;
   const node = nodeIn(world, nodeId);
-  if (verb === 'restarts') restartNode(world, node, words.includes('outside'));
-  else if (verb === 'rolls-back') goBack(world, node, command, words.includes('forgotten'));
-  else if (verb === 'is') for (const word of words) become(world, node, word, command.given);
-  else if (verb === 'has') for (const [key, value] of Object.entries(command.given)) give(node, record, key, value);
-  else throw new Error(`unknown node action: ${verb}`);
+  if (action === 'restarts') restartNode(world, node, words.includes('outside'));
+  else if (action === 'rolls-back') rollBack(world, node, command, words.includes('forgotten'));
+  else if (action === 'is') for (const word of words) become(world, node, word, command.given);
+  else if (action === 'has') for (const [key, value] of Object.entries(command.given)) give(node, record, key, value);
+  else throw new Error(`unknown node action: ${action}`);
   return [];
 }
 
@@ -35,7 +35,7 @@ export function restartNode(world: World, node: WorldNode, outside = false): voi
   world.raftLeader = other?.nodeId ?? node.nodeId;
 }
 
-function goBack(world: World, node: WorldNode, { given }: Command, forgotten: boolean): void {
+function rollBack(world: World, node: WorldNode, { given }: Command, forgotten: boolean): void {
   const remembers = node.lastRollback;
   switchBack(node, given.cause ?? 'boots', given.why ?? 'three starts without becoming healthy', {
     exitCode: given.signal === undefined ? Number(given.exit ?? 1) : null,

@@ -16,29 +16,32 @@
  *   raft leader=n3 | none | external (etcd runs on other hosts)      leader n3 (takes over)
  *   wait 3s            request pause|resume|abort|revert             record     world
  */
-import { type ByHand, describeByHand, wayOutOf } from '../../src/cluster/by-hand.ts';
-import type { Change } from '../../src/cluster/update/change.ts';
-import { describeStep } from '../../src/cluster/update/describe.ts';
-import type { Failure, FailureKind } from '../../src/cluster/update/failure.ts';
-import { newRecord } from '../../src/cluster/update/new-record.ts';
+import { type Change, recordIntent, recordOutcome } from '../../src/cluster/update/change.ts';
 import { defaultOptions, type UpdateOptions } from '../../src/cluster/update/options.ts';
 import { plan } from '../../src/cluster/update/plan.ts';
-import { preflight } from '../../src/cluster/update/preflight.ts';
-import { isEnded, type UpdateRecord } from '../../src/cluster/update/record.ts';
-import { recordIntent, recordOutcome } from '../../src/cluster/update/record-step.ts';
-import type { PreflightInput } from '../../src/cluster/update/refusal.ts';
-import type { Step, StepOutcome } from '../../src/cluster/update/step.ts';
+import { newRecord, preflight } from '../../src/cluster/update/preflight.ts';
+import {
+  describeStep,
+  type Failure,
+  type FailureKind,
+  isEnded,
+  type Step,
+  type StepOutcome,
+  type UpdateRecord,
+} from '../../src/cluster/update/record.ts';
+import type { PreflightInput } from '../../src/cluster/update/request.ts';
 import { noteAwait, noteStep } from '../../src/cluster/update/waits.ts';
+import { describeVoterHold, type VoterHold, voterHoldRemedy } from '../../src/cluster/voter-hold.ts';
+import { formatChange, formatFailure, formatPlan, formatRecord, formatStep, formatWorld } from './format.ts';
 import { type Block, type Command, parseCommand, parseTime } from './language.ts';
 import { changeNode, restartNode } from './node.ts';
-import { tellChange, tellFailure, tellPlan, tellRecord, tellStep, tellWorld } from './tell.ts';
 import {
   act,
   createNode,
   nodeIn,
   observe,
   passTime,
-  setEtcdApart,
+  setExternalEtcd,
   stage,
   takeOver,
   versionOf,
@@ -48,18 +51,18 @@ import {
 /** More steps than this without a wait mean that the planner is looping. */
 const stepsAtMost = 200;
 
-export interface Story {
+export interface ScenarioState {
   world: World;
   record: UpdateRecord | null;
 }
 
-export const openStory = (): Story => ({ world: emptyWorld(), record: null });
+export const openScenario = (): ScenarioState => ({ world: emptyWorld(), record: null });
 
 /** Runs the commands and returns the blocks with their current output. */
 export function runScenario(blocks: Block[]): Block[] {
-  const story = openStory();
+  const scenario = openScenario();
   return blocks.map((block) => {
-    const lines = block.commands.flatMap((line) => runLine(story, line));
+    const lines = block.commands.flatMap((line) => runLine(scenario, line));
     return { ...block, output: lines.length > 0 ? lines.join('\n') : 'ok' };
   });
 }
@@ -77,24 +80,24 @@ function emptyWorld(): World {
   };
 }
 
-const commands: Record<string, (story: Story, command: Command) => string[]> = {
-  cluster: (story, { given }) => {
+const commands: Record<string, (scenario: ScenarioState, command: Command) => string[]> = {
+  cluster: (scenario, { given }) => {
     const release = given.release ?? 'A';
     const voters = (given.voters ?? '').split(',').map((id) => createNode(id, 'voter', release));
     const workers = (given.workers?.split(',') ?? []).map((id) => createNode(id, 'worker', release));
     const self = given.leader ?? voters[0]?.nodeId ?? '';
     const heartbeatMs = parseTime(given.heartbeat ?? '1s');
     const nodes = [...voters, ...workers];
-    story.world = { ...emptyWorld(), nodes, self, heartbeatMs, raftLeader: given.raft ?? self };
-    story.record = null;
+    scenario.world = { ...emptyWorld(), nodes, self, heartbeatMs, raftLeader: given.raft ?? self };
+    scenario.record = null;
     return [];
   },
-  preflight: (story, command) => tellPlan(preflight(preflightInput(story.world, command))),
-  update: (story, command) => {
-    const input = preflightInput(story.world, command);
+  preflight: (scenario, command) => formatPlan(preflight(preflightInput(scenario.world, command))),
+  update: (scenario, command) => {
+    const input = preflightInput(scenario.world, command);
     const made = preflight(input);
-    if (made.refusals.length > 0) return tellPlan(made);
-    const { self, epoch } = story.world;
+    if (made.refusals.length > 0) return formatPlan(made);
+    const { self, epoch } = scenario.world;
     const beginning = {
       service: 'claudecluster',
       startedAt: '2026-02-17T14:30:00Z',
@@ -102,101 +105,107 @@ const commands: Record<string, (story: Story, command: Command) => string[]> = {
       by: 'ops',
       kind: 'update' as const,
     };
-    story.record = newRecord(made, input.options, { ...beginning, leader: self, epoch });
-    stage(nodeIn(story.world, self), command.given.to ?? 'B');
-    return tellPlan(made);
+    scenario.record = newRecord(made, input.options, { ...beginning, leader: self, epoch });
+    stage(nodeIn(scenario.world, self), command.given.to ?? 'B');
+    return formatPlan(made);
   },
-  step: (story, command) => oneStep(story, command).lines,
-  run: (story) => manySteps(story, () => false),
-  advance: (story, { given }) => {
+  step: (scenario, command) => oneStep(scenario, command).lines,
+  run: (scenario) => manySteps(scenario, () => false),
+  advance: (scenario, { given }) => {
     const [nodeId, phase] = (given.until ?? ':').split(':');
     return manySteps(
-      story,
-      (step) => doWhatGoodNodesDo(story, step),
+      scenario,
+      (step) => advanceHealthyNodes(scenario, step),
       (record) => record.tasks.some((task) => task.nodeId === nodeId && task.phase === phase),
     );
   },
-  node: (story, command) => changeNode(story.world, story.record, command),
-  raft: (story, { given, words }) => {
-    if (words[0] === 'external') setEtcdApart(story.world);
-    else story.world.raftLeader = words[0] === 'none' ? null : (given.leader ?? null);
+  node: (scenario, command) => changeNode(scenario.world, scenario.record, command),
+  raft: (scenario, { given, words }) => {
+    if (words[0] === 'external') setExternalEtcd(scenario.world);
+    else scenario.world.raftLeader = words[0] === 'none' ? null : (given.leader ?? null);
     return [];
   },
-  leader: (story, { words }) => {
-    takeOver(story.world, words[0] ?? '');
-    return adopt(story);
+  leader: (scenario, { words }) => {
+    takeOver(scenario.world, words[0] ?? '');
+    return adopt(scenario);
   },
-  wait: (story, { words }) => {
-    passTime(story.world, parseTime(words[0] ?? ''));
+  wait: (scenario, { words }) => {
+    passTime(scenario.world, parseTime(words[0] ?? ''));
     return [];
   },
-  request: (story, { words }) => {
+  request: (scenario, { words }) => {
     const resumes = words[0] === 'resume';
     const requested = resumes ? null : (words[0] as UpdateRecord['requested']);
-    const before = running(story);
-    story.record = { ...before, requested, canaryPassed: before.canaryPassed || resumes };
+    const before = running(scenario);
+    scenario.record = { ...before, requested, canaryPassed: before.canaryPassed || resumes };
     return [];
   },
-  record: (story) => tellRecord(running(story)),
-  world: (story) => tellWorld(story.world),
+  record: (scenario) => formatRecord(running(scenario)),
+  world: (scenario) => formatWorld(scenario.world),
 };
 
 /** Runs one command and returns its output. */
-export function runLine(story: Story, line: string): string[] {
+export function runLine(scenario: ScenarioState, line: string): string[] {
   const command = parseCommand(line);
   const run = commands[command.name];
   if (run === undefined) throw new Error(`no such command: ${command.name}`);
-  return run(story, command);
+  return run(scenario, command);
 }
 
-function running(story: Story): UpdateRecord {
-  if (story.record === null) throw new Error('no update was begun in this scenario');
-  return story.record;
+function running(scenario: ScenarioState): UpdateRecord {
+  if (scenario.record === null) throw new Error('no update was begun in this scenario');
+  return scenario.record;
 }
 
 /** Takes over another leader's record, as RollingUpdater does. */
-function adopt(story: Story): string[] {
-  const { self, epoch } = story.world;
-  if (story.record !== null) {
-    story.record = { ...story.record, leader: self, epoch, leaderMoves: story.record.leaderMoves + 1, waiting: null };
+function adopt(scenario: ScenarioState): string[] {
+  const { self, epoch } = scenario.world;
+  if (scenario.record !== null) {
+    scenario.record = {
+      ...scenario.record,
+      leader: self,
+      epoch,
+      leaderMoves: scenario.record.leaderMoves + 1,
+      waiting: null,
+    };
   }
   return [`${self} is now the leader, epoch ${epoch}`];
 }
 
 // ------------------------------------------------------------------------------------- steps
 
-function oneStep(story: Story, command: Command): { step: Step; lines: string[] } {
-  const { world } = story;
-  const before = running(story);
+function oneStep(scenario: ScenarioState, command: Command): { step: Step; lines: string[] } {
+  const { world } = scenario;
+  const before = running(scenario);
   if (isEnded(before)) throw new Error('the update of this scenario has ended');
   const observation = observe(world);
   const step = plan(observation, before);
-  if (step.kind === 'stage') return stageAtOnce(story, command);
-  const lines = tellStep(step);
+  if (step.kind === 'stage') return stageAtOnce(scenario, command);
+  const lines = formatStep(step);
   if (step.kind === 'await') {
     noteAwait(world.since, step.key, world.nowMs);
     return { step, lines };
   }
-  const intended = apply(story, recordIntent(before, step, observation), lines);
+  const intended = apply(scenario, recordIntent(before, step, observation), lines);
   if (command.words.includes('lost')) return { step, lines: [...lines, '  (the leader died before it was done)'] };
-  const outcome = outcomeOf(story, step, command);
+  const outcome = outcomeOf(scenario, step, command);
   const done = outcome.kind === 'ok' || outcome.kind === 'staged' || command.given['done-but-refused'] !== undefined;
   if (done) act(world, step, intended);
   if (command.words.includes('unrecorded')) return { step, lines: [...lines, '  (the leader died after it was done)'] };
   noteStep(world.since, step, outcome, world.nowMs);
-  if (step.kind === 'handOver' && outcome.kind === 'ok') return { step, lines: [...lines, ...adopt(story)] };
-  apply(story, recordOutcome(intended, step, outcome), lines);
+  if (step.kind === 'handOver' && outcome.kind === 'ok') return { step, lines: [...lines, ...adopt(scenario)] };
+  apply(scenario, recordOutcome(intended, step, outcome), lines);
   if (outcome.kind === 'retry') lines.push(`  (no answer: ${outcome.seen})`);
   return { step, lines };
 }
 
 /** Concurrent staging counts as one step in a scenario. */
-function stageAtOnce(story: Story, command: Command): { step: Step; lines: string[] } {
-  const { world } = story;
+function stageAtOnce(scenario: ScenarioState, command: Command): { step: Step; lines: string[] } {
+  const { world } = scenario;
   const observation = observe(world);
   const steps: Extract<Step, { kind: 'stage' }>[] = [];
   for (;;) {
-    const step = plan({ ...observation, underWay: steps }, running(story));
+    const step = plan({ ...observation, underWay: steps }, running(scenario));
     if (step.kind !== 'stage') break;
     steps.push(step);
   }
@@ -206,73 +215,73 @@ function stageAtOnce(story: Story, command: Command): { step: Step; lines: strin
     return describeStep({ ...some[0], nodes: some.flatMap(({ nodes }) => nodes) });
   });
   const [first] = steps as [Step];
-  for (const step of steps) apply(story, recordIntent(running(story), step, observation), lines);
+  for (const step of steps) apply(scenario, recordIntent(running(scenario), step, observation), lines);
   if (command.words.includes('lost'))
     return { step: first, lines: [...lines, '  (the leader died before it was done)'] };
   for (const step of steps) {
-    const outcome = outcomeOf(story, step, command);
-    if (outcome.kind === 'staged') act(world, step, running(story));
+    const outcome = outcomeOf(scenario, step, command);
+    if (outcome.kind === 'staged') act(world, step, running(scenario));
     noteStep(world.since, step, outcome, world.nowMs);
-    apply(story, recordOutcome(running(story), step, outcome), lines);
+    apply(scenario, recordOutcome(running(scenario), step, outcome), lines);
   }
   return { step: first, lines };
 }
 
-function apply(story: Story, change: Change, lines: string[]): UpdateRecord {
-  const before = running(story);
+function apply(scenario: ScenarioState, change: Change, lines: string[]): UpdateRecord {
+  const before = running(scenario);
   for (const event of change.events) {
     if (event.kind === 'failure' && event.failure !== undefined && !lines[0]?.includes(event.failure.seen)) {
-      lines.push(...tellFailure(event.failure));
+      lines.push(...formatFailure(event.failure));
     }
   }
-  lines.push(...tellChange(before, change.record));
+  lines.push(...formatChange(before, change.record));
   if (change.quarantine !== null) lines.push(`  quarantined: ${change.record.target.buildHash}`);
-  story.record = change.record;
+  scenario.record = change.record;
   return change.record;
 }
 
-function outcomeOf(story: Story, step: Step, { given }: Command): StepOutcome {
+function outcomeOf(scenario: ScenarioState, step: Step, { given }: Command): StepOutcome {
   if (given.retry !== undefined) return { kind: 'retry', ms: 10, seen: given.retry };
   const refused = given.refused ?? given['done-but-refused'];
   const whose = 'nodeId' in step ? step.nodeId : given.on;
   if (refused !== undefined && typeof whose === 'string') {
-    return { kind: 'refused', ms: 10, failure: failureOf(story, whose, refused, given.kind) };
+    return { kind: 'refused', ms: 10, failure: failureOf(scenario, whose, refused, given.kind) };
   }
   if (step.kind !== 'stage') return { kind: 'ok', ms: 10 };
   const results = step.nodes.map(({ nodeId }) => {
-    const down = story.world.nodes.find((node) => node.nodeId === nodeId && !node.answers);
-    const fails = nodeId === given.fails ? failureOf(story, nodeId, given.seen ?? 'it failed', given.kind) : null;
-    const failure = down === undefined ? fails : failureOf(story, nodeId, down.unreachableWhy, 'fetch');
+    const down = scenario.world.nodes.find((node) => node.nodeId === nodeId && !node.answers);
+    const fails = nodeId === given.fails ? failureOf(scenario, nodeId, given.seen ?? 'it failed', given.kind) : null;
+    const failure = down === undefined ? fails : failureOf(scenario, nodeId, down.unreachableWhy, 'fetch');
     return { nodeId, ms: 10, bytesTransferred: 100, failure };
   });
   return { kind: 'staged', ms: 10, results };
 }
 
-function failureOf(story: Story, nodeId: string, seen: string, kind = 'activate'): Failure {
-  const phase = running(story).tasks.findLast((task) => task.nodeId === nodeId)?.phase ?? 'pending';
+function failureOf(scenario: ScenarioState, nodeId: string, seen: string, kind = 'activate'): Failure {
+  const phase = running(scenario).tasks.findLast((task) => task.nodeId === nodeId)?.phase ?? 'pending';
   const next = `see the log of ${nodeId}`;
   return { nodeId, kind: kind as FailureKind, phase, seen, wanted: 'the step to succeed', next, evidence: [] };
 }
 
 /** Runs steps. At each wait it continues only if `goOn` returns true. `done` stops it after a step. */
 function manySteps(
-  story: Story,
+  scenario: ScenarioState,
   goOn: (step: Step) => boolean,
   done: (record: UpdateRecord) => boolean = () => false,
 ): string[] {
   const lines: string[] = [];
   for (let count = 0; count < stepsAtMost; count += 1) {
-    const made = oneStep(story, { name: 'step', words: [], given: {} });
+    const made = oneStep(scenario, { name: 'step', words: [], given: {} });
     const goesOn = made.step.kind === 'await' && goOn(made.step);
     if (!goesOn) lines.push(...made.lines);
-    if (isEnded(running(story)) || done(running(story))) return lines;
+    if (isEnded(running(scenario)) || done(running(scenario))) return lines;
     if (made.step.kind === 'await' && !goesOn) return lines;
   }
   throw new Error(`more than ${stepsAtMost} steps:\n${lines.slice(-20).join('\n')}`);
 }
 
 /** Restarts activated nodes and lets the others send heartbeats. Returns false if that cannot end the wait. */
-function doWhatGoodNodesDo({ world }: Story, step: Step): boolean {
+function advanceHealthyNodes({ world }: ScenarioState, step: Step): boolean {
   if (step.kind !== 'await' || !/^(health|stable|rollback):/.test(step.key)) return false;
   const switched = world.nodes.find((node) => node.installed !== node.runs);
   if (switched !== undefined) restartNode(world, switched);
@@ -297,15 +306,15 @@ function preflightInput(world: World, { given }: Command): PreflightInput {
         : { invalid: given.invalid, next: 'build it again: `npm run build`' },
     running: given.running === undefined ? null : { id: given.running, ...since },
     quarantine: given.quarantine === undefined ? null : { buildHash: to, why: given.quarantine },
-    byHand: given['voter-hold'] === undefined ? null : byHandOf(given['voter-hold']),
+    voterHold: given['voter-hold'] === undefined ? null : voterHoldOf(given['voter-hold']),
     leader: leads ? world.self : (given.leads ?? null),
     planHash: given.plan ?? null,
   };
 }
 
-function byHandOf(nodeId: string): NonNullable<PreflightInput['byHand']> {
-  const held: ByHand = { v: 1, kind: 'trial', nodeId, updateId: 'by-hand-1', at: '2026-02-17T14:00:00Z' };
-  return { nodeId, seen: describeByHand(held), next: wayOutOf(held) };
+function voterHoldOf(nodeId: string): NonNullable<PreflightInput['voterHold']> {
+  const held: VoterHold = { v: 1, kind: 'trial', nodeId, updateId: 'by-hand-1', at: '2026-02-17T14:00:00Z' };
+  return { nodeId, seen: describeVoterHold(held), next: voterHoldRemedy(held) };
 }
 
 const times: Record<string, keyof UpdateOptions> = {

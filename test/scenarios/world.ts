@@ -4,8 +4,7 @@
  */
 
 import type { NodeObservation, Observation } from '../../src/cluster/update/observation.ts';
-import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import type { Step } from '../../src/cluster/update/step.ts';
+import type { Step, UpdateRecord } from '../../src/cluster/update/record.ts';
 import { waitsAt } from '../../src/cluster/update/waits.ts';
 import type { NodeHealth, RollbackView, TrialView } from '../../src/ports/agent.ts';
 import type { NodeRole, NodeStatus } from '../../src/ports/membership.ts';
@@ -127,7 +126,7 @@ function foreignPeer(nodeId: string, raftLeader: string | null): RaftPeer {
 }
 
 /** The cluster's store is an etcd on three other hosts. */
-export function setEtcdApart(world: World): void {
+export function setExternalEtcd(world: World): void {
   for (const node of world.nodes) node.raft = { ...node.raft, member: 'none', lag: null };
   world.foreignPeers = ['e1', 'e2', 'e3'];
   world.raftLeader = 'e1';

@@ -9,7 +9,7 @@ import type { Role } from '../../src/grpc/identity.ts';
 import type { NodeRights } from '../../src/grpc/node-rights.ts';
 import { createGrpcServer, type GrpcServer, type GrpcServerDeps } from '../../src/grpc/server.ts';
 import { type Tls, tlsFromPem } from '../../src/grpc/tls.ts';
-import type { PlaceOf } from '../../src/grpc/tunnel-service.ts';
+import type { NodeAddressLookup } from '../../src/grpc/tunnel-service.ts';
 import type { Audit } from '../../src/host/audit/audit.ts';
 import { createTaskRegistry, type TaskRegistry } from '../../src/host/tasks/registry.ts';
 import type { NodeHealth } from '../../src/ports/agent.ts';
@@ -97,7 +97,7 @@ export interface Fixture {
     agent?: Partial<AgentDeps>;
     rights?: NodeRights;
     revoked?: NonNullable<GrpcServerDeps['revoked']>;
-    placeOf?: PlaceOf;
+    placeOf?: NodeAddressLookup;
     audit?: Audit;
     limits?: NonNullable<GrpcServerDeps['limits']>;
   }): Promise<GrpcServer>;
@@ -146,7 +146,7 @@ export async function createFixture(): Promise<Fixture> {
       return server;
     },
     close: async () => {
-      await tasks.endAll({ verbs: true });
+      await tasks.endAll({ nodeCommands: true });
       await Promise.all(servers.map((server) => server.stop(0)));
       removeDir(base);
     },

@@ -1,11 +1,11 @@
 /** A voter's right to certify, as files on its disk. */
-import { certifyCa, createCa } from '../../src/grpc/ca.ts';
-import { writeIssuingKeys, writeTrust } from '../../src/grpc/issuing.ts';
+import { createCa, crossSignCa } from '../../src/grpc/ca.ts';
+import { writeIssuingKeys, writeTrust } from '../../src/grpc/trust.ts';
 
 /** @param data data/ of that voter, whose cluster is called c from now on */
 export async function letIssue(data: string): Promise<void> {
   const [root, nodes, etcd, peers] = await Promise.all([createCa('c'), createCa('c'), createCa('c'), createCa('c')]);
-  const certified = await Promise.all([nodes, etcd, peers].map((ca) => certifyCa(root, ca)));
+  const certified = await Promise.all([nodes, etcd, peers].map((ca) => crossSignCa(root, ca)));
   const [forNodes = '', forEtcd = '', forPeers = ''] = certified;
   writeTrust(data, {
     clusterId: 'c',

@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 import { monotonicMs, readBootId } from '../../src/base/boot.ts';
 import { readLinkHash, readTextOrNull } from '../../src/base/files.ts';
 import { nodePaths } from '../../src/base/paths.ts';
-import { createHostDisk } from '../../src/host/managers/systemd/host-disk.ts';
+import { createHostDisk } from '../../src/host/managers/systemd/root-ports.ts';
 import type { ServiceManager } from '../../src/ports/service-manager.ts';
 import { armTrial, switchTo } from '../../src/trial/arm.ts';
 import type { Build } from './builds.ts';

@@ -2,10 +2,8 @@
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { publicHalf } from '../../src/release/signed/envelope.ts';
-import type { Keys } from '../../src/release/signed/keys.ts';
-import { type KeyRing, propose } from '../../src/release/signed/ring.ts';
-import { type SignRequest, signRelease } from '../../src/release/signed/sign.ts';
+import { type KeyRing, type KeySet, propose, publicKeyOf } from '../../src/release/signed/keys.ts';
+import { type SignRequest, signRelease } from '../../src/release/signed/signature.ts';
 
 export interface Person {
   name: string;
@@ -15,14 +13,18 @@ export interface Person {
 
 export function person(name: string): Person {
   const { privateKey } = generateKeyPairSync('ed25519');
-  return { name, key: publicHalf(privateKey), secret: privateKey };
+  return { name, key: publicKeyOf(privateKey), secret: privateKey };
 }
 
 /** The next version of a ring (a first one without `before`), with these keys, signed by `signers`. */
 export function ringOf(
   people: Person[],
   threshold: number,
-  { signers = people, before, revoked = [] }: { signers?: Person[]; before?: KeyRing; revoked?: Keys['revoked'] } = {},
+  {
+    signers = people,
+    before,
+    revoked = [],
+  }: { signers?: Person[]; before?: KeyRing; revoked?: KeySet['revoked'] } = {},
 ): KeyRing {
   const keys = people.map(({ name, key }) => ({ name, key }));
   const secrets = signers.map(({ secret }) => secret);

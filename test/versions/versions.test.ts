@@ -12,11 +12,11 @@ import { waitFor } from '../support/wait.ts';
 import { expectSeenByBoth, expectShownByBoth } from './support/both.ts';
 import { buildOf } from './support/build.ts';
 import { chosenReleases } from './support/releases.ts';
-import { type VersionCase, type VersionTest, versionRoom } from './support/room.ts';
+import { type VersionCase, type VersionTest, versionSuite } from './support/suite.ts';
 
 for (const release of chosenReleases()) {
   describe(release.name, () => {
-    const version = versionRoom(release);
+    const version = versionSuite(release);
     /** Declares a case that short runs, such as CI, skip. */
     const longer: VersionTest =
       process.env.VERSIONS_SHORT === '1'
@@ -37,28 +37,28 @@ for (const release of chosenReleases()) {
       const mixed = await c.update('old', await c.build(), ['--only', c.follower]);
       await mixed.ends('committed');
       for (const nodeId of [c.follower, c.other]) {
-        const walk = await c.update('new', await c.build({ behaviour: 'crash' }), ['--only', nodeId]);
-        expect((await walk.ends('rolled-back')).failure).toMatchObject({ nodeId, kind: 'start' });
+        const update = await c.update('new', await c.build({ behaviour: 'crash' }), ['--only', nodeId]);
+        expect((await update.ends('rolled-back')).failure).toMatchObject({ nodeId, kind: 'start' });
       }
       const back = await c.update('old', c.old, ['--only', c.follower]);
       await back.ends('committed');
     });
 
     version('onFailure: revert returns the updated nodes to the old release', 'old', async (c) => {
-      const walk = await c.update('old', await failingOn(c, c.worker), ['--on-failure', 'revert']);
-      await walk.reaches('committed', c.other);
+      const update = await c.update('old', await failingOn(c, c.worker), ['--on-failure', 'revert']);
+      await update.reaches('committed', c.other);
       await expectSeenByBoth(c);
-      await walk.ends('reverted');
+      await update.ends('reverted');
       expect(new Set(Object.values(await c.runs()))).toEqual(new Set([c.old.version.buildHash]));
-      await expectShownByBoth(c, await walk.id());
+      await expectShownByBoth(c, await update.id());
     });
 
     version('the tools of both versions show an upgrade that the old CLI runs', 'old', async (c) => {
-      const walk = await c.update('old', await c.build());
-      await walk.reaches('committed', c.follower);
+      const update = await c.update('old', await c.build());
+      await update.reaches('committed', c.follower);
       await expectSeenByBoth(c);
-      await walk.ends('committed');
-      await expectShownByBoth(c, await walk.id());
+      await update.ends('committed');
+      await expectShownByBoth(c, await update.id());
     });
 
     version('each MCP server updates a cluster whose leader runs the other version', 'new', async (c) => {
@@ -72,19 +72,19 @@ for (const release of chosenReleases()) {
     });
 
     version('a downgrade by the old CLI survives a leader killed half-way', 'new', async (c) => {
-      const walk = await c.update('old', c.old);
-      await walk.reaches('committed', c.follower);
+      const update = await c.update('old', c.old);
+      await update.reaches('committed', c.follower);
       c.kill(c.leader);
-      await walk.ends('committed');
-      await expectShownByBoth(c, await walk.id());
+      await update.ends('committed');
+      await expectShownByBoth(c, await update.id());
     });
 
     longer('an upgrade by the new CLI survives a leader killed half-way', 'old', async (c) => {
-      const walk = await c.update('new', await c.build());
-      await walk.reaches('committed', c.follower);
+      const update = await c.update('new', await c.build());
+      await update.reaches('committed', c.follower);
       c.kill(c.leader);
-      await walk.ends('committed');
-      await expectShownByBoth(c, await walk.id());
+      await update.ends('committed');
+      await expectShownByBoth(c, await update.id());
     });
 
     version('a worker is upgraded before all voters and downgraded after them', 'old', async (c) => {
@@ -106,8 +106,8 @@ for (const release of chosenReleases()) {
       c.powerOff(c.worker);
       await offline(c, c.worker);
       const next = await c.build();
-      const walk = await c.update('new', next, ['--skip-offline']);
-      await walk.ends('committed');
+      const update = await c.update('new', next, ['--skip-offline']);
+      await update.ends('committed');
       c.powerOn(c.worker);
       await waitFor('the straggler to be updated', async () => (await c.runs())[c.worker] === next.version.buildHash, {
         timeoutMs: 120_000,

@@ -1,7 +1,7 @@
 /**
  * One connection to one etcd endpoint. The fault handling of etcd3 is disabled: its circuit breaker rejects calls for
  * five seconds after three failures, its retry repeats writes that may have been applied, and it picks hosts at random.
- * ask.ts chooses endpoints and retries instead.
+ * failover.ts chooses endpoints and retries instead.
  */
 import { Channel, type ChannelOptions } from '@grpc/grpc-js';
 import { Etcd3, type IOptions } from 'etcd3';

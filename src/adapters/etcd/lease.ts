@@ -4,8 +4,8 @@
  */
 import type { Clock } from '../../ports/clock.ts';
 import type { Lease } from '../../ports/store.ts';
-import type { Asker } from './ask.ts';
 import { callDeadline, type Endpoint } from './connect.ts';
+import type { EtcdFailover } from './failover.ts';
 
 /** Pause after a keepalive that failed, ms. */
 const retryMs = 150;
@@ -19,31 +19,36 @@ export const leaseToDecimal = (hex: string): string => (hex === '' ? '0' : BigIn
  * TTL before the server can expire it (P6): the server counts from receiving the last keepalive, the client from
  * sending it.
  */
-export async function grantLease(asker: Asker, clock: Clock, ttlSeconds: number, kept: boolean): Promise<Lease> {
+export async function grantLease(
+  failover: EtcdFailover,
+  clock: Clock,
+  ttlSeconds: number,
+  kept: boolean,
+): Promise<Lease> {
   let sentMs = clock.nowMs();
-  const granted = await asker.ask('write', (endpoint, timeoutMs) => {
+  const granted = await failover.request('write', (endpoint, timeoutMs) => {
     sentMs = clock.nowMs();
     return endpoint.client.leaseClient.leaseGrant({ TTL: Math.max(1, Math.ceil(ttlSeconds)) }, callDeadline(timeoutMs));
   });
   const ttlMs = Number(granted.TTL) * 1_000;
-  const goodForMs = ttlMs * 0.9;
+  const validForMs = ttlMs * 0.9;
   const lost = new AbortController();
   const stop = new AbortController();
-  let goodUntilMs = sentMs + goodForMs;
+  let validUntilMs = sentMs + validForMs;
 
-  const alive = (): boolean => !lost.signal.aborted && !stop.signal.aborted && clock.nowMs() < goodUntilMs;
+  const alive = (): boolean => !lost.signal.aborted && !stop.signal.aborted && clock.nowMs() < validUntilMs;
 
   const keep = async (): Promise<void> => {
     let pauseMs = ttlMs / 3;
     while (!stop.signal.aborted) {
-      await clock.sleep(Math.max(1, Math.min(pauseMs, goodUntilMs - clock.nowMs())), stop.signal);
+      await clock.sleep(Math.max(1, Math.min(pauseMs, validUntilMs - clock.nowMs())), stop.signal);
       if (stop.signal.aborted) return;
-      if (clock.nowMs() >= goodUntilMs) break;
+      if (clock.nowMs() >= validUntilMs) break;
       const askedMs = clock.nowMs();
-      const timeoutMs = Math.min(ttlMs / 3, goodUntilMs - askedMs);
-      const answer = await keepAliveOnce(asker, granted.ID, timeoutMs);
+      const timeoutMs = Math.min(ttlMs / 3, validUntilMs - askedMs);
+      const answer = await keepAliveOnce(failover, granted.ID, timeoutMs);
       if (answer === 'ended') break;
-      if (answer === 'kept') goodUntilMs = askedMs + goodForMs;
+      if (answer === 'kept') validUntilMs = askedMs + validForMs;
       pauseMs = answer === 'kept' ? ttlMs / 3 : retryMs;
     }
     if (!stop.signal.aborted) lost.abort();
@@ -57,8 +62,8 @@ export async function grantLease(asker: Asker, clock: Clock, ttlSeconds: number,
     revoke: async () => {
       stop.abort();
       lost.abort();
-      await asker
-        .ask('write', (endpoint, timeoutMs) =>
+      await failover
+        .request('write', (endpoint, timeoutMs) =>
           endpoint.client.leaseClient.leaseRevoke({ ID: granted.ID }, callDeadline(Math.min(timeoutMs, 1_000))),
         )
         .catch(() => undefined); // It expires after its TTL.
@@ -68,11 +73,11 @@ export async function grantLease(asker: Asker, clock: Clock, ttlSeconds: number,
 
 type KeepAlive = 'kept' | 'ended' | 'no answer';
 
-async function keepAliveOnce(asker: Asker, id: string, timeoutMs: number): Promise<KeepAlive> {
-  const endpoint = asker.inOrder()[0];
+async function keepAliveOnce(failover: EtcdFailover, id: string, timeoutMs: number): Promise<KeepAlive> {
+  const endpoint = failover.inOrder()[0];
   if (!endpoint) return 'no answer';
   const answer = await oneKeepAlive(endpoint, id, timeoutMs);
-  if (answer === 'no answer') asker.suspect(endpoint);
+  if (answer === 'no answer') failover.suspect(endpoint);
   return answer;
 }
 

@@ -2,9 +2,9 @@
 import { GRPCOutOfRangeError } from 'etcd3';
 import type { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { RaftAdmin, RaftMember, RaftMemberStatus, StoreSpace } from '../../ports/raft-admin.ts';
-import { createAsker, storeError } from './ask.ts';
+import type { RaftAdmin, RaftMember, RaftMemberStatus, StoreSpace } from '../../ports/raft.ts';
 import { callDeadline, connectEndpoint, type Endpoint, type EtcdTls } from './connect.ts';
+import { createEtcdFailover, storeError } from './failover.ts';
 
 export interface EtcdMaintenanceOptions {
   /** host:port; any of them may be asked for the list of members. */
@@ -34,7 +34,7 @@ export function createEtcdMaintenance(options: EtcdMaintenanceOptions): RaftAdmi
     pinned.set(address, made);
     return made;
   };
-  const asker = createAsker(options.endpoints.map(endpointAt), clock, requestTimeoutMs);
+  const failover = createEtcdFailover(options.endpoints.map(endpointAt), clock, requestTimeoutMs);
 
   const at = async <T>(address: string, call: (endpoint: Endpoint) => Promise<T>): Promise<T> => {
     const endpoint = endpointAt(address);
@@ -47,7 +47,7 @@ export function createEtcdMaintenance(options: EtcdMaintenanceOptions): RaftAdmi
 
   return {
     async members() {
-      const answer = await asker.ask('read', (endpoint, timeoutMs) =>
+      const answer = await failover.request('read', (endpoint, timeoutMs) =>
         endpoint.client.cluster.memberList({}, callDeadline(timeoutMs)),
       );
       return answer.members.map(
@@ -83,43 +83,43 @@ export function createEtcdMaintenance(options: EtcdMaintenanceOptions): RaftAdmi
     },
 
     async addLearner(peerUrl) {
-      const answer = await asker.ask('write', (endpoint, timeoutMs) =>
+      const answer = await failover.request('write', (endpoint, timeoutMs) =>
         endpoint.client.cluster.memberAdd({ peerURLs: [peerUrl], isLearner: true }, callDeadline(timeoutMs)),
       );
       return toHex(answer.member.ID);
     },
 
     async promote(memberId) {
-      await asker.ask('write', (endpoint, timeoutMs) =>
+      await failover.request('write', (endpoint, timeoutMs) =>
         endpoint.client.cluster.memberPromote({ ID: toDecimal(memberId) }, callDeadline(timeoutMs)),
       );
     },
 
     async removeMember(memberId) {
-      await asker.ask('write', (endpoint, timeoutMs) =>
+      await failover.request('write', (endpoint, timeoutMs) =>
         endpoint.client.cluster.memberRemove({ ID: toDecimal(memberId) }, callDeadline(timeoutMs)),
       );
     },
 
     async updateMember(memberId, peerUrl) {
       const change = { ID: toDecimal(memberId), peerURLs: [peerUrl] };
-      await asker.ask('write', (endpoint, timeoutMs) =>
+      await failover.request('write', (endpoint, timeoutMs) =>
         endpoint.client.cluster.memberUpdate(change, callDeadline(timeoutMs)),
       );
     },
 
     async alarms() {
-      const answer = await asker.ask('read', (endpoint, timeoutMs) =>
+      const answer = await failover.request('read', (endpoint, timeoutMs) =>
         endpoint.client.maintenance.alarm({ action: 'Get' }, callDeadline(timeoutMs)),
       );
       return answer.alarms.map((alarm) => ({ memberId: toHex(alarm.memberID), alarm: String(alarm.alarm) }));
     },
 
     async compact() {
-      const { header } = await asker.ask('read', (endpoint, timeoutMs) =>
+      const { header } = await failover.request('read', (endpoint, timeoutMs) =>
         endpoint.client.kv.range({ key: Buffer.from('0'), count_only: true }, callDeadline(timeoutMs)),
       );
-      const [endpoint] = asker.inOrder();
+      const [endpoint] = failover.inOrder();
       if (endpoint === undefined) return;
       await at(endpoint.address, ({ client }) =>
         client.kv.compact({ revision: header.revision, physical: true }, callDeadline(rewriteMs)),
@@ -135,7 +135,7 @@ export function createEtcdMaintenance(options: EtcdMaintenanceOptions): RaftAdmi
 
     async disarmNoSpace(memberId) {
       const alarm = { action: 'Deactivate', memberID: toDecimal(memberId), alarm: 'Nospace' } as const;
-      await asker.ask('write', (endpoint, timeoutMs) =>
+      await failover.request('write', (endpoint, timeoutMs) =>
         endpoint.client.maintenance.alarm(alarm, callDeadline(timeoutMs)),
       );
     },

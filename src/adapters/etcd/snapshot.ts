@@ -1,7 +1,7 @@
 /** The `SnapshotSource` port on etcd: its maintenance API sends the member's own database, and a SHA-256 of it at the end. */
-import type { SnapshotSource } from '../../ports/snapshots.ts';
-import { storeError } from './ask.ts';
+import type { SnapshotSource } from '../../ports/store.ts';
 import { callDeadline, connectEndpoint, type Endpoint, type EtcdTls } from './connect.ts';
+import { storeError } from './failover.ts';
 
 /** Deadline of the status request before the snapshot, in ms. */
 const statusMs = 3_000;

@@ -1,11 +1,13 @@
-/** The `Store` port on etcd. connect: one endpoint · ask: which endpoint, and again or not · txn · lease · watch · range. */
+/**
+ * Implements the `Store` port on etcd. connect.ts opens one endpoint, and failover.ts chooses among them.
+ * txn.ts, lease.ts and watch.ts implement transactions, leases and watches.
+ */
 import type { IKeyValue, IRangeRequest, IRangeResponse } from 'etcd3';
 import type { Clock } from '../../ports/clock.ts';
-import type { Changes, KeyValue, Store, Watch } from '../../ports/store.ts';
-import { createAsker } from './ask.ts';
+import type { Changes, KeyValue, Op, Store, Watch } from '../../ports/store.ts';
 import { callDeadline, connectEndpoint, type EtcdTls } from './connect.ts';
+import { createEtcdFailover } from './failover.ts';
 import { grantLease, leaseToDecimal, leaseToHex } from './lease.ts';
-import { withPrefix } from './prefixed.ts';
 import { endOfPrefix } from './range.ts';
 import { runTxn } from './txn.ts';
 import { watchPrefix } from './watch.ts';
@@ -36,11 +38,11 @@ export interface EtcdStoreOptions {
 export function createEtcdStore(options: EtcdStoreOptions): Store {
   const { clock, requestTimeoutMs = 3_000, hedgeMs = 250 } = options;
   const endpoints = options.endpoints.map((address) => connectEndpoint(address, options.tls));
-  const asker = createAsker(endpoints, clock, requestTimeoutMs);
+  const failover = createEtcdFailover(endpoints, clock, requestTimeoutMs);
   const watches = new Set<Watch>();
 
   const get = async (key: string): Promise<KeyValue | null> => {
-    const answer = await asker.ask('read', (endpoint, timeoutMs) =>
+    const answer = await failover.request('read', (endpoint, timeoutMs) =>
       endpoint.client.kv.range({ key: Buffer.from(key) }, callDeadline(timeoutMs)),
     );
     const kv = answer.kvs[0];
@@ -53,7 +55,7 @@ export function createEtcdStore(options: EtcdStoreOptions): Store {
     async list(prefix, { limit = 0, descending = false, keysOnly = false, after } = {}) {
       const first = after !== undefined && !descending ? `${after}\0` : prefix;
       const end = after !== undefined && descending ? Buffer.from(after) : endOfPrefix(prefix);
-      const answer = await asker.ask('read', (endpoint, timeoutMs) =>
+      const answer = await failover.request('read', (endpoint, timeoutMs) =>
         endpoint.client.kv.range(
           {
             key: Buffer.from(first),
@@ -70,7 +72,7 @@ export function createEtcdStore(options: EtcdStoreOptions): Store {
     },
 
     async changes(prefix, since) {
-      const answer = await asker.ask('read', (endpoint, timeoutMs) =>
+      const answer = await failover.request('read', (endpoint, timeoutMs) =>
         endpoint.client.kv.range(rangeSince(prefix, since), callDeadline(timeoutMs)),
       );
       return toChanges(answer, answer.header.revision);
@@ -78,7 +80,7 @@ export function createEtcdStore(options: EtcdStoreOptions): Store {
 
     async changesOf(asked) {
       const success = asked.map(({ prefix, since }) => ({ request_range: rangeSince(prefix, since) }));
-      const { responses, header } = await asker.ask('read', (endpoint, timeoutMs) =>
+      const { responses, header } = await failover.request('read', (endpoint, timeoutMs) =>
         endpoint.client.kv.txn({ compare: [], success, failure: [] }, callDeadline(timeoutMs)),
       );
       return responses.map(({ response_range: answer }) => toChanges(answer, header.revision));
@@ -86,13 +88,15 @@ export function createEtcdStore(options: EtcdStoreOptions): Store {
 
     async put(key, value, leaseId = '') {
       const request = { key: Buffer.from(key), value: Buffer.from(value), lease: leaseToDecimal(leaseId) };
-      await asker.ask('write', (endpoint, timeoutMs) => endpoint.client.kv.put(request, callDeadline(timeoutMs)));
+      await failover.request('write', (endpoint, timeoutMs) =>
+        endpoint.client.kv.put(request, callDeadline(timeoutMs)),
+      );
     },
 
-    txn: (compares, then) => runTxn({ asker, clock, requestTimeoutMs, hedgeMs, read: get }, compares, then),
+    txn: (compares, then) => runTxn({ failover, clock, requestTimeoutMs, hedgeMs, read: get }, compares, then),
 
     async watch(prefix, onChange) {
-      const watch = await watchPrefix(asker, clock, prefix, onChange, requestTimeoutMs);
+      const watch = await watchPrefix(failover, clock, prefix, onChange, requestTimeoutMs);
       watches.add(watch);
       return {
         close: async () => {
@@ -102,7 +106,7 @@ export function createEtcdStore(options: EtcdStoreOptions): Store {
       };
     },
 
-    grantLease: (ttlSeconds, kept = true) => grantLease(asker, clock, ttlSeconds, kept),
+    grantLease: (ttlSeconds, kept = true) => grantLease(failover, clock, ttlSeconds, kept),
 
     async close() {
       await Promise.all([...watches].map((watch) => watch.close()));
@@ -132,5 +136,45 @@ function toKeyValue(kv: IKeyValue): KeyValue {
     value: kv.value.toString(),
     modRevision: Number(kv.mod_revision),
     leaseId: leaseToHex(kv.lease),
+  };
+}
+
+/**
+ * Confines `store` to `prefix` ('' for none). In a shared etcd it sees no other keys and needs no permission for them.
+ */
+export function withPrefix(store: Store, prefix: string): Store {
+  if (prefix === '') return store;
+  const inner = (kv: KeyValue): KeyValue => ({ ...kv, key: kv.key.slice(prefix.length) });
+  const within = (changes: Changes): Changes => ({ ...changes, changed: changes.changed.map(inner) });
+  const outer = (op: Op): Op => {
+    if ('put' in op) return { ...op, put: prefix + op.put };
+    return 'remove' in op ? { remove: prefix + op.remove } : { removeAll: prefix + op.removeAll };
+  };
+  return {
+    async get(key) {
+      const kv = await store.get(prefix + key);
+      return kv === null ? null : inner(kv);
+    },
+    async list(below, { after, ...options } = {}) {
+      const all = await store.list(prefix + below, {
+        ...options,
+        ...(after === undefined ? {} : { after: prefix + after }),
+      });
+      return all.map(inner);
+    },
+    changes: async (below, since) => within(await store.changes(prefix + below, since)),
+    async changesOf(asked) {
+      const outside = asked.map(({ prefix: below, since }) => ({ prefix: prefix + below, since }));
+      return (await store.changesOf(outside)).map(within);
+    },
+    put: (key, value, leaseId) => store.put(prefix + key, value, leaseId),
+    txn: (compares, then) =>
+      store.txn(
+        compares.map((one) => ({ ...one, key: prefix + one.key })),
+        then.map(outer),
+      ),
+    watch: (below, onChange) => store.watch(prefix + below, onChange),
+    grantLease: store.grantLease,
+    close: store.close,
   };
 }

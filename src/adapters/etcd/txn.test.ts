@@ -2,8 +2,8 @@ import { GRPCResourceExhastedError } from 'etcd3';
 import { expect, it } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import type { KeyValue } from '../../ports/store.ts';
-import { createAsker } from './ask.ts';
 import type { Endpoint } from './connect.ts';
+import { createEtcdFailover } from './failover.ts';
 import { runTxn } from './txn.ts';
 
 it('a transaction that fills the store succeeds if it was applied and fails otherwise', async () => {
@@ -13,7 +13,7 @@ it('a transaction that fills the store succeeds if it was applied and fails othe
   const write = (value: string): Promise<number> => {
     const read = async (key: string): Promise<KeyValue> => ({ key, value, modRevision: 7, leaseId: '' });
     const options = {
-      asker: createAsker([endpoint], clock, 1_000),
+      failover: createEtcdFailover([endpoint], clock, 1_000),
       clock,
       requestTimeoutMs: 1_000,
       hedgeMs: 250,

@@ -5,13 +5,13 @@
 import type { ICompare, IRequestOp, ITxnRequest } from 'etcd3';
 import type { Clock } from '../../ports/clock.ts';
 import type { Compare, KeyValue, Op } from '../../ports/store.ts';
-import { type Asker, isFull, isUnanswered, storeError } from './ask.ts';
 import { callDeadline, type Endpoint } from './connect.ts';
+import { type EtcdFailover, isFull, isUnanswered, storeError } from './failover.ts';
 import { leaseToDecimal } from './lease.ts';
 import { endOfPrefix } from './range.ts';
 
 export interface TxnOptions {
-  asker: Asker;
+  failover: EtcdFailover;
   clock: Clock;
   requestTimeoutMs: number;
   /** After this long without an answer a copy is sent to the next endpoint, ms. */
@@ -23,12 +23,12 @@ export interface TxnOptions {
 /** Applies the transaction at most once. Returns its revision, or 0 if a compare failed. Throws as `Asker.ask` does. */
 export function runTxn(options: TxnOptions, compares: Compare[], then: Op[]): Promise<number> {
   const request = { compare: compares.map(toCompare), success: then.map(toRequest), failure: [] };
-  if (guardsItself(compares, then)) return sendCopies(options, request, compares, then);
-  return options.asker.ask('write', (endpoint, timeoutMs) => send(endpoint, request, timeoutMs));
+  if (isSafeToResend(compares, then)) return sendCopies(options, request, compares, then);
+  return options.failover.request('write', (endpoint, timeoutMs) => send(endpoint, request, timeoutMs));
 }
 
 /** Every compared key is put, so of several copies at most one is applied: it breaks the compare of the others. */
-function guardsItself(compares: Compare[], then: Op[]): boolean {
+function isSafeToResend(compares: Compare[], then: Op[]): boolean {
   return compares.length > 0 && compares.every(({ key }) => then.some((op) => 'put' in op && op.put === key));
 }
 
@@ -46,15 +46,15 @@ interface Race {
 }
 
 async function sendCopies(options: TxnOptions, request: ITxnRequest, compares: Compare[], then: Op[]): Promise<number> {
-  const { asker, clock, requestTimeoutMs, hedgeMs } = options;
+  const { failover, clock, requestTimeoutMs, hedgeMs } = options;
   const endsAtMs = clock.nowMs() + requestTimeoutMs;
   const race: Race = { applied: 0, refused: false, error: undefined };
-  const order = asker.inOrder();
+  const order = failover.inOrder();
   for (let copies = 1; ; copies += 1) {
     const endpoint = order[(copies - 1) % order.length];
     const leftMs = endsAtMs - clock.nowMs();
     if (!endpoint || leftMs <= 0) throw storeError(race.error, order);
-    const news = new AbortController();
+    const responded = new AbortController();
     void send(endpoint, request, leftMs)
       .then((applied) => {
         race.applied ||= applied;
@@ -62,25 +62,25 @@ async function sendCopies(options: TxnOptions, request: ITxnRequest, compares: C
       })
       .catch((error: unknown) => {
         race.error = error;
-        if (isUnanswered(error)) asker.suspect(endpoint);
+        if (isUnanswered(error)) failover.suspect(endpoint);
       })
-      .finally(() => news.abort());
-    await clock.sleep(Math.min(hedgeMs, leftMs), news.signal);
+      .finally(() => responded.abort());
+    await clock.sleep(Math.min(hedgeMs, leftMs), responded.signal);
     if (race.applied > 0) return race.applied;
     // The refusal of a single copy is final. With several copies, one may be refused because another was applied.
-    if (race.refused) return copies > 1 ? ours(options, compares, then) : 0;
+    if (race.refused) return copies > 1 ? appliedRevision(options, compares, then) : 0;
     if (race.error !== undefined && !isUnanswered(race.error)) {
-      const revision = isFull(race.error) ? await ours(options, compares, then) : 0;
+      const revision = isFull(race.error) ? await appliedRevision(options, compares, then) : 0;
       if (revision > 0) return revision;
       throw storeError(race.error, order);
     }
     // A refused connection fails at once, so pause between rounds.
-    if (news.signal.aborted && copies % order.length === 0) await clock.sleep(Math.min(50, hedgeMs));
+    if (responded.signal.aborted && copies % order.length === 0) await clock.sleep(Math.min(50, hedgeMs));
   }
 }
 
 /** Returns the revision at which one of the copies was applied, or 0 if another writer changed the keys. */
-async function ours(options: TxnOptions, compares: Compare[], then: Op[]): Promise<number> {
+async function appliedRevision(options: TxnOptions, compares: Compare[], then: Op[]): Promise<number> {
   let revision = 0;
   for (const { key } of compares) {
     const op = then.find((one) => 'put' in one && one.put === key);

@@ -2,16 +2,16 @@
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Watch } from '../../ports/store.ts';
-import type { Asker } from './ask.ts';
 import type { Endpoint } from './connect.ts';
+import type { EtcdFailover } from './failover.ts';
 import { endOfPrefix } from './range.ts';
 
 const backoffFirstMs = 50;
-const backoffMostMs = 1_000;
+const backoffMaxMs = 1_000;
 
 /** `onChange` is called for every answer with events, and after every gap. Throws ClusterError 'unavailable'. */
 export async function watchPrefix(
-  asker: Asker,
+  failover: EtcdFailover,
   clock: Clock,
   prefix: string,
   onChange: () => void,
@@ -24,7 +24,7 @@ export async function watchPrefix(
   const run = async (): Promise<void> => {
     let backoffMs = backoffFirstMs;
     while (!stop.signal.aborted) {
-      const endpoint = asker.inOrder()[0];
+      const endpoint = failover.inOrder()[0];
       if (!endpoint) return;
       await oneWatch(endpoint, prefix, stop.signal, {
         onCreated: () => {
@@ -36,9 +36,9 @@ export async function watchPrefix(
       });
       if (stop.signal.aborted) return;
       gap = true;
-      asker.suspect(endpoint);
+      failover.suspect(endpoint);
       await clock.sleep(backoffMs, stop.signal);
-      backoffMs = Math.min(backoffMs * 2, backoffMostMs);
+      backoffMs = Math.min(backoffMs * 2, backoffMaxMs);
     }
   };
   const running = run();

@@ -1,24 +1,22 @@
 /**
- * The Transfer port on rsync. argv.ts: what it is started with; process.ts: its process; serve.ts: the serving end;
- * outcome.ts: what it tells when it ends; rsh.ts: the front that it starts as its remote shell; serve-apart.ts and pull-apart.ts:
- * both ends on an installed host, where rsync runs without rights.
+ * Implements the `Transfer` port with rsync, as client and as server. argv.ts builds its arguments, process.ts runs it,
+ * and outcome.ts interprets its result. rsh.ts is its remote shell. sandboxed.ts runs both ends without privileges on
+ * an installed host.
  */
 import { withSignals } from '../../base/signals.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Moved, PullRequest, Transfer, TransferLimits } from '../../ports/transfer.ts';
-import { copyArgv, pullArgv, pushArgv } from './argv.ts';
+import type { PullRequest, ServeRequest, Transfer, TransferLimits, TransferStats } from '../../ports/transfer.ts';
+import { copyArgv, pullArgv, pushArgv, serverArgv } from './argv.ts';
 import { bytesMoved, changedNames, type Ended, failureOf, isDiskFailure, tail } from './outcome.ts';
-import { runRsync } from './process.ts';
-import { type Apart, pullApart } from './pull-apart.ts';
-import { serve } from './serve.ts';
-import { serveApart } from './serve-apart.ts';
+import { endProcess, keepTail, runRsync, startRsync, waitForEnd } from './process.ts';
+import { pullSandboxed, type RsyncSandboxes, serveSandboxed } from './sandboxed.ts';
 
 const defaultTimeoutMs = 600_000;
 
 type Client = (signal: AbortSignal) => Promise<Ended>;
 
 /** Runs a client. Throws ClusterError with the cause: the other end, the disk, a timeout or a cancellation. */
-async function run(client: Client, options: TransferLimits): Promise<{ moved: Moved; stdout: string }> {
+async function run(client: Client, options: TransferLimits): Promise<{ moved: TransferStats; stdout: string }> {
   const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
   const timeUp = AbortSignal.timeout(timeoutMs);
   const startedNs = process.hrtime.bigint();
@@ -27,9 +25,9 @@ async function run(client: Client, options: TransferLimits): Promise<{ moved: Mo
     const durationMs = Number((process.hrtime.bigint() - startedNs) / 1_000_000n);
     return { moved: { bytesTransferred: bytesMoved(ended.stdout), durationMs }, stdout: ended.stdout };
   }
-  const calledOff = options.signal?.aborted === true;
-  if (!calledOff && !timeUp.aborted) throw failureOf(ended);
-  const why = calledOff ? 'it was cancelled' : `it took more than ${timeoutMs} ms`;
+  const cancelled = options.signal?.aborted === true;
+  if (!cancelled && !timeUp.aborted) throw failureOf(ended);
+  const why = cancelled ? 'it was cancelled' : `it took more than ${timeoutMs} ms`;
   throw new ClusterError('transfer-failed', `the transfer of the release was interrupted: ${why}`, {
     seen: tail(ended.stderr) || why,
     wanted: 'the complete release',
@@ -37,7 +35,7 @@ async function run(client: Client, options: TransferLimits): Promise<{ moved: Mo
   });
 }
 
-const here =
+const localClient =
   (argv: string[], cwd: string): Client =>
   (signal) =>
     runRsync(argv, cwd, signal);
@@ -56,12 +54,12 @@ type Pulls = Pick<Transfer, 'pull' | 'pullItemized'>;
 
 /** Uses rsync and nice from PATH. Stateless. */
 export const rsync: Transfer = {
-  ...pulls((request) => here(pullArgv(request), request.into)),
+  ...pulls((request) => localClient(pullArgv(request), request.into)),
   async push(request) {
-    return (await run(here(pushArgv(request), request.dir), request)).moved;
+    return (await run(localClient(pushArgv(request), request.dir), request)).moved;
   },
   async copy(request) {
-    return (await run(here(copyArgv(request), request.into), request)).moved;
+    return (await run(localClient(copyArgv(request), request.into), request)).moved;
   },
   async serve(request) {
     const ended = await serve(request);
@@ -70,8 +68,48 @@ export const rsync: Transfer = {
 };
 
 /** Like `rsync`, but pulls and the server, which parse a peer's data, run in a sandbox. */
-export const rsyncApart = (apart: Apart): Transfer => ({
+export const sandboxedRsync = (sandboxes: RsyncSandboxes): Transfer => ({
   ...rsync,
-  ...pulls((request) => (signal) => pullApart(apart, request, signal)),
-  serve: serveApart(apart),
+  ...pulls((request) => (signal) => pullSandboxed(sandboxes, request, signal)),
+  serve: serveSandboxed(sandboxes),
 });
+
+/**
+ * Runs `rsync --server` in the directory until it exits. Leaves `input` open, and ends `output` when rsync is done. The
+ * streams apply backpressure. A broken stream or an aborted signal terminates rsync.
+ * Throws ClusterError 'usage' for invalid capabilities.
+ */
+export async function serve(options: ServeRequest): Promise<Ended> {
+  const { direction, directory, capabilities, have, input, output, signal } = options;
+  const child = startRsync(serverArgv({ direction, capabilities, have }), directory);
+  const stderr = keepTail(child.stderr);
+  let cancelKill: (() => void) | undefined;
+  const stop = (): void => {
+    cancelKill ??= endProcess(child);
+  };
+  const inputClosed = (): void => {
+    if (!input.readableEnded) stop();
+  };
+  const outputClosed = (): void => {
+    if (!output.writableFinished) stop();
+  };
+  // Errors of a closed pipe need no handling: the process that closed it is about to exit.
+  child.stdin?.on('error', () => {});
+  child.stdout?.on('error', () => {});
+  input.on('error', stop).on('close', inputClosed);
+  output.on('error', stop).on('close', outputClosed);
+  signal?.addEventListener('abort', stop, { once: true });
+  if (signal?.aborted || input.destroyed || output.destroyed) stop();
+  try {
+    if (child.stdin !== null) input.pipe(child.stdin);
+    child.stdout?.pipe(output);
+    const end = await waitForEnd(child);
+    return { ...end, stdout: '', stderr: stderr() };
+  } finally {
+    cancelKill?.();
+    if (child.stdin !== null) input.unpipe(child.stdin);
+    input.off('error', stop).off('close', inputClosed);
+    output.off('error', stop).off('close', outputClosed);
+    signal?.removeEventListener('abort', stop);
+  }
+}

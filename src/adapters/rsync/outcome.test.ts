@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { errorIn, errorLine } from '../../base/error-line.ts';
+import { errorIn, errorLine } from '../../base/process-output.ts';
 import { ClusterError } from '../../errors.ts';
 import { bytesMoved, changedNames, failureOf, isDiskFailure } from './outcome.ts';
 

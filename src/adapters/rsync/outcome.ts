@@ -1,5 +1,5 @@
 /** Interprets the result of rsync: how much it transferred, or why it failed. Pure. */
-import { errorIn } from '../../base/error-line.ts';
+import { errorIn } from '../../base/process-output.ts';
 import { ClusterError, type ErrorCode } from '../../errors.ts';
 
 /** How a process ended. */
@@ -34,10 +34,10 @@ export function tail(stderr: string, lines = 5): string {
 /** A lost peer says nothing about the release, so these codes count as a failed transfer. */
 const broken: ErrorCode[] = ['unavailable', 'internal', 'transfer-failed'];
 
-function cutOff(theirs: ClusterError): ClusterError {
-  const { seen = theirs.message, ...detail } = theirs.detail;
+function interrupted(remoteError: ClusterError): ClusterError {
+  const { seen = remoteError.message, ...detail } = remoteError.detail;
   const next = 'try again: the transfer resumes where it stopped';
-  return new ClusterError('transfer-failed', `the transfer of the release failed: ${theirs.message}`, {
+  return new ClusterError('transfer-failed', `the transfer of the release failed: ${remoteError.message}`, {
     next,
     ...detail,
     seen,
@@ -46,11 +46,11 @@ function cutOff(theirs: ClusterError): ClusterError {
 
 /** Returns the error of a failed rsync: the other end's error if it sent one, otherwise 'disk' or 'transfer-failed'. */
 export function failureOf(ended: Ended): ClusterError {
-  const theirs = errorIn(ended.stderr);
+  const remoteError = errorIn(ended.stderr);
   const disk = isDiskFailure(ended);
-  if (theirs !== null && !broken.includes(theirs.code)) return theirs;
+  if (remoteError !== null && !broken.includes(remoteError.code)) return remoteError;
   // The remote shell also reports a disconnect when rsync itself gave up. Then rsync knows the real cause.
-  if (theirs !== null && !disk) return cutOff(theirs);
+  if (remoteError !== null && !disk) return interrupted(remoteError);
   const how = ended.signal === null ? `exit code ${ended.exitCode}` : ended.signal;
   const code = disk ? 'disk' : 'transfer-failed';
   const words = tail(ended.stderr);

@@ -1,6 +1,6 @@
 /** Runs one rsync process, at low priority so that staging does not disturb the host. */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { createTail } from '../../base/tail.ts';
+import { createTail } from '../../base/process-output.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Ended } from './outcome.ts';
 
@@ -65,9 +65,9 @@ export async function runRsync(argv: string[], cwd: string, signal?: AbortSignal
   const stderr = keepTail(child.stderr);
   child.stdin?.on('error', () => {});
   child.stdin?.end();
-  let callOff: (() => void) | undefined;
+  let cancelKill: (() => void) | undefined;
   const stop = (): void => {
-    callOff = endProcess(child);
+    cancelKill = endProcess(child);
   };
   if (signal?.aborted) stop();
   signal?.addEventListener('abort', stop, { once: true });
@@ -75,7 +75,7 @@ export async function runRsync(argv: string[], cwd: string, signal?: AbortSignal
     const end = await waitForEnd(child);
     return { ...end, stdout: stdout(), stderr: stderr() };
   } finally {
-    callOff?.();
+    cancelKill?.();
     signal?.removeEventListener('abort', stop);
   }
 }

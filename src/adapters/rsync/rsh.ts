@@ -1,7 +1,7 @@
 /** The remote shell of rsync: connects its stdin and stdout to the cluster's TLS channel. */
 import type { Readable, Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
-import { errorLine } from '../../base/error-line.ts';
+import { errorLine } from '../../base/process-output.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Direction } from '../../ports/transfer.ts';
 import { parseRshArgv } from './argv.ts';
@@ -66,7 +66,7 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr }: Streams, endMs:
   const closing = (): void => {
     timer ??= setTimeout(giveUp, endMs);
   };
-  const whyNot = (): void => {
+  const awaitReason = (): void => {
     givenUpTimer ??= setTimeout(giveUp, givenUpGraceMs);
   };
   const unread = (): void => {
@@ -79,20 +79,20 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr }: Streams, endMs:
   pipe.output.on('error', () => {});
   stdin.on('error', closing).on('end', closing);
   stdout.on('error', unread);
-  process.on(givenUp, whyNot);
+  process.on(givenUp, awaitReason);
   for (const signal of endings) process.on(signal, giveUp);
   stdin.pipe(pipe.input);
   // stdout stays open; its buffer is flushed before the process exits.
   pipe.output.pipe(stdout, { end: false });
   try {
-    const { exitCode, stderr: said } = await Promise.race([pipe.end, gaveUp]);
+    const { exitCode, stderr: serverStderr } = await Promise.race([pipe.end, gaveUp]);
     await Promise.race([drained(pipe.output, stdout), gaveUp]);
-    if (said !== '') stderr.write(said.endsWith('\n') ? said : `${said}\n`);
+    if (serverStderr !== '') stderr.write(serverStderr.endsWith('\n') ? serverStderr : `${serverStderr}\n`);
     return exitCode;
   } finally {
     clearTimeout(timer);
     clearTimeout(givenUpTimer);
-    process.off(givenUp, whyNot);
+    process.off(givenUp, awaitReason);
     stdin.unpipe(pipe.input);
     stdin.off('error', closing).off('end', closing);
     for (const signal of endings) process.off(signal, giveUp);

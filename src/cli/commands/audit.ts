@@ -6,8 +6,7 @@ import { parseCount } from '../../front/duration.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { lastChanges } from '../../front/last-changes.ts';
 import { line as oneLine, paintAll } from '../../front/render/text.ts';
-import { auditFiles } from '../../host/audit/files.ts';
-import { lastLines, wholeLines } from '../../host/audit/last-lines.ts';
+import { auditFiles, completeLines, lastLines } from '../../host/audit/files.ts';
 import { type AuditLine, parseLine } from '../../host/audit/line.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
@@ -49,9 +48,9 @@ async function nodeConfig(ctx: Context, options: GlobalOptions) {
 async function verify(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const config = await nodeConfig(ctx, options);
   const { nodeId, own } = config;
-  const [{ checkAudit }, { clusterQuestions }] = await Promise.all([
+  const [{ checkAudit }, { createNodeCommandQueries: clusterQuestions }] = await Promise.all([
     import('../../host/audit/check.ts'),
-    import('../compose/cluster-questions.ts'),
+    import('../compose/cluster-queries.ts'),
   ]);
   const dir = nodePaths(own).audit;
   const read = <T>(work: Promise<T>): Promise<T> => work.catch(unreadable(dir));
@@ -81,21 +80,22 @@ async function verify(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
 
 async function tail(ctx: Context, options: TailOptions): Promise<ExitCode> {
   const wanted = parseCount(options.lines, '--lines');
-  if (options.all) return tailOfAll(ctx, options, wanted);
+  if (options.all) return tailAllVoters(ctx, options, wanted);
   const dir = nodePaths((await nodeConfig(ctx, options)).own).audit;
   for (const text of await lastLines(dir, wanted).catch(unreadable(dir))) {
     const line = parseLine(text);
-    if (line !== null) await ctx.stdout.write(options.json ? `${text}\n` : paintAll([oneLine(inWords(line))], false));
+    if (line !== null)
+      await ctx.stdout.write(options.json ? `${text}\n` : paintAll([oneLine(formatEntry(line))], false));
   }
   return exit.done;
 }
 
-async function tailOfAll(ctx: Context, options: GlobalOptions, wanted: number): Promise<ExitCode> {
+async function tailAllVoters(ctx: Context, options: GlobalOptions, wanted: number): Promise<ExitCode> {
   const session = await ctx.connect(configFile(ctx, options));
   const { lines, missing } = await lastChanges(session, wanted).finally(() => session.close());
   for (const line of lines.toReversed()) {
     if (options.json) await jsonLine(ctx, line);
-    else await ctx.stdout.write(paintAll([oneLine(`${line.nodeId}  ${inWords(line)}`)], false));
+    else await ctx.stdout.write(paintAll([oneLine(`${line.nodeId}  ${formatEntry(line)}`)], false));
   }
   for (const { nodeId, why } of missing) await ctx.stderr.write(`cannot read the audit log of ${nodeId}: ${why}\n`);
   return exit.done;
@@ -104,7 +104,7 @@ async function tailOfAll(ctx: Context, options: GlobalOptions, wanted: number): 
 async function exportAll(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const dir = nodePaths((await nodeConfig(ctx, options)).own).audit;
   for (const { path } of await auditFiles(dir).catch(unreadable(dir))) {
-    for (const text of await wholeLines(path).catch(unreadable(path))) await ctx.stdout.write(`${text}\n`);
+    for (const text of await completeLines(path).catch(unreadable(path))) await ctx.stdout.write(`${text}\n`);
   }
   return exit.done;
 }
@@ -121,7 +121,7 @@ const unreadable =
     );
   };
 
-function inWords({ at, who, fingerprint, peer, method, what, outcome, why, times, since }: AuditLine): string {
+function formatEntry({ at, who, fingerprint, peer, method, what, outcome, why, times, since }: AuditLine): string {
   const by = who === '' ? 'unknown caller' : `${who} (${fingerprint.slice(0, 8)})`;
   const often = times === undefined ? '' : `, ${times} more since ${since}`;
   return `${at}  ${by} from ${peer || 'several addresses'}  ${[method, what].filter(Boolean).join(' ')}: ${outcome}${why ? `, ${why}` : ''}${often}`;

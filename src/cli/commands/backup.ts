@@ -9,7 +9,7 @@ import type { BackupManifest } from '../../host/backup/files.ts';
 import type { BackupFinding } from '../../host/backup/verify.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
-interface OpenOptions extends GlobalOptions {
+interface DecryptOptions extends GlobalOptions {
   key: string;
   to: string;
 }
@@ -31,7 +31,7 @@ export const register: Register = ({ program, ctx, run }) => {
     .addHelpText('after', examples('claudecluster backup verify', 'claudecluster backup verify /mnt/copies/ID.db'))
     .addHelpText('after', exitCodesHelp)
     .action((given: string | undefined, _: unknown, self) => run(verify(ctx, optionsOf(self), given)));
-  // `open` is the former name. It was released and keeps working (P11).
+  // `decrypt` is the former name. It was released and keeps working (P11).
   for (const name of ['decrypt', 'open']) {
     withGlobals(backup.command(name, { hidden: name === 'open' }))
       .description('decrypt a sealed backup into an etcd snapshot; needs only the key, not a node')
@@ -40,7 +40,7 @@ export const register: Register = ({ program, ctx, run }) => {
       .requiredOption('--to <file>', 'snapshot file to write; must not exist (required)')
       .addHelpText('after', examples('claudecluster backup decrypt ID.db.sealed --key backup.key --to store.db'))
       .addHelpText('after', exitCodesHelp)
-      .action((file: string, _: unknown, self) => run(open(ctx, optionsOf<OpenOptions>(self), file)));
+      .action((file: string, _: unknown, self) => run(decrypt(ctx, optionsOf<DecryptOptions>(self), file)));
   }
 };
 
@@ -52,7 +52,7 @@ async function save(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   return exit.done;
 }
 
-async function here(ctx: Context, options: GlobalOptions): Promise<{ dir: string; backups: BackupManifest[] }> {
+async function localBackups(ctx: Context, options: GlobalOptions): Promise<{ dir: string; backups: BackupManifest[] }> {
   const [{ ownNode }, { backupsDir, listBackups }] = await Promise.all([
     import('../compose/backup.ts'),
     import('../../host/backup/files.ts'),
@@ -62,7 +62,7 @@ async function here(ctx: Context, options: GlobalOptions): Promise<{ dir: string
 }
 
 async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
-  const { dir, backups } = await here(ctx, options);
+  const { dir, backups } = await localBackups(ctx, options);
   if (options.json) await jsonLine(ctx, backups);
   else await ctx.stdout.write(paintAll(listLines(dir, backups), wantsColor(ctx)));
   return exit.done;
@@ -88,7 +88,7 @@ async function verify(ctx: Context, options: GlobalOptions, given?: string): Pro
 
 async function filesOf(ctx: Context, options: GlobalOptions, given?: string): Promise<string[]> {
   if (given !== undefined && /\.db(\.sealed)?$/.test(given)) return [resolve(ctx.cwd, given)];
-  const { dir, backups } = await here(ctx, options);
+  const { dir, backups } = await localBackups(ctx, options);
   const asked = backups.filter(({ id }) => given === undefined || id === given);
   if (asked.length > 0) return asked.map(({ file }) => join(dir, file));
   const next = 'run `claudecluster backup list`, or take a backup with `claudecluster backup save`';
@@ -96,11 +96,11 @@ async function filesOf(ctx: Context, options: GlobalOptions, given?: string): Pr
 }
 
 function findingLines({ file, ok, checks }: BackupFinding): Line[] {
-  const told = checks.filter((one) => !one.ok || one.unchecked).map(({ name, seen }) => line(`  ${name}: ${seen}`));
-  return [line(`${ok ? 'good   ' : 'damaged'} ${file}`, ok ? 'good' : 'bad'), ...told];
+  const problems = checks.filter((one) => !one.ok || one.unchecked).map(({ name, seen }) => line(`  ${name}: ${seen}`));
+  return [line(`${ok ? 'good   ' : 'damaged'} ${file}`, ok ? 'good' : 'bad'), ...problems];
 }
 
-async function open(ctx: Context, options: OpenOptions, file: string): Promise<ExitCode> {
+async function decrypt(ctx: Context, options: DecryptOptions, file: string): Promise<ExitCode> {
   const { openBackup } = await import('../../host/backup/open.ts');
   const to = resolve(ctx.cwd, options.to);
   await openBackup(resolve(ctx.cwd, file), resolve(ctx.cwd, options.key), to);

@@ -48,9 +48,9 @@ function clusterAt(step: CaStep | 'never', late: string[] = []) {
     asked,
     ask: (...argv: string[]) => run(['ca', ...argv], world()),
     /** Simulates Ctrl-C after this number of status polls. */
-    async interrupted(looks: number, ...argv: string[]) {
+    async interrupted(polls: number, ...argv: string[]) {
       const mine = world();
-      let left = looks;
+      let left = polls;
       state.onLook = () => {
         left -= 1;
         if (left === 0) mine.interrupt.abort();
@@ -153,10 +153,10 @@ describe('ca rotate --abort', () => {
 
   it('fails another command that is waiting for the rotation', async () => {
     const { state, ask } = clusterAt('trust', ['n3']);
-    let looks = 0;
+    let polls = 0;
     state.onLook = () => {
-      looks += 1;
-      if (looks === 3) state.cas = { id: 'c1', step: 'done' };
+      polls += 1;
+      if (polls === 3) state.cas = { id: 'c1', step: 'done' };
     };
     const { code, err } = await ask('rotate');
     expect([code, err()]).toEqual([3, expect.stringContaining('aborted the CA rotation')]);

@@ -1,15 +1,15 @@
 /**
  * `claudecluster ca …`: rotates the CAs of a running cluster, for example after a voter was compromised
- * (docs/adr/0038).
+ * (docs/adr/0038). The client drives the rotation step by step. The cluster stores the progress
+ * (daemon/certificates/ca-rotation.ts).
  */
-
 import { errno } from '../../base/files.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
-import { ClusterError } from '../../errors.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Context, configFile, deliver, type GlobalOptions, jsonLine, withSession } from '../../front/context.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { type CaStep, goesOnWith, lateNodes } from '../../members/ca-steps.ts';
-import { caWords, statusAmidChange, walk } from '../ca-walk.ts';
+import type { Session } from '../../front/session.ts';
+import { type CaStep, caSteps, continueRotationCommand, lateNodes } from '../../members/ca-steps.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface RotateOptions extends GlobalOptions {
@@ -42,14 +42,14 @@ export const register: Register = ({ program, ctx, run }) => {
 };
 
 /** The steps that users must take between `ca rotate` and `ca rotate --continue`. */
-const newFiles = [
+const renewInstructions = [
   'The old CAs are still trusted. Renew all user certificates before you continue:',
   '  as root on each other host:       claudecluster operator renew',
   '  for each client configuration:    claudecluster operator renew --config FILE, or operator create',
   'Then: claudecluster ca rotate --continue',
 ].join('\n');
 
-const hasNewCas = [
+const rotationCompleteText = [
   'The cluster has new CAs. Its nodes no longer accept certificates from the old CAs.',
   'Other client configurations still trust the old CAs. If a key was stolen, renew each of them again:',
   '  claudecluster operator renew',
@@ -62,8 +62,8 @@ async function status(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
     if (options.json) await jsonLine(ctx, { step, waitsFor });
     else {
       const rest = waitsFor.length === 0 ? '' : `; waiting for: ${waitsFor.join(', ')}`;
-      const next = step === 'people' ? newFiles : `next    ${goesOnWith(step)}`;
-      await ctx.stdout.write(`${caWords[step]}${rest}\n${step === 'done' ? '' : `${next}\n`}`);
+      const next = step === 'people' ? renewInstructions : `next    ${continueRotationCommand(step)}`;
+      await ctx.stdout.write(`${caStepDescriptions[step]}${rest}\n${step === 'done' ? '' : `${next}\n`}`);
     }
     return exit.done;
   });
@@ -80,64 +80,64 @@ async function rotate(ctx: Context, options: RotateOptions): Promise<ExitCode> {
   }
   const file = configFile(ctx, options);
   const signal = ctx.interrupts();
-  const say = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
-  const now = await statusAmidChange(ctx, options, signal, say);
+  const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
+  const now = await statusDuringRotation(ctx, options, signal, report);
   const step = now.cas?.step ?? 'done';
   const renewOwn = async (): Promise<void> => {
     const { renewOperator } = await import('../host/renew-operator.ts');
     const { name } = await renewOperator(ctx, file);
-    await say(`${name} has a new certificate`);
+    await report(`${name} has a new certificate`);
   };
-  if (options.abort === true) return callOff(ctx, options, step);
+  if (options.abort === true) return abortRotation(ctx, options, step);
   if (options.continue !== true) {
-    if (step === 'done') await begin(ctx, file, now, options);
+    if (step === 'done') await startRotation(ctx, file, now, options);
     else if (step !== 'trust' && step !== 'people') {
       throw new ClusterError('refused', 'the first part of the CA rotation is already complete', {
-        seen: caWords[step],
-        next: goesOnWith(step),
+        seen: caStepDescriptions[step],
+        next: continueRotationCommand(step),
       });
     }
-    if ((await walk(ctx, file, ['people'], signal, say)) === 'done') {
+    if ((await runRotationSteps(ctx, file, ['people'], signal, report)) === 'done') {
       throw new ClusterError('refused', 'another operator aborted the CA rotation', {
         next: 'claudecluster ca rotate',
       });
     }
     await renewOwn();
     if (options.json) await jsonLine(ctx, { step: 'people' });
-    else await ctx.stdout.write(`${newFiles}\n`);
+    else await ctx.stdout.write(`${renewInstructions}\n`);
     return exit.done;
   }
   if (step === 'trust' || now.cas === undefined) {
     throw new ClusterError('refused', 'no CA rotation is ready to continue', {
-      seen: caWords[step],
-      next: goesOnWith('trust'),
+      seen: caStepDescriptions[step],
+      next: continueRotationCommand('trust'),
     });
   }
-  if (step === 'done') return ended(ctx, options);
+  if (step === 'done') return reportNoRotation(ctx, options);
   // Renew our own certificate first: two steps from here the voters reject the old one.
   if (step !== 'drop') await renewOwn();
-  await walk(ctx, file, ['reissue', 'drop', 'done'], signal, say);
+  await runRotationSteps(ctx, file, ['reissue', 'drop', 'done'], signal, report);
   // Renew again to remove the old CAs from this file. It had to trust them while the nodes had old certificates.
   await renewOwn();
   if (options.json) await jsonLine(ctx, { step: 'done' });
-  else await ctx.stdout.write(`${hasNewCas}\n`);
+  else await ctx.stdout.write(`${rotationCompleteText}\n`);
   return exit.done;
 }
 
 /** An operator who repeats a command that was interrupted at the very end must not be told to start a new rotation. */
-async function ended(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
+async function reportNoRotation(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   if (options.json) await jsonLine(ctx, { step: 'done' });
   else await ctx.stdout.write('Nothing to do: no CA rotation is in progress.\n');
   return exit.done;
 }
 
 /** Only the first step can be aborted. After it, a user's only certificate may come from the new CAs. */
-async function callOff(ctx: Context, options: RotateOptions, step: CaStep): Promise<ExitCode> {
-  if (step === 'done') return ended(ctx, options);
+async function abortRotation(ctx: Context, options: RotateOptions, step: CaStep): Promise<ExitCode> {
+  if (step === 'done') return reportNoRotation(ctx, options);
   if (step !== 'trust') {
     throw new ClusterError('refused', 'it is too late to abort the CA rotation', {
-      seen: caWords[step],
-      next: goesOnWith(step),
+      seen: caStepDescriptions[step],
+      next: continueRotationCommand(step),
     });
   }
   await withSession(ctx, options, ({ control }) => control.changeMembers({ do: 'change-cas', step: 'done' }, ctx.user));
@@ -151,17 +151,22 @@ async function callOff(ctx: Context, options: RotateOptions, step: CaStep): Prom
 }
 
 /** Creates the CAs on the client, so the root key never has to be on a cluster host. */
-async function begin(ctx: Context, file: string, { cluster }: ClusterStatus, options: RotateOptions): Promise<void> {
+async function startRotation(
+  ctx: Context,
+  file: string,
+  { cluster }: ClusterStatus,
+  options: RotateOptions,
+): Promise<void> {
   const [
     { createAuthorities, issuingKeysOf },
     { seal },
     { loadClientConfig },
     { loadTls },
-    { caThatCertified },
+    { findIssuingCa: caThatCertified },
     { rmSync, writeFileSync },
     { resolve },
   ] = await Promise.all([
-    import('../host/found.ts'),
+    import('../host/new-cluster.ts'),
     import('../../base/sealed.ts'),
     import('../../daemon/config.ts'),
     import('../../grpc/tls.ts'),
@@ -194,4 +199,113 @@ async function begin(ctx: Context, file: string, { cluster }: ClusterStatus, opt
   await withSession(ctx, options, ({ control }) =>
     control.changeMembers({ do: 'change-cas', step: 'trust', trust: made.trust, issuing }, ctx.user),
   );
+}
+
+export const caStepDescriptions: Record<CaStep, string> = {
+  trust: '1 of 3: adding the new CAs to every node',
+  people: '1 of 3: done; the new CAs issue all certificates from now on',
+  reissue: '2 of 3: reissuing node certificates from the new CAs',
+  drop: '3 of 3: removing the old CAs from every node',
+  done: 'no CA rotation is in progress',
+};
+
+/** How long to wait for a voter that restarts, in ms. */
+const voterRestartMs = 60_000;
+
+/**
+ * Reads the cluster status with retries, because the voter may be restarting for this rotation.
+ * Throws ClusterError: 'unavailable' when no voter responds for a minute.
+ */
+export async function statusDuringRotation(
+  ctx: Context,
+  options: GlobalOptions,
+  signal: AbortSignal,
+  report: (text: string) => Promise<void>,
+): Promise<ClusterStatus> {
+  const until = ctx.clock.nowMs() + voterRestartMs;
+  let reported = false;
+  for (;;) {
+    try {
+      return await withSession(ctx, options, ({ control }) => control.status());
+    } catch (thrown) {
+      const { code, message } = asClusterError(thrown);
+      if (code !== 'unavailable' || signal.aborted || ctx.clock.nowMs() >= until) throw thrown;
+      if (!reported) await report(`${message}; the voter may be restarting, retrying for up to a minute`);
+      reported = true;
+      await ctx.clock.sleep(1_000, signal);
+    }
+  }
+}
+
+/** Maximum number of consecutive refusals of one step. */
+const maxRefusals = 15;
+
+/**
+ * Starts each step when all nodes have completed the previous one, and waits for the last. Returns the step reached.
+ */
+export async function runRotationSteps(
+  ctx: Context,
+  file: string,
+  steps: CaStep[],
+  signal: AbortSignal,
+  report: (text: string) => Promise<void>,
+): Promise<CaStep> {
+  let session = await ctx.connect(file);
+  let reported = '';
+  let refusals = 0;
+  try {
+    for (;;) {
+      const seen = await pollRotation(session);
+      const { step, late } = seen;
+      const text =
+        late.length === 0 ? caStepDescriptions[step] : `${caStepDescriptions[step]}; waiting for: ${late.join(', ')}`;
+      if (!seen.silent && text !== reported) await report(text);
+      reported = seen.silent ? reported : text;
+      const next = steps.find((one) => caSteps.indexOf(one) > caSteps.indexOf(step));
+      const isReady = late.length === 0 && !seen.silent;
+      if (isReady && next === undefined) return step;
+      // Check this before the next step: the operator may have interrupted the rotation to abort it.
+      if (signal.aborted) {
+        const again = `claudecluster ca rotate${steps.includes('people') ? '' : ' --continue'}`;
+        throw new ClusterError('unavailable', 'interrupted before the CA rotation finished', {
+          seen: reported || 'no voter responds',
+          next: `continue with: ${again}`,
+        });
+      }
+      if (isReady && next !== undefined) {
+        refusals = (await requestStep(session, next, ctx.user, refusals >= maxRefusals)) ? 0 : refusals + 1;
+      }
+      await ctx.clock.sleep(1_000, signal);
+      if (seen.silent) {
+        await session.close();
+        session = await ctx.connect(file);
+      }
+    }
+  } finally {
+    await session.close();
+  }
+}
+
+/**
+ * Returns false when the step must be retried: voters learn of a heartbeat at different times. Throws permanent errors.
+ */
+async function requestStep({ control }: Session, step: CaStep, by: string, isLast = false): Promise<boolean> {
+  try {
+    await control.changeMembers({ do: 'change-cas', step }, by);
+    return true;
+  } catch (thrown) {
+    if (isLast || !['unavailable', 'refused', 'conflict'].includes(asClusterError(thrown).code)) throw thrown;
+    return false;
+  }
+}
+
+/** `silent` means that the voter does not respond, as during its restart. */
+async function pollRotation({ control }: Session): Promise<{ step: CaStep; late: string[]; silent: boolean }> {
+  try {
+    const now = await control.status();
+    return { step: now.cas?.step ?? 'done', late: lateNodes(now.nodes, now.cas), silent: false };
+  } catch (thrown) {
+    if (asClusterError(thrown).code !== 'unavailable') throw thrown;
+    return { step: 'trust', late: [''], silent: true };
+  }
 }

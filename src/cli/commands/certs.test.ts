@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { ClusterError } from '../../errors.ts';
-import { type MemberRequest, memberRequestSchema } from '../../members/member-request.ts';
+import { type MemberRequest, memberRequestSchema } from '../../members/client-requests.ts';
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
 describe('certs revoke', () => {
@@ -19,24 +19,27 @@ describe('certs revoke', () => {
     };
     return { revoked, world: fakeWorld(fakeSession({ changeMembers })) };
   };
-  const said = async (knows: boolean, who: string) => {
+  const revokeWith = async (knows: boolean, who: string) => {
     const { revoked, world } = leader(knows);
     const { code, err } = await run(['certs', 'revoke', who], world);
     return { code, revoked, err: err() };
   };
 
   it('passes person/NAME to the leader', async () => {
-    expect(await said(true, 'person/n1')).toMatchObject({ code: 0, revoked: ['person/n1'] });
-    expect((await said(true, 'n1')).err).not.toContain('does not check');
+    expect(await revokeWith(true, 'person/n1')).toMatchObject({ code: 0, revoked: ['person/n1'] });
+    expect((await revokeWith(true, 'n1')).err).not.toContain('does not check');
   });
 
   it('sends a 0.4.0 leader the plain name if it means the same, and refuses otherwise', async () => {
-    expect(await said(false, 'node/n1')).toMatchObject({ code: 0, revoked: ['n1'] });
-    expect(await said(false, 'person/ann')).toMatchObject({ code: 0, revoked: ['ann'] });
+    expect(await revokeWith(false, 'node/n1')).toMatchObject({ code: 0, revoked: ['n1'] });
+    expect(await revokeWith(false, 'person/ann')).toMatchObject({ code: 0, revoked: ['ann'] });
     const refused = { code: 3, revoked: [] };
-    expect(await said(false, 'person/n1')).toMatchObject({ ...refused, err: expect.stringContaining('fingerprint') });
-    expect(await said(false, 'node/ann')).toMatchObject(refused);
-    expect((await said(false, 'n1')).err).toContain('does not check whether a person is called n1');
+    expect(await revokeWith(false, 'person/n1')).toMatchObject({
+      ...refused,
+      err: expect.stringContaining('fingerprint'),
+    });
+    expect(await revokeWith(false, 'node/ann')).toMatchObject(refused);
+    expect((await revokeWith(false, 'n1')).err).toContain('does not check whether a person is called n1');
   });
 });
 

@@ -6,7 +6,7 @@ import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } f
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { line, paintAll, table } from '../../front/render/text.ts';
 import type { Session } from '../../front/session.ts';
-import type { MemberAnswer } from '../../members/member-request.ts';
+import type { MemberAnswer } from '../../members/client-requests.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 export const register: Register = ({ program, ctx, run }) => {
@@ -131,8 +131,8 @@ async function renewOne(session: Session, node: NodeStatusView, stop: AbortSigna
   const sinks = { stdout: async (chunk: Uint8Array) => void out.push(chunk), stderr: async () => undefined };
   const task = { argv: ['claudecluster', 'node', 'renew', '--json'], timeoutMs: renewMs };
   const { exitCode } = await session.exec(node, task, sinks, stop);
-  const said = Buffer.concat(out).toString('utf8').trim().split('\n').at(-1) ?? '';
-  const answer = readAnswer(said);
+  const lastLine = Buffer.concat(out).toString('utf8').trim().split('\n').at(-1) ?? '';
+  const answer = readAnswer(lastLine);
   if (exitCode === 0 && answer.until !== undefined) return answer.until;
   const { nodeId } = node;
   throw new ClusterError('refused', `${nodeId} failed to renew its certificates`, {

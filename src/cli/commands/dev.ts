@@ -24,7 +24,7 @@ interface DownOptions extends GlobalOptions {
 }
 
 /** The limit that etcd recommends: more voters slow down every write without adding safety. */
-const mostVoters = 7;
+const maxVoters = 7;
 
 export const register: Register = ({ program, ctx, run }) => {
   const dev = program.command('dev').description('run a local development cluster');
@@ -61,10 +61,10 @@ export const register: Register = ({ program, ctx, run }) => {
 
 export async function up(ctx: Context, options: UpOptions): Promise<ExitCode> {
   const voters = options.nodes === undefined ? undefined : parseCount(options.nodes, '--nodes');
-  if (voters !== undefined && voters > mostVoters) {
+  if (voters !== undefined && voters > maxVoters) {
     throw new ClusterError('usage', '--nodes: too many voters', {
       seen: `${voters}`,
-      wanted: `at most ${mostVoters}`,
+      wanted: `at most ${maxVoters}`,
       next: 'use --workers for additional nodes',
     });
   }
@@ -72,7 +72,7 @@ export async function up(ctx: Context, options: UpOptions): Promise<ExitCode> {
   const heartbeatMs = options.heartbeat === undefined ? undefined : parseDuration(options.heartbeat, '--heartbeat');
   const healthyWithinMs = parseDuration(options.timeout ?? '60s', '--timeout');
   const signal = ctx.interrupts('ignore');
-  const [{ devDir }, { devUp }] = await Promise.all([import('../dev/place.ts'), import('../dev/up.ts')]);
+  const [{ devDir }, { devUp }] = await Promise.all([import('../dev/directory.ts'), import('../dev/up.ts')]);
   const dir = devDir(ctx, options.dir);
   const cluster = await devUp(ctx, {
     dir,
@@ -107,8 +107,8 @@ export async function up(ctx: Context, options: UpOptions): Promise<ExitCode> {
 
 /** The daemons validate the content, as they do for any configuration. */
 async function readSection(file: string): Promise<object> {
-  const [{ readWritten }, { parseSettings }] = await Promise.all([
-    import('../../base/written-text.ts'),
+  const [{ readUserText: readWritten }, { parseSettings }] = await Promise.all([
+    import('../../base/user-text.ts'),
     import('../../base/yaml-file.ts'),
   ]);
   return parseSettings(readWritten(file), file);
@@ -133,7 +133,7 @@ async function inForeground(ctx: Context, dir: string, signal: AbortSignal): Pro
 export async function down(ctx: Context, options: DownOptions): Promise<ExitCode> {
   // Ignore interrupts: stopping takes about a second, and a half-stopped cluster is worse than the wait.
   ctx.interrupts('ignore');
-  const [{ devDir }, { devDown }] = await Promise.all([import('../dev/place.ts'), import('../dev/down.ts')]);
+  const [{ devDir }, { devDown }] = await Promise.all([import('../dev/directory.ts'), import('../dev/down.ts')]);
   const dir = devDir(ctx, options.dir);
   const done = await devDown(ctx, dir, options.purge === true);
   const what = done.nodes === 0 && !done.purged ? 'no cluster' : `${done.nodes} nodes are stopped`;

@@ -4,7 +4,7 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine, withSession } from '../../front/context.ts';
 import { parseDuration } from '../../front/duration.ts';
 import { type ExitCode, exit } from '../../front/exit-codes.ts';
-import type { NodePlace, Session, TaskEnd } from '../../front/session.ts';
+import type { NodeEndpoint, Session, TaskEnd } from '../../front/session.ts';
 import type { Task } from '../../ports/agent.ts';
 import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';
 
@@ -66,7 +66,7 @@ export async function exec(ctx: Context, nodeId: string, argv: string[], options
 async function execPlain(
   ctx: Context,
   session: Session,
-  node: NodePlace,
+  node: NodeEndpoint,
   task: Task,
   stop: AbortSignal,
 ): Promise<ExitCode> {
@@ -82,7 +82,7 @@ async function execPlain(
 async function execJson(
   ctx: Context,
   session: Session,
-  node: NodePlace,
+  node: NodeEndpoint,
   task: Task,
   stop: AbortSignal,
 ): Promise<ExitCode> {
@@ -104,7 +104,7 @@ export function exitOfTask(end: TaskEnd): ExitCode {
   return signal === null ? exit.unexpected : 128 + (constants.signals[signal] ?? 0);
 }
 
-async function nodeOf(session: Session, nodeId: string): Promise<NodePlace> {
+async function nodeOf(session: Session, nodeId: string): Promise<NodeEndpoint> {
   const { nodes } = await session.control.status();
   const node = nodes.find((each) => each.nodeId === nodeId);
   if (node) return node;

@@ -27,37 +27,46 @@ export const register: Register = ({ program, ctx, run }) => {
 async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
   const [
     { addressesOf, checkEtcd, checkHost },
-    { foundCluster },
+    { createClusterFiles: foundCluster },
     { certificateLifeSet, writeNodeFiles },
-    { untilPart },
+    { waitUntilReady: untilPart },
   ] = await Promise.all([
     import('../host/host-check.ts'),
-    import('../host/found.ts'),
+    import('../host/new-cluster.ts'),
     import('../host/node-files.ts'),
-    import('../host/until-part.ts'),
+    import('../host/wait-until-ready.ts'),
   ]);
-  const [{ unmake }, { markFounding, undoHalfFounded }, { checkOwnAddress }] = await Promise.all([
-    import('../host/put-aside.ts'),
-    import('../host/half-founded.ts'),
+  const [
+    { undoInit: unmake },
+    { markInitRunning: markFounding, undoInterruptedInit: undoHalfFounded },
+    { checkOwnAddress },
+  ] = await Promise.all([
+    import('../host/archive-node.ts'),
+    import('../host/interrupted-init.ts'),
     import('../host/own-address.ts'),
   ]);
-  const [{ daemonUnit, daemonUser, hostPlaces }, { systemctl }, { ownerNamed }, { writeFileSync }, { dirname, join }] =
-    await Promise.all([
-      import('../../host/managers/systemd/places.ts'),
-      import('../../host/managers/systemd/systemctl.ts'),
-      import('../../host/managers/systemd/owner-of.ts'),
-      import('node:fs'),
-      import('node:path'),
-    ]);
+  const [
+    { daemonUnit, daemonUser, hostPaths: hostPlaces },
+    { systemctl },
+    { lookUpUser: ownerNamed },
+    { writeFileSync },
+    { dirname, join },
+  ] = await Promise.all([
+    import('../../host/managers/systemd/host-paths.ts'),
+    import('../../host/managers/systemd/systemctl.ts'),
+    import('../../host/managers/systemd/as-owner.ts'),
+    import('node:fs'),
+    import('node:path'),
+  ]);
   const places = hostPlaces();
   const addresses = addressesOf(options);
-  const say = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
-  await checkOwnAddress(options.advertise, say);
+  const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
+  await checkOwnAddress(options.advertise, report);
   await undoHalfFounded(ctx, { places, systemctl, unmake });
   await checkHost(places, systemctl);
   await checkEtcd();
   const clusterId = options.cluster ?? `cluster-${ctx.clock.randomId(4)}`;
-  await say(`creating certificates for ${clusterId}`);
+  await report(`creating certificates for ${clusterId}`);
   const { files, sealedRoot, recoveryKey } = await foundCluster(clusterId, addresses, {
     lifeMs: certificateLifeSet(places),
   });
@@ -66,18 +75,18 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
   let token: string;
   // From the first file on, an interrupt undoes the setup. A second interrupt must not stop that cleanup.
   ctx.interrupts('ignore');
-  const isFounded = markFounding(places);
+  const markComplete = markFounding(places);
   try {
     writeNodeFiles(places, ownerNamed(daemonUser), files);
     writeFileSync(rootKey, sealedRoot, { mode: 0o600 });
-    await say(`starting ${daemonUnit}`);
+    await report(`starting ${daemonUnit}`);
     await systemctl(['enable', '--quiet', daemonUnit]);
     // The first start may take longer than the timeout for systemctl.
     await systemctl(['restart', '--no-block', daemonUnit]);
     await untilPart(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs });
     const session = await ctx.connect(places.operatorConfig);
-    const wish = { do: 'create-token', role: 'voter', uses: 2, ttlMs: 3_600_000 } as const;
-    ({ token = '' } = await session.control.changeMembers(wish, ctx.user).finally(() => session.close()));
+    const request = { do: 'create-token', role: 'voter', uses: 2, ttlMs: 3_600_000 } as const;
+    ({ token = '' } = await session.control.changeMembers(request, ctx.user).finally(() => session.close()));
   } catch (thrown) {
     // No host has joined and the keys were never shown. A partial cluster would only block the next attempt.
     const isUndone = await unmake(places, ctx.clock).then(
@@ -91,7 +100,7 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
     throw new ClusterError(code, `no cluster was created: ${message}`, { ...detail, next }, thrown);
   }
   // Mark the cluster as complete before the keys are shown, so that no later cleanup removes a cluster in use.
-  isFounded();
+  markComplete();
   const command = `claudecluster join ${options.advertise} --token-file -`;
   const text = [
     `${nodeId} is the first voter of ${clusterId}.`,

@@ -4,8 +4,8 @@ import { Option } from 'commander';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine } from '../../front/context.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { readGiven } from '../given-secret.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { readSecretInput } from '../secret-input.ts';
 
 interface JoinOptions extends GlobalOptions {
   tokenFile: string;
@@ -49,36 +49,38 @@ export const register: Register = ({ program, ctx, run }) => {
 
 async function join(ctx: Context, host: string, options: JoinOptions): Promise<ExitCode> {
   const [
-    { addressesOf, checkEtcd, checkHost, joinAddress, needRoot },
-    { askToJoin },
+    { addressesOf, checkEtcd, checkHost, joinAddress, requireRoot: needRoot },
+    { requestJoin: askToJoin },
     { writeNodeFiles },
-    { untilPart },
+    { waitUntilReady: untilPart },
     { checkOwnAddress, ownAddress },
   ] = await Promise.all([
     import('../host/host-check.ts'),
-    import('../host/ask-to-join.ts'),
+    import('../host/request-join.ts'),
     import('../host/node-files.ts'),
-    import('../host/until-part.ts'),
+    import('../host/wait-until-ready.ts'),
     import('../host/own-address.ts'),
   ]);
-  const [{ endedWorker }, { unmake }, { undoHalfFounded }] = await Promise.all([
-    import('../host/join-again.ts'),
-    import('../host/put-aside.ts'),
-    import('../host/half-founded.ts'),
-  ]);
-  const [{ daemonUnit, daemonUser, hostPlaces }, { systemctl }, { ownerNamed }, { ownVersion }] = await Promise.all([
-    import('../../host/managers/systemd/places.ts'),
-    import('../../host/managers/systemd/systemctl.ts'),
-    import('../../host/managers/systemd/owner-of.ts'),
-    import('../../front/own-version.ts'),
-  ]);
+  const [{ lockedOutWorker: endedWorker }, { undoInit: unmake }, { undoInterruptedInit: undoHalfFounded }] =
+    await Promise.all([
+      import('../host/rejoin.ts'),
+      import('../host/archive-node.ts'),
+      import('../host/interrupted-init.ts'),
+    ]);
+  const [{ daemonUnit, daemonUser, hostPaths: hostPlaces }, { systemctl }, { lookUpUser: ownerNamed }, { ownVersion }] =
+    await Promise.all([
+      import('../../host/managers/systemd/host-paths.ts'),
+      import('../../host/managers/systemd/systemctl.ts'),
+      import('../../host/managers/systemd/as-owner.ts'),
+      import('../../front/own-version.ts'),
+    ]);
   const places = hostPlaces();
   const at = joinAddress(host);
-  const say = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
+  const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   const isNode = options.rejoin === true && existsSync(places.nodeConfig);
   needRoot();
-  if (options.advertise !== undefined) await checkOwnAddress(options.advertise, say);
-  const token = await readGiven(ctx, { what: 'token', flag: '--token-file', file: options.tokenFile });
+  if (options.advertise !== undefined) await checkOwnAddress(options.advertise, report);
+  const token = await readSecretInput(ctx, { what: 'token', flag: '--token-file', file: options.tokenFile });
   await undoHalfFounded(ctx, { places, systemctl, unmake });
   const ended = isNode ? null : await endedWorker(places, ctx.clock, { at, token });
   const again = ended !== null;
@@ -87,18 +89,18 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
   if (version === null) throw new ClusterError('release-invalid', 'version.json is missing beside this program');
   const etcd = await checkEtcd().catch((thrown: unknown) => asClusterError(thrown));
   const former = isNode
-    ? await (await import('../host/leave-former.ts')).leaveFormer(ctx, places, { at, token })
+    ? await (await import('../host/rejoin.ts')).leavePreviousGeneration(ctx, places, { at, token })
     : null;
   if (isNode) await checkHost(places, systemctl);
   const node = options.node ?? former?.nodeId;
   const advertise = options.advertise ?? former?.advertise ?? (await ownAddress(at));
   const addresses = addressesOf(ended ?? { advertise, node });
   const { nodeId } = addresses;
-  const untilNextTry = waitForApproval(ctx, nodeId, say);
+  const untilNextTry = waitForApproval(ctx, nodeId, report);
   const files = await askToJoin({ at, token, addresses, version, isWorker: again, etcd, untilNextTry });
-  await say(`${nodeId} was admitted as a ${files.role}`);
+  await report(`${nodeId} was admitted as a ${files.role}`);
   writeNodeFiles(places, ownerNamed(daemonUser), files, again);
-  await say(`starting ${daemonUnit}`);
+  await report(`starting ${daemonUnit}`);
   await systemctl(['enable', '--quiet', daemonUnit]);
   // Restart, because a running daemon still uses the expired certificate.
   await systemctl(['restart', '--no-block', daemonUnit]);
@@ -110,16 +112,18 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
 }
 
 /** Poll interval while this host waits for approval, in ms. */
-const approvalLookMs = 2_000;
+const approvalPollMs = 2_000;
 
-function waitForApproval(ctx: Context, nodeId: string, say: (text: string) => Promise<void>): () => Promise<void> {
+function waitForApproval(ctx: Context, nodeId: string, report: (text: string) => Promise<void>): () => Promise<void> {
   const signal = ctx.interrupts();
-  let said = false;
+  let reported = false;
   return async () => {
-    if (!said)
-      await say(`waiting for an operator to run this before the token expires: claudecluster nodes approve ${nodeId}`);
-    said = true;
-    await ctx.clock.sleep(approvalLookMs, signal);
+    if (!reported)
+      await report(
+        `waiting for an operator to run this before the token expires: claudecluster nodes approve ${nodeId}`,
+      );
+    reported = true;
+    await ctx.clock.sleep(approvalPollMs, signal);
     if (!signal.aborted) return;
     const next = `run \`claudecluster nodes remove ${nodeId}\`, then join again`;
     throw new ClusterError('refused', `interrupted before ${nodeId} was approved`, { nodeId, next });

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { makeRelease } from '../../../test/support/releases.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { inspectRelease } from '../compose/inspect-release.ts';
-import { needOffline } from '../key-files.ts';
+import { refuseOnClusterHost } from '../key-files.ts';
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
 let dir: string;
@@ -86,7 +86,7 @@ it('keys init refuses a name that is a path', async () => {
 
 it('signing keys cannot be created or used on a cluster host', () => {
   const nodeConfig = join(dir, 'config.yaml');
-  expect(() => needOffline({ nodeConfig })).not.toThrow();
+  expect(() => refuseOnClusterHost({ nodeConfig })).not.toThrow();
   writeFileSync(nodeConfig, '');
-  expect(() => needOffline({ nodeConfig })).toThrow('this host belongs to a cluster');
+  expect(() => refuseOnClusterHost({ nodeConfig })).toThrow('this host belongs to a cluster');
 });

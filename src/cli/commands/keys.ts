@@ -1,10 +1,36 @@
-/** `claudecluster keys …`: manages the keys that sign releases, and the keys that a node trusts. */
+/**
+ * `claudecluster keys …`: manages the keys that sign releases. Each command writes the next version of keys.json, or
+ * makes a node trust the newest one.
+ */
+import type { KeyObject } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { exitCodesHelp } from '../../front/exit-codes.ts';
-import type { KeyOptions } from '../key-files.ts';
-import { addKey, alter, type Change, type ChangeOptions, init, revoke, rotateKey, sign, trust } from '../keys.ts';
+import { isBuildHash } from '../../base/build-hash.ts';
+import { ClusterError } from '../../errors.ts';
+import { type Context, configFile, jsonLine } from '../../front/context.ts';
+import { parseCount } from '../../front/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
+import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { trustKeys } from '../../release/signed/admit.ts';
+import {
+  type KeyRing,
+  type KeySet,
+  newestKeySet,
+  pendingSignatures,
+  propose,
+  signNext,
+} from '../../release/signed/keys.ts';
+import {
+  type KeyOptions,
+  makeKey,
+  readRing,
+  readSigners,
+  refuseOnClusterHost,
+  withKeys,
+  writeRing,
+} from '../key-files.ts';
 import { examples, optionsOf, type Register, type Registration, withGlobals } from '../register.ts';
-import { withKeys } from '../with-keys.ts';
 
 export const register: Register = (registration) => {
   const { program, ctx, run } = registration;
@@ -53,7 +79,7 @@ function registerChanges(keys: Command, { ctx, run }: Registration): void {
       .addHelpText('after', exitCodesHelp)
       .action((...given: unknown[]) => {
         const self = given.at(-1) as Command;
-        return run(alter(ctx, optionsOf<ChangeOptions>(self), change(self.args)));
+        return run(changeKeys(ctx, optionsOf<ChangeOptions>(self), change(self.args)));
       });
   };
   const fresh: [string, string] = ['<NAME>', 'signer name; the key is written to NAME.key beside keys.json'];
@@ -72,4 +98,127 @@ function registerChanges(keys: Command, { ctx, run }: Registration): void {
     [['<KEY|HASH>', 'key name, or full build hash']],
     revoke,
   );
+}
+
+export interface ChangeOptions extends KeyOptions {
+  threshold?: string;
+}
+
+/** Computes the next version of keys.json. A newly created key also signs that version. */
+export type Change = (
+  before: KeySet,
+  options: ChangeOptions,
+  ctx: Context,
+) => { keys: Omit<KeySet, 'type' | 'version'>; made?: KeyObject };
+
+export const addKey =
+  ([name = '']: string[]): Change =>
+  (before, options, ctx) => {
+    const { secret, ...made } = makeKey(ctx, options, name);
+    return { keys: { ...before, keys: [...before.keys, made] }, made: secret };
+  };
+
+export const rotateKey =
+  ([old = '', name = '']: string[]): Change =>
+  (before, options, ctx) => {
+    needKey(before, old);
+    const { secret, ...made } = makeKey(ctx, options, name);
+    return { keys: { ...before, keys: before.keys.map((one) => (one.name === old ? made : one)) }, made: secret };
+  };
+
+export const revoke =
+  ([what = '']: string[]): Change =>
+  (before) => {
+    if (isBuildHash(what)) return { keys: { ...before, revoked: [...new Set([...before.revoked, what])] } };
+    needKey(before, what);
+    return { keys: { ...before, keys: before.keys.filter(({ name }) => name !== what) } };
+  };
+
+function needKey({ keys }: KeySet, wanted: string): void {
+  const names = keys.map(({ name }) => name);
+  if (names.includes(wanted)) return;
+  throw new ClusterError('usage', `no key is called ${wanted}`, {
+    seen: names.join(', '),
+    wanted: 'one of these names',
+  });
+}
+
+export async function init(ctx: Context, names: string[], options: ChangeOptions): Promise<ExitCode> {
+  refuseOnClusterHost();
+  const threshold = parseCount(options.threshold ?? String(Math.floor(names.length / 2) + 1), '--threshold');
+  if (threshold > names.length)
+    throw new ClusterError('usage', `--threshold ${threshold}`, { wanted: `at most ${names.length}` });
+  if (existsSync(resolve(ctx.cwd, options.keys))) {
+    const next = 'add a key with `claudecluster keys add NAME`, or choose another file with --keys';
+    throw new ClusterError('usage', `${options.keys} already exists`, { next });
+  }
+  const made = names.map((name) => makeKey(ctx, options, name));
+  const keys = { threshold, keys: made.map(({ name, key }) => ({ name, key })), revoked: [] };
+  const ring = propose(
+    { chain: [], next: null },
+    keys,
+    made.map(({ secret }) => secret),
+  );
+  return saveKeys(ctx, options, ring);
+}
+
+export async function changeKeys(ctx: Context, options: ChangeOptions, change: Change): Promise<ExitCode> {
+  refuseOnClusterHost();
+  const ring = readRing(ctx, options);
+  const signers = readSigners(ctx, options);
+  const { keys, made } = change(newestKeySet(ring).keys, options, ctx);
+  const threshold = options.threshold === undefined ? keys.threshold : parseCount(options.threshold, '--threshold');
+  return saveKeys(
+    ctx,
+    options,
+    propose(ring, { ...keys, threshold }, made === undefined ? signers : [...signers, made]),
+  );
+}
+
+export async function sign(ctx: Context, options: KeyOptions): Promise<ExitCode> {
+  refuseOnClusterHost();
+  return saveKeys(ctx, options, signNext(readRing(ctx, options), readSigners(ctx, options)));
+}
+
+/** Writes keys.json and prints a summary. */
+async function saveKeys(ctx: Context, options: KeyOptions, ring: KeyRing): Promise<ExitCode> {
+  writeRing(ctx, options, ring);
+  const waiting = pendingSignatures(ring);
+  await printKeys(ctx, options, newestKeySet(ring).keys, { waiting });
+  if (waiting !== null && !options.json) {
+    const next = `version ${waiting.version} needs more signatures: ${waiting.wanted.join('; ')} (claudecluster keys sign --key FILE)`;
+    await ctx.stdout.write(`${next}\n`);
+  }
+  return exit.done;
+}
+
+async function printKeys(ctx: Context, { json }: KeyOptions, keys: KeySet, more: object = {}): Promise<void> {
+  const { version, threshold, revoked } = keys;
+  const names = keys.keys.map(({ name }) => name);
+  if (json) return jsonLine(ctx, { version, threshold, keys: names, revoked, ...more });
+  const gone = revoked.length === 0 ? '' : `; ${revoked.length} revoked`;
+  await ctx.stdout.write(`keys, version ${version}: ${threshold} of ${names.join(', ')} must sign a release${gone}\n`);
+}
+
+/** Returns the node's base directory. An installed host has one even before it joins; `isNode` is then false. */
+async function findNodeBase(ctx: Context, options: KeyOptions): Promise<{ base: string; isNode: boolean }> {
+  const { base, nodeConfig } = hostPaths();
+  const named = options.config ?? ctx.env.CLAUDECLUSTER_CONFIG;
+  if (!named && !existsSync(nodeConfig) && existsSync(base)) return { base, isNode: false };
+  const { loadNodeConfig } = await import('../../daemon/config.ts');
+  return { base: loadNodeConfig(configFile(ctx, options, 'node')).base, isNode: true };
+}
+
+export async function trust(ctx: Context, options: KeyOptions): Promise<ExitCode> {
+  const { base, isNode } = await findNodeBase(ctx, options);
+  const keys = trustKeys(base, readRing(ctx, options));
+  if (isNode) {
+    const { withAuditEntries: byHand } = await import('../compose/audit-manual-command.ts');
+    const what = `version ${keys.version}: ${keys.keys.map(({ name }) => name).join(', ')}`;
+    // The audit entry comes last because it drops root: only root may write the trusted keys, and only the daemon's
+    // user the audit log.
+    await byHand(ctx, options, { verb: 'trust-keys', what }, async () => undefined);
+  }
+  await printKeys(ctx, options, keys);
+  return exit.done;
 }

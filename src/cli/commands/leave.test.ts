@@ -2,21 +2,21 @@ import { describe, expect, it } from 'vitest';
 import type { Context } from '../../front/context.ts';
 import { fakeRecord, fakeStatus } from '../../front/testing/documents.ts';
 import { fakeWorld } from '../../front/testing/world.ts';
-import { costOfLeaving, isDispensable, mayLeave, refuseAmidUpdate } from './leave.ts';
+import { canStopBeforeRemoval, confirmLeave, faultToleranceWarning, refuseDuringUpdate } from './leave.ts';
 
 it('leave is refused during an update or a trial', () => {
   const running = fakeStatus({ update: fakeRecord({ outcome: null }) });
-  expect(() => refuseAmidUpdate(fakeStatus(), 'n1', false)).not.toThrow();
-  expect(() => refuseAmidUpdate(running, 'n1', false)).toThrow('u-1 is running');
-  expect(() => refuseAmidUpdate(fakeStatus(), 'n1', true)).toThrow('n1 is on trial');
+  expect(() => refuseDuringUpdate(fakeStatus(), 'n1', false)).not.toThrow();
+  expect(() => refuseDuringUpdate(running, 'n1', false)).toThrow('u-1 is running');
+  expect(() => refuseDuringUpdate(fakeStatus(), 'n1', true)).toThrow('n1 is on trial');
 });
 
 it('a leaving voter stops before its removal only if the other voters keep the quorum (P1)', () => {
   const status = fakeStatus();
-  expect(isDispensable(status, 'n1')).toBe(true);
+  expect(canStopBeforeRemoval(status, 'n1')).toBe(true);
   const [, , n3] = status.nodes;
   if (n3) n3.healthy = false;
-  expect(isDispensable(status, 'n1')).toBe(false);
+  expect(canStopBeforeRemoval(status, 'n1')).toBe(false);
 });
 
 describe('leave with fewer than three remaining voters', () => {
@@ -24,22 +24,22 @@ describe('leave with fewer than three remaining voters', () => {
 
   it('warns about the lost fault tolerance and explains how to avoid it', () => {
     const pair = { nodes: nodes.slice(0, 2) };
-    expect(costOfLeaving(pair, 'n1')).toMatch(
+    expect(faultToleranceWarning(pair, 'n1')).toMatch(
       /^n2 will be the only voter\..*\n.*on n2:\n {2}claudecluster token create/s,
     );
-    expect(costOfLeaving({ nodes }, 'n1')).toContain('n2 and n3 will be the only voters');
+    expect(faultToleranceWarning({ nodes }, 'n1')).toContain('n2 and n3 will be the only voters');
     const [n1] = nodes as [(typeof nodes)[number]];
     const more = [...nodes, { ...n1, nodeId: 'n4' }];
-    expect(costOfLeaving({ nodes: more }, 'n1')).toBeNull();
-    expect(costOfLeaving({ nodes: [...pair.nodes, { ...n1, nodeId: 'w1', role: 'worker' }] }, 'w1')).toBeNull();
+    expect(faultToleranceWarning({ nodes: more }, 'n1')).toBeNull();
+    expect(faultToleranceWarning({ nodes: [...pair.nodes, { ...n1, nodeId: 'w1', role: 'worker' }] }, 'w1')).toBeNull();
     // The last voter is refused with a separate error.
-    expect(costOfLeaving({ nodes: [n1] }, 'n1')).toBeNull();
+    expect(faultToleranceWarning({ nodes: [n1] }, 'n1')).toBeNull();
   });
 
   it('asks for confirmation on a terminal, and only warns in a script', async () => {
     const asked = async (change: Partial<Context>, options = {}) => {
       const { ctx, err } = fakeWorld(undefined, change);
-      return [await mayLeave(ctx, 'a risk', options), err()];
+      return [await confirmLeave(ctx, 'a risk', options), err()];
     };
     const warning = 'warning: a risk\n';
     expect(await asked({})).toEqual([true, warning]);

@@ -26,33 +26,34 @@ export const register: Register = ({ program, ctx, run }) => {
 };
 
 async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
-  const [{ hostPlaces }, { putAside, stampOf, startDaemon, stopDaemon }, { loadNodeConfig }] = await Promise.all([
-    import('../../host/managers/systemd/places.ts'),
-    import('../host/put-aside.ts'),
-    import('../../daemon/config.ts'),
-  ]);
+  const [{ hostPaths: hostPlaces }, { archiveNode: putAside, stampOf, startDaemon, stopDaemon }, { loadNodeConfig }] =
+    await Promise.all([
+      import('../../host/managers/systemd/host-paths.ts'),
+      import('../host/archive-node.ts'),
+      import('../../daemon/config.ts'),
+    ]);
   const places = hostPlaces();
   if (!existsSync(places.nodeConfig)) {
     throw new ClusterError('refused', 'this host is not a node', { seen: `no ${places.nodeConfig}` });
   }
   const config = loadNodeConfig(places.nodeConfig);
   const { nodeId, base } = config;
-  const [{ giveBack, statusHere }, { issuingKeysFile }] = await Promise.all([
-    import('../host/give-back.ts'),
-    import('../../grpc/issuing.ts'),
+  const [{ leaveCluster: giveBack, statusUnlessRemoved: statusHere }, { issuingKeysFile }] = await Promise.all([
+    import('../host/leave-cluster.ts'),
+    import('../../grpc/trust.ts'),
   ]);
   const status = await statusHere(ctx, places, config);
-  refuseAmidUpdate(status, nodeId, existsSync(nodePaths(base).trial));
-  const say = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
-  if (!(await mayLeave(ctx, status === null ? null : costOfLeaving(status, nodeId), options))) {
-    await say('Nothing was changed.');
+  refuseDuringUpdate(status, nodeId, existsSync(nodePaths(base).trial));
+  const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
+  if (!(await confirmLeave(ctx, status === null ? null : faultToleranceWarning(status, nodeId), options))) {
+    await report('Nothing was changed.');
     return exit.done;
   }
-  const drains = status !== null && isDispensable(status, nodeId);
+  const drains = status !== null && canStopBeforeRemoval(status, nodeId);
   let isKnown = status !== null;
   try {
     if (drains) {
-      await say(`draining and stopping ${nodeId}`);
+      await report(`draining and stopping ${nodeId}`);
       await stopDaemon(ctx.clock);
     }
     if (status !== null) isKnown = await giveBack(ctx, places, config, status);
@@ -60,7 +61,7 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
     if (drains) await startDaemon();
     throw thrown;
   }
-  await say(`${nodeId} was ${isKnown ? '' : 'already '}removed from the cluster`);
+  await report(`${nodeId} was ${isKnown ? '' : 'already '}removed from the cluster`);
   const aside = await putAside(places, ctx.clock, 'left');
   // A former voter must not be able to issue certificates.
   rmSync(issuingKeysFile(nodePaths(aside).data), { force: true });
@@ -75,7 +76,7 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
 }
 
 /** Scripts continue after the warning, as they do in released versions. */
-export async function mayLeave(ctx: Context, cost: string | null, { yes, json }: LeaveOptions): Promise<boolean> {
+export async function confirmLeave(ctx: Context, cost: string | null, { yes, json }: LeaveOptions): Promise<boolean> {
   if (cost === null) return true;
   await ctx.stderr.write(`warning: ${cost}\n`);
   return yes === true || json === true || !ctx.canAsk || ctx.ask('Leave anyway? [y/N] ');
@@ -85,7 +86,7 @@ export async function mayLeave(ctx: Context, cost: string | null, { yes, json }:
  * Describes the fault tolerance that is lost without this voter, and how to keep it. Returns null if there is no risk,
  * or for the last voter.
  */
-export function costOfLeaving({ nodes }: Pick<ClusterStatus, 'nodes'>, nodeId: string): string | null {
+export function faultToleranceWarning({ nodes }: Pick<ClusterStatus, 'nodes'>, nodeId: string): string | null {
   const voters = nodes.filter((one) => one.role === 'voter');
   const others = voters.filter((one) => one.nodeId !== nodeId);
   const [first] = others;
@@ -112,7 +113,7 @@ function keepRootKey(operator: string, stamp: string): string {
 }
 
 /** Throws ClusterError 'trial-busy' or 'update-running'. */
-export function refuseAmidUpdate(
+export function refuseDuringUpdate(
   status: Pick<ClusterStatus, 'update'> | null,
   nodeId: string,
   isOnTrial: boolean,
@@ -131,7 +132,7 @@ export function refuseAmidUpdate(
  * Returns whether the other voters keep the quorum while this node is down but still has its vote. If so, it first
  * shuts down gracefully, as for a restart. Otherwise it is removed while it still runs.
  */
-export function isDispensable({ nodes, cluster }: ClusterStatus, nodeId: string): boolean {
+export function canStopBeforeRemoval({ nodes, cluster }: ClusterStatus, nodeId: string): boolean {
   if (nodes.find((one) => one.nodeId === nodeId)?.role !== 'voter') return true;
   const others = nodes.filter((one) => one.nodeId !== nodeId && one.role === 'voter' && one.healthy);
   return others.length >= cluster.quorum;

@@ -5,7 +5,7 @@ import { afterAll, describe, expect, it, vi } from 'vitest';
 import { fakeWorld, newRelease, oldRelease, run } from '../testing/fakes.ts';
 
 // These tests have no etcd: every change to the store succeeds.
-vi.mock(import('../compose/cluster-questions.ts'), async (original) => ({
+vi.mock(import('../compose/cluster-queries.ts'), async (original) => ({
   ...(await original()),
   withStore: vi.fn().mockResolvedValue(true),
 }));
@@ -20,11 +20,11 @@ writeFileSync(
   config,
   'nodeId: n1\nlisten: 127.0.0.1:1\netcd: {client: "127.0.0.1:2", peer: "127.0.0.1:3"}\ntls: {ca: a, cert: b, key: c}\n',
 );
-const verb = (...argv: string[]) => run(['node', ...argv, '--config', config, '--json'], fakeWorld());
+const nodeCommand = (...argv: string[]) => run(['node', ...argv, '--config', config, '--json'], fakeWorld());
 
 describe('node commands', () => {
   it('status reports the state on disk while the daemon is down', async () => {
-    const { code, json } = await verb('status');
+    const { code, json } = await nodeCommand('status');
     expect(code).toBe(0);
     expect(json()).toEqual([
       expect.objectContaining({ ok: true, nodeId: 'n1', installed: oldRelease.buildHash, trial: null, epoch: 0 }),
@@ -41,7 +41,7 @@ describe('node commands', () => {
   });
 
   it('a refusal is one JSON line with ok false, and exit code 3', async () => {
-    const { code, json, err } = await verb('rollback');
+    const { code, json, err } = await nodeCommand('rollback');
     expect(code).toBe(3);
     expect(json()).toEqual([{ ok: false, error: expect.objectContaining({ code: 'refused', nodeId: 'n1' }) }]);
     expect(err()).toBe('');
@@ -50,7 +50,7 @@ describe('node commands', () => {
   it('a manual command is written to the audit log; one that the daemon runs is not logged twice', async () => {
     const lines = async () => (await run(['audit', 'tail', '--config', config, '--json'], fakeWorld())).json();
     const before = (await lines()).length;
-    await verb('rollback', '--why', 'it eats the memory');
+    await nodeCommand('rollback', '--why', 'it eats the memory');
     const event = { peer: 'this host', method: 'node rollback', what: 'it eats the memory' };
     const expected = [
       { ...event, outcome: 'begun' },
@@ -66,7 +66,7 @@ describe('node commands', () => {
   it.each(['clear-hold', 'release-hold'])(
     '%s clears the voter hold and reports it under the released name',
     async (name) => {
-      const { code, json } = await verb(name, 'n2');
+      const { code, json } = await nodeCommand(name, 'n2');
       expect([code, json()]).toEqual([
         0,
         [{ ok: true, verb: 'release-hold', nodeId: 'n1', holder: 'n2', changed: true }],
@@ -82,7 +82,7 @@ describe('node commands', () => {
   });
 
   it('rehearse lists every check, and exits with 3 if a rollback would fail', async () => {
-    const { code, json, err } = await verb('rehearse', newRelease.buildHash);
+    const { code, json, err } = await nodeCommand('rehearse', newRelease.buildHash);
     const [answer] = json() as [{ checks: { name: string; ok: boolean }[] }];
     expect([code, err()]).toEqual([3, '']);
     expect(answer).toMatchObject({
@@ -98,22 +98,22 @@ describe('node commands', () => {
   });
 
   it('rehearse and activate accept a hash prefix of a local release', async () => {
-    const { json } = await verb('rehearse', oldRelease.buildHash.slice(0, 8));
+    const { json } = await nodeCommand('rehearse', oldRelease.buildHash.slice(0, 8));
     expect(json()).toEqual([expect.objectContaining({ release: oldRelease.buildHash })]);
     for (const name of ['rehearse', 'activate', 'stage']) {
       const more = { rehearse: [], activate: ['--update', 'u-1', '--epoch', '3'], stage: ['--from', 'n2'] }[name] ?? [];
-      const short = await verb(name, oldRelease.buildHash.slice(0, 7), ...more);
+      const short = await nodeCommand(name, oldRelease.buildHash.slice(0, 7), ...more);
       expect([short.code, short.json()]).toEqual([
         2,
         [{ ok: false, error: expect.objectContaining({ code: 'usage' }) }],
       ]);
     }
-    const unknown = await verb('activate', 'ffffffff', '--update', 'u-1', '--epoch', '3');
+    const unknown = await nodeCommand('activate', 'ffffffff', '--update', 'u-1', '--epoch', '3');
     expect(unknown.json()).toEqual([{ ok: false, error: expect.objectContaining({ code: 'not-found' }) }]);
   });
 
   it('activate without the release on this disk changes nothing', async () => {
-    const { code, json } = await verb(
+    const { code, json } = await nodeCommand(
       'activate',
       newRelease.buildHash,
       '--update',
@@ -134,6 +134,6 @@ describe('node commands', () => {
     [['commit', '--update', '../x', '--epoch', '3']],
     [['commit', '--update', 'u-1']],
   ])('%j is a usage error', async (argv) => {
-    expect((await verb(...argv)).code).toBe(2);
+    expect((await nodeCommand(...argv)).code).toBe(2);
   });
 });

@@ -1,25 +1,25 @@
 /**
  * `claudecluster node …`: the node commands, which the leader runs during an update and an operator can run manually
- * (docs/architecture.md, "Node commands"). This file defines names and options; ../verbs.ts implements them.
+ * (docs/architecture.md, "Node commands"). This file defines names and options; ../node-commands.ts implements them.
  * sim/mixed/source.ts reads the names and flags from this file's text.
  */
 import type { Command } from 'commander';
-import { examples, optionsOf, type Register, type Registration, withGlobals } from '../register.ts';
-import { answer } from '../verb-answer.ts';
 import {
   activate,
+  clearHold,
   commit,
+  type NodeCommandHandler,
+  type NodeCommandOptions,
   readvertise,
   rehearse,
-  releaseHold,
   renew,
   rollback,
+  runAndPrintResult,
   stage,
   status,
-  type Verb,
-  type VerbOptions,
   verify,
-} from '../verbs.ts';
+} from '../node-commands.ts';
+import { examples, optionsOf, type Register, type Registration, withGlobals } from '../register.ts';
 
 const exitHelp = `
 Prints one JSON line on stdout: {"ok":true,…} or {"ok":false,"error":{code,message,nodeId?,seen?,wanted?,next?}}.
@@ -30,18 +30,18 @@ export const register: Register = (registration) => {
   const node = registration.program
     .command('node')
     .description("run an update step or a maintenance task on this host's node");
-  const add = (words: Words): Command => {
-    if (words.formerName) addVerb(node, registration, words, words.formerName);
-    return addVerb(node, registration, words);
+  const add = (spec: NodeCommandSpec): Command => {
+    if (spec.formerName) addNodeCommand(node, registration, spec, spec.formerName);
+    return addNodeCommand(node, registration, spec);
   };
-  registerForward(add);
-  registerEnds(add);
+  registerTrialStart(add);
+  registerTrialEndAndMaintenance(add);
 };
 
 /** These commands are written to the audit log, regardless of the caller. */
-const changing = ['stage', 'activate', 'commit', 'rollback', 'release-hold', 'renew'];
+const auditedCommands = ['stage', 'activate', 'commit', 'rollback', 'release-hold', 'renew'];
 
-interface Words {
+interface NodeCommandSpec {
   name: string;
   /** A released name that keeps working, hidden from the help (P11). The audit log records both under this name. */
   formerName?: string;
@@ -49,24 +49,24 @@ interface Words {
   /** Name and description of the only argument, if the command takes one. */
   argument?: [name: string, description: string];
   example: string;
-  work: Verb;
+  work: NodeCommandHandler;
 }
 
-function addVerb(node: Command, { ctx, run }: Registration, words: Words, name = words.name): Command {
-  const command = withGlobals(node.command(name, { hidden: name !== words.name })).description(words.description);
-  const auditName = words.formerName ?? words.name;
-  if (words.argument) command.argument(...words.argument);
+function addNodeCommand(node: Command, { ctx, run }: Registration, spec: NodeCommandSpec, name = spec.name): Command {
+  const command = withGlobals(node.command(name, { hidden: name !== spec.name })).description(spec.description);
+  const auditName = spec.formerName ?? spec.name;
+  if (spec.argument) command.argument(...spec.argument);
   return command
-    .addHelpText('after', examples(words.example))
+    .addHelpText('after', examples(spec.example))
     .addHelpText('after', exitHelp)
     .action((...given: unknown[]) => {
       const self = given.at(-1) as Command;
-      const argument = words.argument ? String(given[0]) : '';
+      const argument = spec.argument ? String(given[0]) : '';
       return run(
-        answer(ctx, optionsOf<VerbOptions>(self), async (options) => {
-          const work = () => words.work(ctx, options, argument);
-          if (!changing.includes(auditName)) return work();
-          const { byHand } = await import('../compose/by-hand.ts');
+        runAndPrintResult(ctx, optionsOf<NodeCommandOptions>(self), async (options) => {
+          const work = () => spec.work(ctx, options, argument);
+          if (!auditedCommands.includes(auditName)) return work();
+          const { withAuditEntries: byHand } = await import('../compose/audit-manual-command.ts');
           return byHand(ctx, options, { verb: auditName, what: argument || (options.why ?? '') }, work);
         }),
       );
@@ -74,7 +74,7 @@ function addVerb(node: Command, { ctx, run }: Registration, words: Words, name =
 }
 
 /** Registers the commands that bring a release to the node and start its trial. */
-function registerForward(add: (words: Words) => Command): void {
+function registerTrialStart(add: (spec: NodeCommandSpec) => Command): void {
   add({
     name: 'stage',
     description: 'fetch a release from another node, verify its files and run its self-test',
@@ -116,7 +116,7 @@ function registerForward(add: (words: Words) => Command): void {
 }
 
 /** Registers the commands that end a trial, report the node's state or maintain it. */
-function registerEnds(add: (words: Words) => Command): void {
+function registerTrialEndAndMaintenance(add: (spec: NodeCommandSpec) => Command): void {
   add({
     name: 'commit',
     description: 'end the trial and keep the new release',
@@ -141,7 +141,7 @@ function registerEnds(add: (words: Words) => Command): void {
     description: 'clear the voter hold of a voter that was taken out of service manually and will not return',
     argument: ['<NODE>', 'node name, as shown by `claudecluster status`'],
     example: 'claudecluster node clear-hold n2',
-    work: releaseHold,
+    work: clearHold,
   });
   add({
     name: 'status',

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import type { NoticeAnswer, NoticeRequest } from '../../cluster/notices/request.ts';
+import type { NotificationRequest, NotificationResponse } from '../../cluster/notifications/request.ts';
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
-function telling(answer: NoticeAnswer) {
-  const asked: NoticeRequest[] = [];
+function clusterAnswering(answer: NotificationResponse) {
+  const asked: NotificationRequest[] = [];
   const world = fakeWorld(
     fakeSession({
       changeNotices: async (request) => {
@@ -16,12 +16,12 @@ function telling(answer: NoticeAnswer) {
 }
 
 it.each(['--wait-threshold', '--waits'])('notify add %s prints only the new secret on stdout', async (flag) => {
-  const { asked, world } = telling({ secret: 'whsec_abc' });
+  const { asked, world } = clusterAnswering({ secret: 'whsec_abc' });
   const words = ['notify', 'add', 'chat', 'https://chat.example/hook', '--only', 'update', 'node.away', flag, '1h'];
   const { code, out, err } = await run(words, world);
   expect([code, out(), err()]).toEqual([0, 'whsec_abc\n', expect.stringContaining('not shown again')]);
-  const wish = { name: 'chat', url: 'https://chat.example/hook', types: ['update', 'node.away'], waitMinutes: 60 };
-  expect(asked).toEqual([{ do: 'add', ...wish }]);
+  const webhook = { name: 'chat', url: 'https://chat.example/hook', types: ['update', 'node.away'], waitMinutes: 60 };
+  expect(asked).toEqual([{ do: 'add', ...webhook }]);
 });
 
 it('notify list and notify test report failed deliveries with their reason', async () => {
@@ -34,12 +34,12 @@ it('notify list and notify test report failed deliveries with their reason', asy
     at: '',
     by: 'ann',
   };
-  const place = { after: 3, heardAt: '', missed: 0, gone: false, problem: { at: '', seen: 'HTTP 503', tries: 4 } };
-  const { world } = telling({ receivers: [{ ...row, ...place }] });
+  const delivery = { after: 3, heardAt: '', missed: 0, gone: false, problem: { at: '', seen: 'HTTP 503', tries: 4 } };
+  const { world } = clusterAnswering({ receivers: [{ ...row, ...delivery }] });
   expect((await run(['notify', 'list'], world)).out()).toContain('HTTP 503, tried 4 times');
-  const nobody = telling({ receivers: [] });
+  const nobody = clusterAnswering({ receivers: [] });
   expect((await run(['notify', 'list'], nobody.world)).out()).toContain('notify add');
-  const failing = telling({ seen: 'HTTP 302, to https://login.example' });
+  const failing = clusterAnswering({ seen: 'HTTP 302, to https://login.example' });
   const { code, err } = await run(['notify', 'test', 'chat'], failing.world);
   expect([code, err()]).toEqual([1, expect.stringContaining('HTTP 302')]);
 });
@@ -51,14 +51,16 @@ it.each([
   ['https://chat.example/hooks/x', ['--format', 'mattermost'], 'mattermost'],
   ['https://chat.example/hooks/x', [], undefined],
 ])('notify add selects the message format for %s (%j: %s)', async (url, more, format) => {
-  const { asked, world } = telling(format === undefined ? { secret: 'whsec_abc' } : { format: format as 'slack' });
+  const { asked, world } = clusterAnswering(
+    format === undefined ? { secret: 'whsec_abc' } : { format: format as 'slack' },
+  );
   const { code } = await run(['notify', 'add', 'chat', url, ...more], world);
   expect([code, asked]).toEqual([0, [expect.objectContaining({ do: 'add', url, ...(format && { format }) })]]);
   expect('format' in (asked[0] ?? {})).toBe(format !== undefined);
 });
 
 it('notify add removes the webhook again if the leader does not support chat formats', async () => {
-  const { asked, world } = telling({ secret: 'whsec_abc' });
+  const { asked, world } = clusterAnswering({ secret: 'whsec_abc' });
   const { code, err } = await run(['notify', 'add', 'chat', 'https://chat.example/x', '--format', 'slack'], world);
   expect([code, err()]).toEqual([3, expect.stringContaining('update the cluster first')]);
   expect(asked.map((request) => request.do)).toEqual(['add', 'remove']);
@@ -67,7 +69,7 @@ it('notify add removes the webhook again if the leader does not support chat for
 it.each(['update.action-required', 'update.needs-somebody'])(
   'notify add --only %s sends the name that 0.4.0 knows',
   async (type) => {
-    const { asked, world } = telling({ secret: 'whsec_abc' });
+    const { asked, world } = clusterAnswering({ secret: 'whsec_abc' });
     await run(['notify', 'add', 'chat', 'https://chat.example/hook', '--only', type], world);
     expect(asked).toMatchObject([{ types: ['update.needs-somebody'] }]);
   },

@@ -1,16 +1,24 @@
 /** `claudecluster notify …`: manages the webhooks that receive notifications. */
 import { Option } from 'commander';
-import { type ChatFormat, chatFormats } from '../../cluster/notices/message.ts';
-import { displayTypeName, storedTypeName } from '../../cluster/notices/notice.ts';
-import type { NoticeAnswer, NoticeRequest, ReceiverRow } from '../../cluster/notices/request.ts';
-import { noticeWords } from '../../cluster/notices/request.ts';
+import {
+  type ChatFormat,
+  chatFormats,
+  displayTypeName,
+  storedTypeName,
+} from '../../cluster/notifications/notification.ts';
+import {
+  type NotificationRequest,
+  type NotificationResponse,
+  notificationFilters,
+  type ReceiverRow,
+} from '../../cluster/notifications/request.ts';
 import { ClusterError } from '../../errors.ts';
 import { type Context, deliver, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
 import { parseCount, parseDuration } from '../../front/duration.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { fit, jsonForTerminal, type Line, paintAll, span, table } from '../../front/render/text.ts';
-import { readGiven } from '../given-secret.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { readSecretInput } from '../secret-input.ts';
 
 interface AddOptions extends GlobalOptions {
   secretFile?: string;
@@ -27,7 +35,7 @@ export const register: Register = ({ program, ctx, run }) => {
     .description('add a webhook and print the secret for verifying its signatures')
     .argument('<NAME>', 'name for the webhook')
     .argument('<URL>', 'HTTPS URL that receives CloudEvents, signed according to Standard Webhooks')
-    .option('--only <type...>', `send only these types: ${noticeWords.join(', ')} (default: all)`)
+    .option('--only <type...>', `send only these types: ${notificationFilters.join(', ')} (default: all)`)
     .addOption(
       new Option(
         '--format <chat>',
@@ -64,7 +72,7 @@ export const register: Register = ({ program, ctx, run }) => {
     name: string,
     what: string,
     example: string,
-    work: (options: GlobalOptions, of: string) => NoticeRequest,
+    work: (options: GlobalOptions, of: string) => NotificationRequest,
   ) => {
     const command = withGlobals(notify.command(name))
       .description(what)
@@ -91,7 +99,7 @@ export const register: Register = ({ program, ctx, run }) => {
   named('remove', 'remove a webhook', 'claudecluster notify remove chat', (_, name) => ({ do: 'remove', name }));
 };
 
-const ask = (ctx: Context, options: GlobalOptions, request: NoticeRequest): Promise<NoticeAnswer> =>
+const ask = (ctx: Context, options: GlobalOptions, request: NotificationRequest): Promise<NotificationResponse> =>
   withSession(ctx, options, ({ control }) => control.changeNotices(request, ctx.user));
 
 async function add(ctx: Context, name: string, url: string, options: AddOptions): Promise<ExitCode> {
@@ -103,9 +111,9 @@ async function add(ctx: Context, name: string, url: string, options: AddOptions)
   const waitMinutes = Math.max(1, Math.round(waitMs / 60_000));
   // The secret is never an argument, because other users of the host can read command lines.
   const given = { what: 'secret', flag: '--secret-file', file: secretFile ?? '' };
-  const secret = secretFile === undefined ? {} : { secret: await readGiven(ctx, given) };
+  const secret = secretFile === undefined ? {} : { secret: await readSecretInput(ctx, given) };
   const format = options.format ?? formatFor(url);
-  const request: NoticeRequest = { do: 'add', name, url, types, waitMinutes, ...secret };
+  const request: NotificationRequest = { do: 'add', name, url, types, waitMinutes, ...secret };
   return change(ctx, options, format === undefined ? request : { ...request, format });
 }
 
@@ -117,7 +125,7 @@ function formatFor(url: string): ChatFormat | undefined {
   return isDiscord && !pathname.endsWith('/slack') ? 'discord' : undefined;
 }
 
-async function change(ctx: Context, options: GlobalOptions, request: NoticeRequest): Promise<ExitCode> {
+async function change(ctx: Context, options: GlobalOptions, request: NotificationRequest): Promise<ExitCode> {
   const { secret, seen, format } = await ask(ctx, options, request);
   const name = request.do === 'list' ? '' : request.name;
   if (request.do === 'add' && request.format !== format) {
@@ -158,11 +166,11 @@ async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
 
 async function history(ctx: Context, options: GlobalOptions & { limit: string }): Promise<ExitCode> {
   const limit = parseCount(options.limit, '--limit');
-  const notices = await withSession(ctx, options, ({ control }) => control.listNotices(limit));
-  if (options.json) await jsonLine(ctx, notices);
-  else if (notices.length === 0) await ctx.stdout.write('No notifications yet.\n');
+  const notifications = await withSession(ctx, options, ({ control }) => control.listNotices(limit));
+  if (options.json) await jsonLine(ctx, notifications);
+  else if (notifications.length === 0) await ctx.stdout.write('No notifications yet.\n');
   else {
-    const rows = notices.map(({ at, text }) => [[span(at, 'dim')], [span(text)]]);
+    const rows = notifications.map(({ at, text }) => [[span(at, 'dim')], [span(text)]]);
     await ctx.stdout.write(paintAll(table(['TIME', 'NOTIFICATION'], rows), wantsColor(ctx)));
   }
   return exit.done;

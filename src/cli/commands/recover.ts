@@ -6,10 +6,9 @@ import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine } from '../../front/context.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import type { SnapshotTool } from '../../host/backup/tool.ts';
+import type { SnapshotTool } from '../../host/backup/snapshot-tool.ts';
 import type { Recovery } from '../../host/recover/progress.ts';
-import type { RecoverDeps, Recovered } from '../host/recover.ts';
-import type { Source } from '../host/recover-make.ts';
+import type { RecoverDeps, Recovered, RecoverySource } from '../host/recover.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface RecoverOptions extends GlobalOptions {
@@ -46,7 +45,7 @@ export const register: Register = ({ program, ctx, run }) => {
 async function recoverHere(ctx: Context, options: RecoverOptions): Promise<ExitCode> {
   const [{ endRecover, recover }, { stampOf }, { readRecovery }, { asOwner }] = await Promise.all([
     import('../host/recover.ts'),
-    import('../host/put-aside.ts'),
+    import('../host/archive-node.ts'),
     import('../../host/recover/progress.ts'),
     import('../../host/managers/systemd/as-owner.ts'),
   ]);
@@ -55,19 +54,19 @@ async function recoverHere(ctx: Context, options: RecoverOptions): Promise<ExitC
   const source = sourceOf(ctx, deps, options);
   const last = asOwner(deps.owner, () => readRecovery(data));
   // An unfinished recovery is not resumed if its store has lost the quorum since.
-  const begun = last?.phase === 'starting' && !(await isServed(deps)) ? null : last;
+  const begun = last?.phase === 'starting' && !(await isStoreServing(deps)) ? null : last;
   if (begun === null || begun.phase === 'making') {
-    await mayBegin(deps, source, options);
+    await checkRecoveryAllowed(deps, source, options);
     await deps.tool();
   }
   const id = stampOf(ctx.clock);
   const from = source.kind === 'survivor' ? "this host's own data" : source.file;
   const recovery: Recovery =
     begun === null ? { id, from, phase: 'making' } : { ...begun, ...(begun.phase === 'making' ? { from } : {}) };
-  if (!(await isAgreed(ctx, deps, recovery, options))) return exit.done;
+  if (!(await confirmRecovery(ctx, deps, recovery, options))) return exit.done;
   const done = await recover(ctx, deps, recovery, source);
   if (options.json) await jsonLine(ctx, done);
-  else await ctx.stdout.write(lines(deps, done).join('\n'));
+  else await ctx.stdout.write(recoveryInstructions(deps, done).join('\n'));
   const failure = ctx.stdout.failure();
   if (failure !== null) {
     const next = 'run the same command again to print them';
@@ -82,11 +81,12 @@ async function recoverHere(ctx: Context, options: RecoverOptions): Promise<ExitC
 
 /** Throws ClusterError 'operator-needed' or 'refused' if this host cannot run a recovery. */
 async function depsHere(): Promise<RecoverDeps> {
-  const [{ loadNodeConfig, isInstalled }, { daemonUser, hostPlaces }, { ownerNamed }] = await Promise.all([
-    import('../../daemon/config.ts'),
-    import('../../host/managers/systemd/places.ts'),
-    import('../../host/managers/systemd/owner-of.ts'),
-  ]);
+  const [{ loadNodeConfig, isInstalled }, { daemonUser, hostPaths: hostPlaces }, { lookUpUser: ownerNamed }] =
+    await Promise.all([
+      import('../../daemon/config.ts'),
+      import('../../host/managers/systemd/host-paths.ts'),
+      import('../../host/managers/systemd/as-owner.ts'),
+    ]);
   const places = hostPlaces();
   if (process.getuid?.() !== 0) {
     throw new ClusterError('operator-needed', 'only root can recover a cluster', { next: 'run the command with sudo' });
@@ -106,7 +106,7 @@ async function depsHere(): Promise<RecoverDeps> {
 }
 
 async function toolFor(binary: string): Promise<SnapshotTool> {
-  const [{ findPrograms }, { needSnapshotTool }] = await Promise.all([
+  const [{ findPrograms }, { requireSnapshotTool: needSnapshotTool }] = await Promise.all([
     import('../../daemon/etcd/find.ts'),
     import('../../host/recover/restore.ts'),
   ]);
@@ -114,7 +114,7 @@ async function toolFor(binary: string): Promise<SnapshotTool> {
   return needSnapshotTool(etcd ?? { path: binary, version: null });
 }
 
-function sourceOf(ctx: Context, { config }: RecoverDeps, options: RecoverOptions): Source {
+function sourceOf(ctx: Context, { config }: RecoverDeps, options: RecoverOptions): RecoverySource {
   const { fromSnapshot: given, fromSurvivor, key } = options;
   if ((given === undefined) === (fromSurvivor !== true)) {
     throw new ClusterError('usage', 'specify exactly one source for the recovery', {
@@ -138,14 +138,18 @@ function sourceOf(ctx: Context, { config }: RecoverDeps, options: RecoverOptions
   return { kind: 'snapshot', file, ...(key === undefined ? {} : { key: resolve(ctx.cwd, key) }) };
 }
 
-async function isServed({ config, etcd }: RecoverDeps): Promise<boolean> {
-  const { lookAtVoters } = await import('../compose/recover-look.ts');
+async function isStoreServing({ config, etcd }: RecoverDeps): Promise<boolean> {
+  const { probeVoters: lookAtVoters } = await import('../compose/probe-voters.ts');
   return (await lookAtVoters(config, etcd)).serving.length > 0;
 }
 
-async function mayBegin({ config, etcd }: RecoverDeps, source: Source, options: RecoverOptions): Promise<void> {
-  const [{ lookAtVoters }, { refuseRecovery }] = await Promise.all([
-    import('../compose/recover-look.ts'),
+async function checkRecoveryAllowed(
+  { config, etcd }: RecoverDeps,
+  source: RecoverySource,
+  options: RecoverOptions,
+): Promise<void> {
+  const [{ probeVoters: lookAtVoters }, { refuseRecovery }] = await Promise.all([
+    import('../compose/probe-voters.ts'),
     import('../../members/may-recover.ts'),
   ]);
   const onTrial = existsSync(nodePaths(config.base).trial);
@@ -154,7 +158,7 @@ async function mayBegin({ config, etcd }: RecoverDeps, source: Source, options: 
   refuseRecovery({ ...seen, nodeId, onTrial, despiteTrial: options.despiteTrial === true, from: source.kind });
 }
 
-async function isAgreed(
+async function confirmRecovery(
   ctx: Context,
   { config }: RecoverDeps,
   { from, phase }: Recovery,
@@ -180,7 +184,7 @@ async function isAgreed(
   return false;
 }
 
-function lines({ places }: RecoverDeps, done: Recovered): string[] {
+function recoveryInstructions({ places }: RecoverDeps, done: Recovered): string[] {
   const { clusterId, nodeId, address, aside, newHost, others, token, recoveryKey } = done;
   const at = hostAndPort(address).host;
   const root = join(places.operatorConfig, '..', 'root.key');

@@ -4,7 +4,7 @@ import { asClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
 import { parseDuration } from '../../front/duration.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { createLiveScreen } from '../../front/live.ts';
+import { createLiveScreen } from '../../front/live-screen.ts';
 import { errorLines } from '../../front/render/error.ts';
 import { statusLines } from '../../front/render/status.ts';
 import { type Line, paintAll } from '../../front/render/text.ts';
@@ -52,7 +52,7 @@ async function watchStatus(ctx: Context, session: Session, json: boolean, everyM
   };
   try {
     while (!stop.aborted) {
-      await show(...(await look(session, json || !ctx.stdout.isTty ? undefined : ctx.stdout.rows() - 1)));
+      await show(...(await pollStatus(session, json || !ctx.stdout.isTty ? undefined : ctx.stdout.rows() - 1)));
       await ctx.clock.sleep(everyMs, stop);
     }
   } finally {
@@ -61,11 +61,11 @@ async function watchStatus(ctx: Context, session: Session, json: boolean, everyM
   return exit.done;
 }
 
-/** Returns the status as text (at most `rowsMost` lines) and as a JSON document. */
-async function look(session: Session, rowsMost?: number): Promise<[Line[], unknown]> {
+/** Returns the status as text (at most `maxRows` lines) and as a JSON document. */
+async function pollStatus(session: Session, maxRows?: number): Promise<[Line[], unknown]> {
   try {
     const seen: ClusterStatus = await session.control.status();
-    return [statusLines(seen, rowsMost), seen];
+    return [statusLines(seen, maxRows), seen];
   } catch (thrown) {
     const error = asClusterError(thrown);
     // A cluster responds again after a leader change. Waiting does not fix other errors.

@@ -29,8 +29,8 @@ export async function supervise(ctx: Context, options: SuperviseOptions): Promis
     [
       import('../../daemon/config.ts'),
       import('../../host/managers/supervisor/supervise.ts'),
-      import('../../host/managers/supervisor/predecessor.ts'),
-      import('../../host/convert.ts'),
+      import('../../host/managers/supervisor/handover.ts'),
+      import('../../host/convert-dist.ts'),
       import('../compose/releases.ts'),
     ],
   );
@@ -43,7 +43,7 @@ export async function supervise(ctx: Context, options: SuperviseOptions): Promis
   const logger = pino({ level: config.logLevel, base: { nodeId: config.nodeId } }, stderrDestination());
   for (const warning of config.warnings) logger.warn({ file: config.file }, warning);
   const predecessor = options.takeOver ? predecessorOf(process) : undefined;
-  if (predecessor === undefined) await lookAtHost(ctx, config, logger);
+  if (predecessor === undefined) await checkHostPrograms(ctx, config, logger);
   await runSupervisor({
     configFile: config.file,
     base: config.base,
@@ -69,17 +69,17 @@ export async function supervise(ctx: Context, options: SuperviseOptions): Promis
  * Throws ClusterError 'operator-needed' if a voter has no etcd, except during a trial or probation, which must be able
  * to end regardless (P3).
  */
-async function lookAtHost(ctx: Context, config: NodeConfig, logger: Logger): Promise<void> {
+async function checkHostPrograms(ctx: Context, config: NodeConfig, logger: Logger): Promise<void> {
   const { findPrograms } = await import('../../daemon/etcd/find.ts');
   const places = { path: ctx.env.PATH, cwd: config.base };
-  const complain = (thrown: unknown): void =>
+  const logMissing = (thrown: unknown): void =>
     logger.error({ err: asClusterError(thrown).toJSON() }, 'a required program is missing on this host');
   if (config.role === 'voter' && config.etcd !== undefined && !('endpoints' in config.etcd)) {
     const { trial, trialEnding, probation } = nodePaths(config.base);
     const onTrial = [trial, trialEnding, probation].some((path) => existsSync(path));
-    const looking = findPrograms([{ name: 'etcd', binary: config.etcd.binary }], places);
-    await (onTrial ? looking.catch(complain) : looking);
+    const search = findPrograms([{ name: 'etcd', binary: config.etcd.binary }], places);
+    await (onTrial ? search.catch(logMissing) : search);
   }
   // rsync is needed only to fetch a release, so the node can start without it.
-  await findPrograms([{ name: 'rsync' }], places).catch(complain);
+  await findPrograms([{ name: 'rsync' }], places).catch(logMissing);
 }

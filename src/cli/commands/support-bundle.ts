@@ -29,7 +29,7 @@ export const register: Register = ({ program, ctx, run }) => {
 };
 
 async function supportBundle(ctx: Context, options: BundleOptions): Promise<ExitCode> {
-  const { collect } = await import('../support/collect.ts');
+  const { collect } = await import('../diagnostics.ts');
   const name = `claudecluster-support-${ctx.clock.wallIso().replace(/[-:]|\.\d+/g, '')}`;
   const to = resolve(ctx.cwd, options.to ?? `${name}.tar.gz`);
   if (existsSync(to))

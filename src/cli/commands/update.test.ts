@@ -4,11 +4,12 @@ import { describe, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import type { Control, StartRequest } from '../../cluster/control/control-api.ts';
 import { refusedBy } from '../../cluster/update/preflight.ts';
-import { refuseNeeds } from '../../cluster/update/refuse-needs.ts';
+import { refuseNeeds } from '../../cluster/update/refusals.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Session } from '../../front/session.ts';
 import {
   fakeEvent,
+  fakeEvents,
   fakePlan,
   fakeRecord,
   fakeSession,
@@ -18,7 +19,6 @@ import {
   newVersion,
   planHash,
   run,
-  story,
 } from '../testing/fakes.ts';
 
 const refusal = { code: 'node-stale' as const, nodeId: 'n3', seen: 'silent', wanted: 'heartbeats', next: 'look at n3' };
@@ -261,7 +261,7 @@ describe('update --json', () => {
   it('prints the plan, every event, and last the report', async () => {
     const { code, json, err } = await run(['update', '--yes', '--json'], fakeWorld(watched().session));
     expect(code).toBe(0);
-    expect(json().slice(0, -1)).toEqual([{ plan: fakePlan() }, ...story.map((event) => ({ event }))]);
+    expect(json().slice(0, -1)).toEqual([{ plan: fakePlan() }, ...fakeEvents.map((event) => ({ event }))]);
     expect(json().at(-1)).toMatchObject({
       outcome: 'committed',
       updateId: 'u-1',
@@ -381,9 +381,9 @@ describe('detaching from an update', () => {
     [['--verbose'], 'looking for the leader: connection refused\n'],
   ])('reconnects after a leader restart and prints no event twice, with flags %j', async (flags, stderr) => {
     const watch: Session['watch'] = async function* (_id, _after, _signal, onLooking) {
-      yield* story.slice(0, 2);
+      yield* fakeEvents.slice(0, 2);
       onLooking('connection refused');
-      yield* story.slice(1);
+      yield* fakeEvents.slice(1);
     };
     const { code, out, err } = await run(['update', '--yes', ...flags], fakeWorld(watched({}, { watch }).session));
     expect(code).toBe(0);
@@ -396,7 +396,7 @@ describe('--verbose', () => {
   const waiting = { nodeId: 'n2', what: 'n2 to be stable', seen: '', waitedMs: 0, atMostMs: 1000 };
   const watch: Session['watch'] = async function* () {
     for (const number of [1, 2]) yield fakeEvent(number, { kind: 'waiting', waiting, text: 'still waiting' });
-    yield* story.slice(2);
+    yield* fakeEvents.slice(2);
   };
   const outputOf = async (argv: string[], isTty = false): Promise<string> =>
     (await run(argv, fakeWorld(watched({}, { watch }).session, { isTty }))).out();
@@ -424,7 +424,7 @@ describe('update on a terminal', () => {
     const status = async () =>
       fakeStatus({ update: fakeRecord({ state: 'running', outcome: null, lastEvent: 2, tasks: [fakeTask('n2')] }) });
     const watch: Session['watch'] = async function* () {
-      for (const event of story) {
+      for (const event of fakeEvents) {
         await new Promise((done) => setTimeout(done, 5));
         yield event;
       }

@@ -1,20 +1,20 @@
 /** `claudecluster update` */
 
 import { join } from 'node:path';
-import { checkHashBeginning } from '../../base/build-hash.ts';
+import { checkHashPrefix } from '../../base/build-hash.ts';
 import { shellWord } from '../../base/shell.ts';
 import type { StartRequest } from '../../cluster/control/control-api.ts';
-import type { UpdatePlan } from '../../cluster/update/update-plan.ts';
+import type { UpdatePlan } from '../../cluster/update/request.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
 import { type ExitCode, exit, exitCodesHelp, exitOfError, exitOfPlan } from '../../front/exit-codes.ts';
-import { follow, verboseHelp } from '../../front/follow.ts';
+import { showProgress, verboseHelp } from '../../front/follow.ts';
 import { planLines } from '../../front/render/plan.ts';
 import { paintAll } from '../../front/render/text.ts';
 import { refusedReport } from '../../front/report.ts';
 import type { Session } from '../../front/session.ts';
-import { bringRelease } from '../../front/update-flow.ts';
-import { hostPlaces } from '../../host/managers/systemd/places.ts';
+import { ensureReleaseOnLeader } from '../../front/update-flow.ts';
+import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';
 import { addUpdateFlags, updateOptionsOf } from '../update-flags.ts';
 
@@ -55,44 +55,48 @@ export const register: Register = ({ program, ctx, run }) => {
     .addHelpText('after', `\nDurations take a unit: 1500ms, 60s, 2m, 1h. Ctrl-C stops watching; the update continues.`)
     .addHelpText('after', exitCodesHelp)
     .action((dist: string | undefined, _: unknown, self) =>
-      run(updateGiven(ctx, dist, optionsOf<UpdateCommandOptions>(self))),
+      run(updateFromArguments(ctx, dist, optionsOf<UpdateCommandOptions>(self))),
     );
 };
 
-async function updateGiven(ctx: Context, dist: string | undefined, options: UpdateCommandOptions): Promise<ExitCode> {
+async function updateFromArguments(
+  ctx: Context,
+  dist: string | undefined,
+  options: UpdateCommandOptions,
+): Promise<ExitCode> {
   if (options.installed !== true) return update(ctx, dist, options);
   if (dist !== undefined) throw new ClusterError('usage', 'pass either --installed or a release, not both');
-  return update(ctx, join(hostPlaces().package, 'release'), options);
+  return update(ctx, join(hostPaths().package, 'release'), options);
 }
 
 export async function update(ctx: Context, dist: string | undefined, options: UpdateCommandOptions): Promise<ExitCode> {
   const updateOptions = updateOptionsOf(options);
-  if (options.plan !== undefined) checkHashBeginning(options.plan, '--plan');
+  if (options.plan !== undefined) checkHashPrefix(options.plan, '--plan');
   checkConsent(ctx, dist, options);
   const request: StartRequest = { by: ctx.user, options: updateOptions };
   if (options.plan) request.planHash = options.plan;
-  const so: SoFar = { startedMs: ctx.clock.nowMs(), pushedBytes: 0, plan: null, began: false };
+  const progress: CommandProgress = { startedMs: ctx.clock.nowMs(), pushedBytes: 0, plan: null, began: false };
   try {
-    return await withSession(ctx, options, (session) => planAndGo(ctx, session, dist, request, options, so));
+    return await withSession(ctx, options, (session) => planAndStart(ctx, session, dist, request, options, progress));
   } catch (thrown) {
     const error = asClusterError(thrown);
     const code = exitOfError(error.code);
-    if (!options.json || so.began || (code !== exit.refused && code !== exit.failed)) throw error;
+    if (!options.json || progress.began || (code !== exit.refused && code !== exit.failed)) throw error;
     // The last JSON line always has an outcome, even if the release is invalid or the push or the start failed.
-    const report = refusedReport(so.plan, so.pushedBytes, ctx.clock.nowMs() - so.startedMs);
+    const report = refusedReport(progress.plan, progress.pushedBytes, ctx.clock.nowMs() - progress.startedMs);
     await jsonLine(ctx, { ...report, outcome: code === exit.refused ? 'refused' : 'failed', error });
     return code;
   }
 }
 
 /** An update needs confirmation, either at the prompt or by a flag (docs/adr/0017). */
-function isAgreed({ yes, plan }: UpdateCommandOptions): boolean {
+function isConfirmed({ yes, plan }: UpdateCommandOptions): boolean {
   return yes === true || plan !== undefined;
 }
 
 /** Throws ClusterError 'usage', before anything is pushed, if no flag confirms the update and no prompt is possible. */
 function checkConsent(ctx: Context, dist: string | undefined, options: UpdateCommandOptions): void {
-  if (options.dryRun || isAgreed(options) || (ctx.canAsk && !options.json)) return;
+  if (options.dryRun || isConfirmed(options) || (ctx.canAsk && !options.json)) return;
   const command = ['claudecluster update', ...(dist === undefined ? [] : [shellWord(dist)])].join(' ');
   throw new ClusterError('usage', 'cannot ask for confirmation of the update', {
     seen: options.json ? '--json disables the prompt' : 'no terminal on standard input and output',
@@ -102,42 +106,42 @@ function checkConsent(ctx: Context, dist: string | undefined, options: UpdateCom
 }
 
 /** How far the command got, for the report after an error. */
-interface SoFar {
+interface CommandProgress {
   startedMs: number;
   pushedBytes: number;
   plan: UpdatePlan | null;
   began: boolean;
 }
 
-async function planAndGo(
+async function planAndStart(
   ctx: Context,
   session: Session,
   dist: string | undefined,
   request: StartRequest,
   options: UpdateCommandOptions,
-  so: SoFar,
+  progress: CommandProgress,
 ): Promise<ExitCode> {
-  const say = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
-  const target = await bringRelease(ctx, session, dist, say);
-  so.pushedBytes = target.bytesTransferred;
+  const print = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
+  const target = await ensureReleaseOnLeader(ctx, session, dist, print);
+  progress.pushedBytes = target.bytesTransferred;
   if (target.buildHash) request.buildHash = target.buildHash;
-  so.plan = await session.control.plan(request);
-  const enough = await showPlan(ctx, so.plan, options, so);
-  if (enough !== null) return enough;
-  if (!isAgreed(options)) {
+  progress.plan = await session.control.plan(request);
+  const exitCode = await showPlan(ctx, progress.plan, options, progress);
+  if (exitCode !== null) return exitCode;
+  if (!isConfirmed(options)) {
     if (!(await ctx.ask('Start the update? [y/N] '))) {
-      await say('Update cancelled.');
+      await print('Update cancelled.');
       return exit.done;
     }
     // The user confirmed this plan, so the update starts only if the plan is unchanged.
-    request.planHash = so.plan.planHash;
+    request.planHash = progress.plan.planHash;
   }
   // From here on Ctrl-C stops only the view. The cluster runs the update.
   ctx.interrupts();
   const record = await session.control.start(request);
-  so.began = true;
-  const { startedMs, pushedBytes } = so;
-  return follow(ctx, session, {
+  progress.began = true;
+  const { startedMs, pushedBytes } = progress;
+  return showProgress(ctx, session, {
     updateId: record.id,
     after: 0,
     record,
@@ -153,7 +157,7 @@ async function showPlan(
   ctx: Context,
   plan: UpdatePlan,
   options: UpdateCommandOptions,
-  so: SoFar,
+  progress: CommandProgress,
 ): Promise<ExitCode | null> {
   const showHash = options.dryRun === true || options.verbose === true;
   if (!options.json) await ctx.stdout.write(paintAll(planLines(plan, { showHash }), wantsColor(ctx)));
@@ -163,6 +167,7 @@ async function showPlan(
   }
   if (options.json) await jsonLine(ctx, { plan });
   if (plan.refusals.length === 0) return null;
-  if (options.json) await jsonLine(ctx, refusedReport(plan, so.pushedBytes, ctx.clock.nowMs() - so.startedMs));
+  if (options.json)
+    await jsonLine(ctx, refusedReport(plan, progress.pushedBytes, ctx.clock.nowMs() - progress.startedMs));
   return exit.refused;
 }

@@ -7,11 +7,11 @@ import { ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
 import { parseCount } from '../../front/duration.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { follow, verboseHelp } from '../../front/follow.ts';
+import { showProgress, verboseHelp } from '../../front/follow.ts';
 import { recordHead, reportLines, updatesTable } from '../../front/render/report.ts';
 import { line, paintAll } from '../../front/render/text.ts';
 import { reportOf } from '../../front/report.ts';
-import { updateToShow, updateToSteer } from '../../front/which-update.ts';
+import { updateToControl, updateToShow } from '../../front/select-update.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface ListOptions extends GlobalOptions {
@@ -84,7 +84,7 @@ export const register: Register = ({ program, ctx, run }) => {
       )
       .addHelpText('after', exitCodesHelp)
       .action((id: string | undefined, _: unknown, self) =>
-        run(steer(ctx, action, id ?? '', optionsOf<ControlOptions>(self))),
+        run(requestAction(ctx, action, id ?? '', optionsOf<ControlOptions>(self))),
       );
   }
 };
@@ -112,12 +112,18 @@ export async function show(ctx: Context, id: string, options: GlobalOptions): Pr
 }
 
 export async function report(ctx: Context, id: string, options: ReportOptions): Promise<ExitCode> {
-  const [{ eventsOf }, { timelineOf }, { textOf }, { pictureOf }, { reportPage }] = await Promise.all([
-    import('../../front/story/events.ts'),
-    import('../../front/story/timeline.ts'),
-    import('../../front/story/html.ts'),
-    import('../../front/story/picture.ts'),
-    import('../../front/story/page.ts'),
+  const [
+    { readUpdateEvents: eventsOf },
+    { timelineOf },
+    { renderMarkup: textOf },
+    { timelineChart: pictureOf },
+    { reportPage },
+  ] = await Promise.all([
+    import('../../front/timeline/timeline.ts'),
+    import('../../front/timeline/timeline.ts'),
+    import('../../front/render/html.ts'),
+    import('../../front/timeline/chart.ts'),
+    import('../../front/timeline/report-page.ts'),
   ]);
   return withSession(ctx, options, async (session) => {
     const next = 'start one with: claudecluster update DIST';
@@ -159,7 +165,7 @@ export async function watch(ctx: Context, id: string, options: WatchOptions): Pr
         ? await updateToShow(session, 'there is no update to watch', 'start one with: claudecluster update DIST')
         : id;
     const record = await session.control.getUpdate(updateId);
-    return follow(ctx, session, {
+    return showProgress(ctx, session, {
       updateId,
       after,
       record,
@@ -171,7 +177,7 @@ export async function watch(ctx: Context, id: string, options: WatchOptions): Pr
   });
 }
 
-export async function steer(
+export async function requestAction(
   ctx: Context,
   action: ControlAction,
   id: string,
@@ -179,7 +185,7 @@ export async function steer(
 ): Promise<ExitCode> {
   return withSession(ctx, options, async (session) => {
     const updateId =
-      id === '' ? await updateToSteer(session, action, 'claudecluster updates list shows finished updates') : id;
+      id === '' ? await updateToControl(session, action, 'claudecluster updates list shows finished updates') : id;
     const record = await session.control.controlUpdate(updateId, action, ctx.user, options.why ?? '');
     if (options.json) await jsonLine(ctx, record);
     else {

@@ -1,14 +1,14 @@
 /** Runs `claudecluster backup` on this host as the daemon's user, because the daemon must own the files. */
-import { noteBackup } from '../../cluster/aftercare/backups.ts';
+import { recordBackup } from '../../cluster/backups.ts';
 import { saveDeps } from '../../daemon/backup.ts';
 import { etcdTlsPaths, isInstalled, loadNodeConfig, type NodeConfig, withEtcd } from '../../daemon/config.ts';
-import { notOurs } from '../../daemon/etcd/apart.ts';
+import { externalEtcdRefusal } from '../../daemon/etcd/external.ts';
 import type { ClusterError } from '../../errors.ts';
 import type { Context } from '../../front/context.ts';
 import { ownVersion } from '../../front/own-version.ts';
 import type { BackupManifest } from '../../host/backup/files.ts';
 import { saveBackup } from '../../host/backup/save.ts';
-import { becomeDaemonUser } from './node-verbs.ts';
+import { becomeDaemonUser } from './node-command-deps.ts';
 
 const timeoutMs = 600_000;
 
@@ -23,7 +23,7 @@ export async function ownNode(configFile: string): Promise<NodeConfig> {
 }
 
 const noBackup = (): ClusterError =>
-  notOurs('claudecluster does not back it up', 'run `etcdctl snapshot save FILE` against that etcd');
+  externalEtcdRefusal('claudecluster does not back it up', 'run `etcdctl snapshot save FILE` against that etcd');
 
 /** Throws ClusterError like `saveBackup`, and 'config' or 'refused' on a node without its own etcd member. */
 export async function saveHere(configFile: string, ctx: Pick<Context, 'clock' | 'bundle'>): Promise<BackupManifest> {
@@ -45,7 +45,7 @@ export async function saveHere(configFile: string, ctx: Pick<Context, 'clock' | 
   try {
     const made = await saveBackup(saveDeps({ config, release, clock }, { own, snapshots }), 'by hand', timeoutMs);
     const { id, nodeId, at, revision } = made;
-    await noteBackup(own, { id, nodeId, at, revision });
+    await recordBackup(own, { id, nodeId, at, revision });
     return made;
   } finally {
     snapshots.close();

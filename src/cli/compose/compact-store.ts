@@ -6,11 +6,11 @@ import { createEtcdMaintenance } from '../../adapters/etcd/maintenance.ts';
 import { createEtcdStore } from '../../adapters/etcd/store.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { keys } from '../../base/store-keys.ts';
-import { readByHand } from '../../cluster/by-hand.ts';
 import { type Compacted, compactStore } from '../../cluster/compact-store.ts';
+import { readVoterHold } from '../../cluster/voter-hold.ts';
 import { etcdTlsPaths, withEtcd } from '../../daemon/config.ts';
-import { notOurs } from '../../daemon/etcd/apart.ts';
-import { otherMembers } from '../../daemon/etcd/others.ts';
+import { externalEtcdRefusal } from '../../daemon/etcd/external.ts';
+import { otherMembers } from '../../daemon/etcd/other-members.ts';
 import type { Context } from '../../front/context.ts';
 import { loadTls } from '../../grpc/tls.ts';
 import { ownNode } from './backup.ts';
@@ -20,7 +20,7 @@ export async function compactHere(configFile: string, { clock, stderr }: Context
   const config = withEtcd(await ownNode(configFile));
   const { etcd, own } = config;
   if ('endpoints' in etcd) {
-    throw notOurs(
+    throw externalEtcdRefusal(
       'claudecluster does not compact it',
       'run etcdctl compact, defrag and alarm disarm against that etcd',
     );
@@ -32,11 +32,11 @@ export async function compactHere(configFile: string, { clock, stderr }: Context
   const store = createEtcdStore({ endpoints, tls, clock });
   const busy = async (): Promise<string> => {
     if ((await store.get(keys.update)) !== null) return 'an update is running';
-    const held = await readByHand(store);
+    const held = await readVoterHold(store);
     return held === null ? '' : `${held.nodeId} has the voter hold: it is out of service, joining or leaving`;
   };
   try {
-    return await compactStore({ admin, clock, busy, say: async (text) => stderr.write(`${text}\n`) });
+    return await compactStore({ admin, clock, busy, report: async (text) => stderr.write(`${text}\n`) });
   } finally {
     await Promise.all([store.close(), admin.close()]);
   }

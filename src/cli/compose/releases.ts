@@ -1,13 +1,19 @@
 /** Copies releases to this host with rsync, for `node stage`, the supervisor and `dev up`. */
-import { rsync, rsyncApart } from '../../adapters/rsync/index.ts';
+import { rsync, sandboxedRsync } from '../../adapters/rsync/index.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
-import type { HostVerbs } from '../../host/managers/systemd/host-verbs.ts';
-import { hostPlaces } from '../../host/managers/systemd/places.ts';
-import { rsyncUnits } from '../../host/managers/systemd/rsync-units.ts';
-import { goodRelease } from '../../release/install.ts';
-import { cameIn, hasRuntime } from '../../release/runtime.ts';
-import { importDirectory, type Staged, type StageOptions, stageRelease } from '../../release/stage.ts';
-import { stageRuntime, takeInWithRuntime } from '../../release/stage-runtime.ts';
+import type { HostNodeCommands } from '../../host/managers/systemd/host-commands.ts';
+import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { rsyncUnits } from '../../host/managers/systemd/sandboxed-jobs.ts';
+import { findIntactRelease } from '../../release/install.ts';
+import { hasRuntime, isRuntimeImported } from '../../release/runtime.ts';
+import {
+  importDirectory,
+  importWithRuntime,
+  type Staged,
+  type StageOptions,
+  stageRelease,
+  stageRuntime,
+} from '../../release/stage.ts';
 import { releasePath } from '../../release/store.ts';
 import { removeTree } from '../../release/tree.ts';
 
@@ -18,24 +24,24 @@ export function stageHere(options: Omit<StageOptions, 'transfer'>): Promise<Stag
 /** Fetches a release and its Node.js runtime into the daemon's directory. The root helper imports them from there. */
 export async function stageForRoot(
   options: Omit<StageOptions, 'transfer' | 'onVerified'> & { store: string },
-  root: Pick<HostVerbs, 'takeIn' | 'takeInRuntime'>,
+  root: Pick<HostNodeCommands, 'importRelease' | 'importRuntime'>,
 ): Promise<Staged> {
   const { base, store, hash, admit } = options;
-  const transfer = rsyncApart(rsyncUnits(hostPlaces()));
-  const bringNode = (dir: string, signal = options.signal, isThere = hasRuntime): Promise<void> =>
-    stageRuntime({ ...options, transfer, ...(signal && { signal }) }, dir, root.takeInRuntime, isThere);
-  const there = await goodRelease(store, hash, admit);
+  const transfer = sandboxedRsync(rsyncUnits(hostPaths()));
+  const fetchRuntime = (dir: string, signal = options.signal, isThere = hasRuntime): Promise<void> =>
+    stageRuntime({ ...options, transfer, ...(signal && { signal }) }, dir, root.importRuntime, isThere);
+  const there = await findIntactRelease(store, hash, admit);
   if (there !== null) {
-    await bringNode(there.path);
+    await fetchRuntime(there.path);
     return { version: there.version, bytesTransferred: 0, alreadyThere: true, durationMs: 0 };
   }
   // The self-test must not have access to this node's keys, so the root helper runs it without privileges.
-  const onVerified = (dir: string, signal: AbortSignal): Promise<void> => bringNode(dir, signal, cameIn);
+  const onVerified = (dir: string, signal: AbortSignal): Promise<void> => fetchRuntime(dir, signal, isRuntimeImported);
   const staged = await stageRelease({ ...options, transfer, onVerified });
   try {
-    await takeInWithRuntime(
-      () => root.takeIn(hash),
-      () => bringNode(releasePath(base, hash)),
+    await importWithRuntime(
+      () => root.importRelease(hash),
+      () => fetchRuntime(releasePath(base, hash)),
     );
   } finally {
     await removeTree(releasePath(base, hash));

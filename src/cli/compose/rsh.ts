@@ -3,10 +3,10 @@
  * are needed (P9).
  */
 import type { ExitCode } from '../../front/exit-codes.ts';
-import { parseRshWords } from '../../front/rsh-command.ts';
+import { parseRshArguments } from '../../front/rsh-command.ts';
 
 export async function rsh(argv: string[]): Promise<ExitCode> {
-  const { configFile, nodeId, address, rsyncArgv } = parseRshWords(argv);
+  const { configFile, nodeId, address, rsyncArgv } = parseRshArguments(argv);
   const [{ runRsh }, { loadClientConfig }, { openTransferPipe }, { loadTls }] = await Promise.all([
     import('../../adapters/rsync/rsh.ts'),
     import('../../daemon/config.ts'),

@@ -2,7 +2,7 @@
 import { resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
-import { readPemText } from '../../base/written-text.ts';
+import { readPemText } from '../../base/user-text.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Context, McpListening } from '../../front/context.ts';

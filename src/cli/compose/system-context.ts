@@ -5,10 +5,10 @@ import { getPriority, hostname, setPriority, userInfo } from 'node:os';
 import { createInterface } from 'node:readline/promises';
 import { systemClock } from '../../adapters/system-clock.ts';
 import { errno } from '../../base/files.ts';
-import { verbNice } from '../../base/priority.ts';
+import { nodeCommandNice } from '../../base/priority.ts';
 import type { Context, Output, OutputFailure } from '../../front/context.ts';
 import { cleanOutput } from '../../front/render/text.ts';
-import { readInput } from '../given-secret.ts';
+import { readInput } from '../secret-input.ts';
 
 /** `leave` exits the process on a second signal, for a user who does not want to wait for a graceful stop. */
 export function systemContext(process: NodeJS.Process, leave: (code: number) => void): Context {
@@ -30,7 +30,7 @@ export function systemContext(process: NodeJS.Process, leave: (code: number) => 
     canAsk: Boolean(process.stdin.isTTY && process.stdout.isTTY),
     ask: (question) => ask(process, question),
     readInput: (prompt) => readInput(process.stdin, stderr, prompt),
-    yieldToServices: () => setPriority(Math.max(verbNice, getPriority())),
+    yieldToServices: () => setPriority(Math.max(nodeCommandNice, getPriority())),
     interrupts(second = 'leave') {
       ignoreSecond ||= second === 'ignore';
       if (listening) return controller.signal;

@@ -1,14 +1,20 @@
 /**
- * Creates the directory of a local cluster: certificates, configuration and each node's first release. Starts nothing.
+ * Creates the directory of a local cluster: ports, configuration, each node's first release, and a disposable
+ * certificate authority, so that P9 also holds in development. Starts nothing.
  */
 import { existsSync, mkdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
+import { createServer, type Server } from 'node:net';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { nodePaths } from '../../base/paths.ts';
 import { shellWord } from '../../base/shell.ts';
 import { ClusterError } from '../../errors.ts';
+import { type Ca, createCa, crossSignCa, issueCert } from '../../grpc/ca.ts';
+import { loadCa, writeCa, writeIdentity } from '../../grpc/pem-files.ts';
+import { hasTrust, writeIssuingKeys, writeTrust } from '../../grpc/trust.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { VersionInfo } from '../../ports/releases.ts';
+import { refuseForeignDirectory } from './directory.ts';
 import {
   bootstrapOf,
   clientConfigText,
@@ -20,8 +26,6 @@ import {
   portsNeeded,
   wrapperText,
 } from './layout.ts';
-import { refuseForeign } from './place.ts';
-import { freePorts } from './ports.ts';
 
 const markerSchema = z.looseObject({
   v: z.literal(1),
@@ -91,7 +95,7 @@ export interface CreateDeps {
 export async function createDevCluster(deps: CreateDeps, request: CreateRequest): Promise<DevCluster> {
   const { dir, voters, workers, heartbeatMs, certificateLifeMs } = request;
   const paths = devPaths(dir);
-  refuseForeign(dir);
+  refuseForeignDirectory(dir);
   mkdirSync(dir, { recursive: true, mode: 0o700 });
   writeFileSync(paths.making, '');
   const ports = await freePorts(portsNeeded(voters, workers), deps.clock);
@@ -123,4 +127,89 @@ async function createNode(deps: CreateDeps, cluster: DevCluster, node: DevNode, 
 function writeWrapper(file: string, execPath: string, bundle: string, config: string): void {
   mkdirSync(dirname(file), { recursive: true });
   writeFileSync(file, wrapperText(execPath, bundle, config), { mode: 0o755 });
+}
+
+/** Below Linux's ephemeral range (from 32768), so that no outgoing connection takes a chosen port. */
+const firstPort = 20_000;
+const portLimit = 32_000;
+
+/** Finds `count` distinct free ports, keeping each bound until all are found. Throws ClusterError 'unavailable'. */
+export async function freePorts(count: number, clock: Clock): Promise<number[]> {
+  const held = new Map<number, Server>();
+  try {
+    for (let tries = 0; held.size < count; tries++) {
+      if (tries > 50 * count) {
+        throw new ClusterError('unavailable', `cannot find ${count} free ports on 127.0.0.1`, {
+          seen: `found ${held.size} between ${firstPort} and ${portLimit - 1}`,
+        });
+      }
+      const port = firstPort + (Number.parseInt(clock.randomId(4), 16) % (portLimit - firstPort));
+      const server = held.has(port) ? null : await bind(port);
+      if (server) held.set(port, server);
+    }
+    return [...held.keys()];
+  } finally {
+    await Promise.all([...held.values()].map((server) => new Promise((done) => server.close(done))));
+  }
+}
+
+function bind(port: number): Promise<Server | null> {
+  return new Promise((done) => {
+    const server = createServer();
+    server.once('error', () => done(null));
+    server.listen({ host: '127.0.0.1', port, exclusive: true }, () => done(server));
+  });
+}
+
+/** Longer than any development cluster lives. */
+const longDays = 3_650;
+const dayMs = 86_400_000;
+
+/**
+ * Writes the CA to DIR/ca, etcd's CA to DIR/ca/etcd, the operator's certificate to DIR/tls, and each node's certificate
+ * to its data/tls. Only voters get an etcd certificate and the issuing keys. Keys have mode 0600.
+ */
+export async function issueCertificates(cluster: DevCluster, dir: string): Promise<void> {
+  const paths = devPaths(dir);
+  const ca = await createCa(cluster.clusterId);
+  await writeCa(paths.ca, ca);
+  const etcdCa = await createCa(cluster.clusterId);
+  await writeCa(join(paths.ca, 'etcd'), etcdCa);
+  const operator = await issueCert(ca, { role: 'operator', name: 'operator', days: longDays });
+  await writeIdentity(paths.tls, ca.certPem, operator);
+  const installIssuingKeys = await createKeyInstaller(ca, etcdCa);
+  const days = cluster.certificateLifeMs === undefined ? longDays : cluster.certificateLifeMs / dayMs;
+  for (const { nodeId, base, etcd } of cluster.nodes) {
+    const { data } = nodePaths(base);
+    const issued = await issueCert(ca, { role: 'node', name: nodeId, days });
+    await writeIdentity(join(data, 'tls'), ca.certPem, issued);
+    if (etcd === null) continue;
+    const forEtcd = await issueCert(etcdCa, { role: 'node', name: nodeId, days });
+    await writeIdentity(join(data, 'tls', 'etcd'), etcdCa.certPem, forEtcd);
+    installIssuingKeys(data);
+  }
+}
+
+/**
+ * Adds the issuing keys to a cluster that 0.1.0 created. Voters need them to admit nodes, renew certificates and rotate
+ * CAs.
+ */
+export async function completeCertificates(cluster: DevCluster, dir: string): Promise<void> {
+  const voters = cluster.nodes.filter(({ etcd }) => etcd !== null).map(({ base }) => nodePaths(base).data);
+  const { ca } = devPaths(dir);
+  if (voters.some(hasTrust) || !existsSync(join(ca, 'etcd'))) return;
+  const installIssuingKeys = await createKeyInstaller(await loadCa(ca), await loadCa(join(ca, 'etcd')));
+  for (const data of voters) installIssuingKeys(data);
+}
+
+/** As on installed hosts, except that etcd uses one CA for peers and clients, and the root key is discarded. */
+async function createKeyInstaller(ca: Ca, etcdCa: Ca): Promise<(data: string) => void> {
+  const root = await createCa(ca.clusterId);
+  const [nodes, etcd] = await Promise.all([crossSignCa(root, ca), crossSignCa(root, etcdCa)]);
+  const authorities = { nodes: ca.certPem, etcd: etcdCa.certPem, peers: etcdCa.certPem };
+  const trust = { clusterId: ca.clusterId, root: root.certPem, authorities, certified: { nodes, etcd, peers: etcd } };
+  return (data) => {
+    writeTrust(data, trust);
+    writeIssuingKeys(data, { nodes: ca.keyPem, etcd: etcdCa.keyPem, peers: etcdCa.keyPem });
+  };
 }

@@ -21,13 +21,12 @@ import { systemClock } from '../../adapters/system-clock.ts';
 import { loadClientConfig, loadNodeConfig } from '../../daemon/config.ts';
 import { bootstrapSchema } from '../../members/bootstrap-files.ts';
 import { fakeClock, fakeSession, fakeStatus, fakeWorld, newVersion, run } from '../testing/fakes.ts';
-import { type CreateRequest, createDevCluster, readDevCluster } from './create.ts';
-import { missing } from './healthy.ts';
+import { type CreateRequest, createDevCluster, freePorts, readDevCluster } from './create.ts';
+import { claimDirectory, removeCluster } from './directory.ts';
 import { bootstrapOf, layOut, nodeConfigText, portsNeeded, wrapperText } from './layout.ts';
 import { followLogs, logTails } from './logs.ts';
-import { removeCluster, takePlace } from './place.ts';
-import { freePorts } from './ports.ts';
 import { canonical, processesOf } from './processes.ts';
+import { describeNotReady } from './up.ts';
 
 const dirs: string[] = [];
 const temp = (): string => {
@@ -195,14 +194,14 @@ describe('creating a local cluster', () => {
 describe('what dev up still waits for', () => {
   const cluster = layOut('/c', { clusterId: 'dev-1', voters: 3, workers: 0, heartbeatMs: 1, ports: [] });
 
-  it('is nothing when every node is healthy', () => expect(missing(cluster, fakeStatus())).toBe(''));
+  it('is nothing when every node is healthy', () => expect(describeNotReady(cluster, fakeStatus())).toBe(''));
 
   it('names the node and its reason', () => {
     const status = fakeStatus();
     const [, n2] = status.nodes;
     if (n2) Object.assign(n2, { healthy: false, reasons: ['etcd is starting'] });
     status.nodes.pop();
-    expect(missing(cluster, status)).toBe('n2 is active: etcd is starting; n3 is not registered yet');
+    expect(describeNotReady(cluster, status)).toBe('n2 is active: etcd is starting; n3 is not registered yet');
   });
 });
 
@@ -298,7 +297,7 @@ describe('dev up and down', () => {
 
   it('a failed up keeps files that were added to a parent directory meanwhile', async () => {
     const top = temp();
-    const undo = takePlace(join(top, 'a', 'b'));
+    const undo = claimDirectory(join(top, 'a', 'b'));
     writeFileSync(join(top, 'a', 'thesis.txt'), 'x');
     writeFileSync(join(top, 'a', 'b', 'dev.making'), '');
     await undo();

@@ -3,11 +3,11 @@ import { existsSync, lstatSync } from 'node:fs';
 import { ClusterError } from '../../errors.ts';
 import type { Context } from '../../front/context.ts';
 import { readDevCluster } from './create.ts';
+import { removeCluster } from './directory.ts';
 import { type DevCluster, devPaths } from './layout.ts';
-import { removeCluster } from './place.ts';
 import { stopNodes } from './processes.ts';
 
-export interface Down {
+export interface DevDownResult {
   nodes: number;
   /** Processes that were killed because they had no supervisor or did not stop on request. */
   ended: string[];
@@ -15,12 +15,12 @@ export interface Down {
 }
 
 /** Stops the cluster in the directory, and with `purge` removes it. Does nothing if the directory does not exist. */
-export async function devDown(ctx: Context, dir: string, purge: boolean): Promise<Down> {
+export async function devDown(ctx: Context, dir: string, purge: boolean): Promise<DevDownResult> {
   const cluster = readDevClusterOrNull(dir, purge);
   const ended = cluster ? await stopNodes(cluster.nodes, ctx.clock) : [];
   const ours = cluster !== null || existsSync(devPaths(dir).making);
   if (purge && ours) await removeCluster(dir);
-  if (purge && !ours && isFull(dir)) {
+  if (purge && !ours && isDirectory(dir)) {
     throw new ClusterError('usage', `${dir} is not a local cluster; nothing was removed`, {
       wanted: 'a directory created by dev up',
       next: 'choose another --dir, or remove the directory manually',
@@ -39,7 +39,7 @@ function readDevClusterOrNull(dir: string, purge: boolean): DevCluster | null {
   }
 }
 
-function isFull(dir: string): boolean {
+function isDirectory(dir: string): boolean {
   try {
     return lstatSync(dir).isDirectory();
   } catch {

@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
 import { basename, dirname, join, sep } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
-import { createSupervisorClient } from '../../host/managers/supervisor/manager.ts';
+import { createSupervisorClient } from '../../host/managers/supervisor/control-socket.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { DevNode } from './layout.ts';
 
@@ -75,13 +75,13 @@ export async function stopNodes(nodes: DevNode[], clock: Clock): Promise<string[
     return !answers.includes(true) && nodes.flatMap(supervisorsOf).length === 0;
   });
   const left = nodes.flatMap(processesOf);
-  const said = left.map(({ pid, argv }) => `${pid}: ${argv.join(' ')}`);
+  const killed = left.map(({ pid, argv }) => `${pid}: ${argv.join(' ')}`);
   for (const { pid } of left) signal(pid, supervised ? 'SIGTERM' : 'SIGKILL');
   if (left.length > 0 && !(await waitUntil(clock, killWaitMs, () => nodes.flatMap(processesOf).length === 0))) {
     for (const { pid } of nodes.flatMap(processesOf)) signal(pid, 'SIGKILL');
     await waitUntil(clock, killWaitMs, () => nodes.flatMap(processesOf).length === 0);
   }
-  return said;
+  return killed;
 }
 
 async function waitUntil(clock: Clock, atMostMs: number, done: () => boolean | Promise<boolean>): Promise<boolean> {
@@ -93,29 +93,29 @@ async function waitUntil(clock: Clock, atMostMs: number, done: () => boolean | P
   }
 }
 
-interface Found {
+interface FoundProcess {
   pid: number;
   argv: string[];
 }
 
 /** Finds a node's supervisor, daemon and etcd by command line. Ignores processes that only mention the directory. */
-export function processesOf(node: DevNode): Found[] {
+export function processesOf(node: DevNode): FoundProcess[] {
   const config = join(node.base, 'config.yaml');
   const data = join(nodePaths(node.base).data, 'etcd');
   return commandLines().filter(({ argv }) => {
     const isEtcd = basename(argv[0] ?? '') === 'etcd';
     if (isEtcd)
       return argv.some((word) => word === data || word === `--data-dir=${data}` || word.startsWith(data + sep));
-    const verb = argv.includes('daemon') || argv.includes('supervise');
-    return verb && argv[argv.indexOf('--config') + 1] === config;
+    const isNodeProcess = argv.includes('daemon') || argv.includes('supervise');
+    return isNodeProcess && argv[argv.indexOf('--config') + 1] === config;
   });
 }
 
-function supervisorsOf(node: DevNode): Found[] {
+function supervisorsOf(node: DevNode): FoundProcess[] {
   return processesOf(node).filter(({ argv }) => argv.includes('supervise'));
 }
 
-function commandLines(): Found[] {
+function commandLines(): FoundProcess[] {
   return readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name) && Number(name) !== process.pid)
     .map((name) => ({ pid: Number(name), argv: argvOf(name) }))

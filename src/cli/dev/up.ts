@@ -1,18 +1,18 @@
-/** `dev up`: a whole cluster on this machine, made once, started any number of times. */
+/** `dev up`: creates a local cluster if necessary, starts it, and waits until every node is healthy. */
 import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { shellWord } from '../../base/shell.ts';
+import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { findPrograms } from '../../daemon/etcd/find.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Context } from '../../front/context.ts';
+import { formatDuration } from '../../front/duration.ts';
 import { importHere } from '../compose/releases.ts';
-import { completeCertificates, issueCertificates } from './certificates.ts';
-import { createDevCluster, readDevCluster } from './create.ts';
-import { type HealthyWait, untilHealthy } from './healthy.ts';
-import type { DevCluster } from './layout.ts';
+import { completeCertificates, createDevCluster, issueCertificates, readDevCluster } from './create.ts';
+import { claimDirectory, refuseForeignDirectory } from './directory.ts';
+import { type DevCluster, devPaths } from './layout.ts';
 import { logTails } from './logs.ts';
-import { refuseForeign, takePlace } from './place.ts';
-import { isSupervised, startSupervisor, stopNodes } from './processes.ts';
+import { isSupervised, type Supervised, startSupervisor, stopNodes } from './processes.ts';
 
 export interface UpRequest extends HealthyWait {
   /** Default: as in the existing cluster, or 3 voters and 0 workers. */
@@ -31,7 +31,7 @@ export interface UpRequest extends HealthyWait {
  * that it started, prints the last log lines, and removes what it created.
  */
 export async function devUp(ctx: Context, request: UpRequest): Promise<DevCluster> {
-  refuseForeign(request.dir);
+  refuseForeignDirectory(request.dir);
   const known = readDevCluster(request.dir);
   if (known) checkSame(known, request);
   // Check first: without these programs every node would fail a minute later, with a less helpful error.
@@ -44,9 +44,9 @@ export async function devUp(ctx: Context, request: UpRequest): Promise<DevCluste
     await completeCertificates(known, request.dir);
     return start(ctx, known, request);
   }
-  const undo = takePlace(request.dir);
+  const undo = claimDirectory(request.dir);
   try {
-    return await start(ctx, await make(ctx, request), request);
+    return await start(ctx, await createFromRelease(ctx, request), request);
   } catch (thrown) {
     await undo();
     throw thrown;
@@ -55,7 +55,7 @@ export async function devUp(ctx: Context, request: UpRequest): Promise<DevCluste
 
 async function start(ctx: Context, cluster: DevCluster, request: UpRequest): Promise<DevCluster> {
   const running = await Promise.all(cluster.nodes.map(isSupervised));
-  const env = withoutOwn(ctx.env);
+  const env = withoutConfigVariable(ctx.env);
   const execPath = ctx.program[0] ?? process.execPath;
   const started = cluster.nodes.flatMap((node, index) =>
     running[index] ? [] : [startSupervisor(node, execPath, env)],
@@ -74,7 +74,7 @@ async function start(ctx: Context, cluster: DevCluster, request: UpRequest): Pro
   }
 }
 
-async function make(ctx: Context, request: UpRequest): Promise<DevCluster> {
+async function createFromRelease(ctx: Context, request: UpRequest): Promise<DevCluster> {
   const release = await releaseToStartWith(ctx, request.release);
   const making = createDevCluster(
     {
@@ -127,7 +127,76 @@ function checkSame(known: DevCluster, request: UpRequest): void {
 }
 
 /** The new nodes must not inherit this process's CLAUDECLUSTER_CONFIG. */
-function withoutOwn(env: Context['env']): Context['env'] {
+function withoutConfigVariable(env: Context['env']): Context['env'] {
   const { CLAUDECLUSTER_CONFIG: _, ...rest } = env;
   return rest;
+}
+
+const pollMs = 200;
+
+export interface HealthyWait {
+  dir: string;
+  healthyWithinMs: number;
+  /** Cancels the wait. */
+  signal: AbortSignal;
+}
+
+/**
+ * Waits until every node is healthy. Throws ClusterError 'unavailable' on timeout, or if a supervisor in `started`
+ * exits.
+ */
+export async function untilHealthy(
+  ctx: Context,
+  cluster: DevCluster,
+  started: Supervised[],
+  request: HealthyWait,
+): Promise<void> {
+  const session = await ctx.connect(devPaths(request.dir).config);
+  const until = ctx.clock.nowMs() + request.healthyWithinMs;
+  let seen = 'no node is responding yet';
+  try {
+    for (;;) {
+      if (request.signal.aborted)
+        throw new ClusterError('unavailable', 'interrupted before every node was healthy', { seen });
+      const ended = started.find((each) => each.ended !== null);
+      if (ended) {
+        throw new ClusterError('unavailable', `the supervisor of ${ended.nodeId} exited`, {
+          nodeId: ended.nodeId,
+          seen: ended.ended ?? '',
+          wanted: 'a running supervisor',
+          next: 'see its log above',
+        });
+      }
+      const status = await session.control.status().catch((thrown: unknown) => asClusterError(thrown));
+      seen = status instanceof ClusterError ? status.message : describeNotReady(cluster, status);
+      if (seen === '') return;
+      if (ctx.clock.nowMs() >= until) {
+        throw new ClusterError(
+          'unavailable',
+          `not every node was healthy within ${formatDuration(request.healthyWithinMs)}`,
+          {
+            seen,
+            wanted: `${cluster.nodes.length} healthy nodes and a leader`,
+            next: 'see the last log lines above; the nodes that this command started have been stopped',
+          },
+        );
+      }
+      await ctx.clock.sleep(pollMs, request.signal);
+    }
+  } finally {
+    await session.close();
+  }
+}
+
+/** Describes why the cluster is not ready yet. Returns '' if it is ready. */
+export function describeNotReady(cluster: DevCluster, status: ClusterStatus): string {
+  if (status.cluster.leader === null) return 'no leader yet';
+  if (status.cluster.healthyVoters < status.cluster.voters) return `${status.cluster.healthyVoters} healthy voters`;
+  const waiting = cluster.nodes.flatMap(({ nodeId }) => {
+    const node = status.nodes.find((each) => each.nodeId === nodeId);
+    if (!node) return [`${nodeId} is not registered yet`];
+    if (node.healthy && node.status === 'active') return [];
+    return [`${nodeId} is ${node.status}${node.reasons.length > 0 ? `: ${node.reasons.join(', ')}` : ''}`];
+  });
+  return waiting.join('; ');
 }

@@ -10,7 +10,7 @@ import { connectVoter } from '../../grpc/voter-client.ts';
 /** A voter may move the Raft leader before it answers, ms. */
 const answerMs = 30_000;
 
-export interface Question<T> {
+export interface VoterRequest<T> {
   /** host:port of each voter, tried in order. */
   addresses: string[];
   /** The nodeIds that may answer. Undefined if the configuration names none; then any node is accepted. */
@@ -25,7 +25,7 @@ export interface Question<T> {
 /** Returns the first answer, or the reason why each voter failed. Throws ClusterError with a code in `isFinal`. */
 export async function askAsNode<T>(
   { tls: files }: Pick<NodeConfig, 'tls'>,
-  { addresses, nodes, ask, read, isFinal }: Question<T>,
+  { addresses, nodes, ask, read, isFinal }: VoterRequest<T>,
 ): Promise<{ answer: T } | { silent: string[] }> {
   const [proto, tls] = [loadProto(), loadTls(files)];
   const silent: string[] = [];

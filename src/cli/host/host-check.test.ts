@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { tempDir } from '../../../test/support/temp.ts';
-import { hostPlaces } from '../../host/managers/systemd/places.ts';
+import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { addressesOf, checkEtcd, checkHost, joinAddress, nodeIdOf } from './host-check.ts';
 
 it('hostnames with the same first label give different node names', () => {
@@ -40,7 +40,7 @@ describe('the addresses of a node', () => {
 
 it('the host check reports a missing package', async () => {
   if (process.getuid?.() !== 0) return;
-  const checked = checkHost(hostPlaces('/nowhere'), async () => 'ActiveState=inactive\n');
+  const checked = checkHost(hostPaths('/nowhere'), async () => 'ActiveState=inactive\n');
   await expect(checked).rejects.toMatchObject({ code: 'operator-needed', message: expect.stringContaining('package') });
 });
 

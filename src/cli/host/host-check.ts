@@ -5,13 +5,13 @@ import { hostname } from 'node:os';
 import { canLoseData } from '../../cluster/voters/etcd-versions.ts';
 import { findProgram } from '../../daemon/etcd/find.ts';
 import { ClusterError } from '../../errors.ts';
-import type { HostPlaces } from '../../host/managers/systemd/places.ts';
+import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { type Systemctl, showUnit } from '../../host/managers/systemd/systemctl.ts';
 
 /** Ports of an installed node: gRPC, admission, and etcd's standard ports. */
 const ports = { node: 7420, join: 7421, etcdClient: 2379, etcdPeer: 2380 };
 
-export interface HostWishes {
+export interface HostOptions {
   /** IP address or name that the other hosts reach this one by. */
   advertise: string;
   /** Default: the host's name. */
@@ -27,7 +27,7 @@ export interface NodeAddresses {
   etcdPeer: string;
 }
 
-export function addressesOf({ advertise, node }: HostWishes): NodeAddresses {
+export function addressesOf({ advertise, node }: HostOptions): NodeAddresses {
   const nodeId = node ?? nodeIdOf(hostname());
   if (!/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(nodeId)) {
     throw new ClusterError('usage', `${JSON.stringify(nodeId)} is not a valid node name`, {
@@ -63,7 +63,7 @@ export function joinAddress(given: string): string {
 }
 
 /** Throws ClusterError 'operator-needed'. */
-export function needRoot(): void {
+export function requireRoot(): void {
   if (process.getuid?.() !== 0) {
     throw new ClusterError('operator-needed', 'only root can set up this host as a node', {
       next: 'run the command with sudo',
@@ -75,8 +75,8 @@ export function needRoot(): void {
  * Throws ClusterError 'operator-needed' or 'refused' if the host cannot become a node.
  * @param again the host is already a node, and may rejoin
  */
-export async function checkHost(places: HostPlaces, run: Systemctl, again = false): Promise<void> {
-  needRoot();
+export async function checkHost(places: HostPaths, run: Systemctl, again = false): Promise<void> {
+  requireRoot();
   if (!existsSync(places.package)) {
     const next = 'apt install ./claudecluster_VERSION_ARCH.deb; for a cluster on this machine: claudecluster dev up';
     throw new ClusterError('operator-needed', 'the package is not installed on this host', { next });

@@ -9,17 +9,15 @@ import { stringify } from 'yaml';
 import { hostAndPort } from '../../base/address.ts';
 import { writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { readWrittenOrNull } from '../../base/written-text.ts';
+import { readUserTextOrNull } from '../../base/user-text.ts';
 import { parseSettings } from '../../base/yaml-file.ts';
-import { type IssuingKeys, writeIssuingKeys, writeTrust } from '../../grpc/issuing.ts';
-import type { Trust } from '../../grpc/trust.ts';
-import type { Owner } from '../../host/managers/systemd/as-owner.ts';
-import { asOwner } from '../../host/managers/systemd/as-owner.ts';
-import type { HostPlaces } from '../../host/managers/systemd/places.ts';
+import { type IssuingKeys, type Trust, writeIssuingKeys, writeTrust } from '../../grpc/trust.ts';
+import { asOwner, type Owner } from '../../host/managers/systemd/as-owner.ts';
+import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { type Bootstrap, bootstrapPaths } from '../../members/bootstrap-files.ts';
 import type { NodeRole } from '../../ports/membership.ts';
-import { keepTrustedKeys, trustedKeys } from '../../release/signed/admit.ts';
-import type { Signed } from '../../release/signed/envelope.ts';
+import { saveTrustedKeys, trustedKeys } from '../../release/signed/admit.ts';
+import type { Signed } from '../../release/signed/keys.ts';
 import type { NodeAddresses } from './host-check.ts';
 
 export interface KeyPair {
@@ -47,7 +45,7 @@ export interface NodeFiles {
  * Writes all files. The node's configuration comes last, because it marks the host as a node.
  * @param again the host is already a node, and keeps its configuration
  */
-export function writeNodeFiles(places: HostPlaces, owner: Owner, files: NodeFiles, again = false): void {
+export function writeNodeFiles(places: HostPaths, owner: Owner, files: NodeFiles, again = false): void {
   const { data } = nodePaths(places.own);
   const { trust, voter } = files;
   asOwner(owner, () => {
@@ -67,7 +65,7 @@ export function writeNodeFiles(places: HostPlaces, owner: Owner, files: NodeFile
   if (again) return;
   // Keys that an operator installed manually are at least as new.
   if (files.trustedKeys !== undefined && trustedKeys(places.base) === null) {
-    keepTrustedKeys(places.base, files.trustedKeys);
+    saveTrustedKeys(places.base, files.trustedKeys);
   }
   writeFileSync(places.nodeConfig, nodeConfigText(places, files));
   chmodSync(places.nodeConfig, 0o644);
@@ -96,19 +94,19 @@ export function listenAt(address: string): string {
 }
 
 /** Reads the host's default node settings. The daemon validates them with the rest of its configuration. */
-function defaultsOf({ defaults }: HostPlaces): object {
-  return parseSettings(readWrittenOrNull(defaults) ?? '{}', defaults);
+function defaultsOf({ defaults }: HostPaths): object {
+  return parseSettings(readUserTextOrNull(defaults) ?? '{}', defaults);
 }
 
 /** Returns the configured lifetime of node certificates in ms, or undefined. */
-export function certificateLifeSet(places: HostPlaces): number | undefined {
+export function certificateLifeSet(places: HostPaths): number | undefined {
   const { certificates } = defaultsOf(places) as { certificates?: { lifeMs?: unknown } | null };
   return typeof certificates?.lifeMs === 'number' ? certificates.lifeMs : undefined;
 }
 
-function nodeConfigText(places: HostPlaces, files: NodeFiles): string {
+function nodeConfigText(places: HostPaths, files: NodeFiles): string {
   const { role, addresses, voters, voterIds, voter } = files;
-  const { nodeId, node, join: knock, etcdClient, etcdPeer } = addresses;
+  const { nodeId, node, join: admission, etcdClient, etcdPeer } = addresses;
   const tlsIn = (dir: string, name: string): object => {
     const at = (file: string): string => join(nodePaths(places.own).data, 'tls', dir, file);
     return { ca: at('ca.pem'), cert: at(`${name}.pem`), key: at(`${name}.key`) };
@@ -131,5 +129,7 @@ function nodeConfigText(places: HostPlaces, files: NodeFiles): string {
     tls: tlsIn('etcd', 'etcd'),
     peerTls: tlsIn('peer', 'peer'),
   };
-  return stringify(voter === undefined ? { ...common, voters, voterIds } : { ...common, join: listenAt(knock), etcd });
+  return stringify(
+    voter === undefined ? { ...common, voters, voterIds } : { ...common, join: listenAt(admission), etcd },
+  );
 }

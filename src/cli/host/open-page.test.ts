@@ -5,7 +5,7 @@ import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import { stringify } from 'yaml';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
-import { listenAt } from '../../base/listen.ts';
+import { listenAt } from '../../base/address.ts';
 import { type Ca, createCa, issueCert } from '../../grpc/ca.ts';
 import { type Tls, tlsFromPem } from '../../grpc/tls.ts';
 import { createVoterPage } from '../../http/ui/voter-page.ts';

@@ -33,11 +33,11 @@ export async function openPage(ctx: Context, configFile: string, at: string): Pr
     await checkPage(page, own, voters);
     const { csr, keyPem: key } = await createRequest();
     const { certificate } = await session.control.openSession({ csr }, { role: '', name: ctx.user, fingerprint: '' });
-    const said = await ask(new URL('/session', page), own, JSON.stringify({ certificate, key }));
-    const parsed = parseAs(said, codeSchema);
+    const body = await ask(new URL('/session', page), own, JSON.stringify({ certificate, key }));
+    const parsed = parseAs(body, codeSchema);
     if ('value' in parsed) return `${page.origin}/login#${parsed.value.code}`;
     throw new ClusterError('unavailable', `the page at ${page.origin} did not log you in`, {
-      seen: said.slice(0, 200),
+      seen: body.slice(0, 200),
       next: 'see the log of that voter',
     });
   } finally {
@@ -48,9 +48,9 @@ export async function openPage(ctx: Context, configFile: string, at: string): Pr
 /** Throws ClusterError 'denied' unless one of these voters serves the page. */
 async function checkPage(page: URL, tls: Tls, voters: readonly string[]): Promise<void> {
   const challenge = randomBytes(32).toString('hex');
-  const said = await ask(new URL(`/session?challenge=${challenge}`, page), tls);
+  const body = await ask(new URL(`/session?challenge=${challenge}`, page), tls);
   try {
-    provenVoter(said, { challenge, tls, voters, nowMs: Date.now() });
+    provenVoter(body, { challenge, tls, voters, nowMs: Date.now() });
   } catch (cause) {
     throw new ClusterError(
       'denied',

@@ -43,7 +43,7 @@ export function ownAddress(to: string): Promise<string> {
 export async function checkOwnAddress(
   advertise: string,
   warn: (text: string) => Promise<void>,
-  meaning: (name: string) => Promise<{ address: string }[]> = (name) => lookup(name, { all: true }),
+  resolveName: (name: string) => Promise<{ address: string }[]> = (name) => lookup(name, { all: true }),
 ): Promise<void> {
   const host = hostOf(advertise).replace(/^\[|\]$/g, '');
   const here = Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
@@ -51,7 +51,7 @@ export async function checkOwnAddress(
   );
   const seen = `this host has ${here.map(({ name, address }) => `${address} (${name})`).join(', ') || 'only a loopback address'}`;
   if (isIP(host) !== 0) {
-    if (await isHere(host)) return;
+    if (await isLocalAddress(host)) return;
     const next = here.map(({ address }) => `--advertise ${address}`).join(', or ');
     throw new ClusterError('usage', `${host} is not an address of this host`, {
       seen,
@@ -59,16 +59,16 @@ export async function checkOwnAddress(
       ...(next && { next }),
     });
   }
-  const found = await meaning(host).catch((cause: unknown) => {
+  const found = await resolveName(host).catch((cause: unknown) => {
     const next = 'add the name to DNS or to /etc/hosts on every host of the cluster, or use an IP address';
     throw new ClusterError('usage', `cannot resolve ${host} on this host`, { seen: errno(cause), next }, cause);
   });
-  for (const { address } of found) if (await isHere(address)) return;
+  for (const { address } of found) if (await isLocalAddress(address)) return;
   await warn(`warning: ${host} resolves to ${found.map(({ address }) => address).join(', ')}, but ${seen}`);
 }
 
 /** Tries to bind the address, because the list of interfaces can be incomplete. */
-function isHere(address: string): Promise<boolean> {
+function isLocalAddress(address: string): Promise<boolean> {
   if (/^[0:.]+$/.test(address)) return Promise.resolve(false);
   return new Promise((resolve) => {
     const server = createServer();

@@ -8,33 +8,32 @@ import { hostAndPort } from '../../base/address.ts';
 import { writeTextAtomic } from '../../base/files.ts';
 import { tryLock } from '../../base/lock.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { readWritten } from '../../base/written-text.ts';
+import { readUserText } from '../../base/user-text.ts';
 import { readKeys, requestsFor, writeCertificates } from '../../daemon/certificates/own-files.ts';
 import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
 import { findNextEtcd } from '../../daemon/etcd/find.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Context } from '../../front/context.ts';
-import { asOwner, type Owner } from '../../host/managers/systemd/as-owner.ts';
-import { ownerNamed } from '../../host/managers/systemd/owner-of.ts';
-import { daemonUnit, daemonUser, type HostPlaces } from '../../host/managers/systemd/places.ts';
+import { asOwner, lookUpUser, type Owner } from '../../host/managers/systemd/as-owner.ts';
+import { daemonUnit, daemonUser, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { systemctl } from '../../host/managers/systemd/systemctl.ts';
 import {
   type ReadvertiseAnswer,
   type ReadvertiseRequest,
   readvertiseAnswerSchema,
-} from '../../members/readvertise-documents.ts';
+} from '../../members/node-requests.ts';
 import { readHolders } from '../../trial/holders-file.ts';
-import { askAsNode, type Question } from './ask-as-node.ts';
+import { askAsNode, type VoterRequest } from './ask-as-node.ts';
 import { hostOf } from './host-check.ts';
 import { listenAt } from './node-files.ts';
 import { checkOwnAddress } from './own-address.ts';
-import { untilPart } from './until-part.ts';
+import { waitUntilReady } from './wait-until-ready.ts';
 
 /** Allows time for the node to stop, start and catch up. */
 const startMs = 120_000;
 
-export interface ReadvertiseWishes {
-  places: HostPlaces;
+export interface ReadvertiseOptions {
+  places: HostPaths;
   /** Address or name. */
   advertise: string;
   /** host:port of a voter to ask. Default: all that this host knows. */
@@ -42,7 +41,7 @@ export interface ReadvertiseWishes {
 }
 
 /** Requires root. Throws ClusterError. */
-export async function readvertise(ctx: Context, { places, advertise, via }: ReadvertiseWishes): Promise<object> {
+export async function readvertise(ctx: Context, { places, advertise, via }: ReadvertiseOptions): Promise<object> {
   const host = hostOf(advertise);
   await checkOwnAddress(advertise, (text) => ctx.stderr.write(`${text}\n`));
   if (process.getuid?.() !== 0) {
@@ -59,9 +58,9 @@ export async function readvertise(ctx: Context, { places, advertise, via }: Read
     const next = 'wait for the trial to end, or run: claudecluster node rollback';
     throw new ClusterError('trial-busy', `${nodeId} is on trial`, { nodeId, next });
   }
-  const owner = ownerNamed(daemonUser);
-  // While this lock is held, the daemon does not release this node's voter hold (cluster/own-upkeep.ts).
-  const lock = asOwner(owner, () => tryLock(nodePaths(own).verbLock, 'readvertise'));
+  const owner = lookUpUser(daemonUser);
+  // While this lock is held, the daemon does not release this node's voter hold (cluster/self-maintenance.ts).
+  const lock = asOwner(owner, () => tryLock(nodePaths(own).commandLock, 'readvertise'));
   if (!lock.held) {
     const seen = lock.by === null ? 'the lock holder is unknown' : `${lock.by.what} (pid ${lock.by.pid})`;
     throw new ClusterError('refused', `another command is changing ${nodeId}`, {
@@ -77,7 +76,7 @@ export async function readvertise(ctx: Context, { places, advertise, via }: Read
     writeConfigurations(places, config, host, answer);
     await ctx.stderr.write(`${nodeId} has certificates for ${address}; restarting ${daemonUnit}\n`);
     await systemctl(['restart', '--no-block', daemonUnit]);
-    await untilPart(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs, address });
+    await waitUntilReady(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs, address });
     return { verb: 'readvertise', nodeId, address };
   } finally {
     asOwner(owner, () => lock.release());
@@ -99,15 +98,15 @@ async function requestFor(config: NodeConfig, host: string, owner: Owner): Promi
   };
 }
 
-type Asked = Pick<Question<unknown>, 'addresses' | 'nodes'>;
+type VoterTargets = Pick<VoterRequest<unknown>, 'addresses' | 'nodes'>;
 
 /** Lists every node that this host knows. A worker refuses the request, and the next node is tried. */
 function votersToAsk(
   { own, advertise, voters = [], voterIds = [] }: NodeConfig,
-  places: HostPlaces,
+  places: HostPaths,
   via: string | undefined,
-): Asked {
-  const known = parse(readWritten(places.operatorConfig)) as { addresses: string[]; nodes?: string[] };
+): VoterTargets {
+  const known = parse(readUserText(places.operatorConfig)) as { addresses: string[]; nodes?: string[] };
   const holders = readHolders(own);
   const nodes = known.nodes && [...new Set([...known.nodes, ...voterIds, ...holders.map((one) => one.nodeId)])];
   if (via !== undefined) return { addresses: [via], nodes };
@@ -115,30 +114,34 @@ function votersToAsk(
   return { addresses: [...new Set(addresses)].filter((one) => one !== advertise), nodes };
 }
 
-async function askVoters(config: NodeConfig, ask: ReadvertiseRequest, whom: Asked): Promise<ReadvertiseAnswer> {
+async function askVoters(
+  config: NodeConfig,
+  ask: ReadvertiseRequest,
+  targets: VoterTargets,
+): Promise<ReadvertiseAnswer> {
   const { nodeId } = config;
   const isFinal = ['update-running', 'quorum-unsafe', 'not-found'] as const;
-  const said = await askAsNode(config, {
-    ...whom,
+  const result = await askAsNode(config, {
+    ...targets,
     ask,
     read: (answer) => readvertiseAnswerSchema.parse(answer),
     isFinal,
   });
-  if ('answer' in said) return said.answer;
+  if ('answer' in result) return result.answer;
   throw new ClusterError('unavailable', 'no other voter issued certificates for the new address', {
     nodeId,
-    seen: said.silent.join('; ') || 'this host knows no other node',
+    seen: result.silent.join('; ') || 'this host knows no other node',
     next: 'specify a voter that is reachable from this host: --via HOST:7420',
   });
 }
 
 /** Preserves the operator's settings and comments. The node's configuration is written last. */
-function writeConfigurations(places: HostPlaces, config: NodeConfig, host: string, answer: ReadvertiseAnswer): void {
-  const operator = parse(readWritten(places.operatorConfig)) as object;
+function writeConfigurations(places: HostPaths, config: NodeConfig, host: string, answer: ReadvertiseAnswer): void {
+  const operator = parse(readUserText(places.operatorConfig)) as object;
   const addresses = [...new Set([moved(config.advertise, host), ...answer.voters])];
   const nodes = answer.voterIds && [config.nodeId, ...answer.voterIds];
   writeTextAtomic(places.operatorConfig, stringify({ ...operator, addresses, nodes }), undefined, 0o600);
-  const document = parseDocument(readWritten(places.nodeConfig));
+  const document = parseDocument(readUserText(places.nodeConfig));
   const change = (path: string[], as: (address: string) => string = (address) => address): void => {
     const before = document.getIn(path);
     if (typeof before === 'string') document.setIn(path, as(moved(before, host)));

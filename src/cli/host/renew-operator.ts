@@ -1,7 +1,7 @@
 /** Renews the certificate and trusted CAs of a client configuration, before it expires or during a CA rotation. */
 import { parseDocument } from 'yaml';
 import { createDisk, renameDurable, writeTextAtomic } from '../../base/files.ts';
-import { readWritten } from '../../base/written-text.ts';
+import { readUserText } from '../../base/user-text.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Context } from '../../front/context.ts';
@@ -9,7 +9,7 @@ import { createRequest } from '../../grpc/ca.ts';
 import { isPem } from '../../grpc/pem-files.ts';
 import { loadTls, nextKey } from '../../grpc/tls.ts';
 import { fingerprint } from '../../grpc/trust.ts';
-import { lifeOf } from '../../grpc/validity.ts';
+import { lifetimeOf } from '../../grpc/validity.ts';
 
 const dayMs = 86_400_000;
 
@@ -31,7 +31,7 @@ export async function renewOperator(
       "for the node, run claudecluster certs renew; for an operator, pass that operator's file with --config FILE";
     throw new ClusterError('usage', `${file} is a node's configuration`, { next });
   }
-  const { issuedMs, endsMs } = lifeOf(own.cert);
+  const { issuedMs, endsMs } = lifetimeOf(own.cert);
   const days = Math.max(1, Math.round((endsMs - issuedMs) / dayMs));
   const { csr, keyPem } = await createRequest();
   const session = await ctx.connect(file);
@@ -43,7 +43,7 @@ export async function renewOperator(
   const { certificate = '', ca = '' } = await asked.finally(() => session.close());
   const fresh = { ca, cert: certificate, key: keyPem };
   if (isPem(tls.cert)) {
-    const document = parseDocument(readWritten(file));
+    const document = parseDocument(readUserText(file));
     for (const [key, pem] of Object.entries(fresh)) document.setIn(['tls', key], pem);
     writeTextAtomic(file, document.toString(), disk, 0o600);
   } else {
@@ -54,5 +54,5 @@ export async function renewOperator(
     writeTextAtomic(tls.cert, certificate, disk, 0o644);
     renameDurable(nextKey(tls.key), tls.key, disk);
   }
-  return { name: `${role}/${name}`, until: new Date(lifeOf(certificate).endsMs).toISOString() };
+  return { name: `${role}/${name}`, until: new Date(lifetimeOf(certificate).endsMs).toISOString() };
 }

@@ -1,12 +1,17 @@
-import type { CertificateCheck, CertificateVerdict } from '../../members/certificate-check.ts';
-import type { MemberAnswer, MemberRequest } from '../../members/member-request.ts';
-import type { Opener, SessionAnswer, SessionRequest } from '../../members/page-session.ts';
-import type { Notice } from '../notices/notice.ts';
-import type { NoticeAnswer, NoticeRequest } from '../notices/request.ts';
-import type { UpdateEvent } from '../update/event.ts';
-import type { AskedOptions } from '../update/options.ts';
-import type { UpdateRecord } from '../update/record.ts';
-import type { UpdatePlan } from '../update/update-plan.ts';
+import type {
+  CertificateCheck,
+  CertificateVerdict,
+  MemberAnswer,
+  MemberRequest,
+  SessionAnswer,
+  SessionOwner,
+  SessionRequest,
+} from '../../members/client-requests.ts';
+import type { ClusterNotification } from '../notifications/notification.ts';
+import type { NotificationRequest, NotificationResponse } from '../notifications/request.ts';
+import type { RequestedOptions } from '../update/options.ts';
+import type { UpdateEvent, UpdateRecord } from '../update/record.ts';
+import type { UpdatePlan } from '../update/request.ts';
 import type { ClusterStatus } from './status.ts';
 
 export interface StartRequest {
@@ -14,7 +19,7 @@ export interface StartRequest {
   buildHash?: string;
   /** Start only if the plan still has this hash. */
   planHash?: string;
-  options?: AskedOptions;
+  options?: RequestedOptions;
   /** The caller, for the record. */
   by: string;
 }
@@ -72,13 +77,13 @@ export interface Control {
   /** `by` is the caller, for the record. */
   changeMembers(request: MemberRequest, by: string): Promise<MemberAnswer>;
   /** Recent notifications, newest first. */
-  listNotices(limit: number): Promise<Notice[]>;
+  listNotices(limit: number): Promise<ClusterNotification[]>;
   /** Lists or changes the receivers of notifications. `by` is the caller, for the record. */
-  changeNotices(request: NoticeRequest, by: string): Promise<NoticeAnswer>;
+  changeNotices(request: NotificationRequest, by: string): Promise<NotificationResponse>;
   /**
    * Opens a session in which a voter's page acts for `opener`. Over gRPC the client certificate identifies the opener.
    */
-  openSession(request: SessionRequest, opener: Opener): Promise<SessionAnswer>;
+  openSession(request: SessionRequest, opener: SessionOwner): Promise<SessionAnswer>;
   /** Whether the cluster would accept this certificate. Releases up to 0.4.0 do not implement it. */
   checkCertificate(request: CertificateCheck): Promise<CertificateVerdict>;
 }

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { record as aRecord } from '../../../test/scenarios/a-record.ts';
+import { record as aRecord } from '../../../test/scenarios/sample-record.ts';
 import { createFixture, type Fixture, leading, tlsFor } from '../../../test/support/grpc-fixture.ts';
 import { jumpingClock } from '../../../test/support/jumping-clock.ts';
 import { keys } from '../../base/store-keys.ts';
@@ -10,7 +10,7 @@ import { createJournal } from '../journal/journal.ts';
 import { memoryStore } from '../testing/memory-store.ts';
 import { finish } from '../update/change.ts';
 import type { UpdateRecord } from '../update/record.ts';
-import type { UpdatePlan } from '../update/update-plan.ts';
+import type { UpdatePlan } from '../update/request.ts';
 import { type ControlDeps, createControl } from './control.ts';
 
 /** A follower, with a real server as its leader. `open` holds the channels to that server. */

@@ -1,32 +1,33 @@
 /**
- * What CLI and MCP can ask of any node. Reads are answered from the replicated store here; for what only the leader can do
- * a node says who that is, and the client goes there with its own certificate (ADR 27). The same interface stands at the
- * other end of the wire (src/grpc/control-client.ts).
+ * Implements the Control API for the CLI and MCP. Any voter serves reads and event streams from the replicated store.
+ * For a request that only the leader can serve, it names the leader, and the client connects there with its own
+ * certificate (ADR 27). src/grpc/control-client.ts implements the same interface on the client.
  */
-
 import { isBuildHash } from '../../base/build-hash.ts';
+import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { MemberAnswer, MemberRequest } from '../../members/member-request.ts';
-import type { Opener, SessionAnswer, SessionRequest } from '../../members/page-session.ts';
+import type {
+  MemberAnswer,
+  MemberRequest,
+  SessionAnswer,
+  SessionOwner,
+  SessionRequest,
+} from '../../members/client-requests.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Membership } from '../../ports/membership.ts';
 import type { Raft } from '../../ports/raft.ts';
 import type { VersionInfo } from '../../ports/releases.ts';
 import type { Store } from '../../ports/store.ts';
 import type { Journal } from '../journal/journal.ts';
-import { lastLetters } from '../notices/outbox.ts';
-import type { NoticeAnswer, NoticeRequest } from '../notices/request.ts';
-import type { EventDraft } from '../update/event.ts';
-import type { UpdateRecord } from '../update/record.ts';
-import type { UpdatePlan } from '../update/update-plan.ts';
+import { lastNotifications } from '../notifications/outbox.ts';
+import type { NotificationRequest, NotificationResponse } from '../notifications/request.ts';
+import { type EventDraft, isEnded, type UpdateEvent, type UpdateRecord } from '../update/record.ts';
+import type { UpdatePlan } from '../update/request.ts';
 import type { RollingUpdater } from '../updater.ts';
 import { withGap, withGaps } from '../write-gaps.ts';
 import type { Control, ControlAction, StartRequest } from './control-api.ts';
-import { refuseLongStory } from './long-story.ts';
-import { explainSilence, type LostQuorumDeps } from './lost-quorum.ts';
-import { readStatus } from './read-status.ts';
-import { listReleases } from './release-rows.ts';
-import { getUpdate, resolveId, watchUpdate } from './watch-update.ts';
+import { explainStoreOutage, type LostQuorumDeps } from './lost-quorum.ts';
+import { listReleases, readStatus } from './read-status.ts';
 
 export interface ControlDeps extends LostQuorumDeps {
   clusterId: string;
@@ -46,8 +47,8 @@ export interface ControlDeps extends LostQuorumDeps {
   describeRelease(buildHash: string): Promise<VersionInfo | null>;
   approveMember(nodeId: string): Promise<void>;
   changeMembers(request: MemberRequest, by: string): Promise<MemberAnswer>;
-  changeNotices(request: NoticeRequest, by: string): Promise<NoticeAnswer>;
-  openSession(request: SessionRequest, opener: Opener): Promise<SessionAnswer>;
+  changeNotices(request: NotificationRequest, by: string): Promise<NotificationResponse>;
+  openSession(request: SessionRequest, opener: SessionOwner): Promise<SessionAnswer>;
   checkCertificate: Control['checkCertificate'];
 }
 
@@ -73,7 +74,7 @@ export function createControl(deps: ControlDeps): Control {
     const asked = journal.request(update, (now) => {
       const resumes = action === 'resume';
       const requested = resumes ? null : action;
-      refuseLongStory(now, requested);
+      refuseBeyondEventLimit(now, requested);
       const text = `${by} asked to ${action}${why === '' ? '' : `: ${why}`}`;
       const event: EventDraft = { kind: 'step', nodeId: null, text };
       return {
@@ -83,7 +84,7 @@ export function createControl(deps: ControlDeps): Control {
       };
     });
     const record = await asked.catch(async (thrown) => {
-      throw action === 'revert' ? await revertedLate(journal, update, asClusterError(thrown)) : thrown;
+      throw action === 'revert' ? await explainLateRevert(journal, update, asClusterError(thrown)) : thrown;
     });
     updater.wake();
     return record;
@@ -92,7 +93,7 @@ export function createControl(deps: ControlDeps): Control {
   return {
     status: () =>
       readStatus(deps).catch(async (thrown) => {
-        throw await explainSilence(deps, asClusterError(thrown));
+        throw await explainStoreOutage(deps, asClusterError(thrown));
       }),
     plan,
     start,
@@ -115,7 +116,7 @@ export function createControl(deps: ControlDeps): Control {
     },
     approveNode: (nodeId) => deps.approveMember(nodeId),
     changeMembers: (request, by) => deps.changeMembers(request, by),
-    listNotices: (limit) => lastLetters(deps.store, limit),
+    listNotices: (limit) => lastNotifications(deps.store, limit),
     changeNotices: (request, by) => deps.changeNotices(request, by),
     openSession: (request, opener) => deps.openSession(request, opener),
     checkCertificate: (request) => deps.checkCertificate(request),
@@ -125,7 +126,7 @@ export function createControl(deps: ControlDeps): Control {
 /**
  * A finished update accepts no requests. For a revert, the error explains how to return to the previous release (P8).
  */
-async function revertedLate(journal: Journal, id: string, error: ClusterError): Promise<ClusterError> {
+async function explainLateRevert(journal: Journal, id: string, error: ClusterError): Promise<ClusterError> {
   const ended = error.code === 'not-found' ? await journal.get(id) : null;
   if (ended === null) return error;
   const updated = ended.tasks.filter((task) => task.direction === 'forward' && task.phase === 'committed');
@@ -177,4 +178,85 @@ function notLeader(nodeId: string, leader: { nodeId: string; address: string }):
     next: `ask ${leader.nodeId} at ${leader.address}`,
     leader,
   });
+}
+
+/**
+ * Limits the events of an update, so that repeated requests cannot fill the store. An update of 1,300 nodes, the
+ * maximum, has about 16,000.
+ */
+const maxEvents = 50_000;
+
+/**
+ * Beyond the event limit, throws ClusterError 'refused' for a pause or a request that changes nothing. An update can
+ * always be resumed or ended.
+ */
+export function refuseBeyondEventLimit(
+  { id, lastEvent, requested: before }: UpdateRecord,
+  request: UpdateRecord['requested'],
+): void {
+  if (lastEvent < maxEvents || (request !== 'pause' && request !== before)) return;
+  throw new ClusterError('refused', `update ${id} has received too many requests`, {
+    seen: `${lastEvent} events`,
+    wanted: `at most ${maxEvents}`,
+    next: 'let it continue, or abort it: `claudecluster updates abort`',
+  });
+}
+
+/** A watch polls at this interval even if the store reports no change, ms. */
+const rereadMs = 1_000;
+
+export interface WatchDeps {
+  store: Store;
+  journal: Journal;
+  clock: Clock;
+}
+
+/** '' is the running update, or else the last one. */
+export async function resolveId(journal: Journal, updateId: string): Promise<string> {
+  if (updateId !== '') return updateId;
+  const id = (await journal.current())?.id ?? (await journal.list(1))[0]?.id;
+  if (id === undefined)
+    throw new ClusterError('not-found', 'no update has run yet', { next: '`claudecluster update`' });
+  return id;
+}
+
+/** Throws 'not-found'. */
+export async function getUpdate(journal: Journal, updateId: string): Promise<UpdateRecord> {
+  const id = await resolveId(journal, updateId);
+  const record = await journal.get(id);
+  if (record !== null) return record;
+  throw new ClusterError('not-found', `there is no update ${id}`, { seen: id, next: '`claudecluster updates list`' });
+}
+
+/** The events after number `after`, as they come, until the update has ended. */
+export async function* watchUpdate(
+  { store, journal, clock }: WatchDeps,
+  updateId: string,
+  after: number,
+  signal: AbortSignal,
+): AsyncGenerator<UpdateEvent> {
+  const id = (await getUpdate(journal, updateId)).id;
+  let hint = new AbortController();
+  const wake = (): void => hint.abort();
+  signal.addEventListener('abort', wake);
+  const watcher = await store.watch(keys.events(id), wake);
+  try {
+    let last = after;
+    while (!signal.aborted) {
+      hint = new AbortController();
+      // A watch is only a hint, so the events are read from the store.
+      for (const event of await journal.events(id, last)) {
+        yield event;
+        last = event.number;
+        if (event.kind === 'ended') return;
+      }
+      // The final event may have been pruned or seen earlier. The record shows whether more will come.
+      const record = await journal.get(id);
+      if (record === null || (isEnded(record) && last >= record.lastEvent)) return;
+      await clock.sleep(rereadMs, hint.signal);
+    }
+  } finally {
+    signal.removeEventListener('abort', wake);
+    await watcher.close();
+  }
 }

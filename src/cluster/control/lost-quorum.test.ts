@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { ClusterError } from '../../errors.ts';
 import type { ClientPool } from '../../ports/agent.ts';
-import { explainSilence } from './lost-quorum.ts';
+import { explainStoreOutage } from './lost-quorum.ts';
 
 const asked = new ClusterError('unavailable', 'the store does not answer', {
   seen: '4 DEADLINE_EXCEEDED: Deadline exceeded after 0.005s, Waiting for LB pick',
@@ -19,7 +19,7 @@ function explained(answers: Record<string, ClusterError | string>): Promise<Clus
     }),
   } as unknown as ClientPool;
   const otherVoters = () => Object.keys(answers).map((nodeId) => ({ nodeId, address: `${nodeId}:7420` }));
-  return explainSilence({ selfNodeId: 'n1', clientPool, otherVoters }, asked);
+  return explainStoreOutage({ selfNodeId: 'n1', clientPool, otherVoters }, asked);
 }
 
 const refusing = new ClusterError('unavailable', 'refuses connections');

@@ -5,7 +5,7 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import type { ClientPool } from '../../ports/agent.ts';
 
 /** Timeout of a health check, ms. It is short because the caller has already waited for the store. */
-const answerMs = 1_000;
+const healthTimeoutMs = 1_000;
 
 interface Voter {
   nodeId: string;
@@ -23,12 +23,12 @@ export interface LostQuorumDeps {
  * Returns the error to report for a read that failed with `error`. If too few voters respond for a quorum, it names the
  * missing ones. Never throws.
  */
-export async function explainSilence(deps: LostQuorumDeps, error: ClusterError): Promise<ClusterError> {
+export async function explainStoreOutage(deps: LostQuorumDeps, error: ClusterError): Promise<ClusterError> {
   const { selfNodeId: nodeId, clientPool, otherVoters } = deps;
   if (error.code !== 'unavailable' || otherVoters === null) return error;
   const ask = async (one: Voter): Promise<{ nodeId: string; isSilent: boolean; seen: string }> => {
     try {
-      const { healthy, reasons } = await clientPool.getConnection(one.address, one.nodeId).healthCheck(answerMs);
+      const { healthy, reasons } = await clientPool.getConnection(one.address, one.nodeId).healthCheck(healthTimeoutMs);
       return { nodeId: one.nodeId, isSilent: false, seen: healthy ? 'healthy' : reasons.join(', ') };
     } catch (thrown) {
       const { code, message } = asClusterError(thrown);

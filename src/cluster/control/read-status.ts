@@ -1,20 +1,25 @@
-/** The status of the cluster, from the replicated store and from each node's own answer. */
+/**
+ * Reads the status of the cluster and of its releases for clients, from the replicated store and the nodes' health
+ * checks. The leader makes its own observations for an update.
+ */
+import pMap from 'p-map';
 import { quotaBytes } from '../../base/store-limits.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { readCaProgress } from '../../members/ca-steps.ts';
-import type { ClientPool, LiveWait } from '../../ports/agent.ts';
+import type { ClientPool, LiveWait, NodeHealth } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';
 import type { Raft } from '../../ports/raft.ts';
+import type { VersionInfo } from '../../ports/releases.ts';
 import type { Store } from '../../ports/store.ts';
-import { readBackupNews } from '../aftercare/backups.ts';
+import { readBackupStatus } from '../backups.ts';
 import type { Journal } from '../journal/journal.ts';
-import { lagOf } from '../lag.ts';
-import { quorumWithout } from '../update/quorum.ts';
+import { lagOf } from '../observe.ts';
+import { quorumWithout } from '../update/observation.ts';
 import type { UpdateRecord } from '../update/record.ts';
 import { etcdWarnings } from '../voters/etcd-versions.ts';
 import { withGap } from '../write-gaps.ts';
-import { lookAtNodes } from './look-at-nodes.ts';
+import type { ReleaseRow } from './control-api.ts';
 import type { ClusterStatus, NodeStatusView } from './status.ts';
 
 interface StatusDeps {
@@ -29,12 +34,12 @@ interface StatusDeps {
 
 /** Throws ClusterError 'unavailable'. */
 export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
-  const infosAndLooks = async () => {
+  const readNodes = async () => {
     const infos = await deps.membership.getAllNodes();
-    return { infos, checks: await lookAtNodes(deps.clientPool, infos.filter(needsAsking)) };
+    return { infos, checks: await checkNodesHealth(deps.clientPool, infos.filter(needsHealthCheck)) };
   };
-  const [{ infos, checks }, peers, term, leadership, update, release, byHand, backup, cas] = await Promise.all([
-    infosAndLooks(),
+  const [{ infos, checks }, peers, term, leadership, update, release, voterHold, backup, cas] = await Promise.all([
+    readNodes(),
     deps.raft.getPeers(),
     deps.raft.term(),
     deps.raft.leadership(),
@@ -43,22 +48,22 @@ export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
       .then((record) => (record === null ? null : withGap(deps.store, record)))
       .catch(problemOf),
     deps.journal.committedRelease(),
-    deps.journal.byHand(),
-    readBackupNews(deps.store),
+    deps.journal.voterHold(),
+    readBackupStatus(deps.store),
     readCaProgress(deps.store),
   ]);
   const nowMs = Date.parse(deps.clock.wallIso());
   const nodes = infos.map((info): NodeStatusView => {
-    const look = checks.get(info.nodeId);
+    const check = checks.get(info.nodeId);
     const lag = lagOf(info.nodeId, peers);
-    const warnings = etcdWarnings(info.nodeId, look?.health?.nextEtcd, peers);
+    const warnings = etcdWarnings(info.nodeId, check?.health?.nextEtcd, peers);
     const known = {
       ...viewOf(info, nowMs),
       ...(lag === null ? {} : { lag }),
       ...(warnings.length === 0 ? {} : { warnings }),
     };
-    if (look === undefined) return known;
-    const { health, error } = look;
+    if (check === undefined) return known;
+    const { health, error } = check;
     return {
       ...known,
       release: health?.release ?? info.release,
@@ -86,7 +91,9 @@ export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
     ...(update instanceof ClusterError
       ? { update: null, updateProblem: update.toJSON() }
       : { update: withLiveWait(update, checks.get(leadership.leader ?? '')?.health?.waitsFor) }),
-    ...(byHand === null ? {} : { byHand: { nodeId: byHand.nodeId, updateId: byHand.updateId, at: byHand.at } }),
+    ...(voterHold === null
+      ? {}
+      : { byHand: { nodeId: voterHold.nodeId, updateId: voterHold.updateId, at: voterHold.at } }),
     ...(cas === null ? {} : { cas }),
     ...(backup.last === null && backup.problem === null ? {} : { backup }),
     release: release?.buildHash ?? null,
@@ -94,7 +101,7 @@ export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
 }
 
 /** Skips workers whose record shows them healthy: there may be 1,000, and clients poll every second (P12). */
-function needsAsking({ role, status, healthy, trial }: NodeInfo): boolean {
+function needsHealthCheck({ role, status, healthy, trial }: NodeInfo): boolean {
   return role !== 'worker' || status !== 'active' || healthy !== true || trial !== null;
 }
 
@@ -105,18 +112,18 @@ function viewOf(info: NodeInfo, nowMs: number): NodeStatusView {
   const more = {
     ...(via === undefined ? {} : { via }),
     ...(host === undefined ? {} : { host }),
-    ...endOf(info, nowMs),
+    ...expiryOf(info, nowMs),
     ...(clockAheadMs === undefined ? {} : { clockAheadMs }),
   };
   return { ...known, ...more, trial: null, healthy: info.healthy === true, reasons: [] };
 }
 
 /** The expiry of the certificate, rounded down to a tenth of a day. */
-function endOf({ certificate }: NodeInfo, nowMs: number): Pick<NodeStatusView, 'certificate'> {
+function expiryOf({ certificate }: NodeInfo, nowMs: number): Pick<NodeStatusView, 'certificate'> {
   if (certificate === undefined) return {};
   const { until, cas } = certificate;
-  const word = cas === undefined ? {} : { cas };
-  return { certificate: { ...word, until, daysLeft: Math.floor((Date.parse(until) - nowMs) / 8_640_000) / 10 } };
+  const rotation = cas === undefined ? {} : { cas };
+  return { certificate: { ...rotation, until, daysLeft: Math.floor((Date.parse(until) - nowMs) / 8_640_000) / 10 } };
 }
 
 /** Uses the wait that the leader reports now. The one in the record is a few seconds old. */
@@ -131,4 +138,93 @@ function problemOf(thrown: unknown): ClusterError {
   const error = asClusterError(thrown);
   if (error.code !== 'operator-needed') throw error;
   return error;
+}
+
+interface ReleaseRowsDeps {
+  journal: Journal;
+  membership: Membership;
+  clientPool: ClientPool;
+  /** Reads version.json of a release on this node; null if the node does not have it. */
+  describeRelease(buildHash: string): Promise<VersionInfo | null>;
+}
+
+/** Every release that a node has, or that is quarantined or committed; the newest first. */
+export async function listReleases(deps: ReleaseRowsDeps): Promise<ReleaseRow[]> {
+  const [infos, quarantined, committed] = await Promise.all([
+    deps.membership.getAllNodes(),
+    deps.journal.quarantined(),
+    deps.journal.committedRelease(),
+  ]);
+  const checks = await checkNodesHealth(deps.clientPool, infos);
+  const rows = new Map<string, ReleaseRow>();
+  const row = (buildHash: string): ReleaseRow => {
+    const found = rows.get(buildHash) ?? emptyRow(buildHash);
+    rows.set(buildHash, found);
+    return found;
+  };
+  for (const info of infos) {
+    const health = checks.get(info.nodeId)?.health ?? null;
+    if (health === null) continue;
+    for (const hash of health.staged) row(hash).onNodes.push(info.nodeId);
+    const running = row(health.release.buildHash);
+    running.runningOn.push(info.nodeId);
+    running.version = health.release.version;
+    running.gitCommit = health.release.gitCommit;
+  }
+  for (const entry of quarantined) {
+    row(entry.buildHash).quarantine = { why: entry.why, at: entry.at, by: entry.by, evidence: entry.evidence };
+  }
+  if (committed !== null) row(committed.buildHash).committed = true;
+  for (const one of rows.values()) {
+    const version = await deps.describeRelease(one.buildHash);
+    if (version === null) continue;
+    Object.assign(one, { version: version.version, gitCommit: version.gitCommit, builtAt: version.builtAt });
+  }
+  return [...rows.values()].sort((one, two) => (one.builtAt < two.builtAt ? 1 : -1));
+}
+
+function emptyRow(buildHash: string): ReleaseRow {
+  return {
+    buildHash,
+    version: '',
+    gitCommit: '',
+    builtAt: '',
+    onNodes: [],
+    runningOn: [],
+    committed: false,
+    quarantine: null,
+  };
+}
+
+/** Timeout of one health check, ms. It is short because a user is waiting. */
+const healthTimeoutMs = 1_500;
+/** How many nodes are checked concurrently. */
+const maxConcurrentChecks = 64;
+
+export interface NodeHealthResult {
+  health: NodeHealth | null;
+  /** Why the health check failed. */
+  error: string;
+}
+
+/** Checks the health of each node, and returns the results by nodeId. Never throws. */
+export async function checkNodesHealth(
+  clientPool: ClientPool,
+  nodes: { nodeId: string; address: string }[],
+): Promise<Map<string, NodeHealthResult>> {
+  const check = async ({
+    nodeId,
+    address,
+  }: {
+    nodeId: string;
+    address: string;
+  }): Promise<[string, NodeHealthResult]> => {
+    try {
+      const health = await clientPool.getConnection(address, nodeId).healthCheck(healthTimeoutMs);
+      return [nodeId, { health, error: '' }];
+    } catch (thrown) {
+      return [nodeId, { health: null, error: asClusterError(thrown).message }];
+    }
+  };
+  return new Map(await pMap(nodes, check, { concurrency: maxConcurrentChecks }));
 }

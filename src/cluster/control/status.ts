@@ -4,7 +4,7 @@ import type { CaProgress } from '../../members/ca-steps.ts';
 import type { TrialView } from '../../ports/agent.ts';
 import type { HostPackage, NodeRole, NodeStatus } from '../../ports/membership.ts';
 import type { ReleaseRef } from '../../ports/releases.ts';
-import type { BackupNews } from '../aftercare/backups.ts';
+import type { BackupStatus } from '../backups.ts';
 import type { UpdateRecord } from '../update/record.ts';
 
 export interface NodeStatusView {
@@ -54,7 +54,7 @@ export interface ClusterStatus {
   /** The CA rotation in progress, if any: `claudecluster ca status`. */
   cas?: CaProgress;
   /** The result of the last backup, if any. */
-  backup?: BackupNews;
+  backup?: BackupStatus;
   /** Set if the responding node cannot read the record of the running update: the reason, and what to do. */
   updateProblem?: { message: string } & ErrorDetail;
   /** buildHash of the release that the cluster has committed; null before the first update. */

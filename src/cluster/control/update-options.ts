@@ -1,7 +1,7 @@
 /** Validates the update options that a client sent. */
 import { z } from 'zod';
 import { ClusterError } from '../../errors.ts';
-import { type AskedOptions, isShare } from '../update/options.ts';
+import { isShare, type RequestedOptions } from '../update/options.ts';
 
 /** Accepts only known names and plausible values. */
 const schema = z
@@ -37,7 +37,7 @@ const schema = z
  * Returns only the given options. The leader fills in the defaults.
  * @throws ClusterError 'usage' that names the option
  */
-export function parseUpdateOptions(given: unknown): AskedOptions {
+export function parseUpdateOptions(given: unknown): RequestedOptions {
   const result = schema.safeParse(given ?? {});
   if (!result.success) {
     const issue = result.error.issues[0];
@@ -48,7 +48,7 @@ export function parseUpdateOptions(given: unknown): AskedOptions {
       next: 'see `claudecluster update --help`',
     });
   }
-  const options: AskedOptions = Object.fromEntries(
+  const options: RequestedOptions = Object.fromEntries(
     Object.entries(result.data).filter(([, value]) => value !== undefined),
   );
   // Without `canary`, `canaryMs` would be ignored and all nodes would be updated.

@@ -1,15 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import { record as aRecord } from '../../../test/scenarios/a-record.ts';
+import { record as aRecord } from '../../../test/scenarios/sample-record.ts';
 import { jumpingClock } from '../../../test/support/jumping-clock.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { memoryStore } from '../testing/memory-store.ts';
-import type { Change } from '../update/change.ts';
-import type { Failure } from '../update/failure.ts';
+import { type Change, recordOutcome } from '../update/change.ts';
 import { features } from '../update/features.ts';
-import type { UpdateRecord } from '../update/record.ts';
-import { recordOutcome } from '../update/record-step.ts';
+import type { Failure, UpdateRecord } from '../update/record.ts';
 import { createJournal } from './journal.ts';
 
 function journalOn() {

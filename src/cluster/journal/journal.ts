@@ -1,25 +1,44 @@
-/** The record of an update in the store. Every write compares the record's revision and the epoch (P5, P6). */
+/**
+ * The journal keeps the records and events of updates in the store.
+ * Every write of a leader compares the record's revision and the epoch in one transaction, so a former leader cannot
+ * write (P6) and no concurrent change is lost (P5). A record that this build cannot read is never overwritten,
+ * because a leader of another build may continue from it (P11).
+ * stored-record.ts has the layout and reads it, and write-queue.ts writes it. Its transactions also maintain
+ * agreed-protocol.ts, quarantine.ts and committed-release.ts.
+ */
+import { z } from 'zod';
+import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { readCaProgress } from '../../members/ca-steps.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Compare, Store } from '../../ports/store.ts';
-import { type ByHand, heldByHand, readByHand } from '../by-hand.ts';
 import type { UpdateSummary } from '../control/control-api.ts';
 import type { Change } from '../update/change.ts';
-import type { UpdateEvent } from '../update/event.ts';
-import type { UpdateRecord } from '../update/record.ts';
-import { agreeOn, lowerAgreed } from './agreed.ts';
+import type { UpdateEvent, UpdateRecord } from '../update/record.ts';
+import { readVoterHold, type VoterHold, voterHoldError } from '../voter-hold.ts';
+import { agreeOn, lowerAgreed } from './agreed-protocol.ts';
 import { type CommittedRelease, readCommittedRelease } from './committed-release.ts';
-import { createFence } from './fence.ts';
-import { listUpdates, readEvents, readUpdate } from './journal-read.ts';
-import { mostOps, numbered, writeChange, writeTasks } from './journal-write.ts';
-import { createLeadersLine, mustRun } from './leaders-line.ts';
-import { headOp, setFor } from './parts.ts';
-import { keptUpdates, pruneUpdates } from './prune-updates.ts';
 import { createQuarantine, type Quarantine } from './quarantine.ts';
-import { createRunningRecord } from './running-record.ts';
+import {
+  createRunningRecord,
+  headOp,
+  parseUpdateEvent,
+  parseUpdateRecord,
+  type RunningRecord,
+  setFor,
+  unlessUnreadable,
+} from './stored-record.ts';
+import {
+  createFence,
+  createWriteQueue,
+  maxOps,
+  numberEvents,
+  requireRunning,
+  writeChange,
+  writeTasks,
+} from './write-queue.ts';
 
 export interface Journal extends Quarantine {
   /** Returns the running update. Like all methods that read it, throws 'operator-needed' if this build cannot. */
@@ -45,10 +64,10 @@ export interface Journal extends Quarantine {
   events(id: string, after: number): Promise<UpdateEvent[]>;
   committedRelease(): Promise<CommittedRelease | null>;
   /** Returns the voter hold. No update begins while it exists (P1). */
-  byHand(): Promise<ByHand | null>;
+  voterHold(): Promise<VoterHold | null>;
   /** Returns the step of the running CA rotation, or null. No update begins during a rotation. */
   caStep(): Promise<string | null>;
-  /** Raises the agreed protocol as the leader of `epoch`, unless an update is running (agreed.ts). */
+  /** Raises the agreed protocol as the leader of `epoch`, unless an update is running (agreed-protocol.ts). */
   agree(protocol: number, epoch: number): Promise<boolean>;
 }
 
@@ -63,7 +82,7 @@ export function createJournal(
   const deps = { store, clock, selfNodeId };
   const fence = createFence(store, selfNodeId);
   const running = createRunningRecord(deps);
-  const line = createLeadersLine(deps, running, fence);
+  const enqueue = createWriteQueue(deps, running, fence);
 
   return {
     current: async () => (await running.read())?.record ?? null,
@@ -71,11 +90,11 @@ export function createJournal(
     create: async (record, text) => {
       const fenced = await fence.read(record.epoch);
       const change: Change = { record, events: [{ kind: 'started', nodeId: null, text }], quarantine: null };
-      const started = numbered(deps, change, record);
+      const started = numberEvents(deps, change, record);
       const { buildHash } = record.target;
       const fences = [fenced];
       const set = setFor(record, clock.randomId(4));
-      const room = mostOps - started.ops.length;
+      const room = maxOps - started.ops.length;
       const tasks = await writeTasks(deps, { record: started.record, before: [], set, fences, room });
       const agreed = await lowerAgreed(store, clock, record.protocol ?? 1);
       // Check again what preflight checked: no other update, no voter hold (P1) and no quarantine (P10).
@@ -93,19 +112,19 @@ export function createJournal(
       }
       await fence.read(record.epoch);
       const other = (await running.read())?.record;
-      const held = other === undefined ? await readByHand(store) : null;
-      if (held !== null) throw heldByHand(held);
+      const held = other === undefined ? await readVoterHold(store) : null;
+      if (held !== null) throw voterHoldError(held);
       if (other === undefined && (await store.get(keys.quarantined(buildHash))) !== null) {
-        throw isQuarantined(buildHash);
+        throw quarantinedError(buildHash);
       }
-      throw alreadyRuns(other);
+      throw updateRunningError(other);
     },
 
-    change: (id, epoch, change) => line({ id, epoch, change }),
+    change: (id, epoch, change) => enqueue({ id, epoch, change }),
 
     request: async (id, change) => {
       for (;;) {
-        const before = mustRun(await running.read(), id);
+        const before = requireRunning(await running.read(), id);
         const written = await writeChange(deps, before, change(before.record), []);
         running.note(written);
         if (written !== null) return written.record;
@@ -116,7 +135,7 @@ export function createJournal(
     list: (limit) => listUpdates(store, running, limit),
     events: (id, after) => readEvents(store, id, after),
     committedRelease: () => readCommittedRelease(store),
-    byHand: () => readByHand(store),
+    voterHold: () => readVoterHold(store),
     caStep: async () => {
       const progress = await readCaProgress(store);
       return progress === null || progress.step === 'done' ? null : progress.step;
@@ -126,17 +145,124 @@ export function createJournal(
   };
 }
 
-function isQuarantined(buildHash: string): ClusterError {
+function quarantinedError(buildHash: string): ClusterError {
   return new ClusterError('quarantined', `${buildHash.slice(0, 12)} has just been quarantined`, {
     wanted: 'a release that is not quarantined',
     next: `\`claudecluster releases list\` shows the reason; update to a fixed release, or run \`claudecluster releases unquarantine ${buildHash}\``,
   });
 }
 
-function alreadyRuns(running: UpdateRecord | undefined): ClusterError {
+function updateRunningError(running: UpdateRecord | undefined): ClusterError {
   return new ClusterError('update-running', `update ${running?.id ?? ''} is already running`, {
     seen: running === undefined ? 'an update' : `${running.id}, by ${running.startedBy}, since ${running.startedAt}`,
     wanted: 'no other update',
     next: `\`claudecluster updates watch ${running?.id ?? ''}\``,
   });
+}
+
+/** Returns null if the update does not exist. Throws 'operator-needed' if it may be an unreadable running update. */
+export async function readUpdate(
+  { store }: { store: Store },
+  record: RunningRecord,
+  id: string,
+): Promise<UpdateRecord | null> {
+  const running = await record.read().catch(unlessUnreadable);
+  if (running !== null && !(running instanceof ClusterError) && running.record.id === id) return running.record;
+  const kv = await store.get(keys.updateRecord(id));
+  if (kv !== null) return parseUpdateRecord(kv.value);
+  if (running instanceof ClusterError) throw running; // It may be the requested update.
+  return null;
+}
+
+/** Lists updates, newest first. A limit of 0 means all. */
+export async function listUpdates(store: Store, record: RunningRecord, limit: number): Promise<UpdateSummary[]> {
+  const running = await record.read().catch(unlessUnreadable);
+  const now = running instanceof ClusterError ? await store.get(keys.update) : null;
+  const first = now !== null ? [summaryOf(now.value, '')] : [];
+  if (running !== null && !(running instanceof ClusterError)) first.push(summarise(running.record));
+  // Ids sort by time. Limit the read, because each value is a full record and most callers need few.
+  const ended = await store.list(keys.updates, { descending: true, limit: Math.max(0, limit) });
+  const all = [...first, ...ended.map((kv) => summaryOf(kv.value, kv.key.slice(keys.updates.length)))];
+  return all.slice(0, limit > 0 ? limit : undefined);
+}
+
+/** Returns the events whose number is greater than `after`. */
+export async function readEvents(store: Store, id: string, after: number): Promise<UpdateEvent[]> {
+  const kvs = await store.list(keys.events(id), { after: keys.event(id, after) });
+  return kvs.map((kv) => parseUpdateEvent(kv.value)).filter((event) => event.number > after);
+}
+
+const lenientString = z.string().catch('');
+const noTarget = { buildHash: '', version: '', gitCommit: '' };
+/** A lenient schema for an unreadable record. It most likely comes from a newer build, so any field may differ. */
+const lenientRecord = z.looseObject({
+  id: lenientString,
+  state: lenientString,
+  outcome: z.string().nullable().catch(null),
+  target: z.looseObject({ buildHash: lenientString, version: lenientString, gitCommit: lenientString }).catch(noTarget),
+  startedAt: lenientString,
+  endedAt: lenientString,
+  startedBy: lenientString,
+});
+
+/**
+ * Summarises a stored record. Never throws, because one bad record must not hide the others.
+ * @param id the update's id if it is known from the key, otherwise ''
+ */
+export function summaryOf(value: string, id: string): UpdateSummary {
+  try {
+    return summarise(parseUpdateRecord(value));
+  } catch {
+    const parsed = parseAs(value, lenientRecord);
+    const known = 'value' in parsed ? parsed.value : { id: '', state: '', outcome: null, target: noTarget };
+    const { buildHash, version, gitCommit } = known.target;
+    return {
+      kind: 'update',
+      startedAt: '',
+      endedAt: '',
+      startedBy: '',
+      nodes: 0,
+      ...known,
+      id: known.id || id || '?',
+      state: (known.state || 'unreadable') as UpdateSummary['state'],
+      outcome: known.outcome as UpdateSummary['outcome'],
+      target: { buildHash, version, gitCommit },
+    };
+  }
+}
+
+export function summarise(record: UpdateRecord): UpdateSummary {
+  const { id, state, outcome, startedAt, endedAt, startedBy } = record;
+  const { buildHash, version, gitCommit } = record.target;
+  return {
+    id,
+    kind: record.kind ?? 'update',
+    state,
+    outcome,
+    target: { buildHash, version, gitCommit },
+    startedAt,
+    endedAt,
+    startedBy,
+    nodes: new Set(record.tasks.map((task) => task.nodeId)).size,
+  };
+}
+
+/** Default number of ended updates whose record is kept. */
+export const keptUpdates = 50;
+/** Total number of events kept, newest updates first. An update of 1,000 nodes has 12,000. */
+const keepEvents = 100_000;
+
+/**
+ * Removes the oldest updates and excess events. A record may outlive its events, but events never outlive their record.
+ */
+export async function pruneUpdates(store: Store, keep: number = keptUpdates): Promise<void> {
+  const all = await store.list(keys.updates, { keysOnly: true });
+  const ids = all.map((kv) => kv.key.slice(keys.updates.length)).sort();
+  const old = ids.splice(0, Math.max(0, ids.length - keep));
+  for (const id of old) await store.txn([], [{ removeAll: keys.events(id) }, { remove: keys.updateRecord(id) }]);
+  let events = 0;
+  for (const id of ids.toReversed()) {
+    events += (await store.changes(keys.events(id), Number.MAX_SAFE_INTEGER - 1)).count;
+    if (events > keepEvents) await store.txn([], [{ removeAll: keys.events(id) }]);
+  }
 }

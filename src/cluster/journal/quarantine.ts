@@ -8,8 +8,7 @@ import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
-import type { Failure } from '../update/failure.ts';
-import type { UpdateRecord } from '../update/record.ts';
+import type { Failure, UpdateRecord } from '../update/record.ts';
 
 export interface QuarantineEntry {
   buildHash: string;
@@ -20,7 +19,7 @@ export interface QuarantineEntry {
 }
 
 /** A node's rollback from a release that it had committed. */
-export interface Fall {
+export interface ProbationRollback {
   nodeId: string;
   updateId: string;
   /** The buildHash that the node rolled back from. */
@@ -39,22 +38,22 @@ export interface Quarantine {
    * Handles a probation rollback once: the leader of `epoch` quarantines the release, unless it already is quarantined.
    * Throws 'stale-epoch' if the leader has changed (P6).
    */
-  judgeFall(fall: Fall, entry: QuarantineEntry, epoch: number): Promise<void>;
+  handleProbationRollback(rollback: ProbationRollback, entry: QuarantineEntry, epoch: number): Promise<void>;
 }
 
 /** `at` is '' if the update recorded the rollback without knowing the node's timestamp. */
-const judgedSchema = z.looseObject({ updateId: z.string(), release: z.string(), at: z.string() });
+const handledSchema = z.looseObject({ updateId: z.string(), release: z.string(), at: z.string() });
 
-const judgedOp = ({ nodeId, updateId, release, at }: Fall): Op => ({
+const handledOp = ({ nodeId, updateId, release, at }: ProbationRollback): Op => ({
   put: keys.fall(nodeId),
   value: JSON.stringify({ updateId, release, at }),
 });
 
-function isJudged(text: string | undefined, fall: Fall): boolean {
-  const judged = parseAs(text ?? '', judgedSchema);
-  if (!('value' in judged)) return false;
-  const { updateId, release, at } = judged.value;
-  return updateId === fall.updateId && release === fall.release && (at === '' || at === fall.at);
+function isHandled(text: string | undefined, rollback: ProbationRollback): boolean {
+  const handled = parseAs(text ?? '', handledSchema);
+  if (!('value' in handled)) return false;
+  const { updateId, release, at } = handled.value;
+  return updateId === rollback.updateId && release === rollback.release && (at === '' || at === rollback.at);
 }
 
 /** @param fence returns a compare that holds only while `epoch` is the latest epoch (P6) */
@@ -73,21 +72,21 @@ export function createQuarantine(store: Store, fence: (epoch: number) => Promise
       else await store.txn([{ key, modRevision: 0 }], [{ put: key, value: JSON.stringify(entry) }]);
     },
 
-    judgeFall: async (fall, entry, epoch) => {
+    handleProbationRollback: async (rollback, entry, epoch) => {
       for (;;) {
         const fenced = await fence(epoch);
-        const [judged, present] = await Promise.all([
-          store.get(keys.fall(fall.nodeId)),
-          store.get(keys.quarantined(fall.release)),
+        const [handled, present] = await Promise.all([
+          store.get(keys.fall(rollback.nodeId)),
+          store.get(keys.quarantined(rollback.release)),
         ]);
-        if (isJudged(judged?.value, fall)) return;
+        if (isHandled(handled?.value, rollback)) return;
         const compares = [
           fenced,
-          { key: keys.fall(fall.nodeId), modRevision: judged?.modRevision ?? 0 },
-          { key: keys.quarantined(fall.release), modRevision: present?.modRevision ?? 0 },
+          { key: keys.fall(rollback.nodeId), modRevision: handled?.modRevision ?? 0 },
+          { key: keys.quarantined(rollback.release), modRevision: present?.modRevision ?? 0 },
         ];
-        const put: Op = { put: keys.quarantined(fall.release), value: JSON.stringify(entry) };
-        if (await store.txn(compares, present === null ? [judgedOp(fall), put] : [judgedOp(fall)])) return;
+        const put: Op = { put: keys.quarantined(rollback.release), value: JSON.stringify(entry) };
+        if (await store.txn(compares, present === null ? [handledOp(rollback), put] : [handledOp(rollback)])) return;
       }
     },
   };
@@ -102,9 +101,9 @@ export async function quarantineInRecord(
 ): Promise<{ compares: Compare[]; ops: Op[] }> {
   const { buildHash } = record.target;
   const { nodeId } = failure;
-  const wentBack = record.tasks.findLast((task) => task.nodeId === nodeId)?.phase === 'rolled-back';
+  const rolledBack = record.tasks.findLast((task) => task.nodeId === nodeId)?.phase === 'rolled-back';
   // Mark the rollback as handled, because the node may still report it after the quarantine is lifted.
-  const ops: Op[] = wentBack ? [judgedOp({ nodeId, updateId: record.id, release: buildHash, at: '' })] : [];
+  const ops: Op[] = rolledBack ? [handledOp({ nodeId, updateId: record.id, release: buildHash, at: '' })] : [];
   const key = keys.quarantined(buildHash);
   const present = await store.get(key);
   if (present !== null) return { compares: [{ key, modRevision: present.modRevision }], ops };

@@ -1,20 +1,32 @@
 /**
- * Who leads the cluster: the holder of one key on its node's lease. Every change of holder raises the epoch in the same
- * transaction, so that what a former leader still does can be told apart and refused (P6).
- *
- * leader-keys.ts: the keys · standing.ts: what this node knows and holds · campaign.ts: takes it · hand-over.ts: gives it on ·
- * supersede.ts: takes it from a build that cannot lead any more.
+ * Leader election and handover. The leader holds one key on its node's lease. Every change of leader raises the epoch
+ * in the same transaction, so that the actions of a former leader can be recognised and refused (P6). When the
+ * leadership is vacant, the node of the Raft leader campaigns first. leader-state.ts has the keys and this node's view
+ * of them. supersede.ts replaces a leader whose release is too old.
  */
+import { parseAs } from '../../base/parse-as.ts';
 import { withSignals } from '../../base/signals.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
+import { nodeRecordSchema } from '../../members/records.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Leadership } from '../../ports/raft.ts';
-import type { Compare, Store, Watch } from '../../ports/store.ts';
-import { type CampaignOptions, campaign, isFree, takeFrom } from './campaign.ts';
-import { handOver } from './hand-over.ts';
-import { parseEpoch, parseLeader, readLeaderAgain, type Seen } from './leader-keys.ts';
-import { createStanding, type LeadershipView } from './standing.ts';
+import type { Compare, Lease, Op, Store, Watch } from '../../ports/store.ts';
+import {
+  createLeaderState,
+  type LeaderKeys,
+  type LeaderState,
+  type LeadershipView,
+  leaderUnchanged,
+  leaderValue,
+  parseEpoch,
+  parseLeader,
+  putLeader,
+  readLeader,
+  readLeaderAgain,
+  type Term,
+} from './leader-state.ts';
 
 export interface LeadershipOptions extends CampaignOptions {
   /** Uses the node's own etcd member first, then the others. */
@@ -52,24 +64,24 @@ export interface LeadershipHandle {
 
 export function createLeadership(options: LeadershipOptions): LeadershipHandle {
   const { store, clock, logger, nodeId, pollMs = 2_000 } = options;
-  const state = createStanding(options);
+  const state = createLeaderState(options);
   const stopping = new AbortController();
   let wake = new AbortController();
   let running: Promise<void> = Promise.resolve();
   let unsubscribe = (): void => undefined;
   const handOverDeps = { store, logger, nodeId, state, readAgain: () => wake.abort() };
 
-  const giveBack = async (modRevision: number): Promise<void> => {
+  const removeLeaderKey = async (modRevision: number): Promise<void> => {
     await store.txn([{ key: keys.leader, modRevision }], [{ remove: keys.leader }]);
   };
 
   /** The keys as last read; null if both must be read again. */
-  let last: Seen | null = null;
+  let last: LeaderKeys | null = null;
   const step = async (): Promise<void> => {
     const seen = await readLeaderAgain(store, last);
     last = isFree(seen, options) ? null : seen;
     state.note(seen);
-    if (state.givenUp(seen)) return giveBack(seen.leaderKv?.modRevision ?? 0);
+    if (state.givenUp(seen)) return removeLeaderKey(seen.leaderKv?.modRevision ?? 0);
     if (last === null) await campaign(options, state, seen, stopping.signal);
   };
 
@@ -94,7 +106,7 @@ export function createLeadership(options: LeadershipOptions): LeadershipHandle {
     const held = state.giveUp();
     state.notifyListeners();
     // If the key cannot be removed now, the next poll removes it, or it expires with the lease.
-    if (held) await giveBack(held.modRevision).catch(() => undefined);
+    if (held) await removeLeaderKey(held.modRevision).catch(() => undefined);
   };
 
   return {
@@ -131,4 +143,123 @@ async function readLeadership(store: Store): Promise<Leadership> {
   const leader = parseLeader(await store.get(keys.leader));
   if (leader !== null) return { leader: leader.node, epoch: leader.epoch };
   return { leader: null, epoch: parseEpoch(await store.get(keys.epoch)) };
+}
+
+export interface CampaignOptions {
+  store: Store;
+  clock: Clock;
+  nodeId: string;
+  /** The node's one lease (heartbeat.lease). */
+  lease(): Lease | null;
+  /** Whether this node may become the leader now: it is healthy, not draining and not shutting down. Default: true. */
+  mayCampaign?(): boolean | Promise<boolean>;
+  /** nodeId of the Raft leader, which campaigns first; null if unknown. Default: unknown. */
+  raftLeader?(): Promise<string | null>;
+  /** The head start of the Raft leader's node, ms. Default 500. */
+  yieldMs?: number;
+}
+
+/** Whether the leadership is vacant. A node may replace a key that its own previous process left. */
+export function isFree(seen: LeaderKeys, { nodeId, lease }: Pick<CampaignOptions, 'nodeId' | 'lease'>): boolean {
+  return (
+    seen.leaderKv === null ||
+    seen.leader === null ||
+    (seen.leader.node === nodeId && seen.leaderKv.leaseId !== lease()?.id)
+  );
+}
+
+export async function campaign(
+  options: CampaignOptions,
+  state: LeaderState,
+  first: LeaderKeys,
+  stopping: AbortSignal,
+): Promise<void> {
+  const { store, clock, nodeId, yieldMs = 500 } = options;
+  if (state.resigned() || !options.lease() || !((await options.mayCampaign?.()) ?? true)) return;
+  const raftLeader = (await options.raftLeader?.().catch(() => null)) ?? null;
+  let seen = first;
+  if (raftLeader !== null && raftLeader !== nodeId) {
+    await clock.sleep(yieldMs, stopping);
+    seen = await readLeader(store);
+    if (!isFree(seen, options)) return state.note(seen);
+  }
+  if (stopping.aborted) return;
+  await takeOver(options, state, seen);
+}
+
+/** Takes the leadership from `leader`. Returns false if nothing changed, or this node may not lead now. */
+export async function takeFrom(options: CampaignOptions, state: LeaderState, leader: string): Promise<boolean> {
+  const seen = await readLeader(options.store);
+  if (seen.leader?.node !== leader || !((await options.mayCampaign?.()) ?? true)) return false;
+  return takeOver(options, state, seen);
+}
+
+async function takeOver(
+  { store, nodeId, ...options }: CampaignOptions,
+  state: LeaderState,
+  seen: LeaderKeys,
+): Promise<boolean> {
+  const lease = options.lease();
+  if (!lease || state.resigned()) return false;
+  const done = await store.txn(leaderUnchanged(seen), putLeader(nodeId, seen.epoch + 1, lease.id));
+  state.note(await readLeader(store));
+  return done > 0;
+}
+
+export interface HandOverDeps {
+  store: Store;
+  logger: Logger;
+  nodeId: string;
+  state: LeaderState;
+  /** Triggers an immediate read of the leader key. */
+  readAgain(): void;
+}
+
+/** Passes the leadership to another node and raises the epoch, in one transaction. Returns false if nothing changed. */
+export async function handOver(deps: HandOverDeps, toNodeId: string): Promise<boolean> {
+  const { store, logger, nodeId, state } = deps;
+  const held = state.term();
+  if (!held || !state.isLeader() || toNodeId === nodeId) return false;
+  const target = await store.get(keys.node(toNodeId));
+  const record = target && parseAs(target.value, nodeRecordSchema);
+  if (!record || 'problem' in record || record.value.status !== 'active') return false;
+  // The record must name the lease that it is stored on.
+  if (record.value.leaseId !== target.leaseId) return false;
+  const seen = await readLeader(store);
+  if (seen.leaderKv?.modRevision !== held.modRevision) {
+    state.note(seen);
+    return false;
+  }
+  // Stop acting as the leader first: a lost response must not leave two nodes that act as leaders (P6).
+  state.drop();
+  const epoch = held.epoch + 1;
+  try {
+    const done = await store.txn(leaderUnchanged(seen), putLeader(toNodeId, epoch, record.value.leaseId));
+    state.note(await readLeader(store));
+    return done > 0;
+  } catch (thrown) {
+    const error = asClusterError(thrown);
+    logger.warn(
+      { nodeId, toNodeId, error: error.message, ...error.detail },
+      'no response to the leadership handover, checking its result',
+    );
+    return resolveHandOver(deps, held, toNodeId, epoch);
+  }
+}
+
+/**
+ * An unanswered transaction may still be applied. Rewriting our key either prevents that, or shows that it was applied.
+ */
+async function resolveHandOver(deps: HandOverDeps, held: Term, toNodeId: string, epoch: number): Promise<boolean> {
+  const { store, nodeId, state } = deps;
+  const mine: Op[] = [{ put: keys.leader, value: leaderValue(nodeId, held.epoch), leaseId: held.lease.id }];
+  await store.txn([{ key: keys.leader, modRevision: held.modRevision }], mine).catch(() => undefined);
+  try {
+    const seen = await readLeader(store);
+    state.note(seen);
+    return seen.leader?.node === toNodeId && seen.leader.epoch === epoch;
+  } catch {
+    deps.readAgain(); // As soon as it can be read.
+    return false;
+  }
 }

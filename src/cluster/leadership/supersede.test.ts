@@ -22,7 +22,7 @@ const record = (max: number): string =>
 const agreed = { [keys.protocol]: JSON.stringify({ protocol: 2 }) };
 
 /** Counts the takeovers by n2, which speaks protocol 2. `records` has the leader's record at each poll; null: none. */
-async function lookAt(records: (string | null)[], start = agreed): Promise<number> {
+async function countTakeovers(records: (string | null)[], start = agreed): Promise<number> {
   const stop = new AbortController();
   const { store, held } = memoryStore(start);
   const clock = jumpingClock();
@@ -48,15 +48,15 @@ async function lookAt(records: (string | null)[], start = agreed): Promise<numbe
 }
 
 it('a leader that lacks the agreed protocol is replaced, even if its record appears late', async () => {
-  expect(await lookAt([record(1)])).toBe(1);
-  expect(await lookAt([null, null, record(1)])).toBe(1);
+  expect(await countTakeovers([record(1)])).toBe(1);
+  expect(await countTakeovers([null, null, record(1)])).toBe(1);
 });
 
 it('a leader that lacks the protocol of the running update is replaced', async () => {
-  expect(await lookAt([record(1)], { [keys.update]: JSON.stringify({ v: 2, protocol: 2 }) })).toBe(1);
-  expect(await lookAt([record(1)], { [keys.update]: JSON.stringify({ v: 1 }) })).toBe(0);
+  expect(await countTakeovers([record(1)], { [keys.update]: JSON.stringify({ v: 2, protocol: 2 }) })).toBe(1);
+  expect(await countTakeovers([record(1)], { [keys.update]: JSON.stringify({ v: 1 }) })).toBe(0);
 });
 
 it('a leader that speaks the agreed protocol stays, and is checked only once', async () => {
-  expect(await lookAt([record(2), record(1)])).toBe(0);
+  expect(await countTakeovers([record(2), record(1)])).toBe(0);
 });

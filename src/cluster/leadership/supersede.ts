@@ -11,7 +11,7 @@ import { nodeRecordSchema } from '../../members/records.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
-import { agreedProtocol } from '../journal/agreed.ts';
+import { agreedProtocol } from '../journal/agreed-protocol.ts';
 import type { LeadershipHandle } from './leadership.ts';
 
 export interface SupersedeDeps {
@@ -36,7 +36,7 @@ export async function supersedeOlderLeader(deps: SupersedeDeps, signal: AbortSig
     const { leader: leads, epoch } = leadership.view();
     if (signal.aborted || leads === null || settled === `${leads} ${epoch}`) continue;
     try {
-      const build = await buildOf(deps, leads);
+      const build = await checkLeaderProtocol(deps, leads);
       if (build === 'fits') settled = `${leads} ${epoch}`;
       if (build === 'older' && (await leadership.takeFrom(leads))) {
         logger.warn(
@@ -54,7 +54,7 @@ export async function supersedeOlderLeader(deps: SupersedeDeps, signal: AbortSig
  * Checks whether the leader speaks the required protocol. It reads the leader's record from the store, because the
  * cached membership may still describe the previous process and its release.
  */
-async function buildOf(
+async function checkLeaderProtocol(
   { store, nodeId, protocol }: SupersedeDeps,
   leader: string,
 ): Promise<'fits' | 'older' | 'unknown'> {

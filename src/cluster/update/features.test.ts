@@ -1,11 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { record as aRecord, observation } from '../../../test/scenarios/a-record.ts';
+import { record as aRecord, observation } from '../../../test/scenarios/sample-record.ts';
 import { versionOf } from '../../../test/scenarios/world.ts';
-import { refuseUnspoken, speaks, updateProtocol } from './features.ts';
-import { newRecord } from './new-record.ts';
+import { assertSupported, speaks, updateProtocol } from './features.ts';
 import type { NodeObservation } from './observation.ts';
 import { defaultOptions } from './options.ts';
-import { preflight } from './preflight.ts';
+import { newRecord, preflight } from './preflight.ts';
 import type { UpdateRecord } from './record.ts';
 
 const protocol = (max: number) => ({ protocol: { min: Math.min(1, max), max } });
@@ -50,12 +49,12 @@ describe('a protocol feature', () => {
 
   it('is refused by name below its protocol, while an unknown value of a newer build is kept', () => {
     const record = aRecord({ n2: 'staged' }, { protocol: 2 });
-    expect(() => refuseUnspoken(record, table)).toThrow(
+    expect(() => assertSupported(record, table)).toThrow(
       expect.objectContaining({
         detail: expect.objectContaining({ seen: 'phase staged, which requires protocol 3' }),
       }),
     );
-    expect(() => refuseUnspoken({ ...record, protocol: 3 }, table)).not.toThrow();
-    expect(() => refuseUnspoken(aRecord({ n2: 'resting' as never }))).not.toThrow();
+    expect(() => assertSupported({ ...record, protocol: 3 }, table)).not.toThrow();
+    expect(() => assertSupported(aRecord({ n2: 'resting' as never }))).not.toThrow();
   });
 });

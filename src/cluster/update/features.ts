@@ -1,15 +1,24 @@
-/** The protocol that introduced each feature. A feature is used only when all nodes support it (P11). Pure. */
+/**
+ * Keeps the record of an update compatible between builds: a feature is used only when all nodes support it (P11).
+ * Every enumerated value of a record needs a protocol number here, or the code does not compile. The journal writes
+ * no value above the update's protocol. Other features, such as a new layout or a flag of a node command, get a name
+ * of their own, and the code that uses them calls `speaks` first. Pure.
+ */
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/releases.ts';
-import type { UpdateEvent } from './event.ts';
-import type { FailureKind } from './failure.ts';
-import { lowestProtocol } from './needs.ts';
 import type { NodeObservation } from './observation.ts';
-import type { UpdateRecord } from './record.ts';
-import type { Outcome, TaskPhase } from './states.ts';
-import type { StepKind } from './step.ts';
+import {
+  type FailureKind,
+  type Outcome,
+  type StepKind,
+  type TaskPhase,
+  taskTransitions,
+  type UpdateEvent,
+  type UpdateRecord,
+  updateTransitions,
+} from './record.ts';
 
-type Word =
+type FeatureName =
   | `state ${UpdateRecord['state']}`
   | `phase ${TaskPhase}`
   | `step ${StepKind}`
@@ -84,13 +93,13 @@ export const features = {
   'requested pause': 1,
   'requested abort': 1,
   'requested revert': 1,
-  // A small head, and a separate key for each node's tasks (journal/parts.ts).
+  // A small head, and a separate key for each node's tasks (journal/stored-record.ts).
   'record in parts': 2,
   // An older leader would stop at the first failed worker and blame the release.
   'option maxFailedWorkers': 2,
   // Workers report to voters and need no access to the store.
   'workers without a store': 2,
-} as const satisfies Record<Word, number>;
+} as const satisfies Record<FeatureName, number>;
 
 export type Feature = keyof typeof features;
 
@@ -118,7 +127,7 @@ export function speaks<F extends string = Feature>(
   return table[feature] <= Math.max(firstProtocol, record.protocol ?? firstProtocol);
 }
 
-function* wordsOf(record: UpdateRecord): Generator<string> {
+function* featuresOf(record: UpdateRecord): Generator<string> {
   yield `state ${record.state}`;
   if (record.requested !== null) yield `requested ${record.requested}`;
   if (record.outcome !== null) yield `outcome ${record.outcome}`;
@@ -134,8 +143,8 @@ function* wordsOf(record: UpdateRecord): Generator<string> {
  * Call this before writing a record. Values that this build does not know come from a newer one and are kept.
  * @throws ClusterError 'internal' with the value that the writer should have checked with `speaks`
  */
-export function refuseUnspoken(record: UpdateRecord, table: Readonly<Record<string, number>> = features): void {
-  for (const word of wordsOf(record)) {
+export function assertSupported(record: UpdateRecord, table: Readonly<Record<string, number>> = features): void {
+  for (const word of featuresOf(record)) {
     if (table[word] === undefined || speaks(record, word, table)) continue;
     throw new ClusterError(
       'internal',
@@ -146,5 +155,39 @@ export function refuseUnspoken(record: UpdateRecord, table: Readonly<Record<stri
         next: 'no action required: the update continues without it, or ends',
       },
     );
+  }
+}
+
+/** Returns the highest protocol that all nodes support. Returns 0 if there are none, or if one never reported any. */
+export function lowestProtocol(members: Pick<NodeObservation, 'protocol'>[]): number {
+  return members.length === 0 ? 0 : Math.min(...members.map(({ protocol }) => protocol.max));
+}
+
+/** Yields each field that the planner depends on, with its value and the values that this build knows. */
+function* plannerFieldsOf(record: UpdateRecord): Generator<{ what: string; said: string; known: string[] }> {
+  yield { what: 'state', said: record.state, known: Object.keys(updateTransitions) };
+  yield { what: 'requested', said: record.requested ?? 'nothing', known: ['nothing', 'pause', 'abort', 'revert'] };
+  yield { what: 'options.onFailure', said: record.options.onFailure ?? 'abort', known: ['abort', 'revert'] };
+  for (const { nodeId, phase, direction, role } of record.tasks) {
+    yield { what: `phase of ${nodeId}`, said: phase, known: Object.keys(taskTransitions) };
+    yield { what: `direction of ${nodeId}`, said: direction, known: ['forward', 'back'] };
+    yield { what: `role of ${nodeId}`, said: role, known: ['voter', 'worker'] };
+  }
+}
+
+/**
+ * Call this before acting on a record. Every build may show a record, but only one that knows all its values may take
+ * the next step (P11).
+ * @throws ClusterError 'operator-needed' with the unknown value
+ */
+export function refuseNewerRecord(record: UpdateRecord, nodeId: string): void {
+  for (const { what, said, known } of plannerFieldsOf(record)) {
+    if (known.includes(said)) continue;
+    throw new ClusterError('operator-needed', `update ${record.id} was written by a newer build than ${nodeId} runs`, {
+      nodeId,
+      seen: `${what}: ${JSON.stringify(said)}`,
+      wanted: known.join(', '),
+      next: `restart the daemon of ${nodeId} so that a node with the newer build becomes leader, then check \`claudecluster status\``,
+    });
   }
 }

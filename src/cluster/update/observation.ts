@@ -1,9 +1,9 @@
-/** Everything that may influence a decision, as one plain value; `../observe.ts` gathers it. */
+/** Everything that may influence a decision, as one plain value, and the queries on it. `../observe.ts` gathers it. */
 import type { NodeHealth } from '../../ports/agent.ts';
 import type { HostPackage, NodeRole, NodeStatus } from '../../ports/membership.ts';
 import type { RaftPeer } from '../../ports/raft.ts';
 import type { ReleaseRef } from '../../ports/releases.ts';
-import type { Step } from './step.ts';
+import { type NodeTask, nodeOf, type Step, type UpdateRecord } from './record.ts';
 
 export interface Observation {
   self: string;
@@ -62,4 +62,126 @@ export interface NodeObservation {
   lag: number | null;
   /** Milliseconds since the lag last became smaller; null without lag. */
   lagStandsStillMs: number | null;
+}
+
+/** Caches each observation's nodes by nodeId, because every rule looks up as many as 1,000 nodes (P12). */
+const indexes = new WeakMap<readonly NodeObservation[], Map<string, NodeObservation>>();
+
+export function findNode({ nodes }: Pick<Observation, 'nodes'>, nodeId: string): NodeObservation | undefined {
+  let index = indexes.get(nodes);
+  if (index === undefined) {
+    index = new Map(nodes.map((node) => [node.nodeId, node]));
+    indexes.set(nodes, index);
+  }
+  return index.get(nodeId);
+}
+
+/** Whether the node responds. For a node that was not polled, its membership record decides. */
+export function isResponding(node: NodeObservation | undefined): boolean {
+  return node?.asked === false ? node.status !== 'offline' : node?.health != null;
+}
+
+/** Returns why the node is unhealthy, or null. For a node that was not polled, its membership record decides. */
+export function healthProblemOf(node: NodeObservation | undefined): string | null {
+  if (node?.asked === false) {
+    if (node.status === 'offline') return 'offline';
+    return node.saysHealthy === false ? 'unhealthy according to its last heartbeat' : null;
+  }
+  if (node?.health == null) return noAnswer(node);
+  return node.health.healthy ? null : reasonsOf(node.health);
+}
+
+export function isNodeHealthy(observation: Observation, nodeId: string): boolean {
+  const trouble = healthProblemOf(findNode(observation, nodeId));
+  return trouble === null && !observation.peers.some((peer) => peer.nodeId === nodeId && !peer.healthy);
+}
+
+/** Returns the nodes that are running a command. The planner skips them until it completes. */
+export function busyNodes({ underWay = [] }: Observation): Set<string> {
+  return new Set(underWay.map((step) => nodeOf(step) ?? ''));
+}
+
+/**
+ * Whether the node has committed the target: it runs it, `dist` points to it, and it has no trial and no rollback from
+ * it in this update.
+ */
+export function isCommitted(record: UpdateRecord, task: NodeTask, node: NodeObservation | undefined): boolean {
+  const health = node?.health ?? null;
+  if (health === null || health.trial !== null) return false;
+  const last = health.lastRollback;
+  if (last !== null && last.updateId === record.id && last.release === task.to) return false;
+  return health.release.buildHash === task.to && health.installed === task.to;
+}
+
+/** Whether etcd is external: no node has a Raft member, so stopping a node does not affect the quorum. */
+export function isEtcdExternal(observation: Observation): boolean {
+  const { peers } = observation;
+  return peers.length > 0 && peers.every((peer) => findNode(observation, peer.nodeId) === undefined);
+}
+
+/** Whether the node is a voter whose member is missing from the observed Raft group. */
+export function lacksRaftMember(observation: Observation, node: Pick<NodeTask, 'nodeId' | 'role'>): boolean {
+  if (node.role !== 'voter' || observation.peers.some((peer) => peer.nodeId === node.nodeId)) return false;
+  return !isEtcdExternal(observation);
+}
+
+export function describePeers(observation: Observation): string {
+  const names = observation.peers.map((peer) => peer.nodeId).join(', ');
+  return names === '' ? 'no Raft member is known' : `the Raft group is ${names}`;
+}
+
+export function noAnswer(node: NodeObservation | undefined): string {
+  return node === undefined ? 'not a member' : node.healthError || 'no reason given';
+}
+
+export function reasonsOf(health: { reasons: string[] }): string {
+  return health.reasons.join('; ') || 'unhealthy, no reason given';
+}
+
+export function waited(observation: Observation, key: string): number {
+  return observation.waits[key] ?? 0;
+}
+
+/** Returns the quorum size. `voters` is the full membership, including voters that are down. */
+export const quorumOf = (voters: number): number => Math.floor(voters / 2) + 1;
+
+export interface QuorumView {
+  voters: number;
+  /** The number of healthy voters, without the one that would stop. */
+  healthyOthers: number;
+  /** floor(voters / 2) + 1, of the full membership. */
+  quorum: number;
+  /** Whether the quorum holds without that voter. */
+  safe: boolean;
+  /** Voters that do not count, and why: "n3: offline". */
+  missing: string[];
+}
+
+/** The part of an observation that the quorum depends on. */
+export interface QuorumInput {
+  peers: Observation['peers'];
+  nodes: Pick<NodeObservation, 'nodeId' | 'status'>[];
+}
+
+/** Counts the healthy voters that remain if `nodeId` stops (P1). With null it counts all of them. */
+export function quorumWithout(observation: QuorumInput, nodeId: string | null): QuorumView {
+  const voters = observation.peers.filter((peer) => peer.kind === 'voter');
+  const missing: string[] = [];
+  let healthyOthers = 0;
+  for (const voter of voters) {
+    if (voter.nodeId === nodeId) continue;
+    const node = observation.nodes.find((one) => one.nodeId === voter.nodeId);
+    if (!voter.healthy) missing.push(`${voter.nodeId}: ${voter.reason || 'Raft member not healthy'}`);
+    else if (node !== undefined && node.status === 'offline') missing.push(`${voter.nodeId}: offline`);
+    else healthyOthers += 1;
+  }
+  const quorum = quorumOf(voters.length);
+  return { voters: voters.length, healthyOthers, quorum, safe: healthyOthers >= quorum, missing };
+}
+
+/** "2 of 3 voters healthy without n2, quorum 2 (n3: offline)" */
+export function describeQuorum(view: QuorumView, nodeId: string | null): string {
+  const without = nodeId === null ? '' : ` without ${nodeId}`;
+  const why = view.missing.length > 0 ? ` (${view.missing.join('; ')})` : '';
+  return `${view.healthyOthers} of ${view.voters} voters healthy${without}, quorum ${view.quorum}${why}`;
 }

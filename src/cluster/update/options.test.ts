@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
-import { isShare, settleOptions } from './options.ts';
+import { isShare, resolveUpdateOptions } from './options.ts';
 
 it('a percentage in maxUnavailableWorkers becomes a count of at least one', () => {
   const settled = (asked: string | number, workers: number) =>
-    settleOptions({ maxUnavailableWorkers: asked }, workers, 2).maxUnavailableWorkers;
+    resolveUpdateOptions({ maxUnavailableWorkers: asked }, workers, 2).maxUnavailableWorkers;
   expect([settled('10%', 1_000), settled('10%', 25), settled('10%', 3), settled('100%', 7), settled(4, 100)]).toEqual([
     100, 2, 1, 7, 4,
   ]);
@@ -20,7 +20,7 @@ it('a percentage in maxUnavailableWorkers becomes a count of at least one', () =
 });
 
 it('staging concurrency is unlimited, unless an older leader might read 0 as no node at all (P11)', () => {
-  expect(settleOptions({}, 0, 2).stageConcurrency).toBe(0);
-  expect(settleOptions({}, 0, 1).stageConcurrency).toBe(4);
-  expect(settleOptions({ stageConcurrency: 9 }, 0, 1).stageConcurrency).toBe(9);
+  expect(resolveUpdateOptions({}, 0, 2).stageConcurrency).toBe(0);
+  expect(resolveUpdateOptions({}, 0, 1).stageConcurrency).toBe(4);
+  expect(resolveUpdateOptions({ stageConcurrency: 9 }, 0, 1).stageConcurrency).toBe(9);
 });

@@ -45,7 +45,7 @@ export interface UpdateOptions {
 }
 
 /** The options as requested. "10%" is a share of the cluster's workers. */
-export type AskedOptions = Partial<Omit<UpdateOptions, 'maxUnavailableWorkers'>> & {
+export type RequestedOptions = Partial<Omit<UpdateOptions, 'maxUnavailableWorkers'>> & {
   maxUnavailableWorkers?: number | string;
 };
 
@@ -90,7 +90,7 @@ const olderStageConcurrency = 4;
  * @param workers the number of workers in the cluster
  * @param protocol the protocol of the update; an older leader must be able to continue with these options (P11)
  */
-export function settleOptions(asked: AskedOptions, workers: number, protocol: number): UpdateOptions {
+export function resolveUpdateOptions(asked: RequestedOptions, workers: number, protocol: number): UpdateOptions {
   const { maxUnavailableWorkers = defaultOptions.maxUnavailableWorkers, ...rest } = asked;
   const share = typeof maxUnavailableWorkers === 'string' ? Number.parseFloat(maxUnavailableWorkers) / 100 : null;
   const options: UpdateOptions = {

@@ -1,10 +1,9 @@
 import { expect, it } from 'vitest';
-import { record as aRecord, observation } from '../../../test/scenarios/a-record.ts';
+import { record as aRecord, observation } from '../../../test/scenarios/sample-record.ts';
+import { recordOutcome } from './change.ts';
 import type { Observation } from './observation.ts';
 import { plan } from './plan.ts';
-import type { UpdateRecord } from './record.ts';
-import { recordOutcome } from './record-step.ts';
-import type { Step } from './step.ts';
+import type { Step, UpdateRecord } from './record.ts';
 import { noteStep, waitsAt } from './waits.ts';
 
 type Stage = Extract<Step, { kind: 'stage' }>;

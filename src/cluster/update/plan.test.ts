@@ -1,18 +1,13 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { anyObservation, anyRecord, propertyRuns, propertyTimeoutMs } from '../../../test/scenarios/arbitraries.ts';
-import { openStory, runLine } from '../../../test/scenarios/runner.ts';
+import { openScenario, runLine } from '../../../test/scenarios/runner.ts';
 import { observe, type WorldNode } from '../../../test/scenarios/world.ts';
-import type { Change } from './change.ts';
-import type { Failure } from './failure.ts';
-import type { Observation } from './observation.ts';
+import { type Change, recordIntent, recordOutcome } from './change.ts';
+import { type Observation, quorumWithout } from './observation.ts';
 import { plan } from './plan.ts';
-import { quorumWithout } from './quorum.ts';
-import { currentTask, type UpdateRecord } from './record.ts';
-import { recordIntent, recordOutcome } from './record-step.ts';
-import { judgeStability } from './stability.ts';
-import { inFlightPhases } from './states.ts';
-import type { Step, StepOutcome } from './step.ts';
+import { judgeStability } from './plan-node.ts';
+import { currentTask, type Failure, inFlightPhases, type Step, type StepOutcome, type UpdateRecord } from './record.ts';
 import { waitCode } from './waits.ts';
 
 function freeze<T>(value: T): T {
@@ -173,7 +168,7 @@ describe('the planner, for any observation,', { timeout: propertyTimeoutMs }, ()
 describe('a node recorded as on trial that runs the target without a trial', () => {
   /** n2 on trial, as the next leader finds it. `change` sets the state of its disk. */
   function stepAfter(change: (node: WorldNode, updateId: string) => void): Step {
-    const story = openStory();
+    const story = openScenario();
     for (const line of ['cluster voters=n1,n2,n3 leader=n1', 'update to=B', 'advance until=n2:trial'])
       runLine(story, line);
     const [node] = story.world.nodes.filter((one) => one.nodeId === 'n2');

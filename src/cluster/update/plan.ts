@@ -1,17 +1,20 @@
 /**
- * Computes the next step from an observation and the record. Pure, so the next leader can continue after a crash (P5).
+ * Computes the next step from an observation and the record. Pure: the same input gives the same step on any node.
+ * Crash recovery needs no code of its own, because the next leader calls `plan` with the same record (P5).
+ * This file plans the update as a whole: staging, the order of nodes, pauses and the end. plan-node.ts plans one node.
  */
-import { nodeOf } from './describe.ts';
-import { busyNodes, findNode, isThere, isWell, noAnswer, waited } from './facts.ts';
-import type { Observation } from './observation.ts';
-import { planActive } from './plan-active.ts';
-import { wentBack } from './plan-back.ts';
-import { planNext } from './plan-next.ts';
-import { planStaging } from './plan-staging.ts';
-import type { NodeTask, UpdateRecord } from './record.ts';
-import { inFlightPhases } from './states.ts';
-import type { Step } from './step.ts';
-import { failStep, waitFor } from './steps.ts';
+import {
+  busyNodes,
+  findNode,
+  isNodeHealthy,
+  isResponding,
+  type NodeObservation,
+  noAnswer,
+  type Observation,
+  waited,
+} from './observation.ts';
+import { detectRollback, failStep, planActive, planNext, waitFor } from './plan-node.ts';
+import { inFlightPhases, type NodeTask, nodeOf, type Step, type UpdateRecord } from './record.ts';
 import { stepWaitReason, waitCode, waitReason } from './waits.ts';
 
 export function plan(observation: Observation, record: UpdateRecord): Step {
@@ -28,12 +31,12 @@ export function plan(observation: Observation, record: UpdateRecord): Step {
   if (step !== undefined) return step;
   if (active.length > 0) return waitForAnswer(observation);
   // Check this even if the update is already stopping: the final record must be correct for every node.
-  const fallen = planFallen(observation, record);
-  if (fallen !== null) return fallen;
-  const failedOnTheWayBack = record.tasks.some(
+  const probationRollback = planProbationRollback(observation, record);
+  if (probationRollback !== null) return probationRollback;
+  const revertFailed = record.tasks.some(
     (task) => task.direction === 'back' && (task.phase === 'failed' || task.phase === 'rolled-back'),
   );
-  if (record.state === 'stopping' || failedOnTheWayBack) return planAfterFailure(record);
+  if (record.state === 'stopping' || revertFailed) return planAfterFailure(record);
   return planForward(observation, record);
 }
 
@@ -68,8 +71,8 @@ function planAfterFailure(record: UpdateRecord): Step {
     return { kind: 'finish', outcome: 'failed', operatorMust: stuck.failure.next };
   }
   // An abort keeps the updated nodes as they are, regardless of `onFailure`.
-  const byItself = record.options.onFailure === 'revert' && record.requested !== 'abort';
-  const asked = record.requested === 'revert' || byItself;
+  const automatic = record.options.onFailure === 'revert' && record.requested !== 'abort';
+  const asked = record.requested === 'revert' || automatic;
   if (asked && wentForward && !record.revertBegun) return { kind: 'revert' };
   if (record.revertBegun) {
     const stoppedAt = record.tasks.findLast((task) => task.failure !== null)?.nodeId ?? 'a node';
@@ -91,7 +94,7 @@ function planForward(observation: Observation, record: UpdateRecord): Step {
   }
 
   const unstaged = record.tasks.filter((task) => task.phase === 'pending');
-  const answers = (task: NodeTask): boolean => isThere(findNode(observation, task.nodeId));
+  const answers = (task: NodeTask): boolean => isResponding(findNode(observation, task.nodeId));
   // A revert needs no transfer, so a node that does not respond does not delay the others.
   const due = record.revertBegun ? unstaged.filter(answers) : unstaged;
   if (due.length > 0) return planStaging(observation, record, due);
@@ -112,21 +115,21 @@ function planForward(observation: Observation, record: UpdateRecord): Step {
   // A revert takes an unhealthy node first, because the others need it for the quorum. Nodes that do not respond come
   // after those that do.
   const reachable = others.filter(answers);
-  const sick = reachable.find((task) => task.direction === 'back' && !isWell(observation, task.nodeId));
+  const unhealthy = reachable.find((task) => task.direction === 'back' && !isNodeHealthy(observation, task.nodeId));
   const inTurn = record.revertBegun ? (reachable[0] ?? others[0]) : others[0];
-  const next = sick ?? inTurn ?? open[0];
+  const next = unhealthy ?? inTurn ?? open[0];
   return next === undefined ? stopHere(observation, record, 'no node left') : planNext(observation, record, next);
 }
 
 /** Detects a probation rollback of a committed node, which stops the update immediately. */
-function planFallen(observation: Observation, record: UpdateRecord): Step | null {
+function planProbationRollback(observation: Observation, record: UpdateRecord): Step | null {
   if (record.revertBegun) return null;
   for (const task of record.tasks) {
     if (task.phase !== 'committed') continue;
     const node = findNode(observation, task.nodeId);
     // The running release decides, whether or not the node recorded a reason.
     if (node?.health?.healthy !== true) continue;
-    const failure = wentBack(record, task, node);
+    const failure = detectRollback(record, task, node);
     if (failure !== null) return { kind: 'rolledBack', nodeId: task.nodeId, failure };
   }
   return null;
@@ -149,13 +152,13 @@ function planRehearsal(observation: Observation, record: UpdateRecord): Step {
   const staged = record.tasks.filter((task) => task.phase === 'staged');
   const nodes = staged.map(({ nodeId, address }) => ({ nodeId, address }));
   const step: Step = { kind: 'rehearse', nodes, release: record.target.buildHash };
-  const silent = staged.find((task) => !isThere(findNode(observation, task.nodeId)));
-  const blamed = silent ?? staged[0];
+  const unresponsive = staged.find((task) => !isResponding(findNode(observation, task.nodeId)));
+  const blamed = unresponsive ?? staged[0];
   const { gateTimeoutMs } = record.options;
   if (blamed === undefined || waited(observation, 'first:rehearse:') < gateTimeoutMs) return step;
   const { waiting } = record;
   const last = waiting !== null && waitCode(waiting) === 'step-rehearse' ? waiting.seen : 'no answer';
-  const seen = silent === undefined ? last : `no answer: ${noAnswer(findNode(observation, silent.nodeId))}`;
+  const seen = unresponsive === undefined ? last : `no answer: ${noAnswer(findNode(observation, unresponsive.nodeId))}`;
   const wanted = `a completed rollback rehearsal within ${gateTimeoutMs} ms`;
   const next = `check the log of ${blamed.nodeId}, fix the cause, then start the update again`;
   return failStep(blamed, 'rehearsal', seen, wanted, next, []);
@@ -190,4 +193,103 @@ function stopHere(observation: Observation, record: UpdateRecord, why: string): 
       evidence: [`leader ${observation.self}, epoch ${observation.epoch}`],
     },
   };
+}
+
+/** Transfers that one node serves at a time. */
+const servedAtOnce = 2;
+/** Delay between two attempts to stage a node, ms. */
+const tryAgainMs = 1_000;
+/** Number of sources that are tried before staging a node fails. */
+export const stageAttempts = 3;
+
+/**
+ * Chooses the next node to stage, and its source. Every node that has the release serves two others at a time, so N
+ * nodes take about log2(N) rounds. A source that fails is replaced.
+ * @param due tasks whose node does not have its release yet
+ */
+export function planStaging(observation: Observation, record: UpdateRecord, due: NodeTask[]): Step {
+  const busy = busyNodes(observation);
+  const transfers = (observation.underWay ?? []).filter((step) => step.kind === 'stage');
+  const { stageConcurrency, gateTimeoutMs } = record.options;
+  const full = stageConcurrency > 0 && transfers.length >= stageConcurrency;
+  const free = full ? [] : due.filter((task) => !busy.has(task.nodeId));
+  const served = new Map<string, number>();
+  for (const { from } of transfers) served.set(from, (served.get(from) ?? 0) + 1);
+  const holders = new Map<string, string[]>();
+  for (const task of free) {
+    const known = holders.get(task.to) ?? holdersOf(observation, record, task.to);
+    holders.set(task.to, known);
+    const step = stageFrom(observation, task, known, { served, patientMs: record.revertBegun ? 0 : gateTimeoutMs });
+    if (step !== null) return step;
+  }
+  const [first] = free.length > 0 ? free : due;
+  const release = first?.to ?? record.target.buildHash;
+  if (transfers.length > 0 || free.some((task) => waited(observation, `last:stage:${task.to}:${task.nodeId}`) > 0)) {
+    const seen = `${due.length} remaining, ${transfers.length} in progress`;
+    return waitFor(observation, 'staging', null, waitReason('staging', release.slice(0, 12)), seen, 0);
+  }
+  // The previous leader died before any other node had the release. It may return soon (P5).
+  const reason = waitReason('source', release.slice(0, 12));
+  return waitFor(observation, 'source', null, reason, 'no responding node has it', gateTimeoutMs);
+}
+
+/** Returns the nodes that report an intact copy of the release or were staged by this update, the leader first. */
+function holdersOf(observation: Observation, record: UpdateRecord, release: string): string[] {
+  const staged = new Set(
+    record.tasks.filter(({ to, phase }) => to === release && phase !== 'pending').map(({ nodeId }) => nodeId),
+  );
+  const has = (node: NodeObservation): boolean =>
+    node.asked === false ? staged.has(node.nodeId) && isResponding(node) : hasIntactCopy(node, release);
+  const found = observation.nodes.filter(has).map(({ nodeId }) => nodeId);
+  const { self } = observation;
+  return found.includes(self) ? [self, ...found.filter((nodeId) => nodeId !== self)] : found;
+}
+
+/** Whether the node reports the release as on disk and not damaged. */
+function hasIntactCopy({ health }: NodeObservation, release: string): boolean {
+  return health?.staged.includes(release) === true && !health.damage?.some((one) => one.release === release);
+}
+
+interface Sources {
+  /** Number of running transfers, by source. */
+  served: Map<string, number>;
+  /** How long to wait for a source or a response, ms. */
+  patientMs: number;
+}
+
+/** Returns null if no source is available now. */
+function stageFrom(
+  observation: Observation,
+  task: NodeTask,
+  holders: string[],
+  { served, patientMs }: Sources,
+): Step | null {
+  const { nodeId, address, to } = task;
+  const mark = `${to}:${nodeId}`;
+  const last = waited(observation, `last:stage:${mark}`);
+  if (last > 0 && last < tryAgainMs) return null;
+  let attempt = 1;
+  while (waited(observation, `try-${attempt}:${mark}`) > 0) attempt += 1;
+  const patient = waited(observation, `first:stage:${mark}`) < patientMs;
+  const step = (from: string): Step => ({
+    kind: 'stage',
+    nodes: [{ nodeId, address }],
+    release: to,
+    from,
+    attempt,
+    patient,
+  });
+  // A release that is already on the node is only verified. It needs a source only if it turns out to be damaged.
+  const node = findNode(observation, nodeId);
+  if (attempt === 1 && node !== undefined && hasIntactCopy(node, to)) return step(nodeId);
+  const others = holders.filter((one) => one !== nodeId);
+  if (others.length === 0) {
+    const sourceless = waited(observation, 'source') < patientMs;
+    return sourceless ? null : step(holders[0] ?? observation.self);
+  }
+  const fresh = others.filter((one) => waited(observation, `from:${one}:${mark}`) === 0);
+  const able = (fresh.length > 0 ? fresh : others).filter((one) => (served.get(one) ?? 0) < servedAtOnce);
+  const least = Math.min(...able.map((one) => served.get(one) ?? 0));
+  const source = able.find((one) => (served.get(one) ?? 0) === least);
+  return source === undefined ? null : step(source);
 }

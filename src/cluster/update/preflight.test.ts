@@ -1,13 +1,13 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { record as aRecord } from '../../../test/scenarios/a-record.ts';
 import { anyObservation, propertyRuns, propertyTimeoutMs } from '../../../test/scenarios/arbitraries.ts';
+import { record as aRecord } from '../../../test/scenarios/sample-record.ts';
 import { createNode, observe, releaseRef, versionOf, type World } from '../../../test/scenarios/world.ts';
 import { quotaBytes } from '../../base/store-limits.ts';
 import { defaultOptions } from './options.ts';
 import { preflight } from './preflight.ts';
-import type { PreflightInput } from './refusal.ts';
-import { taskBytesMost } from './refuse-cluster.ts';
+import { maxTaskBytes } from './refusals.ts';
+import type { PreflightInput } from './request.ts';
 
 function world(): World {
   const voters = ['n3', 'n1', 'n2'].map((id) => createNode(id, 'voter', 'A'));
@@ -97,7 +97,7 @@ describe('preflight', () => {
       incarnationTrial: hash.slice(16),
     };
     const written = JSON.stringify({ ...task, ...ids, to: hash, from, durations, bytesTransferred: 123_456_789 });
-    expect(written.length).toBeLessThan(taskBytesMost);
+    expect(written.length).toBeLessThan(maxTaskBytes);
   });
 
   it('refuses to begin in a store that is nearly full', () => {

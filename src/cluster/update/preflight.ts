@@ -1,28 +1,31 @@
-/** Phase 0: checks everything that can be known before a node is touched (P8). Pure. */
+/** Phase 0: computes the plan of an update before any node is touched, and the initial record from that plan. Pure. */
 import { createHash } from 'node:crypto';
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/releases.ts';
 import { updateProtocol } from './features.ts';
-import { lintTiming } from './lint.ts';
-import type { NodeObservation } from './observation.ts';
-import { quorumWithout } from './quorum.ts';
-import type { PreflightInput } from './refusal.ts';
-import { noteCertificates, refuseCertificate } from './refuse-certificates.ts';
-import { noteClocks, refuseClock } from './refuse-clocks.ts';
+import { type NodeObservation, quorumWithout } from './observation.ts';
+import type { UpdateOptions } from './options.ts';
+import type { NodeTask, UpdateRecord } from './record.ts';
 import {
+  noteCertificates,
+  noteClocks,
+  noteEtcdVersions,
   refusal,
+  refuseCertificate,
+  refuseClock,
   refuseCluster,
+  refuseEtcdVersions,
   refuseLimits,
+  refuseNeeds,
+  refuseNode,
+  refusePackages,
   refuseProtocol,
   refuseQuorum,
+  refuseTiming,
   refuseUnknown,
-  refuseUnspoken,
-} from './refuse-cluster.ts';
-import { noteEtcdVersions, refuseEtcdVersions } from './refuse-etcd.ts';
-import { refuseNeeds } from './refuse-needs.ts';
-import { refuseNode } from './refuse-node.ts';
-import { refusePackages } from './refuse-packages.ts';
-import type { UpdatePlan } from './update-plan.ts';
+  refuseUnsupported,
+} from './refusals.ts';
+import type { PreflightInput, UpdatePlan } from './request.ts';
 
 /** Typical restart of a node and its Raft member, for the best case, ms. Measured by `npm run bench`. */
 const typicalRestartMs = 2_000;
@@ -45,7 +48,7 @@ export function preflight(input: PreflightInput): UpdatePlan {
   const invalid = 'invalid' in input.release;
   const target = 'invalid' in input.release ? unknownVersion : input.release.version;
   const sizeBytes = 'invalid' in input.release ? 0 : input.release.sizeBytes;
-  const order = leaveOut(input, invalid ? null : target.buildHash);
+  const order = selectNodes(input, invalid ? null : target.buildHash);
   const toDo = order.filter((one) => !one.skip && one.left === '');
   const isLeft = (nodeId: string): boolean => order.some((one) => one.nodeId === nodeId && one.left === leftOffline);
   const all = quorumWithout(observation, null);
@@ -86,9 +89,9 @@ export function preflight(input: PreflightInput): UpdatePlan {
     ...refuseProtocol(input, target),
     ...refuseNeeds(observation.nodes, target), // P11
     ...(invalid ? [] : refusePackages(observation.nodes, target)),
-    ...refuseUnspoken(input, plan.protocol ?? 0),
+    ...refuseUnsupported(input, plan.protocol ?? 0),
     ...refuseLimits(input, toDo),
-    ...lintTiming(options, observation.heartbeatMs),
+    ...refuseTiming(options, observation.heartbeatMs),
   ];
   // A prefix identifies a plan. Its minimum length is checked on input (base/build-hash.ts).
   if (input.planHash !== null && !plan.planHash.startsWith(input.planHash)) {
@@ -114,9 +117,9 @@ export function preflight(input: PreflightInput): UpdatePlan {
  * Returns the update order, and marks the nodes excluded by name, by count or for being offline. The texts in `left`
  * are part of the plan hash and must stay the same as in released builds.
  */
-function leaveOut({ observation, options }: PreflightInput, target: string | null): UpdatePlan['order'] {
+function selectNodes({ observation, options }: PreflightInput, target: string | null): UpdatePlan['order'] {
   let taken = 0;
-  return walkOrder(observation.nodes, observation.self).map((node) => {
+  return updateOrder(observation.nodes, observation.self).map((node) => {
     const from = node.health?.release ?? node.release;
     const skip = target !== null && from?.buildHash === target;
     let left = '';
@@ -141,7 +144,7 @@ export function refusedBy(plan: UpdatePlan): ClusterError {
 }
 
 /** Follower voters first, then workers, the leader last; each by nodeId. */
-function walkOrder(nodes: NodeObservation[], self: string): NodeObservation[] {
+function updateOrder(nodes: NodeObservation[], self: string): NodeObservation[] {
   const rank = (node: NodeObservation): number => (node.nodeId === self ? 2 : node.role === 'voter' ? 0 : 1);
   return nodes.toSorted((one, two) => rank(one) - rank(two) || (one.nodeId < two.nodeId ? -1 : 1));
 }
@@ -154,4 +157,70 @@ function hashPlan(plan: UpdatePlan, input: PreflightInput): string {
     Object.entries(input.options).sort(([one], [two]) => (one < two ? -1 : 1)),
   ]);
   return createHash('sha256').update(text).digest('hex');
+}
+
+/** Who starts the update, when, and under which leader. */
+export interface UpdateStart {
+  service: string;
+  startedAt: string;
+  /** A few random characters, because two updates may begin in the same second. */
+  suffix: string;
+  by: string;
+  kind: UpdateRecord['kind'];
+  leader: string;
+  epoch: number;
+}
+
+/** Creates the initial record from a plan. Its id sorts by time. */
+export function newRecord(plan: UpdatePlan, options: UpdateOptions, beginning: UpdateStart): UpdateRecord {
+  const { service, startedAt, suffix, by, leader, epoch } = beginning;
+  return {
+    v: 1,
+    service,
+    id: `u-${startedAt.replace(/\D/g, '').slice(0, 14)}-${suffix}`,
+    state: 'running',
+    kind: beginning.kind,
+    partial: plan.order.some((one) => one.left !== '' && one.left !== leftOffline),
+    target: plan.target,
+    ...(plan.protocol === undefined ? {} : { protocol: plan.protocol }), // P11
+    planHash: plan.planHash,
+    options,
+    startedBy: by,
+    startedAt,
+    endedAt: '',
+    leader,
+    epoch,
+    tasks: plan.order.filter((one) => one.left === '').map((one) => newTask(one, plan.target.buildHash)),
+    reservation: null,
+    intent: null,
+    waiting: null,
+    leaderMoves: 0,
+    raftLeaderChanges: 0,
+    raftLeader: null,
+    failure: null,
+    outcome: null,
+    requested: null,
+    operatorMust: null,
+    lastEvent: 0,
+    rehearsed: false,
+    canaryPassed: false,
+    revertBegun: false,
+  };
+}
+
+function newTask(one: UpdatePlan['order'][number], to: string): NodeTask {
+  return {
+    nodeId: one.nodeId,
+    address: one.address,
+    role: one.role,
+    from: one.from,
+    to,
+    direction: 'forward',
+    phase: one.skip ? 'skipped' : 'pending',
+    incarnationBefore: '',
+    incarnationTrial: '',
+    durations: {},
+    bytesTransferred: 0,
+    failure: null,
+  };
 }

@@ -1,11 +1,11 @@
-/** The record of an update: its complete state as plain JSON, from which the next leader can continue (P5). */
-
+/**
+ * The record of an update and its parts: tasks, phases, steps, failures and events. It is plain JSON and holds the
+ * complete state, so the next leader can continue from it (P5).
+ * change.ts enforces the legal transitions, and `scripts/draw-states.js` draws docs/states.svg from the same tables.
+ */
 import type { NodeRole } from '../../ports/membership.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/releases.ts';
-import type { Failure } from './failure.ts';
 import type { UpdateOptions } from './options.ts';
-import { endedStates, type Outcome, type TaskPhase, type UpdateState } from './states.ts';
-import type { Step, Waiting } from './step.ts';
 
 export interface UpdateRecord {
   v: 1;
@@ -97,4 +97,215 @@ export function currentTask(record: UpdateRecord, nodeId: string): NodeTask {
 
 export function isEnded(record: UpdateRecord): boolean {
   return endedStates.includes(record.state);
+}
+
+/** The phase of a node in an update. `taskTransitions` has the legal transitions. */
+export type TaskPhase =
+  | 'pending' // nothing done yet
+  | 'staged' // the verified tree is on its disk
+  | 'draining' // it accepts no new tasks; the reservation is held
+  | 'activating' // the switch was requested
+  | 'trial' // the new incarnation runs the new release
+  | 'committed'
+  | 'rolling-back'
+  | 'rolled-back'
+  | 'failed' // failed before anything was switched
+  | 'skipped'; // already runs the target
+
+export type UpdateState =
+  | 'running' // updating nodes
+  | 'stopping' // a node failed and is rolling back
+  | 'reverting' // returning updated nodes to their previous release
+  | 'done' // every node committed
+  | 'refused'
+  | 'aborted' // stopped; updated nodes keep the new release
+  | 'reverted';
+
+export type Outcome = 'committed' | 'refused' | 'rolled-back' | 'reverted' | 'failed';
+
+export const taskTransitions: Record<TaskPhase, readonly TaskPhase[]> = {
+  pending: ['staged', 'failed', 'skipped'],
+  staged: ['draining', 'failed'],
+  draining: ['activating', 'failed'],
+  activating: ['trial', 'rolling-back', 'rolled-back', 'failed'],
+  trial: ['committed', 'rolling-back', 'rolled-back'],
+  committed: ['rolled-back'], // a probation rollback
+  'rolling-back': ['rolled-back', 'failed', 'committed'], // committed: the response to its commit was lost
+  'rolled-back': [],
+  failed: [],
+  skipped: [],
+};
+
+export const updateTransitions: Record<UpdateState, readonly UpdateState[]> = {
+  running: ['stopping', 'reverting', 'done', 'aborted'],
+  stopping: ['reverting', 'aborted'],
+  reverting: ['reverted', 'aborted'],
+  done: [],
+  refused: [],
+  aborted: [],
+  reverted: [],
+};
+
+/** Phases in which a node may be out of service for this update, or run an uncommitted release. */
+export const inFlightPhases: readonly TaskPhase[] = ['draining', 'activating', 'trial', 'rolling-back'];
+
+export const endedStates: readonly UpdateState[] = ['done', 'refused', 'aborted', 'reverted'];
+
+/** The next thing to do. `execute.ts` has one executor for each kind, and the compiler checks that. */
+export type Step =
+  /**
+   * `nodes` has one entry, because nodes are staged concurrently; 0.1.0 listed several. `attempt` is 1 for the first
+   * source. With `patient`, the leader keeps retrying a node that does not respond.
+   */
+  | {
+      kind: 'stage';
+      nodes: { nodeId: string; address: string }[];
+      release: string;
+      from: string;
+      attempt: number;
+      patient: boolean;
+    }
+  | { kind: 'rehearse'; nodes: { nodeId: string; address: string }[]; release: string }
+  | { kind: 'canaryPassed' }
+  | { kind: 'moveRaftLeader'; from: string; to: string }
+  | { kind: 'drain'; nodeId: string; address: string }
+  | { kind: 'activate'; nodeId: string; address: string; release: string }
+  | { kind: 'trial'; nodeId: string; incarnation: string }
+  /** With `done`, the node already runs the wanted release and has no trial, so only the record is written. */
+  | { kind: 'commit'; nodeId: string; address: string; done?: true }
+  | { kind: 'rollback'; nodeId: string; address: string; failure: Failure }
+  | { kind: 'rolledBack'; nodeId: string; failure: Failure }
+  | { kind: 'failed'; nodeId: string; failure: Failure }
+  | { kind: 'handOver'; to: string }
+  | { kind: 'revert' }
+  | { kind: 'finish'; outcome: Outcome; operatorMust: string | null }
+  | { kind: 'await'; key: string; waiting: Waiting };
+
+export type StepKind = Step['kind'];
+
+export interface Waiting {
+  nodeId: string | null;
+  /** The kind of wait. 0.1.0 and 0.4.0 do not write it, so read it with `waitCode`. */
+  code?: string;
+  /** A fixed text that released builds compare, such as "n2 to be healthy on 1f3c…". Show `describeWait` instead. */
+  what: string;
+  /** The current state, as text for people. */
+  seen: string;
+  waitedMs: number;
+  atMostMs: number;
+}
+
+/** The result of an executor. `retry` decides nothing: the error may be transient, so the leader observes again. */
+export type StepOutcome =
+  | { kind: 'ok'; ms: number }
+  | { kind: 'retry'; ms: number; seen: string }
+  | { kind: 'refused'; ms: number; failure: Failure }
+  | { kind: 'staged'; ms: number; results: StageResult[] };
+
+export interface StageResult {
+  nodeId: string;
+  ms: number;
+  bytesTransferred: number;
+  failure: Failure | null;
+}
+
+/** The kinds of failure. The kind decides whether the release is quarantined (P10). */
+export const failureKinds = [
+  'fetch',
+  'verify',
+  'self-test',
+  'rehearsal',
+  'activate',
+  'start',
+  'health',
+  'join',
+  'stability',
+  'quorum',
+  'operator',
+  'internal', // an internal error; the release is not to blame
+  'unknown',
+] as const;
+export type FailureKind = (typeof failureKinds)[number];
+
+export interface Failure {
+  nodeId: string;
+  kind: FailureKind;
+  /** Phase in which it happened. */
+  phase: TaskPhase;
+  seen: string;
+  wanted: string;
+  next: string;
+  /** Available details, such as the last lines of output, exit codes and deadlines. */
+  evidence: string[];
+}
+
+/** One numbered entry in the timeline of an update. */
+export interface UpdateEvent {
+  number: number;
+  updateId: string;
+  at: string;
+  by: string;
+  epoch: number;
+  kind: 'started' | 'step' | 'phase' | 'waiting' | 'failure' | 'leader' | 'ended';
+  nodeId: string | null;
+  /** One line for people. */
+  text: string;
+  step?: Step;
+  phase?: TaskPhase;
+  waiting?: Waiting;
+  failure?: Failure;
+  outcome?: Outcome;
+  /** On the last event: the action required from an operator. */
+  operatorMust?: string;
+}
+
+/** An event before the journal adds its number, time and leader. */
+export type EventDraft = Pick<UpdateEvent, 'kind' | 'nodeId' | 'text'> & Partial<UpdateEvent>;
+
+export function nodeOf(step: Step): string | null {
+  if ('nodeId' in step) return step.nodeId;
+  if (step.kind === 'stage' && step.nodes.length === 1) return step.nodes[0]?.nodeId ?? null;
+  if (step.kind === 'await') return step.waiting.nodeId;
+  return null;
+}
+
+/** Returns one line with the node, the kind of failure, what was seen and what was wanted (P8). */
+export function describeFailure(failure: Failure): string {
+  return `${failure.nodeId}: ${failure.kind} failed: ${failure.seen}; wanted: ${failure.wanted}`;
+}
+
+/** Describes a step for events and logs. */
+export function describeStep(step: Step): string {
+  switch (step.kind) {
+    case 'stage':
+      return `stage ${step.release.slice(0, 12)} on ${step.nodes.map((node) => node.nodeId).join(', ')} from ${step.from}`;
+    case 'rehearse':
+      return `rehearse the rollback on ${step.nodes.map((node) => node.nodeId).join(', ')}`;
+    case 'canaryPassed':
+      return 'the canary period has passed; continuing';
+    case 'moveRaftLeader':
+      return `move the Raft leader from ${step.from} to ${step.to}`;
+    case 'drain':
+      return `drain ${step.nodeId}`;
+    case 'activate':
+      return `activate ${step.release.slice(0, 12)} on ${step.nodeId}`;
+    case 'trial':
+      return `${step.nodeId} is on trial`;
+    case 'commit':
+      return step.done === true ? `${step.nodeId} already rolled back automatically` : `commit ${step.nodeId}`;
+    case 'rollback':
+      return `roll back ${step.nodeId}: ${step.failure.seen}`;
+    case 'rolledBack':
+      return `${step.nodeId} rolled back: ${step.failure.seen}`;
+    case 'failed':
+      return `${step.nodeId} failed: ${step.failure.seen}`;
+    case 'handOver':
+      return `hand the leadership over to ${step.to}`;
+    case 'revert':
+      return 'revert the nodes already updated';
+    case 'finish':
+      return `finish: ${step.outcome}`;
+    case 'await':
+      return step.waiting.what; // Waits are never logged as steps. People see `describeWait`.
+  }
 }

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { Failure } from './failure.ts';
-import type { Step, StepOutcome } from './step.ts';
+import type { Failure, Step, StepOutcome } from './record.ts';
 import {
   describeWait,
   noteAwait,

@@ -4,8 +4,7 @@
  * A wait has a code for programs (`waitCode`) and a description for people (`describeWait`). Its timer is an entry in a
  * map of monotonic ms. The map belongs to one leader, and the next leader starts with an empty one.
  */
-import { describeStep, nodeOf } from './describe.ts';
-import type { Step, StepKind, StepOutcome, Waiting } from './step.ts';
+import { describeStep, nodeOf, type Step, type StepKind, type StepOutcome, type Waiting } from './record.ts';
 
 /**
  * Every kind of wait, by code. `$1` to `$3` stand for values such as a node or a release.

@@ -8,12 +8,9 @@ import { asClusterError } from '../../errors.ts';
 import { hasNeverStarted, peerAddressOf, peerOfRecord } from '../../members/peer-address.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { Raft } from '../../ports/raft.ts';
-import type { RaftMember } from '../../ports/raft-admin.ts';
-import { type ByHand, readByHand, releaseByHand, voterChangeOf } from '../by-hand.ts';
-import { whenSettled } from '../settled.ts';
-import { changeVoters } from './change.ts';
-import { type RemovalDeps, takeOut } from './remove.ts';
+import type { Raft, RaftMember } from '../../ports/raft.ts';
+import { readVoterHold, releaseVoterHold, type VoterHold, voterChangeOf } from '../voter-hold.ts';
+import { changeVoters, type RemovalDeps, removeUnderHold, retryMemberChange } from './change.ts';
 
 export interface FinishDeps extends RemovalDeps {
   raft: Pick<Raft, 'isLeader' | 'getPeers' | 'moveRaftLeader'>;
@@ -22,16 +19,16 @@ export interface FinishDeps extends RemovalDeps {
 }
 
 /** Interval between polls, ms. */
-const lookMs = 5_000;
-/** A change counts as interrupted after this time, ms. etcd may take 15 s to accept it (`whenSettled`). */
-const patienceMs = 40_000;
+const pollMs = 5_000;
+/** A change counts as interrupted after this time, ms. etcd may take 15 s to accept it (`retryMemberChange`). */
+const interruptedAfterMs = 40_000;
 /** Interval between checks for learners that belong to no node, ms. */
-const orphanLookMs = 20_000;
+const orphanPollMs = 20_000;
 /** How long a learner may belong to no node, ms. A joining host gets its learner first, and then its record. */
 const orphanMs = 60_000;
 
-interface Seen {
-  held: ByHand;
+interface SeenHold {
+  held: VoterHold;
   /** When this leader first saw it, ms. */
   sinceMs: number;
 }
@@ -45,37 +42,37 @@ interface Orphan {
 /** Finishes interrupted changes while this node is the leader, until `signal` aborts. Never rejects. */
 export async function finishVoterChanges(deps: FinishDeps, signal: AbortSignal): Promise<void> {
   const { clock, logger, raft } = deps;
-  let seen: Seen | null = null;
+  let seen: SeenHold | null = null;
   let orphan: Orphan | null = null;
-  let lookedMs = Number.NEGATIVE_INFINITY;
+  let checkedMs = Number.NEGATIVE_INFINITY;
   while (!signal.aborted) {
     try {
       if (!raft.isLeader()) [seen, orphan] = [null, null];
       else {
-        seen = await lookOnce(deps, seen);
-        if (clock.nowMs() - lookedMs >= orphanLookMs) {
-          lookedMs = clock.nowMs();
-          orphan = await lookForOrphan(deps, orphan);
+        seen = await checkHold(deps, seen);
+        if (clock.nowMs() - checkedMs >= orphanPollMs) {
+          checkedMs = clock.nowMs();
+          orphan = await checkOrphan(deps, orphan);
         }
       }
     } catch (thrown) {
       logger.debug({ error: asClusterError(thrown).message }, 'cannot finish a voter change, will retry');
     }
-    await clock.sleep(lookMs, signal);
+    await clock.sleep(pollMs, signal);
   }
 }
 
 /** Returns null if no change is in progress. */
-async function lookOnce(deps: FinishDeps, seen: Seen | null): Promise<Seen | null> {
+async function checkHold(deps: FinishDeps, seen: SeenHold | null): Promise<SeenHold | null> {
   const { store, clock, logger } = deps;
-  const held = await readByHand(store);
+  const held = await readVoterHold(store);
   if (held === null || voterChangeOf(held) === null) return null;
   const nowMs = clock.nowMs();
   const isSame = seen?.held.nodeId === held.nodeId && seen.held.kind === held.kind && seen.held.at === held.at;
   const since = isSame && seen !== null ? seen : { held, sinceMs: nowMs };
-  if (nowMs - since.sinceMs < patienceMs) return since;
-  const outcome = await end(deps, held);
-  await releaseByHand(store, held.nodeId);
+  if (nowMs - since.sinceMs < interruptedAfterMs) return since;
+  const outcome = await finishChange(deps, held);
+  await releaseVoterHold(store, held.nodeId);
   logger.warn({ ...held, outcome }, 'cleaned up an interrupted voter change');
   return null;
 }
@@ -83,7 +80,7 @@ async function lookOnce(deps: FinishDeps, seen: Seen | null): Promise<Seen | nul
 /**
  * Returns null if no orphan is left. Throws ClusterError 'update-running' or 'quorum-unsafe' while changes are blocked.
  */
-async function lookForOrphan(deps: FinishDeps, seen: Orphan | null): Promise<Orphan | null> {
+async function checkOrphan(deps: FinishDeps, seen: Orphan | null): Promise<Orphan | null> {
   const { clock, logger } = deps;
   const found = await findOrphan(deps);
   if (found === undefined) return null;
@@ -91,7 +88,7 @@ async function lookForOrphan(deps: FinishDeps, seen: Orphan | null): Promise<Orp
   const since = seen?.memberId === memberId ? seen : { memberId, sinceMs: clock.nowMs() };
   if (clock.nowMs() - since.sinceMs < orphanMs) return since;
   // A joining host has the voter hold until its record exists, so the second check, under the hold, decides.
-  const outcome = await changeVoters(deps, memberId, 'voter-remove', () => removeNameless(deps));
+  const outcome = await changeVoters(deps, memberId, 'voter-remove', () => removeOrphan(deps));
   logger.warn(
     { memberId, peer: peerAddressOf(found), outcome },
     'found a learner that never started and belongs to no node',
@@ -100,10 +97,10 @@ async function lookForOrphan(deps: FinishDeps, seen: Orphan | null): Promise<Orp
 }
 
 /** Returns the outcome for the log. Throws ClusterError 'unavailable', and the next poll retries. */
-async function end(deps: FinishDeps, { nodeId, kind }: ByHand): Promise<string> {
+async function finishChange(deps: FinishDeps, { nodeId, kind }: VoterHold): Promise<string> {
   if (kind === 'voter-remove') {
     try {
-      await takeOut(deps, nodeId);
+      await removeUnderHold(deps, nodeId);
       return 'removed';
     } catch (thrown) {
       const error = asClusterError(thrown);
@@ -111,14 +108,14 @@ async function end(deps: FinishDeps, { nodeId, kind }: ByHand): Promise<string> 
       return `cancelled: ${error.message}`;
     }
   }
-  return kind === 'voter-join' ? removeNameless(deps) : 'promotion will be checked again';
+  return kind === 'voter-join' ? removeOrphan(deps) : 'promotion will be checked again';
 }
 
 /** Removes a learner that belongs to no node. Its host got no response, and starts over when it retries. */
-async function removeNameless(deps: FinishDeps): Promise<string> {
-  const nameless = await findOrphan(deps);
-  if (nameless === undefined) return 'admitted';
-  await whenSettled(deps.clock, () => deps.admin.removeMember(nameless.memberId));
+async function removeOrphan(deps: FinishDeps): Promise<string> {
+  const orphan = await findOrphan(deps);
+  if (orphan === undefined) return 'admitted';
+  await retryMemberChange(deps.clock, () => deps.admin.removeMember(orphan.memberId));
   return 'learner removed';
 }
 

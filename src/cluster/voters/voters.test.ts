@@ -3,14 +3,11 @@ import { jumpingClock } from '../../../test/support/jumping-clock.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { RaftPeer } from '../../ports/raft.ts';
-import type { RaftMember } from '../../ports/raft-admin.ts';
-import { type HoldPurpose, reserveByHand } from '../by-hand.ts';
+import type { RaftMember, RaftPeer } from '../../ports/raft.ts';
 import { memoryStore } from '../testing/memory-store.ts';
-import { joinAsLearner } from './add.ts';
-import { changeVoters } from './change.ts';
+import { acquireVoterHold, type HoldPurpose } from '../voter-hold.ts';
+import { changeVoters, joinAsLearner, removeVoter } from './change.ts';
 import { finishVoterChanges } from './finish.ts';
-import { removeVoter } from './remove.ts';
 
 const member = (name: string, kind: RaftMember['kind'] = 'voter'): RaftMember => ({
   memberId: `id-${name}`,
@@ -54,7 +51,7 @@ function group({ ill = [] as string[], learner = false } = {}) {
       moveRaftLeader: async (to: string) => void done.push(`Raft leader to ${to}`),
     },
   };
-  const hold = (nodeId: string, purpose: HoldPurpose) => reserveByHand({ store, clock }, nodeId, purpose);
+  const hold = (nodeId: string, purpose: HoldPurpose) => acquireVoterHold({ store, clock }, nodeId, purpose);
   const finishFor = async (ms: number): Promise<void> => {
     const stop = new AbortController();
     const until = clock.nowMs() + ms;

@@ -7,8 +7,8 @@ import { keys } from '../../base/store-keys.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import { ClusterError } from '../../errors.ts';
 import { createRequest } from '../../grpc/ca.ts';
-import { lifeOf } from '../../grpc/validity.ts';
-import type { JoinRequest } from '../../members/join-documents.ts';
+import { lifetimeOf } from '../../grpc/validity.ts';
+import type { JoinRequest } from '../../members/node-requests.ts';
 import { createToken } from '../../members/tokens.ts';
 import type { NodeInfo, NodeRole, NodeStatus } from '../../ports/membership.ts';
 import { revoke } from '../certificates/revoke.ts';
@@ -93,7 +93,7 @@ describe('a token for workers', () => {
     const { revocation } = await revoked('w1', 90_000);
     const answer = await join('w1');
     if ('pending' in answer) expect.unreachable();
-    else expect(lifeOf(answer.certificates.node).issuedMs).toBeGreaterThan(Date.parse(revocation.at));
+    else expect(lifetimeOf(answer.certificates.node).issuedMs).toBeGreaterThan(Date.parse(revocation.at));
   });
 
   it('cannot claim the name of an online node', async () => {

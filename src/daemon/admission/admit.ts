@@ -1,30 +1,29 @@
 /**
  * Admits a host to the cluster. The token determines its role; the voter issues its certificates and registers its
  * name. A new voter starts as a learner, and the leader promotes it when it has caught up
- * (cluster/aftercare/learners.ts).
+ * (cluster/voters/learners.ts).
  */
 import { seal } from '../../base/sealed.ts';
 import { keys } from '../../base/store-keys.ts';
-import { joinAsLearner } from '../../cluster/voters/add.ts';
+import { joinAsLearner } from '../../cluster/voters/change.ts';
 import { refuseEtcd } from '../../cluster/voters/etcd-versions.ts';
 import { ClusterError } from '../../errors.ts';
 import { issueCert } from '../../grpc/ca.ts';
-import { readIssuingCas } from '../../grpc/issuing.ts';
+import { readIssuingCas } from '../../grpc/trust.ts';
 import type { Audit } from '../../host/audit/audit.ts';
-import { isApproved } from '../../members/approval.ts';
-import { refuseAmidNewCas } from '../../members/ca-steps.ts';
-import type { JoinAnswer, JoinPending, JoinRequest } from '../../members/join-documents.ts';
+import { refuseDuringCaRotation } from '../../members/ca-steps.ts';
+import type { JoinAnswer, JoinPending, JoinRequest } from '../../members/node-requests.ts';
 import { peerAddressOf } from '../../members/peer-address.ts';
-import { registerMember } from '../../members/registration.ts';
+import { isApproved, registerMember } from '../../members/registration.ts';
 import { rootAt } from '../../members/revocations.ts';
-import { lookAtToken, redeemToken } from '../../members/tokens.ts';
+import { checkJoinToken, redeemToken } from '../../members/tokens.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Membership, NodeRole } from '../../ports/membership.ts';
-import type { RaftAdmin } from '../../ports/raft-admin.ts';
+import type { RaftAdmin } from '../../ports/raft.ts';
 import type { Store } from '../../ports/store.ts';
-import { issuedAfter, noteIssued } from '../certificates/revoke.ts';
-import { certifyNode } from './certify.ts';
+import { issueNodeCertificates } from '../certificates/issue.ts';
+import { issuedAfter, recordIssued } from '../certificates/revoke.ts';
 
 export interface AdmitDeps {
   store: Store;
@@ -55,20 +54,20 @@ const rootDays = 3_650;
 export async function admit(deps: AdmitDeps, request: JoinRequest, peer: string): Promise<JoinAnswer | JoinPending> {
   const { store, membership, audit, logger } = deps;
   const { nodeId, address, protocol } = request;
-  const { role, leaseId } = await lookAtToken(deps, request, nodeId);
+  const { role, leaseId } = await checkJoinToken(deps, request, nodeId);
   const nodes = await membership.getAllNodes();
   const known = nodes.find((one) => one.nodeId === nodeId);
-  const isThere = known !== undefined && known.status !== 'offline' && known.status !== 'pending_approval';
-  if (isThere) throw nameTaken(nodeId, known.address);
+  const isOnline = known !== undefined && known.status !== 'offline' && known.status !== 'pending_approval';
+  if (isOnline) throw nameTaken(nodeId, known.address);
   if (role === 'worker') await refuseVotersName(deps, nodeId, known?.role);
   const etcd = role === 'worker' ? null : await etcdOf(deps, request);
-  await refuseAmidNewCas(store);
+  await refuseDuringCaRotation(store);
   if (deps.needsApproval && !(await isApproved(store, request, { role, leaseId }))) return { pending: true };
   const joins = { ...joining(peer), what: `${nodeId} at ${address}, ${role}, token ${request.id}` };
   await audit.write({ ...joins, outcome: 'begun' });
-  const certified = await certify(deps, request, role);
-  const there = nodes.filter((one) => one.role === 'voter' && one.status === 'active');
-  const voters = { voters: there.map((one) => one.address), voterIds: there.map((one) => one.nodeId) };
+  const certified = await issueJoinCertificates(deps, request, role);
+  const activeVoters = nodes.filter((one) => one.role === 'voter' && one.status === 'active');
+  const voters = { voters: activeVoters.map((one) => one.address), voterIds: activeVoters.map((one) => one.nodeId) };
   const register = async (): Promise<void> => {
     await redeemToken(deps, request, nodeId);
     // The peer address tells the leader which node a learner belongs to if it never starts.
@@ -80,7 +79,7 @@ export async function admit(deps: AdmitDeps, request: JoinRequest, peer: string)
   const trustedKeys = deps.trustedKeys();
   const answer = { ...certified, ...voters, ...(trustedKeys !== null && { trustedKeys }) };
   if (etcd === null) await register();
-  else Object.assign(answer, { group: await letVoterIn(deps, { nodeId, peer: etcd.peer }, register) });
+  else Object.assign(answer, { group: await admitVoter(deps, { nodeId, peer: etcd.peer }, register) });
   audit.note({ ...joins, outcome: 'done' });
   logger.info({ joins: nodeId, role, address }, 'node admitted');
   return answer;
@@ -108,7 +107,7 @@ const nameTaken = (nodeId: string, address: string): ClusterError =>
     next: 'join under another name: --node NAME',
   });
 
-async function certify(
+async function issueJoinCertificates(
   { data, store, clock, certificateLifeMs: lifeMs }: AdmitDeps,
   { nodeId, address, etcd, requests }: JoinRequest,
   role: JoinAnswer['role'],
@@ -117,7 +116,7 @@ async function certify(
   const addresses = [address, etcd?.client, etcd?.peer].flatMap((one) => (one === undefined ? [] : [one]));
   const own = role === 'worker' ? { node: requests.node } : requests;
   const now = await issuedAfter(store, clock, nodeId);
-  const certified = await certifyNode(data, { nodeId, addresses, requests: own, lifeMs, now });
+  const certified = await issueNodeCertificates(data, { nodeId, addresses, requests: own, lifeMs, now });
   const operator = await issueCert(cas.nodes, {
     name: rootAt(nodeId),
     days: rootDays,
@@ -128,8 +127,8 @@ async function certify(
   });
   const certificates = { ...certified, operator: operator.certPem };
   if (role === 'worker') {
-    // This record allows its renewal (certificates/renew-person.ts).
-    await noteIssued(store, clock, rootAt(nodeId), operator.certPem);
+    // This record allows its renewal (certificates/clients.ts).
+    await recordIssued(store, clock, rootAt(nodeId), operator.certPem);
     return { role, certificates };
   }
   const keyPems = { nodes: cas.nodes.keyPem, etcd: cas.etcd.keyPem, peers: cas.peers.keyPem };
@@ -161,7 +160,7 @@ async function etcdOf({ admin }: AdmitDeps, { nodeId, etcd }: JoinRequest): Prom
   });
 }
 
-async function letVoterIn(
+async function admitVoter(
   deps: AdmitDeps,
   { nodeId, peer }: { nodeId: string; peer: string },
   register: () => Promise<void>,

@@ -1,24 +1,22 @@
 /** Handles an operator's membership requests: join tokens, certificates, CA rotation and the removal of nodes. */
 import { keys } from '../../base/store-keys.ts';
-import { forgetNode, removeVoter } from '../../cluster/voters/remove.ts';
+import { forgetNode, removeVoter } from '../../cluster/voters/change.ts';
 import { ClusterError } from '../../errors.ts';
 import { issueCert } from '../../grpc/ca.ts';
-import { readIssuingCas, readTrust } from '../../grpc/issuing.ts';
-import { fingerprint } from '../../grpc/trust.ts';
-import { refuseAmidNewCas } from '../../members/ca-steps.ts';
-import type { MemberAnswer, MemberRequest } from '../../members/member-request.ts';
+import { fingerprint, readIssuingCas, readTrust } from '../../grpc/trust.ts';
+import { refuseDuringCaRotation } from '../../members/ca-steps.ts';
+import type { MemberAnswer, MemberRequest } from '../../members/client-requests.ts';
 import { memberOf } from '../../members/peer-address.ts';
 import { type Revocation, rootAt } from '../../members/revocations.ts';
 import { createToken, listTokens, revokeToken, tokenText } from '../../members/tokens.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Membership } from '../../ports/membership.ts';
-import type { Raft } from '../../ports/raft.ts';
-import type { RaftAdmin } from '../../ports/raft-admin.ts';
+import type { Raft, RaftAdmin } from '../../ports/raft.ts';
 import type { Store } from '../../ports/store.ts';
-import { changeCas, trustedByPeople } from '../certificates/authorities.ts';
+import { advanceCaRotation, trustedByClients } from '../certificates/ca-rotation.ts';
 import { etcdSerialsOf } from '../certificates/etcd-revoked.ts';
-import { forgetIssued, hasPerson, noteIssued, revoke } from '../certificates/revoke.ts';
+import { forgetIssued, hasPerson, recordIssued, revoke } from '../certificates/revoke.ts';
 
 export interface ChangeMembersDeps {
   store: Store;
@@ -49,16 +47,16 @@ export async function changeMembers(
   }
   if (request.do === 'revoke') return revokeFor(deps, request, by);
   if (request.do === 'change-cas') {
-    const { id, step } = await changeCas(deps, request, by);
+    const { id, step } = await advanceCaRotation(deps, request, by);
     return { cas: { id, step } };
   }
   if (request.do === 'certify') {
     const { nodes } = readIssuingCas(deps.data);
     const { certPem } = await issueCert(nodes, request);
     const { renews } = request;
-    await noteIssued(deps.store, deps.clock, request.name, certPem, renews === undefined ? {} : { renews });
+    await recordIssued(deps.store, deps.clock, request.name, certPem, renews === undefined ? {} : { renews });
     deps.logger.info({ name: request.name, role: request.role, by }, 'a certificate was issued');
-    return { certificate: certPem, ca: await trustedByPeople(deps.store, nodes) };
+    return { certificate: certPem, ca: await trustedByClients(deps.store, nodes) };
   }
   if (request.do === 'list-tokens') return { tokens: await listTokens(deps) };
   if (request.do === 'revoke-token') {
@@ -70,7 +68,7 @@ export async function changeMembers(
     const next = 'add `join: HOST:PORT` to the configuration of the voters and restart them';
     throw new ClusterError('refused', 'cannot create a token: no voter accepts join requests', { next });
   }
-  await refuseAmidNewCas(deps.store);
+  await refuseDuringCaRotation(deps.store);
   const { role, node, uses, ttlMs } = request;
   const root = fingerprint(readTrust(deps.data).root);
   const made = await createToken(deps, { role, node, uses, ttlMs, by });
@@ -128,7 +126,7 @@ async function revokeNode(
   return revocation;
 }
 
-/** Removes a node permanently (cluster/voters/remove.ts). After a crash, the leader or a repeated call completes it. */
+/** Removes a node permanently (cluster/voters/change.ts). After a crash, the leader or a repeated call completes it. */
 async function removeNode(
   deps: ChangeMembersDeps,
   { node: nodeId, dead }: { node: string; dead: boolean },
@@ -142,8 +140,8 @@ async function removeNode(
       next: 'run `claudecluster status` to list the nodes',
     });
   }
-  const isThere = known !== undefined && known.status !== 'offline' && known.status !== 'pending_approval';
-  if (!dead && isThere) {
+  const isOnline = known !== undefined && known.status !== 'offline' && known.status !== 'pending_approval';
+  if (!dead && isOnline) {
     throw new ClusterError('refused', `${nodeId} is alive`, {
       nodeId,
       seen: known.status,

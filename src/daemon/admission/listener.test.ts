@@ -7,14 +7,14 @@ import { tlsFor } from '../../../test/support/grpc-fixture.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { waitFor } from '../../../test/support/wait.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
-import { freePorts } from '../../cli/dev/ports.ts';
+import { freePorts } from '../../cli/dev/create.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import { ClusterError } from '../../errors.ts';
 import { createCa } from '../../grpc/ca.ts';
 import type { AuditEvent } from '../../host/audit/line.ts';
 import { createToken } from '../../members/tokens.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { keepAdmission } from './listener.ts';
+import { runJoinListener } from './listener.ts';
 
 const logger = { info: () => undefined, warn: () => undefined } as unknown as Logger;
 const over = new AbortController();
@@ -34,7 +34,7 @@ beforeAll(async () => {
   };
   const audit = auditInMemory(audited);
   const deps = { listen: `127.0.0.1:${port}`, tls, data, store, audit, clock: systemClock, logger, admit };
-  void keepAdmission(deps, over.signal);
+  void runJoinListener(deps, over.signal);
   await waitFor('the listener', async () => (await ask('GET /')).includes('404'), { timeoutMs: 20_000 });
 });
 beforeEach(() => {

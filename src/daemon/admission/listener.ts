@@ -1,32 +1,25 @@
 /**
- * Where a host without a certificate may knock: open only as long as there is a token that could let it in (P9). It hears what the
- * cluster is trusted by, and what became of its request; both are small, and nobody may take long over them.
+ * The join listener, for hosts that have no certificate yet. It is open only while a valid token exists (P9). It serves
+ * the cluster's CAs and accepts join requests, with limits on their size, duration and rate.
  */
-
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createServer, type Server } from 'node:https';
 import { hostAndPort } from '../../base/address.ts';
 import { parseAs } from '../../base/parse-as.ts';
-import { warnSeldom } from '../../base/seldom.ts';
+import { rateLimitedWarn } from '../../base/rate-limited-warn.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { readTrust } from '../../grpc/issuing.ts';
-import { createNewcomers, peerOf, watchNewcomers } from '../../grpc/newcomers.ts';
-import { showRenewed, type Tls } from '../../grpc/tls.ts';
+import { createPendingHandshakes, peerOf, trackHandshakes } from '../../grpc/pending-handshakes.ts';
+import { serveRenewedCertificates, type Tls } from '../../grpc/tls.ts';
+import { readTrust } from '../../grpc/trust.ts';
 import type { Audit } from '../../host/audit/audit.ts';
-import {
-  type JoinAnswer,
-  type JoinPending,
-  type JoinRequest,
-  joinRequestSchema,
-} from '../../members/join-documents.ts';
+import { type JoinAnswer, type JoinPending, type JoinRequest, joinRequestSchema } from '../../members/node-requests.ts';
 import { listTokens } from '../../members/tokens.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
 import { whenChanged } from '../when-changed.ts';
 import { joining } from './admit.ts';
-import { createTries } from './tries.ts';
 
 export interface ListenerDeps {
   /** host:port. */
@@ -43,21 +36,21 @@ export interface ListenerDeps {
 
 const bodyBytesMax = 64 * 1024;
 /** Limits connections without a complete request, so that idle ones cannot keep a host from joining. */
-const newcomersMost = { all: 64, each: 16 };
+const maxPendingHandshakes = { all: 64, each: 16 };
 /** Join attempts per minute and address. */
-const triesMost = 30;
+const maxAttempts = 30;
 /** Deadline for the handshake and for receiving a request, in ms. */
 const requestMs = 10_000;
 /** Time for pending responses when the listener closes, in ms. */
 const answerMs = 30_000;
 /** Poll interval for tokens, in ms. The watch reports most changes sooner. */
-const lookMs = 10_000;
+const pollMs = 10_000;
 
 /** Keeps the listener open while a valid token exists, until `signal` aborts. Never rejects. */
-export async function keepAdmission(deps: ListenerDeps, signal: AbortSignal): Promise<void> {
+export async function runJoinListener(deps: ListenerDeps, signal: AbortSignal): Promise<void> {
   const { store, clock, logger } = deps;
   let server: Server | null = null;
-  const look = async (): Promise<void> => {
+  const poll = async (): Promise<void> => {
     const wanted = (await listTokens({ store, clock })).some(({ ended }) => ended === undefined);
     if (wanted && server === null) {
       server = await open(deps);
@@ -69,7 +62,7 @@ export async function keepAdmission(deps: ListenerDeps, signal: AbortSignal): Pr
   };
   const onFailure = (thrown: unknown): void =>
     logger.warn({ err: asClusterError(thrown).toJSON() }, 'cannot open or close the join listener, retrying');
-  await whenChanged({ store, clock, prefix: keys.tokens, everyMs: lookMs, look, onFailure }, signal);
+  await whenChanged({ store, clock, prefix: keys.tokens, everyMs: pollMs, poll, onFailure }, signal);
   if (server !== null) close(server);
 }
 
@@ -82,20 +75,20 @@ function close(server: Server): null {
 
 async function open(deps: ListenerDeps): Promise<Server> {
   const { cert, key } = deps.tls;
-  const newcomers = createNewcomers(newcomersMost);
-  const tried = createTries(triesMost, deps.clock.nowMs);
-  const warn = warnSeldom(deps.logger);
+  const handshakes = createPendingHandshakes(maxPendingHandshakes);
+  const countAttempt = createAttemptLimiter(maxAttempts, deps.clock.nowMs);
+  const warn = rateLimitedWarn(deps.logger);
   const times = { handshakeTimeout: requestMs, requestTimeout: requestMs, headersTimeout: requestMs };
   const server = createServer({ cert, key, ...times }, (request, response) => {
     const admit = (asked: JoinRequest): Promise<JoinAnswer | JoinPending> => {
-      tried(request.socket.remoteAddress ?? '');
-      newcomers.over(peerOf(request.socket));
+      countAttempt(request.socket.remoteAddress ?? '');
+      handshakes.over(peerOf(request.socket));
       return deps.admit(asked, peerOf(request.socket));
     };
     void answer({ data: deps.data, audit: deps.audit, warn, admit }, request, response);
   });
-  showRenewed(server, deps.tls);
-  watchNewcomers(server, newcomers);
+  serveRenewedCertificates(server, deps.tls);
+  trackHandshakes(server, handshakes);
   const { host, port } = hostAndPort(deps.listen);
   await new Promise<void>((done, fail) => {
     server.once('error', fail);
@@ -113,23 +106,23 @@ async function answer(deps: AnswerDeps, request: IncomingMessage, response: Serv
   const peer = request.socket.remoteAddress; // An aborted request loses its socket.
   const caller = joining(peerOf(request.socket));
   let named = '';
-  const say = (status: number, value: unknown): void => {
+  const respond = (status: number, value: unknown): void => {
     const text = JSON.stringify(value);
     response.writeHead(status, { 'content-type': 'application/json', connection: 'close' }).end(text);
   };
   try {
     const asked = `${request.method} ${request.url}`;
-    if (asked === 'GET /v1/trust') return say(200, readTrust(deps.data));
-    if (asked !== 'POST /v1/join') return say(404, { error: new ClusterError('usage', 'unknown endpoint') });
+    if (asked === 'GET /v1/trust') return respond(200, readTrust(deps.data));
+    if (asked !== 'POST /v1/join') return respond(404, { error: new ClusterError('usage', 'unknown endpoint') });
     const parsed = parseAs(await bodyOf(request), joinRequestSchema);
     if ('problem' in parsed) throw new ClusterError('usage', 'invalid join request', { seen: parsed.problem });
     named = `${parsed.value.nodeId} at ${parsed.value.address}`;
-    say(200, await deps.admit(parsed.value));
+    respond(200, await deps.admit(parsed.value));
   } catch (thrown) {
     const error = asClusterError(thrown);
     deps.warn({ peer, error: error.message }, 'join request refused');
     deps.audit.refusal({ ...caller, what: named, outcome: error.code, why: error.message });
-    say(error.code === 'unavailable' ? 503 : 403, { error });
+    respond(error.code === 'unavailable' ? 503 : 403, { error });
   }
 }
 
@@ -142,4 +135,30 @@ async function bodyOf(request: IncomingMessage): Promise<string> {
     chunks.push(chunk);
   }
   return Buffer.concat(chunks).toString('utf8');
+}
+
+const minuteMs = 60_000;
+
+/**
+ * Limits join attempts: each one costs a store request and allows a guess at a token's secret. The returned function
+ * counts an attempt, and throws ClusterError 'unavailable' above the limit.
+ * @param limit attempts per minute and address
+ * @param nowMs a monotonic clock
+ */
+export function createAttemptLimiter(limit: number, nowMs: () => number): (host: string) => void {
+  const counts = new Map<string, number>();
+  let sinceMs = nowMs();
+  return (host) => {
+    if (nowMs() - sinceMs >= minuteMs) {
+      counts.clear();
+      sinceMs = nowMs();
+    }
+    const count = (counts.get(host) ?? 0) + 1;
+    counts.set(host, count);
+    if (count <= limit) return;
+    throw new ClusterError('unavailable', `${host} has tried to join too often`, {
+      wanted: `at most ${limit} attempts per minute`,
+      next: 'try again in a minute',
+    });
+  };
 }

@@ -6,8 +6,7 @@ import { keys } from '../../base/store-keys.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import { createRequest } from '../../grpc/ca.ts';
 import type { NodeInfo, NodeRole } from '../../ports/membership.ts';
-import type { RaftPeer } from '../../ports/raft.ts';
-import type { RaftMember } from '../../ports/raft-admin.ts';
+import type { RaftMember, RaftPeer } from '../../ports/raft.ts';
 import type { ChangeMembersDeps } from './change-members.ts';
 import { readvertise } from './readvertise.ts';
 

@@ -1,17 +1,16 @@
 /**
  * Changes the address of a node: a voter issues new certificates and updates the Raft group and the member record.
  * Repeating the request completes an interrupted change. The node restarts afterwards, so a voter takes the voter hold
- * (P1) and releases it when it is healthy again (cluster/own-upkeep.ts).
+ * (P1) and releases it when it is healthy again (cluster/self-maintenance.ts).
  */
 import { keys } from '../../base/store-keys.ts';
-import { readvertised } from '../../cluster/by-hand.ts';
-import { holdForNewStart } from '../../cluster/new-start.ts';
+import { acquireRestartHold, readvertiseHold } from '../../cluster/voter-hold.ts';
 import { ClusterError } from '../../errors.ts';
+import type { ReadvertiseAnswer, ReadvertiseRequest } from '../../members/node-requests.ts';
 import { peerAddressOf } from '../../members/peer-address.ts';
-import type { ReadvertiseAnswer, ReadvertiseRequest } from '../../members/readvertise-documents.ts';
 import { moveMember } from '../../members/registration.ts';
-import type { RaftMember } from '../../ports/raft-admin.ts';
-import { certifyNode } from './certify.ts';
+import type { RaftMember } from '../../ports/raft.ts';
+import { issueNodeCertificates } from '../certificates/issue.ts';
 import type { ChangeMembersDeps } from './change-members.ts';
 
 /**
@@ -34,7 +33,7 @@ export async function readvertise(
   const { node, ...forEtcd } = requests;
   const addresses = [address, ...(etcd === undefined ? [] : [etcd.client, etcd.peer])];
   const own = member === undefined ? { node } : { node, ...forEtcd };
-  const certificates = await certifyNode(data, { nodeId, addresses, requests: own, lifeMs });
+  const certificates = await issueNodeCertificates(data, { nodeId, addresses, requests: own, lifeMs });
   if (!(await moveMember(store, nodeId, { address, ...(member === undefined ? {} : { peer: etcd?.peer }) }))) {
     throw new ClusterError('not-found', `${nodeId} is not a node of this cluster`, {
       next: 'join again: claudecluster join',
@@ -75,10 +74,10 @@ async function moveRaftMember(
       next,
     });
   }
-  const peers = await holdForNewStart({ store, raft, membership, clock }, nodeId, readvertised, { nextEtcd });
+  const peers = await acquireRestartHold({ store, raft, membership, clock }, nodeId, readvertiseHold, { nextEtcd });
   if (peerAddressOf(member) === peer) return;
-  const heir = peers.find((one) => one.nodeId !== nodeId && one.kind === 'voter' && one.healthy);
+  const nextLeader = peers.find((one) => one.nodeId !== nodeId && one.kind === 'voter' && one.healthy);
   const leads = peers.some((one) => one.nodeId === nodeId && one.isRaftLeader);
-  if (leads && heir !== undefined) await raft.moveRaftLeader(heir.nodeId);
+  if (leads && nextLeader !== undefined) await raft.moveRaftLeader(nextLeader.nodeId);
   await admin.updateMember(member.memberId, `https://${peer}`);
 }

@@ -8,7 +8,7 @@ import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import { createCa, issueCert } from '../../grpc/ca.ts';
 import type { Revocation } from '../../members/revocations.ts';
-import { etcdRevokedFile, etcdSerialsOf, noteOwnSerials, writeEtcdRevoked } from './etcd-revoked.ts';
+import { etcdRevokedFile, etcdSerialsOf, recordOwnSerials, writeEtcdRevoked } from './etcd-revoked.ts';
 
 const data = tempDir('etcd-revoked');
 beforeAll(() => letIssue(data), 60_000);
@@ -55,7 +55,7 @@ it('a voter records the serial numbers of its etcd certificates and drops expire
   const config = { nodeId: 'n1', tls: { ca: '', key: '', cert } } as never;
   const over = new AbortController();
   const first = await certify(1);
-  const noting = noteOwnSerials({ config, store, clock, logger, keepList: async () => undefined }, over.signal);
+  const noting = recordOwnSerials({ config, store, clock, logger, keepList: async () => undefined }, over.signal);
   await clock.pass(0);
   expect(await etcdSerialsOf(store, 'n1')).toEqual([first]);
   const second = await certify(3);

@@ -10,20 +10,20 @@ import { writeTextAtomic } from '../../base/files.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
-import { createCrl, emptyCrl } from '../../grpc/crl.ts';
-import { canIssue, readIssuingCas } from '../../grpc/issuing.ts';
+import { createCrl, emptyCrl } from '../../grpc/ca.ts';
+import { canIssue, readIssuingCas } from '../../grpc/trust.ts';
 import type { Revocation } from '../../members/revocations.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
 import type { NodeConfig } from '../config.ts';
-import { shownAtEtcd } from './own-files.ts';
+import { readEtcdCertificates } from './own-files.ts';
 import { putUntil } from './revoke.ts';
 
 /** Poll interval for this node's certificate files, in ms. */
-const lookMs = 10_000;
+const pollMs = 10_000;
 
-const notedSchema = z.looseObject({
+const serialsSchema = z.looseObject({
   serials: z.array(z.looseObject({ serial: z.string().regex(/^[0-9A-F]+$/), until: z.string() })),
 });
 
@@ -35,11 +35,11 @@ export const etcdRevokedFile = (data: string): string => join(data, 'etcd-revoke
  * 'unavailable'.
  */
 export async function etcdSerialsOf(store: Pick<Store, 'get'>, nodeId: string): Promise<string[]> {
-  return (await readNoted(store, nodeId)).map(({ serial }) => serial);
+  return (await readSerials(store, nodeId)).map(({ serial }) => serial);
 }
 
-async function readNoted(store: Pick<Store, 'get'>, nodeId: string): Promise<{ serial: string; until: string }[]> {
-  const parsed = parseAs((await store.get(keys.etcdCertificates(nodeId)))?.value ?? '', notedSchema);
+async function readSerials(store: Pick<Store, 'get'>, nodeId: string): Promise<{ serial: string; until: string }[]> {
+  const parsed = parseAs((await store.get(keys.etcdCertificates(nodeId)))?.value ?? '', serialsSchema);
   return 'value' in parsed ? parsed.value.serials : [];
 }
 
@@ -68,10 +68,10 @@ export async function writeEtcdRevoked(
 
 /** Serial numbers are 16 random bytes, so a byte search is enough. Expired entries may stay in the list. */
 const hasAll = (list: Buffer, serials: readonly string[]): boolean =>
-  isWhole(list) && serials.every((serial) => list.includes(Buffer.from(serial, 'hex')));
+  isComplete(list) && serials.every((serial) => list.includes(Buffer.from(serial, 'hex')));
 
 /** Checks the length against the DER header. With a truncated list etcd rejects every connection. */
-function isWhole(list: Buffer): boolean {
+function isComplete(list: Buffer): boolean {
   const [tag, length = 0] = list;
   if (tag !== 0x30) return false;
   const more = length < 0x80 ? 0 : length - 0x80;
@@ -89,13 +89,13 @@ export interface OwnSerials {
 }
 
 /** Records this voter's serial numbers whenever they change, until `signal` aborts. Never rejects. */
-export async function noteOwnSerials(own: OwnSerials, signal: AbortSignal): Promise<void> {
+export async function recordOwnSerials(own: OwnSerials, signal: AbortSignal): Promise<void> {
   let noted = '';
   while (!signal.aborted) {
     await own.keepList();
     try {
-      const pems = shownAtEtcd(own.config);
-      if (pems.join('') !== noted) await note(own, pems);
+      const pems = readEtcdCertificates(own.config);
+      if (pems.join('') !== noted) await recordSerials(own, pems);
       noted = pems.join('');
     } catch (thrown) {
       own.logger.debug(
@@ -103,14 +103,14 @@ export async function noteOwnSerials(own: OwnSerials, signal: AbortSignal): Prom
         "cannot record this node's etcd certificates, retrying",
       );
     }
-    await own.clock.sleep(lookMs, signal);
+    await own.clock.sleep(pollMs, signal);
   }
 }
 
-async function note({ config, store, clock }: OwnSerials, pems: readonly string[]): Promise<void> {
+async function recordSerials({ config, store, clock }: OwnSerials, pems: readonly string[]): Promise<void> {
   const { nodeId } = config;
   const now = clock.wallIso();
-  const known = (await readNoted(store, nodeId)).filter(({ until }) => Date.parse(until) > Date.parse(now));
+  const known = (await readSerials(store, nodeId)).filter(({ until }) => Date.parse(until) > Date.parse(now));
   // Some voters use the same certificate as client and as peer.
   const mine = [...new Set(pems)].map((pem) => {
     const { serialNumber: serial, validTo } = new X509Certificate(pem);

@@ -1,16 +1,16 @@
 /** Reads and writes a node's certificate files, including a voter's for etcd. Renewal keeps the keys. */
 import { writeTextAtomic } from '../../base/files.ts';
-import { readPemText } from '../../base/written-text.ts';
+import { readPemText } from '../../base/user-text.ts';
 import { createRequest } from '../../grpc/ca.ts';
 import { isPem, type TlsPaths } from '../../grpc/pem-files.ts';
 import type { NodeConfig } from '../config.ts';
 
 /** One value per certificate: a path, a key or a request. */
-export type OfEach<T> = { node: T; etcd?: T; peer?: T };
+export type PerCertificate<T> = { node: T; etcd?: T; peer?: T };
 
-type Places = Pick<NodeConfig, 'tls' | 'etcd'>;
+type TlsSettings = Pick<NodeConfig, 'tls' | 'etcd'>;
 
-function filesOf({ tls, etcd }: Places): OfEach<TlsPaths> {
+function filesOf({ tls, etcd }: TlsSettings): PerCertificate<TlsPaths> {
   if (etcd === undefined || 'endpoints' in etcd) return { node: tls };
   return {
     node: tls,
@@ -19,7 +19,7 @@ function filesOf({ tls, etcd }: Places): OfEach<TlsPaths> {
   };
 }
 
-function mapEach<T, U>({ node, etcd, peer }: OfEach<T>, change: (one: T) => U): OfEach<U> {
+function mapEach<T, U>({ node, etcd, peer }: PerCertificate<T>, change: (one: T) => U): PerCertificate<U> {
   return {
     node: change(node),
     ...(etcd === undefined ? {} : { etcd: change(etcd) }),
@@ -28,18 +28,18 @@ function mapEach<T, U>({ node, etcd, peer }: OfEach<T>, change: (one: T) => U): 
 }
 
 /** Returns the private keys in PEM. Throws errno errors. */
-export const readKeys = (config: Places): OfEach<string> =>
+export const readKeys = (config: TlsSettings): PerCertificate<string> =>
   mapEach(filesOf(config), ({ key }) => (isPem(key) ? key : readPemText(key)));
 
 /** Creates a certificate request per key. Throws ClusterError 'config' for an unusable key. */
-export async function requestsFor(keys: OfEach<string>): Promise<OfEach<string>> {
+export async function requestsFor(keys: PerCertificate<string>): Promise<PerCertificate<string>> {
   const asked = mapEach(keys, async (key) => (await createRequest(key)).csr);
   const [node, etcd, peer] = await Promise.all([asked.node, asked.etcd, asked.peer]);
   return { node, ...(etcd === undefined ? {} : { etcd }), ...(peer === undefined ? {} : { peer }) };
 }
 
 /** Returns a voter's etcd client and peer certificates in PEM. Throws errno errors. */
-export function shownAtEtcd(config: Places): string[] {
+export function readEtcdCertificates(config: TlsSettings): string[] {
   const { node, etcd = node, peer = etcd } = filesOf(config);
   return [etcd, peer].map(({ cert }) => (isPem(cert) ? cert : readPemText(cert)));
 }
@@ -49,7 +49,7 @@ export function shownAtEtcd(config: Places): string[] {
  * of all, so an interrupted renewal is repeated.
  */
 export function writeCertificates(
-  config: Places,
+  config: TlsSettings,
   { node, etcd, peer }: { node: string; etcd?: string | undefined; peer?: string | undefined },
 ): void {
   const files = filesOf(config);
@@ -67,13 +67,13 @@ export function writeCertificates(
 export type Authorities = { nodes: string; etcd?: string | undefined; peers?: string | undefined };
 
 /** Reads the trusted CAs from disk. Throws errno errors. */
-export function readAuthorities(config: Places): Authorities {
+export function readAuthorities(config: TlsSettings): Authorities {
   const { node, etcd, peer } = mapEach(filesOf(config), ({ ca }) => (isPem(ca) ? ca : readPemText(ca)));
   return { nodes: node, ...(etcd === undefined ? {} : { etcd }), ...(peer === undefined ? {} : { peers: peer }) };
 }
 
 /** Atomically replaces each configured CA file that differs. Returns false if none did. */
-export function writeAuthorities(config: Places, { nodes, etcd, peers }: Authorities): boolean {
+export function writeAuthorities(config: TlsSettings, { nodes, etcd, peers }: Authorities): boolean {
   const files = filesOf(config);
   const now = readAuthorities(config);
   const pairs = [

@@ -6,23 +6,23 @@ import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { keys } from '../../base/store-keys.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Ca, certifyCa, createCa, createRequest, issueCert } from '../../grpc/ca.ts';
-import { writeIssuingKeys, writeTrust } from '../../grpc/issuing.ts';
+import { type Ca, createCa, createRequest, crossSignCa, issueCert } from '../../grpc/ca.ts';
 import { loadTls } from '../../grpc/tls.ts';
-import { lifeOf } from '../../grpc/validity.ts';
+import { writeIssuingKeys, writeTrust } from '../../grpc/trust.ts';
+import { lifetimeOf } from '../../grpc/validity.ts';
 import { exchangeWithVoters } from '../../members/ask-voters.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { KeyValue } from '../../ports/store.ts';
 import { loadNodeConfig } from '../config.ts';
 import {
-  certifyAgain,
   createRenewal,
   issueAsMember,
   issueByVoter,
   issueOwn,
   type RenewalDeps,
   renewAtStart,
+  renewWorkerCertificate,
 } from './renew.ts';
 
 const dayMs = 86_400_000;
@@ -75,7 +75,7 @@ async function node(role: 'voter' | 'worker', now: Date) {
 
 async function letIssue(data: string): Promise<void> {
   const top = await createCa('c');
-  const [forNodes, forEtcd] = await Promise.all([certifyCa(top, nodes as Ca), certifyCa(top, etcd as Ca)]);
+  const [forNodes, forEtcd] = await Promise.all([crossSignCa(top, nodes as Ca), crossSignCa(top, etcd as Ca)]);
   const pems = (one: string, two: string) => ({ nodes: one, etcd: two, peers: two });
   writeTrust(data, {
     clusterId: 'c',
@@ -90,7 +90,7 @@ async function letIssue(data: string): Promise<void> {
 const later = (days: number): Pick<Clock, 'wallIso'> => ({
   wallIso: () => new Date(Date.now() + days * dayMs).toISOString(),
 });
-const endOf = (pem: string | Buffer): number => lifeOf(pem).endsMs;
+const endOf = (pem: string | Buffer): number => lifetimeOf(pem).endsMs;
 
 it('a voter that was off for two months renews its node and etcd certificates at startup and keeps its keys', async () => {
   const { data, config } = await node('voter', new Date(Date.now() - 60 * dayMs));
@@ -168,7 +168,7 @@ it('a worker retries its renewal until a voter supports it, and gets no certific
     ask: async (json: string) => {
       asked.push(address);
       if (!isNew || address === 'old:1') return '{"ok":false,"error":{"code":"usage","message":"not a question"}}';
-      return JSON.stringify(await certifyAgain({ store, data, lifeMs: 30 * dayMs }, 'n1', JSON.parse(json)));
+      return JSON.stringify(await renewWorkerCertificate({ store, data, lifeMs: 30 * dayMs }, 'n1', JSON.parse(json)));
     },
   });
   const issue = issueByVoter('n1', exchangeWithVoters({ addresses: () => ['old:1', 'new:1'], dial }));
@@ -184,7 +184,7 @@ it('a worker retries its renewal until a voter supports it, and gets no certific
   expect([asked, tls.cert.equals(before)]).toEqual([['old:1', 'new:1', 'old:1', 'new:1'], false]);
   const { csr } = await createRequest();
   await expect(
-    certifyAgain({ store, data, lifeMs: dayMs }, 'n2', { ask: 'certify', request: csr }),
+    renewWorkerCertificate({ store, data, lifeMs: dayMs }, 'n2', { ask: 'certify', request: csr }),
   ).rejects.toMatchObject({ code: 'not-found' });
 });
 

@@ -9,19 +9,19 @@ import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { isPem } from '../../grpc/pem-files.ts';
 import { loadPems, loadTls, type Tls } from '../../grpc/tls.ts';
-import { type Life, lifeOf, renewalMs } from '../../grpc/validity.ts';
-import type { Exchange } from '../../members/ask-voters.ts';
+import { type CertificateLifetime, lifetimeOf, renewalMs } from '../../grpc/validity.ts';
+import type { VoterExchange } from '../../members/ask-voters.ts';
+import { type RenewAnswer, type RenewRequest, renewAnswerSchema } from '../../members/node-requests.ts';
 import { memberRecordSchema } from '../../members/records.ts';
-import { type RenewAnswer, type RenewRequest, renewAnswerSchema } from '../../members/renew-documents.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
-import { certifyNode, type NodeCertificates, type NodeToCertify } from '../admission/certify.ts';
 import { certificateLifeMs, etcdTlsPaths, type NodeConfig } from '../config.ts';
+import { issueNodeCertificates, type NodeCertificateRequest, type NodeCertificates } from './issue.ts';
 import { readKeys, requestsFor, writeCertificates } from './own-files.ts';
 
 /** Bounds of the poll interval, in ms. Within them it is a hundredth of the lifetime, which is short in tests. */
-const lookMs = { least: 200, most: 60_000 };
+const pollMs = { least: 200, most: 60_000 };
 
 export interface RenewalDeps {
   config: NodeConfig;
@@ -29,7 +29,7 @@ export interface RenewalDeps {
   tls: Tls;
   etcdTls?: LivePem;
   /** Throws ClusterError; the renewal is then retried later. */
-  issue(requests: NodeToCertify['requests']): Promise<NodeCertificates>;
+  issue(requests: NodeCertificateRequest['requests']): Promise<NodeCertificates>;
   clock: Clock;
   logger: Logger;
 }
@@ -45,49 +45,49 @@ export interface Renewal {
  * A certificate that is not yet valid in this many consecutive polls was issued by a clock that was ahead. The wait
  * lets the local clock synchronise if it is behind after a boot.
  */
-const tooEarlyLooks = 10;
+const tooEarlyPolls = 10;
 
 const wallMs = (clock: Pick<Clock, 'wallIso'>): number => Date.parse(clock.wallIso());
 /** A random number from 0 to 1. */
-const draw = (clock: Pick<Clock, 'randomId'>): number => Number.parseInt(clock.randomId(4), 16) / 2 ** 32;
+const randomFraction = (clock: Pick<Clock, 'randomId'>): number => Number.parseInt(clock.randomId(4), 16) / 2 ** 32;
 
 export function createRenewal(deps: RenewalDeps): Renewal {
   const { config, tls, etcdTls, issue, clock, logger } = deps;
-  let told = '';
+  let lastError = '';
 
   const renew = async (): Promise<string> => {
     writeCertificates(config, await issue(await requestsFor(readKeys(config))));
     Object.assign(tls, loadTls(config.tls));
     if (etcdTls !== undefined) Object.assign(etcdTls, loadPems(etcdTlsPaths(config)));
-    const until = new Date(lifeOf(tls.cert).endsMs).toISOString();
+    const until = new Date(lifetimeOf(tls.cert).endsMs).toISOString();
     logger.info({ until }, 'the certificates of this node were renewed');
-    told = '';
+    lastError = '';
     return until;
   };
-  const tryIt = (life: Life): Promise<unknown> =>
+  const tryRenew = (life: CertificateLifetime): Promise<unknown> =>
     renew().catch((thrown: unknown) => {
       const { message, detail } = asClusterError(thrown);
       // An early failure is no cause for a warning: older voters do not know the request, and half the lifetime
       // remains.
       const isLate = life.endsMs - wallMs(clock) < (life.endsMs - life.issuedMs) / 4;
-      if (message !== told || isLate) {
+      if (message !== lastError || isLate) {
         const said = { error: message, seen: detail.seen, until: new Date(life.endsMs).toISOString() };
         logger[isLate ? 'warn' : 'info'](said, 'the certificates of this node are not renewed yet');
       }
-      told = message;
+      lastError = message;
     });
 
   return {
     renew,
     async run(signal) {
-      const lot = draw(clock);
+      const jitter = randomFraction(clock);
       let tooEarly = 0;
       while (!signal.aborted) {
-        const life = lifeOf(tls.cert);
+        const life = lifetimeOf(tls.cert);
         tooEarly = wallMs(clock) < life.fromMs ? tooEarly + 1 : 0;
-        if (wallMs(clock) >= renewalMs(life, lot) || tooEarly >= tooEarlyLooks) await tryIt(life);
+        if (wallMs(clock) >= renewalMs(life, jitter) || tooEarly >= tooEarlyPolls) await tryRenew(life);
         const hundredth = (life.endsMs - life.issuedMs) / 100;
-        await clock.sleep(Math.min(lookMs.most, Math.max(lookMs.least, hundredth)), signal);
+        await clock.sleep(Math.min(pollMs.most, Math.max(pollMs.least, hundredth)), signal);
       }
     },
   };
@@ -98,7 +98,7 @@ export function issueOwn(config: NodeConfig, data: string): RenewalDeps['issue']
   const { nodeId, advertise, etcd } = config;
   const forEtcd = etcd === undefined || 'endpoints' in etcd ? [] : [etcd.client, etcd.peer];
   const lifeMs = certificateLifeMs(config);
-  return (requests) => certifyNode(data, { nodeId, addresses: [advertise, ...forEtcd], requests, lifeMs });
+  return (requests) => issueNodeCertificates(data, { nodeId, addresses: [advertise, ...forEtcd], requests, lifeMs });
 }
 
 /**
@@ -112,8 +112,8 @@ export function issueAsMember(
   issue: RenewalDeps['issue'],
 ): RenewalDeps['issue'] {
   return async (requests) => {
-    const isOut = (await store.get(keys.member(nodeId)).catch(() => undefined)) === null;
-    if (!isOut) return issue(requests);
+    const isRemoved = (await store.get(keys.member(nodeId)).catch(() => undefined)) === null;
+    if (!isRemoved) return issue(requests);
     const next = 'run claudecluster leave on this host, then join again';
     throw new ClusterError('refused', `${nodeId} was removed from the cluster`, { nodeId, next });
   };
@@ -131,7 +131,7 @@ export async function renewAtStart({
 }: Pick<RenewalDeps, 'config' | 'clock' | 'logger'> & { data: string }): Promise<void> {
   if (config.role === 'worker' || isPem(config.tls.cert)) return;
   try {
-    if (wallMs(clock) < renewalMs(lifeOf(readFileSync(config.tls.cert)), 1)) return;
+    if (wallMs(clock) < renewalMs(lifetimeOf(readFileSync(config.tls.cert)), 1)) return;
     writeCertificates(config, await issueOwn(config, data)(await requestsFor(readKeys(config))));
     logger.info({}, "renewed this node's old certificates at startup");
   } catch (thrown) {
@@ -141,7 +141,7 @@ export async function renewAtStart({
 }
 
 /** Gets a worker's certificate from any voter that can issue it. Throws ClusterError 'unavailable' if none can. */
-export function issueByVoter(nodeId: string, voters: Exchange): RenewalDeps['issue'] {
+export function issueByVoter(nodeId: string, voters: VoterExchange): RenewalDeps['issue'] {
   return async ({ node: request }) => {
     const asked = JSON.stringify({ ask: 'certify', request } satisfies RenewRequest);
     const said = parseAs((await voters.ask(asked, isAnswer)) ?? '', renewAnswerSchema);
@@ -161,7 +161,7 @@ const isAnswer = (text: string): boolean => 'value' in parseAs(text, renewAnswer
  * (P9).
  * Throws ClusterError 'not-found', 'usage', 'config'.
  */
-export async function certifyAgain(
+export async function renewWorkerCertificate(
   { store, data, lifeMs }: { store: Pick<Store, 'get'>; data: string; lifeMs: number },
   nodeId: string,
   { request }: RenewRequest,
@@ -170,5 +170,5 @@ export async function certifyAgain(
   const member = parseAs(kv?.value ?? '', memberRecordSchema);
   if ('problem' in member) throw new ClusterError('not-found', `${nodeId} is not a node of this cluster`, { nodeId });
   const asked = { nodeId, addresses: [member.value.address], requests: { node: request }, lifeMs };
-  return { certificate: (await certifyNode(data, asked)).node };
+  return { certificate: (await issueNodeCertificates(data, asked)).node };
 }

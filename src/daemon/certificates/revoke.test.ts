@@ -5,7 +5,7 @@ import { createCa, issueCert } from '../../grpc/ca.ts';
 import { fingerprint } from '../../grpc/trust.ts';
 import type { Revocation } from '../../members/revocations.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { followRevoked, noteIssued, revoke } from './revoke.ts';
+import { followRevoked, recordIssued, revoke } from './revoke.ts';
 
 const logger = { debug: () => undefined } as unknown as Logger;
 const dayMs = 86_400_000;
@@ -16,7 +16,7 @@ it('a revocation by name or fingerprint prefix lasts until the certificate expir
   const clock = steppedClock();
   const now = new Date(clock.wallIso());
   const { certPem } = await issueCert(await createCa('c'), { role: 'viewer', name: 'ann', days: 7, now });
-  await noteIssued(store, clock, 'ann', certPem);
+  await recordIssued(store, clock, 'ann', certPem);
   const print = fingerprint(certPem);
   const daysOf = ({ at, until }: Revocation) => Math.round((Date.parse(until) - Date.parse(at)) / dayMs);
   const said = async (who: string) => {
@@ -30,10 +30,10 @@ it('a revocation by name or fingerprint prefix lasts until the certificate expir
   expect(await said('old')).toEqual(['', 'old', 3_650, 0]);
   // root's certificates are not recorded either, even if a page session or a renewal under that name is.
   const session = await issueCert(await createCa('c'), { role: 'deployer', name: 'root@n2', days: 1, now });
-  await noteIssued(store, clock, 'root@n2', session.certPem, { of: 'ab'.repeat(32) });
-  await noteIssued(store, clock, 'old', session.certPem, { of: 'ab'.repeat(32) });
+  await recordIssued(store, clock, 'root@n2', session.certPem, { of: 'ab'.repeat(32) });
+  await recordIssued(store, clock, 'old', session.certPem, { of: 'ab'.repeat(32) });
   expect((await said('root@n2'))[2]).toBe(3_650);
-  await noteIssued(store, clock, 'root@n2', session.certPem);
+  await recordIssued(store, clock, 'root@n2', session.certPem);
   expect((await said('root@n2'))[2], 'a renewal does not invalidate the earlier certificate').toBe(3_650);
   expect((await said('old'))[2]).toBe(3_650);
   const { revocation } = await revoke({ store, clock }, { ...wish, who: 'n2', nodeLifeMs: 30 * dayMs });

@@ -6,7 +6,7 @@ import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { fingerprint } from '../../grpc/trust.ts';
-import { lifeOf } from '../../grpc/validity.ts';
+import { lifetimeOf } from '../../grpc/validity.ts';
 import { type Revocation, revocationSchema, rootAt } from '../../members/revocations.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
@@ -14,16 +14,16 @@ import type { Store } from '../../ports/store.ts';
 import { whenChanged } from '../when-changed.ts';
 
 const dayMs = 86_400_000;
-/** The longest lifetime of a user's certificate (members/member-request.ts). */
+/** The longest lifetime of a user's certificate (members/client-requests.ts). */
 const longestMs = 3_650 * dayMs;
 /** Poll interval, in ms. It catches changes that the watch misses. */
-const lookMs = 4_000;
+const pollMs = 4_000;
 
 /** Limit of deletions in one transaction. Remaining records expire with their leases. */
-const removedMost = 100;
+const maxDeletions = 100;
 
 /** How far another voter's clock may be ahead. Certificates are valid from an hour before they are issued. */
-const aheadMostMs = 50 * 60_000;
+const maxAheadMs = 50 * 60_000;
 
 const issuedSchema = z.looseObject({
   name: z.string(),
@@ -53,14 +53,14 @@ export async function putUntil(
  * @param from fingerprint of the parent certificate, whose revocation includes this one: `of` for a page session,
  * `renews` for a renewal. Default: no parent
  */
-export async function noteIssued(
+export async function recordIssued(
   store: Pick<Store, 'get' | 'grantLease' | 'put'>,
   clock: Pick<Clock, 'wallIso'>,
   name: string,
   pem: string,
   from: { of?: string; renews?: string } = {},
 ): Promise<void> {
-  const until = new Date(lifeOf(pem).endsMs).toISOString();
+  const until = new Date(lifetimeOf(pem).endsMs).toISOString();
   await putUntil(store, clock, keys.certificate(fingerprint(pem)), { name, until, of: '', ...from });
   // A later revocation of the parent finds this record, and this check finds an earlier one.
   const other = from.of ?? from.renews ?? '';
@@ -85,28 +85,31 @@ export async function hasPerson(store: Pick<Store, 'get' | 'list'>, name: string
 }
 
 /** Returns the record of that certificate, or null. Throws ClusterError 'unavailable'. */
-async function notedOf(store: Pick<Store, 'get'>, print: string): Promise<z.infer<typeof issuedSchema> | null> {
+async function readIssuedRecord(
+  store: Pick<Store, 'get'>,
+  print: string,
+): Promise<z.infer<typeof issuedSchema> | null> {
   const noted = parseAs((await store.get(keys.certificate(print)))?.value ?? '', issuedSchema);
   return 'value' in noted ? noted.value : null;
 }
 
 /** True if the certificate belongs to a page session. Throws ClusterError 'unavailable'. */
 export const isSession = async (store: Pick<Store, 'get'>, print: string): Promise<boolean> =>
-  ((await notedOf(store, print))?.of ?? '') !== '';
+  ((await readIssuedRecord(store, print))?.of ?? '') !== '';
 
 /**
  * Returns the expiry in wall-clock ms, or null for a session or an unrecorded certificate. Throws ClusterError
  * 'unavailable'.
  */
-export async function endOfIssued(store: Pick<Store, 'get'>, print: string): Promise<number | null> {
-  const noted = await notedOf(store, print);
+export async function expiryOfIssued(store: Pick<Store, 'get'>, print: string): Promise<number | null> {
+  const noted = await readIssuedRecord(store, print);
   return noted === null || noted.of !== '' ? null : Date.parse(noted.until);
 }
 
 /** Deletes the records of a name whose certificates are all out of use. Throws ClusterError 'unavailable'. */
 export async function forgetIssued(store: Pick<Store, 'list' | 'txn'>, name: string): Promise<void> {
   const notes = (await readIssued(store)).filter((one) => one.name === name);
-  const gone = notes.slice(0, removedMost).map((one) => ({ remove: keys.certificate(one.fingerprint) }));
+  const gone = notes.slice(0, maxDeletions).map((one) => ({ remove: keys.certificate(one.fingerprint) }));
   if (gone.length > 0) await store.txn([], gone);
 }
 
@@ -121,14 +124,14 @@ export async function issuedAfter(store: Pick<Store, 'get'>, clock: Clock, nodeI
   });
   const nowMs = Date.parse(clock.wallIso());
   // Certificates count whole seconds. The upper bound ensures that the certificate is already valid.
-  const afterMs = Math.min(Math.max(...(await Promise.all(taken))) + 1_000, nowMs + aheadMostMs);
+  const afterMs = Math.min(Math.max(...(await Promise.all(taken))) + 1_000, nowMs + maxAheadMs);
   return new Date(Math.max(nowMs, afterMs));
 }
 
 const keyOfNode = (nodeId: string): string => keys.revocation(`node-${nodeId}`);
 const keyOfPerson = (name: string): string => keys.revocation(`person-${name}`);
 
-export interface RevokeWish {
+export interface RevocationRequest {
   /** A name, a full fingerprint, or at least the first 8 digits of a recorded fingerprint. */
   who: string;
   /** Treat `who` as a name even if it looks like a fingerprint. */
@@ -144,12 +147,12 @@ export interface RevokeWish {
 /** Returns the revocation and the number of recorded certificates that it covers. Throws ClusterError 'unavailable'. */
 export async function revoke(
   { store, clock }: { store: Store; clock: Clock },
-  { who, isName = false, why, by, nodeLifeMs, etcd = [] }: RevokeWish,
+  { who, isName = false, why, by, nodeLifeMs, etcd = [] }: RevocationRequest,
 ): Promise<{ revocation: Revocation; noted: number }> {
   const at = clock.wallIso();
   const ofNode = nodeLifeMs !== undefined;
   const issued = ofNode ? [] : await readIssued(store);
-  const { fingerprint: print, noted } = meant(issued, who, isName || ofNode);
+  const { fingerprint: print, noted } = resolveTarget(issued, who, isName || ofNode);
   const lifeMs = nodeLifeMs ?? longestMs;
   // A session expires long before its parent certificate.
   const lasting = who.startsWith(rootAt('')) && print === '' ? [] : noted.filter(({ of }) => of === '' || print !== '');
@@ -165,14 +168,14 @@ export async function revoke(
     revocation,
   );
   // Read again, to include certificates that were derived from it just before the revocation was stored.
-  for (const { fingerprint: other, until } of print === '' ? [] : gotWith(await readIssued(store), print)) {
+  for (const { fingerprint: other, until } of print === '' ? [] : derivedFrom(await readIssued(store), print)) {
     await putUntil(store, clock, keys.revocation(other), { ...revocation, fingerprint: other, until });
   }
   return { revocation, noted: noted.length };
 }
 
 /** Returns all page sessions and renewals that derive from that certificate, directly or indirectly. */
-function gotWith(issued: readonly Issued[], print: string): Issued[] {
+function derivedFrom(issued: readonly Issued[], print: string): Issued[] {
   const found = new Set([print]);
   // Iterating a set also visits the entries that are added meanwhile.
   for (const one of found) {
@@ -197,7 +200,11 @@ async function readIssued(store: Pick<Store, 'list'>): Promise<Issued[]> {
 }
 
 /** Resolves `who`. An empty fingerprint means all certificates of that name. */
-function meant(issued: readonly Issued[], who: string, isName: boolean): { fingerprint: string; noted: Issued[] } {
+function resolveTarget(
+  issued: readonly Issued[],
+  who: string,
+  isName: boolean,
+): { fingerprint: string; noted: Issued[] } {
   const named = issued.filter(({ name }) => name === who);
   const digits = who.replaceAll(':', '').toLowerCase();
   if (isName || named.length > 0 || !/^[0-9a-f]{8,64}$/.test(digits)) return { fingerprint: '', noted: named };
@@ -218,7 +225,7 @@ export interface FollowDeps {
 
 /** Passes the current revocations to `learn` after every change, until `signal` aborts. Never rejects. */
 export function followRevoked({ store, clock, logger, learn }: FollowDeps, signal: AbortSignal): Promise<void> {
-  const look = async (): Promise<void> => {
+  const poll = async (): Promise<void> => {
     const nowMs = Date.parse(clock.wallIso());
     const all = (await store.list(keys.revocations)).flatMap(({ value }) => {
       const parsed = parseAs(value, revocationSchema);
@@ -228,5 +235,5 @@ export function followRevoked({ store, clock, logger, learn }: FollowDeps, signa
   };
   const onFailure = (thrown: unknown): void =>
     logger.debug({ error: asClusterError(thrown).message }, 'cannot read the revoked certificates, retrying');
-  return whenChanged({ store, clock, prefix: keys.revocations, everyMs: lookMs, look, onFailure }, signal);
+  return whenChanged({ store, clock, prefix: keys.revocations, everyMs: pollMs, poll, onFailure }, signal);
 }

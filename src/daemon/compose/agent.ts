@@ -1,36 +1,45 @@
-/** What the node does for the cluster: health, drain, tasks and transfers, as AgentService has them. */
+/**
+ * Assembles the agent of every node: its tasks, hooks and release verification, and the AgentService through which the
+ * cluster checks its health, drains it, runs tasks and transfers releases.
+ */
 import { nodePaths } from '../../base/paths.ts';
 import { createAgentService } from '../../grpc/agent-service.ts';
-import { lastChanges } from '../../host/audit/last-lines.ts';
+import { lastChanges } from '../../host/audit/files.ts';
+import { verifyInBackground } from '../../host/background-verify.ts';
+import type { ClusterQueries } from '../../host/cluster-queries.ts';
+import { verifyNodeReleases } from '../../host/commands/verify.ts';
 import { readEpoch } from '../../host/epoch.ts';
-import { createSupervisorClient } from '../../host/managers/supervisor/manager.ts';
-import { systemdAnswers } from '../../host/managers/systemd/manager.ts';
-import type { OwnQuestions } from '../../host/own-questions.ts';
-import type { TaskRegistry } from '../../host/tasks/registry.ts';
-import { laterFounding } from '../../members/founding.ts';
+import { createHooks, type Hooks } from '../../host/hooks.ts';
+import { createSupervisorClient } from '../../host/managers/supervisor/control-socket.ts';
+import { hostPaths, sandboxOf } from '../../host/managers/systemd/host-paths.ts';
+import { probeSystemd } from '../../host/managers/systemd/systemctl.ts';
+import { runSandboxed } from '../../host/sandbox/client.ts';
+import { createTaskRegistry, type TaskRegistry } from '../../host/tasks/registry.ts';
+import { calledByDaemon } from '../../host/tasks/request.ts';
+import { recoveredGeneration } from '../../members/generation.ts';
 import type { LiveWait, NextEtcd } from '../../ports/agent.ts';
-import { releaseHashes } from '../../release/store.ts';
+import { releaseHashes, verifyRelease } from '../../release/store.ts';
+import { createRollbackReadinessCheck } from '../../trial/rollback-readiness.ts';
 import { readInstalled } from '../../trial/trial-view.ts';
-import { createWayBack } from '../../trial/way-back.ts';
 import { isInstalled } from '../config.ts';
 import { createFetchRights } from '../fetch-rights.ts';
-import type { LookWatch } from '../look-watch.ts';
-import type { OwnPart } from '../own-part.ts';
+import type { NodeSocket } from '../node-socket.ts';
+import { createReleaseVerifier, type ReleaseVerifier } from '../release-verifier.ts';
 import { healthReport } from '../self-health.ts';
 import type { NodeContext } from './context.ts';
 import { composeReleases } from './releases.ts';
-import type { Self } from './self.ts';
+import type { SelfStatus } from './self.ts';
 
 export interface AgentParts {
-  self: Self;
+  self: SelfStatus;
   /** Sends a heartbeat now, to report a change. */
   touch(): Promise<void>;
   /** The applied index of its etcd member, or null if it has none or gets no response. */
   appliedIndex(): Promise<number | null>;
-  verifier: LookWatch;
+  verifier: ReleaseVerifier;
   tasks: TaskRegistry;
-  nodeSocket: OwnPart;
-  questions: OwnQuestions;
+  nodeSocket: NodeSocket;
+  questions: ClusterQueries;
   /** What the update waits for, if this node is the leader. */
   waitsFor(): LiveWait | null;
   /** The etcd that its next start would use. Absent if it runs none. */
@@ -46,12 +55,11 @@ export function composeAgent(
   const { config, clock, logger, incarnation, release } = context;
   const { nodeId, base, own, service, heartbeatMs } = config;
   const releases = composeReleases(config);
-  const wayBack = createWayBack({
+  const wayBack = createRollbackReadinessCheck({
     base,
     clock,
     supervised: process.env.CLAUDECLUSTER_SUPERVISOR_PID !== undefined,
-    serviceManagerAnswers: () =>
-      isInstalled(config) ? systemdAnswers() : createSupervisorClient(base, 1_000).status(),
+    serviceManagerAnswers: () => (isInstalled(config) ? probeSystemd() : createSupervisorClient(base, 1_000).status()),
   });
   return createAgentService({
     base,
@@ -73,12 +81,12 @@ export function composeAgent(
         epoch: () => readEpoch(own),
         draining: self.isDraining,
         runningTasks: () => tasks.running(),
-        diskRoom: releases.room,
+        diskSpace: releases.diskSpace,
         wayBack,
         looked: verifier.looked,
         waitsFor,
         needsVoter: config.etcd === undefined,
-        founding: () => laterFounding(context.boot.data),
+        founding: () => recoveredGeneration(context.boot.data),
         nextEtcd,
       }),
     drain: async ({ draining, epoch }) => {
@@ -92,5 +100,47 @@ export function composeAgent(
     needFetchRight: createFetchRights({ base, questions, clock }),
     serveRsync: releases.serve,
     finishPush: releases.finishPush,
+  });
+}
+
+export interface LocalWork {
+  tasks: TaskRegistry;
+  hooks: Hooks;
+  verifier: ReleaseVerifier;
+}
+
+export function composeLocalWork(context: NodeContext): LocalWork {
+  const { config, bundle, clock, logger, ending } = context;
+  const { nodeId, own: base, file, hooks } = config;
+  return {
+    tasks: createTaskRegistry({
+      nodeId,
+      base,
+      onlyNodeCommands: !(config.exec ?? !isInstalled(config)),
+      ownArgv: [process.execPath, bundle],
+      env: { CLAUDECLUSTER_CONFIG: file, [calledByDaemon]: 'yes' },
+      ...(isInstalled(config)
+        ? { sandbox: (request, io) => runSandboxed(sandboxOf(hostPaths().run, 'task'), request, io) }
+        : {}),
+    }),
+    hooks: createHooks({ base, nodeId, config: hooks, clock, logger, signal: () => ending.signal }),
+    verifier: composeVerifier(context),
+  };
+}
+
+/** Deadline of a verification, in ms. A large release takes long at idle priority. */
+const verifyTimeoutMs = 600_000;
+
+export function composeVerifier({ config, bundle, clock, logger, release }: NodeContext): ReleaseVerifier {
+  const { base, nodeId, file } = config;
+  const argv = [process.execPath, bundle, 'node', 'verify', '--json', '--config', file];
+  return createReleaseVerifier({
+    base,
+    clock,
+    logger,
+    running: release.buildHash,
+    told: process.env.CLAUDECLUSTER_DAMAGED ?? null,
+    look: (signal) => verifyInBackground(argv, verifyTimeoutMs, signal),
+    lookHere: () => verifyNodeReleases({ base, nodeId, clock, verifyRelease }),
   });
 }

@@ -1,11 +1,17 @@
-/** Assembles a voter's part in leading the cluster: leadership, Raft, journal, updater and the Control API. */
-
-import { type Backups, createBackups } from '../../cluster/aftercare/backups.ts';
+/**
+ * Assembles a voter's part in running the cluster: heartbeat, membership, leadership, journal, updater, notifications
+ * and the Control API.
+ */
+import { createWebhookSender } from '../../adapters/webhooks.ts';
+import { type Backups, createBackups } from '../../cluster/backups.ts';
 import { createControl } from '../../cluster/control/control.ts';
 import type { Control } from '../../cluster/control/control-api.ts';
 import { createJournal, type Journal } from '../../cluster/journal/journal.ts';
 import { createLeadership, type LeadershipHandle } from '../../cluster/leadership/leadership.ts';
-import { changeReceivers } from '../../cluster/notices/change-receivers.ts';
+import { changeReceivers } from '../../cluster/notifications/change-receivers.ts';
+import { runNotifications } from '../../cluster/notifications/deliver.ts';
+import { type ClusterNotification, cloudEvent, messageFor } from '../../cluster/notifications/notification.ts';
+import type { Receiver } from '../../cluster/notifications/receivers.ts';
 import { createRaft, type RaftView } from '../../cluster/raft.ts';
 import { RollingUpdater } from '../../cluster/updater.ts';
 import { ClusterError } from '../../errors.ts';
@@ -13,23 +19,26 @@ import type { GrpcClientPool } from '../../grpc/client-pool.ts';
 import { createControlClient } from '../../grpc/control-client.ts';
 import { refusalOfPem } from '../../grpc/revoked.ts';
 import { saveBackup } from '../../host/backup/save.ts';
+import { runNotificationHook } from '../../host/hooks.ts';
 import { localReleases } from '../../host/local-releases.ts';
 import { knownClusterId } from '../../members/bootstrap-files.ts';
-import { type Fellow, readFellows } from '../../members/fellows.ts';
+import { type OtherVoter, readOtherVoters } from '../../members/generation.ts';
+import { createHeartbeat, type Heartbeat } from '../../members/heartbeat.ts';
+import { createMembership, type LiveMembership } from '../../members/membership.ts';
 import { approveMember } from '../../members/registration.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
+import type { Store } from '../../ports/store.ts';
+import type { Delivery } from '../../ports/webhooks.ts';
 import { releasePath } from '../../release/store.ts';
 import { readVersion } from '../../release/version.ts';
 import { changeMembers } from '../admission/change-members.ts';
 import { admitReleases } from '../admit-releases.ts';
 import { saveDeps } from '../backup.ts';
-import { openPageSession } from '../certificates/page-session.ts';
-import { renewPerson } from '../certificates/renew-person.ts';
+import { openPageSession, renewClientCertificate } from '../certificates/clients.ts';
 import { certificateLifeMs, isInstalled, type NodeConfig } from '../config.ts';
-import type { NodeContext } from './context.ts';
-import { sendNotice } from './notices.ts';
-import type { Presence } from './presence.ts';
-import type { Stores } from './stores.ts';
+import type { NodeContext, StoreContext } from './context.ts';
+import type { Stores } from './etcd.ts';
+import { composeSelfStatus, type SelfStatus, type SelfStatusDeps } from './self.ts';
 
 export interface ClusterParts {
   leadership: LeadershipHandle;
@@ -50,7 +59,7 @@ export interface ClusterDeps {
 export type VoterCore = ClusterDeps & ClusterParts;
 
 /** True if the cluster uses an external etcd, so that no voter runs a member. */
-const isApart = ({ etcd }: Pick<NodeConfig, 'etcd'>): boolean => etcd !== undefined && 'endpoints' in etcd;
+const usesExternalEtcd = ({ etcd }: Pick<NodeConfig, 'etcd'>): boolean => etcd !== undefined && 'endpoints' in etcd;
 
 export function composeCluster(context: NodeContext, deps: ClusterDeps): ClusterParts {
   const { config, clock, logger } = context;
@@ -67,7 +76,7 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
     onLease: presence.heartbeat.onLease,
     mayCampaign: () => !presence.isDraining() && presence.isHealthy(),
     // The Raft leader of an external etcd belongs to no node.
-    raftLeader: async () => (isApart(config) ? null : raft.raftLeader()),
+    raftLeader: async () => (usesExternalEtcd(config) ? null : raft.raftLeader()),
   });
   const raft = createRaft({ admin: stores.admin, leadership, clock });
   const journal = createJournal(store, clock, nodeId, logger, config.history.keep);
@@ -78,7 +87,7 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
     nodeId,
     leads: () => raft.isLeader(),
     ...config.backup,
-    ...(isApart(config) ? { everyMs: 0 } : {}),
+    ...(usesExternalEtcd(config) ? { everyMs: 0 } : {}),
     save: (why, timeoutMs) => saveBackup(saveDeps(context, stores), why, timeoutMs),
   });
   const updater = new RollingUpdater({
@@ -93,7 +102,7 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
     service: config.service,
     heartbeatMs,
     stragglers: config.stragglers,
-    ...(isApart(config) ? {} : { backups }),
+    ...(usesExternalEtcd(config) ? {} : { backups }),
   });
   const control = composeControl(context, deps, { raft, journal, updater });
   return { leadership, raft, journal, updater, control, backups };
@@ -106,9 +115,9 @@ function composeControl(
 ): Control {
   const { store } = stores;
   /** A start without a quorum has no membership view, so it uses the voters that the previous run saw. */
-  const otherVoters = (seen: readonly NodeInfo[]): readonly Fellow[] =>
+  const otherVoters = (seen: readonly NodeInfo[]): readonly OtherVoter[] =>
     seen.length === 0
-      ? readFellows(boot.data)
+      ? readOtherVoters(boot.data)
       : seen.filter((one) => one.role === 'voter' && one.nodeId !== config.nodeId);
   return createControl({
     ...parts,
@@ -119,7 +128,7 @@ function composeControl(
     clientPool,
     clock,
     heartbeatMs: config.heartbeatMs,
-    otherVoters: isApart(config) ? null : () => otherVoters(presence.membership.lastView().nodes),
+    otherVoters: usesExternalEtcd(config) ? null : () => otherVoters(presence.membership.lastView().nodes),
     controlAt: isInstalled(config)
       ? null
       : ({ nodeId, address }) =>
@@ -133,11 +142,11 @@ function composeControl(
       return changeMembers({ store, admin, raft, membership, clock, logger, ...issuing }, request, by);
     },
     changeNotices: (request, by) => {
-      const send = sendNotice(knownClusterId(boot) ?? '');
+      const send = createNotificationSender(knownClusterId(boot) ?? '');
       return changeReceivers({ store, clock, send }, request, by);
     },
     openSession: (request, opener) => {
-      const issue = request.renews === true ? renewPerson : openPageSession;
+      const issue = request.renews === true ? renewClientCertificate : openPageSession;
       return issue({ store, clock, logger, data: boot.data }, request, opener);
     },
     checkCertificate: async ({ certificate }) => ({
@@ -148,4 +157,75 @@ function composeControl(
       throw new ClusterError('not-found', `no node ${id} asked to join`, { seen: id, next: '`claudecluster status`' });
     },
   });
+}
+
+export interface Presence extends SelfStatus {
+  heartbeat: Heartbeat;
+  membership: LiveMembership;
+}
+
+export interface PresenceDeps extends Omit<SelfStatusDeps, 'written'> {
+  stores: Stores;
+}
+
+export function composePresence(context: StoreContext, { stores, ...own }: PresenceDeps): Presence {
+  const { config, clock, logger, managed, incarnation } = context;
+  const { nodeId, heartbeatMs, leaseMs } = config;
+  const self = composeSelfStatus(context, { ...own, written: () => heartbeat.written() });
+  const heartbeat = createHeartbeat({
+    store: stores.own,
+    clock,
+    logger,
+    nodeId,
+    incarnation,
+    heartbeatMs,
+    leaseMs,
+    // A new Raft leader extends every lease by the election timeout. That must not delay the detection of a dead node.
+    leaseTtlMs: Math.max(leaseMs - (managed?.electionMs ?? 1_000), leaseMs / 2),
+    describe: self.describe,
+  });
+  return { ...self, heartbeat, membership: createMembership({ store: stores.store, clock, logger, heartbeatMs }) };
+}
+
+export function createNotificationSender(
+  clusterId: string,
+): (to: Receiver, notification: ClusterNotification) => Promise<Delivery> {
+  const send = createWebhookSender();
+  return (to, notification) => send(to, { id: notification.id, ...messageFor(clusterId, notification, to.format) });
+}
+
+export interface NotificationParts {
+  store: Store;
+  journal: Journal;
+  control: Pick<Control, 'status'>;
+  clusterId: string;
+  leads(): boolean;
+}
+
+export function composeNotifications(
+  { config, clock, logger, ending }: NodeContext,
+  { store, journal, control, clusterId, leads }: NotificationParts,
+): (signal: AbortSignal) => Promise<void> {
+  const { own: base, nodeId, heartbeatMs, hooks } = config;
+  const { notice: hook } = hooks;
+  const run = { base, nodeId, signal: ending.signal };
+  return (signal) =>
+    runNotifications(
+      {
+        store,
+        journal,
+        clock,
+        logger,
+        leads,
+        status: () => control.status(),
+        send: createNotificationSender(clusterId),
+        hook:
+          hook === undefined
+            ? null
+            : (notification) =>
+                runNotificationHook({ ...run, ...hook }, notification.type, cloudEvent(clusterId, notification)),
+        everyMs: heartbeatMs,
+      },
+      signal,
+    );
 }

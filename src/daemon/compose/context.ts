@@ -12,10 +12,9 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/releases.ts';
 import { readVersion, releaseRef } from '../../release/version.ts';
-import { type ConfigWithEtcd, etcdTlsPaths, type NodeConfig, withEtcd } from '../config.ts';
-import type { EtcdConfig } from '../config-parts.ts';
-import type { NodeState } from '../life/parts.ts';
-import { createNotifier, type Notifier } from '../notify.ts';
+import { type ConfigWithEtcd, type EtcdConfig, etcdTlsPaths, type NodeConfig, withEtcd } from '../config.ts';
+import type { NodeState } from '../lifecycle/parts.ts';
+import { createSystemdNotifier, type SystemdNotifier } from '../systemd-notify.ts';
 
 export interface NodeContext {
   config: NodeConfig;
@@ -30,7 +29,7 @@ export interface NodeContext {
   bundle: string;
   version: VersionInfo;
   release: ReleaseRef;
-  notifier: Notifier;
+  notifier: SystemdNotifier;
   /** The log of changes and refusals on this node. */
   audit: Audit;
   /** Revoked certificates. */
@@ -75,17 +74,17 @@ export async function nodeContext(config: NodeConfig, bundle: string, logger: Lo
     bundle: real,
     version,
     release: releaseRef(version),
-    notifier: createNotifier(process.env),
+    notifier: createSystemdNotifier(process.env),
     audit: createAudit({ ...config.audit, dir: paths.audit, lock: paths.auditLock, clock: systemClock, logger }),
     revoked: createRevoked(join(paths.data, 'revoked.json'), logger),
     incarnation: systemClock.randomId(8),
     state: { notReady: `${config.nodeId} has not reached its cluster yet`, stopping: false, memberId: null, cas: '' },
-    ending: manyWait(new AbortController()),
+    ending: withoutListenerLimit(new AbortController()),
   };
 }
 
 /** Every background job listens for the shutdown, and Node.js warns of a leak above ten listeners. */
-function manyWait(ending: AbortController): AbortController {
+function withoutListenerLimit(ending: AbortController): AbortController {
   setMaxListeners(0, ending.signal);
   return ending;
 }

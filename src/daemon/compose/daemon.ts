@@ -5,13 +5,12 @@ import { makeDir } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { stderrDestination } from '../../base/stderr.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { dropRequests } from '../../host/managers/systemd/ask-root.ts';
-import { watchBase } from '../base-watch.ts';
-import { openFiles, refusalOf } from '../check-files.ts';
+import { dropRequests } from '../../host/managers/systemd/helper-client.ts';
+import { acquireDaemonLock, daemonLock, watchBase } from '../base-directory.ts';
 import { isInstalled, type NodeConfig } from '../config.ts';
-import { daemonLock, holdDaemon } from '../daemon-lock.ts';
 import { createLog, isJournal, withPriorities } from '../log.ts';
-import { endsWithoutEtcd, etcdOfHost, startsCount } from './host.ts';
+import { findInsecurePaths, refusalOf } from '../permissions.ts';
+import { createEtcdCheck, exitsWithoutEtcd, startsCount } from './etcd-binary.ts';
 import { composeNode } from './node.ts';
 
 /** Deadline of the shutdown, in ms. systemd and operators expect an exit within 10 s. */
@@ -30,19 +29,19 @@ export async function runDaemon({ config, bundle }: DaemonRequest): Promise<numb
   const stderr = stderrDestination();
   const logger = createLog(config, isJournal(2, process.env) ? withPriorities(stderr) : stderr);
   for (const warning of config.warnings) logger.warn({ file: config.file }, warning);
-  refuseOpenKeys(config, logger);
-  const letGo = holdDaemon(config.own, 'daemon');
+  refuseInsecureKeys(config, logger);
+  const releaseLock = acquireDaemonLock(config.own, 'daemon');
   if (isInstalled(config)) dropRequests(config.own);
   const stop = new AbortController();
-  dieLoudly(logger);
+  exitOnUncaught(logger);
   for (const signal of ['SIGTERM', 'SIGINT'] as const) {
     process.on(signal, () => {
       logger.info({ signal }, 'asked to stop');
       stop.abort();
     });
   }
-  const etcdUsable = etcdOfHost(config);
-  if (endsWithoutEtcd(config.base)) await etcdUsable();
+  const etcdUsable = createEtcdCheck(config);
+  if (exitsWithoutEtcd(config.base)) await etcdUsable();
   const node = await composeNode({ config, bundle, logger, etcdUsable, restart: () => stop.abort() });
   logger.info({ incarnation: node.incarnation, release: node.release }, 'started');
   let gone: string | null = null;
@@ -59,7 +58,7 @@ export async function runDaemon({ config, bundle }: DaemonRequest): Promise<numb
   }, shutdownMs);
   await node.life.shutDown();
   clearTimeout(timer);
-  letGo();
+  releaseLock();
   logger.info({}, 'stopped');
   if (gone === null) return 0;
   const next = 'restart the node from the new location of its directory';
@@ -71,8 +70,8 @@ export async function runDaemon({ config, bundle }: DaemonRequest): Promise<numb
 }
 
 /** Only an installed host refuses to start. Other hosts, and releases on trial or probation, log a warning. */
-function refuseOpenKeys(config: NodeConfig, logger: Pino): void {
-  const found = openFiles(config);
+function refuseInsecureKeys(config: NodeConfig, logger: Pino): void {
+  const found = findInsecurePaths(config);
   for (const { path, seen, next } of found)
     logger.warn({ path, seen, next }, 'insecure permissions: other users on this host can access this path');
   const refusal = isInstalled(config) && !startsCount(config.base) ? refusalOf(found) : null;
@@ -80,7 +79,7 @@ function refuseOpenKeys(config: NodeConfig, logger: Pino): void {
 }
 
 /** Exits on any uncaught error, so that the service manager replaces a half-working daemon. */
-function dieLoudly(logger: Pino): void {
+function exitOnUncaught(logger: Pino): void {
   const die = (what: string) => (thrown: unknown) => {
     const error = asClusterError(thrown);
     const stack = (error.cause instanceof Error ? error.cause : error).stack;

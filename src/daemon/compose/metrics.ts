@@ -1,14 +1,15 @@
-/** /metrics, where the configuration has a place for it. */
+/** Serves /metrics, if the configuration has an address for it. */
 import { keys } from '../../base/store-keys.ts';
 import type { Control } from '../../cluster/control/control-api.ts';
 import type { Journal } from '../../cluster/journal/journal.ts';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { asClusterError } from '../../errors.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { Store } from '../../ports/store.ts';
 import { readTrialView } from '../../trial/trial-view.ts';
-import { endedHere } from '../ended-here.ts';
 import type { WriteProbe } from '../write-probe.ts';
 import type { NodeContext } from './context.ts';
-import type { Self } from './self.ts';
+import type { SelfStatus } from './self.ts';
 
 /** What a voter knows of the cluster. */
 export interface ClusterFacts {
@@ -21,9 +22,9 @@ export interface ClusterFacts {
 }
 
 /** Serves until `signal` aborts. Never rejects, because a node works without metrics. @param facts null on a worker */
-export async function keepMetrics(
+export async function serveMetrics(
   context: NodeContext,
-  self: Self,
+  self: SelfStatus,
   facts: ClusterFacts | null,
   signal: AbortSignal,
 ): Promise<void> {
@@ -34,7 +35,7 @@ export async function keepMetrics(
       import('../../http/metrics.ts'),
       import('../../http/listener.ts'),
     ]);
-    const nobody = async (): Promise<never> => {
+    const notOnWorker = async (): Promise<never> => {
       throw new Error('a worker has no cluster metrics');
     };
     const metrics = createMetrics({
@@ -49,8 +50,8 @@ export async function keepMetrics(
           ? { gapsMs: facts.probe.gaps(), lastMsAgo: facts.probe.lastMsAgo(), longestMs: facts.probe.longestMs() }
           : null,
       }),
-      status: facts === null ? nobody : () => facts.control.status(),
-      ended: facts === null ? nobody : endedHere({ journal: facts.journal, nodeId: config.nodeId, clock }),
+      status: facts === null ? notOnWorker : () => facts.control.status(),
+      ended: facts === null ? notOnWorker : trackEndedUpdates({ journal: facts.journal, nodeId: config.nodeId, clock }),
       quarantined: async () => (await facts?.store.list(keys.quarantine, { keysOnly: true }))?.length ?? 0,
     });
     const listener = await listenHttp({
@@ -71,4 +72,29 @@ export async function keepMetrics(
   } catch (thrown) {
     logger.error({ err: asClusterError(thrown).toJSON() }, 'cannot serve metrics');
   }
+}
+
+/** Number of recent updates to read. No more than these end between two scrapes. */
+const recentUpdates = 5;
+
+export interface EndedDeps {
+  journal: Pick<Journal, 'list' | 'get'>;
+  nodeId: string;
+  clock: Pick<Clock, 'wallIso'>;
+}
+
+/**
+ * The returned function lists the updates that ended under this leader since its last call or its creation, so that
+ * exactly one node counts each update. It throws ClusterError 'unavailable'.
+ */
+export function trackEndedUpdates({ journal, nodeId, clock }: EndedDeps): () => Promise<UpdateRecord[]> {
+  const begun = clock.wallIso();
+  let known = new Set<string>();
+  return async () => {
+    const ended = (await journal.list(recentUpdates)).filter(({ endedAt }) => endedAt !== '' && endedAt >= begun);
+    const fresh = ended.filter(({ id }) => !known.has(id));
+    const records = await Promise.all(fresh.map(({ id }) => journal.get(id)));
+    known = new Set(ended.map(({ id }) => id));
+    return records.filter((record) => record !== null && record.leader === nodeId) as UpdateRecord[];
+  };
 }

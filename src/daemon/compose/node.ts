@@ -1,5 +1,5 @@
 /**
- * Assembles a node for its role. ../node-life.ts starts and stops the result.
+ * Assembles a node for its role. ../lifecycle/node.ts starts and stops the result.
  *
  * - Every node: context.ts (configuration, release, certificates), self.ts (own status), agent.ts (AgentService).
  * - A worker: worker.ts.
@@ -8,20 +8,20 @@
 
 import { systemClock } from '../../adapters/system-clock.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { canIssue } from '../../grpc/issuing.ts';
+import { canIssue } from '../../grpc/trust.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ReleaseRef } from '../../ports/releases.ts';
 import { writeEtcdRevoked } from '../certificates/etcd-revoked.ts';
 import { renewAtStart } from '../certificates/renew.ts';
 import type { NodeConfig } from '../config.ts';
-import type { NodeLife } from '../life/parts.ts';
+import type { NodeLifecycle } from '../lifecycle/parts.ts';
+import { composeLocalWork } from './agent.ts';
 import { nodeContext, storeContext } from './context.ts';
-import { composeOwnWork } from './own-work.ts';
 import { composeVoter, type VoterHost } from './voter.ts';
 import { composeWorker } from './worker.ts';
 
 export interface ComposedNode {
-  life: NodeLife;
+  life: NodeLifecycle;
   incarnation: string;
   release: ReleaseRef;
 }
@@ -39,7 +39,7 @@ export async function composeNode({ config, bundle, logger, ...host }: NodeReque
   await renewAtStart({ config, data, clock: systemClock, logger });
   const context = await nodeContext(config, bundle, logger);
   const { incarnation, release } = context;
-  const work = composeOwnWork(context);
+  const work = composeLocalWork(context);
   const isWorker = config.role === 'worker';
   // etcd needs the revocation list from its first handshake on.
   if (!isWorker) await writeEtcdRevoked(data, context.revoked.list(), logger);

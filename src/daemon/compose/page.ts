@@ -3,25 +3,25 @@ import type { Control } from '../../cluster/control/control-api.ts';
 import { asClusterError } from '../../errors.ts';
 import { GrpcClientPool } from '../../grpc/client-pool.ts';
 import { createControlClient } from '../../grpc/control-client.ts';
-import { documentFor } from '../../grpc/for-viewers.ts';
+import { documentFor } from '../../grpc/redact.ts';
 import type { VoterPage } from '../../http/ui/voter-page.ts';
 import { isInstalled, type NodeConfig } from '../config.ts';
 import type { NodeContext } from './context.ts';
 
 /** Most connections are browser tabs that were left open. */
-const connectionsMost = 256;
+const maxConnections = 256;
 /** The default on installed hosts, where only one daemon runs. */
-const usualListen = '127.0.0.1:7425';
+const defaultListen = '127.0.0.1:7425';
 
-function placeOf(config: NodeConfig): string | null {
-  const listen = config.http?.listen ?? (isInstalled(config) ? usualListen : 'none');
+function listenAddress(config: NodeConfig): string | null {
+  const listen = config.http?.listen ?? (isInstalled(config) ? defaultListen : 'none');
   return listen === 'none' ? null : listen;
 }
 
 /** Serves until `signal` aborts. Never rejects, because a node works without the page. */
-export async function keepPage(context: NodeContext, control: Control, signal: AbortSignal): Promise<void> {
+export async function serveVoterPage(context: NodeContext, control: Control, signal: AbortSignal): Promise<void> {
   const { config, logger, tls, revoked } = context;
-  const listen = placeOf(config);
+  const listen = listenAddress(config);
   if (listen === null || signal.aborted) return;
   try {
     const { listenHttp } = await import('../../http/listener.ts');
@@ -32,7 +32,7 @@ export async function keepPage(context: NodeContext, control: Control, signal: A
       tls,
       revoked,
       routes: {},
-      connectionsMost,
+      connectionsMost: maxConnections,
       others: async (request, response) => {
         page ??= openPage(context, control);
         await (await page).answer(request, response);

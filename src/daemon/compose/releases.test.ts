@@ -5,8 +5,8 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { makeRelease } from '../../../test/support/releases.ts';
 import { person, ringOf } from '../../../test/support/signing.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
-import { defaultPushBytesMax } from '../../release/room.ts';
-import { trustKeys } from '../../release/signed/trust.ts';
+import { defaultPushBytesMax } from '../../release/disk-space.ts';
+import { trustKeys } from '../../release/signed/admit.ts';
 import { partialPath } from '../../release/store.ts';
 import type { NodeConfig } from '../config.ts';
 import { composeReleases } from './releases.ts';
@@ -86,6 +86,6 @@ describe('a push of a release', () => {
   });
 
   it('is limited by a disk reserve that the node reports to preflight', async () => {
-    expect((await composeReleases(bounds({ diskReserveBytes: 7 })).room()).reserveBytes).toBe(7);
+    expect((await composeReleases(bounds({ diskReserveBytes: 7 })).diskSpace()).reserveBytes).toBe(7);
   });
 });

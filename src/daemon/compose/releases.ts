@@ -1,12 +1,12 @@
 /** Serves transfers of this node's releases, within the configured disk reserve and push size. */
-import { rsync, rsyncApart } from '../../adapters/rsync/index.ts';
+import { rsync, sandboxedRsync } from '../../adapters/rsync/index.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
-import { askRoot } from '../../host/managers/systemd/ask-root.ts';
-import { hostPlaces } from '../../host/managers/systemd/places.ts';
-import { rsyncUnits } from '../../host/managers/systemd/rsync-units.ts';
-import { diskRoom, type Room } from '../../release/room.ts';
+import { callRootHelper } from '../../host/managers/systemd/helper-client.ts';
+import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { rsyncUnits } from '../../host/managers/systemd/sandboxed-jobs.ts';
+import { type DiskSpace, readDiskSpace } from '../../release/disk-space.ts';
 import { holdsRuntime } from '../../release/runtime.ts';
-import { handOverRuntime } from '../../release/stage-runtime.ts';
+import { handOverRuntime } from '../../release/stage.ts';
 import { partialPath, releasePath } from '../../release/store.ts';
 import {
   finishPush,
@@ -25,7 +25,7 @@ export interface OwnReleases {
   /** Throws as `finishPush`. */
   finishPush(hash: string): Promise<void>;
   /** Throws ClusterError 'disk'. */
-  room(): Promise<Room>;
+  diskSpace(): Promise<DiskSpace>;
 }
 
 type Bounds = Pick<NodeConfig, 'base' | 'own' | 'diskReserveBytes' | 'pushBytesMax' | 'releases'>;
@@ -33,28 +33,28 @@ type Bounds = Pick<NodeConfig, 'base' | 'own' | 'diskReserveBytes' | 'pushBytesM
 export function composeReleases(config: Bounds): OwnReleases {
   const { base, own, diskReserveBytes: reserveBytes, pushBytesMax } = config;
   const admit = admitReleases(config);
-  const transfer = isInstalled(config) ? rsyncApart(rsyncUnits(hostPlaces())) : rsync;
+  const transfer = isInstalled(config) ? sandboxedRsync(rsyncUnits(hostPaths())) : rsync;
   return {
     serve: (request) => {
       const where = request.direction === 'pull' ? { base } : { base: own, store: base };
       return serveRelease({ ...request, ...where, transfer, reserveBytes, pushBytesMax });
     },
     finishPush: async (hash) => {
-      const root = { own, run: hostPlaces().run, clock: systemClock };
+      const root = { own, run: hostPaths().run, clock: systemClock };
       if (isInstalled(config) && (await holdsRuntime(partialPath(own, hash)))) {
         const signal = AbortSignal.timeout(finishWaitMs);
-        const takeIn = async (runtime: string): Promise<void> =>
-          void (await askRoot(root, { verb: 'take-in', runtime }));
-        return handOverRuntime({ base: own, hash, signal }, takeIn);
+        const importRuntime = async (runtime: string): Promise<void> =>
+          void (await callRootHelper(root, { verb: 'take-in', runtime }));
+        return handOverRuntime({ base: own, hash, signal }, importRuntime);
       }
       await finishPush(own, hash, pushBytesMax, admit);
       if (!isInstalled(config)) return;
       try {
-        await askRoot(root, { verb: 'take-in', release: hash });
+        await callRootHelper(root, { verb: 'take-in', release: hash });
       } finally {
         await removeTree(releasePath(own, hash));
       }
     },
-    room: () => diskRoom(base, reserveBytes),
+    diskSpace: () => readDiskSpace(base, reserveBytes),
   };
 }

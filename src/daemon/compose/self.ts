@@ -1,15 +1,14 @@
 /** Assembles a node's own status, which it reports with every heartbeat. */
 import type { Tls } from '../../grpc/tls.ts';
-import { lifeOf } from '../../grpc/validity.ts';
+import { lifetimeOf } from '../../grpc/validity.ts';
 import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
-import { hostPlaces } from '../../host/managers/systemd/places.ts';
-import type { Beats } from '../../members/beats.ts';
-import type { HeartbeatFields } from '../../members/heartbeat.ts';
+import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import type { HeartbeatFields, HeartbeatLoop } from '../../members/heartbeat.ts';
 import type { CertificateLife } from '../../ports/membership.ts';
 import { readTrial } from '../../trial/trial-view.ts';
 import { isInstalled } from '../config.ts';
 import type { EtcdMember } from '../etcd/member.ts';
-import type { LookWatch } from '../look-watch.ts';
+import type { ReleaseVerifier } from '../release-verifier.ts';
 import { type SelfFacts, unhealthyReasons } from '../self-health.ts';
 import type { NodeContext } from './context.ts';
 
@@ -19,30 +18,33 @@ function certificateOf(tls: Tls): () => CertificateLife {
   let known = { until: '', lifeMs: 0 };
   return () => {
     if (read === tls.cert) return known;
-    const { issuedMs, endsMs } = lifeOf(tls.cert);
+    const { issuedMs, endsMs } = lifetimeOf(tls.cert);
     read = tls.cert;
     known = { until: new Date(endsMs).toISOString(), lifeMs: endsMs - issuedMs };
     return known;
   };
 }
 
-export interface Self {
+export interface SelfStatus {
   facts(): SelfFacts;
   isHealthy(): boolean;
   isDraining(): boolean;
   describe(): HeartbeatFields;
 }
 
-export interface SelfDeps {
+export interface SelfStatusDeps {
   /** Null if the node runs no etcd member. */
   member: EtcdMember | null;
-  verifier: LookWatch;
+  verifier: ReleaseVerifier;
   /** True while an operator or an update drains the node. A shutdown also drains it. */
   draining(): boolean;
-  written: Beats['written'];
+  written: HeartbeatLoop['written'];
 }
 
-export function composeSelf(context: NodeContext, { member, verifier, draining, written }: SelfDeps): Self {
+export function composeSelfStatus(
+  context: NodeContext,
+  { member, verifier, draining, written }: SelfStatusDeps,
+): SelfStatus {
   const { config, state, version, release } = context;
   const { nodeId, base, heartbeatMs } = config;
   const isDraining = (): boolean => state.stopping || draining();
@@ -63,7 +65,7 @@ export function composeSelf(context: NodeContext, { member, verifier, draining, 
     damaged: verifier.damaged(),
   });
   const hostPart = (): Pick<HeartbeatFields, 'host'> => {
-    const host = isInstalled(config) ? readHostPackage(hostPlaces().package) : null;
+    const host = isInstalled(config) ? readHostPackage(hostPaths().package) : null;
     return host === null ? {} : { host: { ...host } };
   };
   const isHealthy = (): boolean => unhealthyReasons(facts()).length === 0;
@@ -88,7 +90,7 @@ export function composeSelf(context: NodeContext, { member, verifier, draining, 
 }
 
 /** Reports this node's progress in a CA rotation immediately, because the other nodes wait for it. */
-export const tellCas =
+export const reportCaRotation =
   ({ state }: Pick<NodeContext, 'state'>, { touch }: { touch(): unknown }) =>
   (word: string): void => {
     if (state.cas === word) return;

@@ -1,13 +1,13 @@
 /** Assembles a voter's part in membership changes: it admits hosts, promotes learners and completes interrupted changes. */
 
-import { watchLearners } from '../../cluster/aftercare/learners.ts';
 import { finishVoterChanges } from '../../cluster/voters/finish.ts';
-import type { JoinRequest } from '../../members/join-documents.ts';
+import { watchLearners } from '../../cluster/voters/learners.ts';
+import type { JoinRequest } from '../../members/node-requests.ts';
 import { trustedKeys } from '../../release/signed/admit.ts';
 import { admit } from '../admission/admit.ts';
-import { keepAdmission } from '../admission/listener.ts';
+import { runJoinListener } from '../admission/listener.ts';
 import { certificateLifeMs } from '../config.ts';
-import { followOthers } from '../etcd/others.ts';
+import { followOtherMembers } from '../etcd/other-members.ts';
 import type { VoterCore } from './cluster.ts';
 import type { StoreContext } from './context.ts';
 
@@ -38,11 +38,11 @@ export async function runAdmission(
   const listening =
     join === undefined
       ? []
-      : [keepAdmission({ listen: join, tls, data, store, audit, clock, logger, admit: admitHost }, signal)];
+      : [runJoinListener({ listen: join, tls, data, store, audit, clock, logger, admit: admitHost }, signal)];
   await Promise.all([
     watchLearners({ admin, raft, membership, store, clock, logger }, signal),
     finishVoterChanges({ admin, raft, store, clock, logger }, signal),
-    ...(managed === null ? [] : [followOthers({ admin, nodeId, data, clock, logger }, signal)]),
+    ...(managed === null ? [] : [followOtherMembers({ admin, nodeId, data, clock, logger }, signal)]),
     ...listening,
   ]);
 }

@@ -1,17 +1,16 @@
 /** Assembles a voter's certificate maintenance: renewal, revocation and CA rotation. */
 
-import { newCas } from '../../cluster/by-hand.ts';
-import { holdForNewStart, stayAfterAll } from '../../cluster/new-start.ts';
+import { acquireRestartHold, cancelRestartHold, caRotationHold } from '../../cluster/voter-hold.ts';
 import type { Revocation } from '../../members/revocations.ts';
-import { noteOwnSerials, writeEtcdRevoked } from '../certificates/etcd-revoked.ts';
-import { followAuthorities } from '../certificates/follow-authorities.ts';
+import { recordOwnSerials, writeEtcdRevoked } from '../certificates/etcd-revoked.ts';
+import { followCaRotation } from '../certificates/follow-ca-rotation.ts';
 import { createRenewal, issueAsMember, issueOwn, type Renewal } from '../certificates/renew.ts';
 import { followRevoked } from '../certificates/revoke.ts';
 import { findNextEtcd } from '../etcd/find.ts';
 import type { WorkerNews } from '../worker-news.ts';
 import type { VoterCore } from './cluster.ts';
 import type { StoreContext } from './context.ts';
-import { tellCas } from './self.ts';
+import { reportCaRotation } from './self.ts';
 
 export interface VoterCertificates {
   renewal: Renewal;
@@ -44,25 +43,25 @@ export function composeVoterCertificates(
     store,
     hasMember: managed !== null,
     renew: renewal.renew,
-    reportProgress: tellCas(context, presence.heartbeat),
+    reportProgress: reportCaRotation(context, presence.heartbeat),
     forwardToWorkers: workerNews.cas,
     restart: async () => {
-      await holdForNewStart({ store, raft, clock, membership }, nodeId, newCas, {
+      await acquireRestartHold({ store, raft, clock, membership }, nodeId, caRotationHold, {
         nextEtcd: managed === null ? undefined : await findNextEtcd(managed.binary),
         acceptGap: true,
       });
       logger.info({}, 'restarting so that etcd loads the changed CAs');
       restart();
     },
-    cancelRestart: () => stayAfterAll(store, nodeId, newCas),
+    cancelRestart: () => cancelRestartHold(store, nodeId, caRotationHold),
   };
   return {
     renewal,
     follow: async (signal) => {
       await Promise.all([
         followRevoked({ store, clock, logger, learn }, signal),
-        ...(managed === null ? [] : [noteOwnSerials({ config, store, clock, logger, keepList }, signal)]),
-        followAuthorities(authorities, signal),
+        ...(managed === null ? [] : [recordOwnSerials({ config, store, clock, logger, keepList }, signal)]),
+        followCaRotation(authorities, signal),
       ]);
     },
   };

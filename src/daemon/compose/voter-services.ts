@@ -1,28 +1,27 @@
 /** Assembles what a voter serves: the node socket, the gRPC services, metrics and the page. */
 
-import { ownAnswers } from '../../cluster/own-answers.ts';
-import { presentEpoch } from '../../cluster/present-epoch.ts';
+import { answerClusterQueries } from '../../cluster/answer-queries.ts';
+import { readClusterEpoch } from '../../cluster/quorum-check.ts';
 import { createGrpcServer, type GrpcServer } from '../../grpc/server.ts';
 import { createWorkerService } from '../../grpc/worker-service.ts';
 import type { Attached } from '../../members/attached.ts';
-import { laterFounding } from '../../members/founding.ts';
-import { seeingCallers } from '../../members/who-is.ts';
+import { callersFromStore } from '../../members/callers.ts';
+import { recoveredGeneration } from '../../members/generation.ts';
 import { changeMembers } from '../admission/change-members.ts';
 import { readvertise } from '../admission/readvertise.ts';
-import { certifyAgain, type Renewal } from '../certificates/renew.ts';
+import { type Renewal, renewWorkerCertificate } from '../certificates/renew.ts';
 import { certificateLifeMs, isInstalled } from '../config.ts';
-import { createOwnPart } from '../own-part.ts';
+import { createNodeSocket } from '../node-socket.ts';
 import type { WriteProbe } from '../write-probe.ts';
-import { composeAgent } from './agent.ts';
+import { composeAgent, type LocalWork } from './agent.ts';
 import type { VoterCore } from './cluster.ts';
 import type { StoreContext } from './context.ts';
-import { askEtcdFirst, watchNextEtcd } from './host.ts';
-import { keepMetrics } from './metrics.ts';
-import type { OwnWork } from './own-work.ts';
-import { keepPage } from './page.ts';
+import { watchNextEtcd, withEtcdCheck } from './etcd-binary.ts';
+import { serveMetrics } from './metrics.ts';
+import { serveVoterPage } from './page.ts';
 
 export interface VoterServiceParts {
-  work: OwnWork;
+  work: LocalWork;
   attached: Attached;
   /** Null if the write probe is disabled. */
   probe: WriteProbe | null;
@@ -48,16 +47,16 @@ export function composeVoterServices(
   const { store, admin } = core.stores;
   const { membership } = presence;
   const { tasks, verifier } = work;
-  const answers = (caller: string) => ownAnswers({ store, raft, clock, journal }, caller);
+  const answers = (caller: string) => answerClusterQueries({ store, raft, clock, journal }, caller);
   const nextEtcd = managed === null ? undefined : watchNextEtcd(managed.binary, clock);
-  const nodeSocket = createOwnPart({
+  const nodeSocket = createNodeSocket({
     base: own,
     renew,
     nodeId,
     clock,
     logger,
-    questions: nextEtcd === undefined ? answers(nodeId) : askEtcdFirst(answers(nodeId), { nodeId, nextEtcd, raft }),
-    warm: () => Promise.allSettled([raft.getPeers(), presentEpoch(store)]),
+    questions: nextEtcd === undefined ? answers(nodeId) : withEtcdCheck(answers(nodeId), { nodeId, nextEtcd, raft }),
+    warm: () => Promise.allSettled([raft.getPeers(), readClusterEpoch(store)]),
     draining: presence.isDraining,
   });
   const agent = composeAgent(context, {
@@ -71,8 +70,8 @@ export function composeVoterServices(
     waitsFor: () => core.updater.waitsFor(),
     ...(nextEtcd === undefined ? {} : { nextEtcd }),
   });
-  const callers = seeingCallers({ store, membership, lastLeader: () => core.leadership.view().leader });
-  const rights = { callers, olderBuilds: !isInstalled(config), founding: () => laterFounding(data) };
+  const callers = callersFromStore({ store, membership, lastLeader: () => core.leadership.view().leader });
+  const rights = { callers, olderBuilds: !isInstalled(config), founding: () => recoveredGeneration(data) };
   const lifeMs = certificateLifeMs(config);
   const members = { store, admin, raft, membership, clock, logger, data, certificateLifeMs: lifeMs };
   const workers = createWorkerService({
@@ -84,18 +83,29 @@ export function composeVoterServices(
       await changeMembers(members, { do: 'remove', node: name, dead: true }, `node/${name}`);
       return { left: true };
     },
-    renew: (name, request) => certifyAgain({ store, data, lifeMs }, name, request),
+    renew: (name, request) => renewWorkerCertificate({ store, data, lifeMs }, name, request),
     logger,
   });
   return {
     listen: async () => {
       await nodeSocket.listen();
       const facts = { leads: raft.isLeader, control, journal, store, probe };
-      void keepMetrics(context, presence, facts, context.ending.signal);
-      void keepPage(context, control, context.ending.signal);
-      const placeOf = async (id: string): Promise<string | null> =>
+      void serveMetrics(context, presence, facts, context.ending.signal);
+      void serveVoterPage(context, control, context.ending.signal);
+      const addressOf = async (id: string): Promise<string | null> =>
         (await membership.getAllNodes()).find((one) => one.nodeId === id)?.address || null;
-      return createGrpcServer({ listen, tls, agent, control, placeOf, workers, rights, revoked, audit, logger });
+      return createGrpcServer({
+        listen,
+        tls,
+        agent,
+        control,
+        placeOf: addressOf,
+        workers,
+        rights,
+        revoked,
+        audit,
+        logger,
+      });
     },
     close: nodeSocket.close,
   };

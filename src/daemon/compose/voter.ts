@@ -1,38 +1,35 @@
 /**
  * Assembles a voter from these parts:
  *
- * - stores.ts: connections to etcd
+ * - etcd.ts: connections to etcd
  * - cluster.ts: leadership, journal, updater and the Control API
  * - voter-services.ts: everything that the voter serves
  * - voter-certificates.ts: renewal, revocation and CA rotation
  * - voter-admission.ts: new nodes and changes of the Raft group
- * - fellows.ts: detects a recovery that excluded this voter
+ * - voter-exclusion.ts: detects a recovery that excluded this voter
  */
 
-import { watchDamaged } from '../../cluster/aftercare/damaged.ts';
+import { answerClusterQueries } from '../../cluster/answer-queries.ts';
 import { supersedeOlderLeader } from '../../cluster/leadership/supersede.ts';
-import { ownAnswers } from '../../cluster/own-answers.ts';
-import { ownUpkeep } from '../../cluster/own-upkeep.ts';
+import { watchDamaged } from '../../cluster/reconcilers/damaged-releases.ts';
+import { runSelfMaintenance } from '../../cluster/self-maintenance.ts';
 import { GrpcClientPool } from '../../grpc/client-pool.ts';
 import { createAttached } from '../../members/attached.ts';
 import { isNamed, knownClusterId } from '../../members/bootstrap-files.ts';
-import { readStoodDown } from '../../members/founding.ts';
-import { keepAuditHead } from '../audit-head.ts';
-import type { NodeLife } from '../life/parts.ts';
-import { createNodeLife } from '../node-life.ts';
-import { stoodDownControl } from '../worker-control.ts';
+import { readExclusion } from '../../members/generation.ts';
+import { reportAuditHead } from '../audit-head.ts';
+import { createVoterLifecycle } from '../lifecycle/node.ts';
+import type { NodeLifecycle } from '../lifecycle/parts.ts';
+import { excludedVoterControl } from '../redirect-control.ts';
 import { createWorkerNews } from '../worker-news.ts';
 import { createWriteProbe } from '../write-probe.ts';
-import { composeCluster, type VoterCore } from './cluster.ts';
+import type { LocalWork } from './agent.ts';
+import { composeCluster, composeNotifications, composePresence, type VoterCore } from './cluster.ts';
 import type { StoreContext } from './context.ts';
-import { composeFellows } from './fellows.ts';
-import { composeMember } from './member.ts';
-import { composeNotices } from './notices.ts';
-import type { OwnWork } from './own-work.ts';
-import { composePresence } from './presence.ts';
-import { composeStores } from './stores.ts';
+import { composeMember, composeStores } from './etcd.ts';
 import { runAdmission } from './voter-admission.ts';
 import { composeVoterCertificates } from './voter-certificates.ts';
+import { composeExclusionCheck } from './voter-exclusion.ts';
 import { composeVoterServices } from './voter-services.ts';
 
 /** What a voter needs from its process and host. */
@@ -44,7 +41,11 @@ export interface VoterHost {
 }
 
 /** Starts nothing and opens no connection. */
-export function composeVoter(context: StoreContext, work: OwnWork, { etcdUsable, restart }: VoterHost): NodeLife {
+export function composeVoter(
+  context: StoreContext,
+  work: LocalWork,
+  { etcdUsable, restart }: VoterHost,
+): NodeLifecycle {
   const { config, clock, logger, tls, release, audit } = context;
   const { nodeId, base, own, heartbeatMs } = config;
   const { tasks, verifier } = work;
@@ -54,8 +55,8 @@ export function composeVoter(context: StoreContext, work: OwnWork, { etcdUsable,
   const presence = composePresence(context, { stores, member, verifier, draining: tasks.draining });
   const clientPool = new GrpcClientPool({ tls });
   const { control: ownControl, ...cluster } = composeCluster(context, { stores, presence, clientPool });
-  const stoodDown = readStoodDown(context.boot.data);
-  const control = stoodDown === null ? ownControl : stoodDownControl(nodeId, stoodDown);
+  const exclusion = readExclusion(context.boot.data);
+  const control = exclusion === null ? ownControl : excludedVoterControl(nodeId, exclusion);
   const { raft, journal } = cluster;
   const core: VoterCore = { ...cluster, control, stores, presence, clientPool };
   const { workerNews, attached } = composeAttachedWorkers(context, core);
@@ -64,7 +65,7 @@ export function composeVoter(context: StoreContext, work: OwnWork, { etcdUsable,
   const running = async (): Promise<string | null> => (await journal.current())?.id ?? null;
   const probe = everyMs === 0 ? null : createWriteProbe({ store, clock, nodeId, everyMs, running });
   const services = composeVoterServices(context, core, { work, attached, probe, renew: certificates.renewal.renew });
-  return createNodeLife({
+  return createVoterLifecycle({
     ...context,
     ...presence,
     ...cluster,
@@ -76,10 +77,11 @@ export function composeVoter(context: StoreContext, work: OwnWork, { etcdUsable,
     certificates: certificates.renewal,
     etcdUsable,
     // A voter that knows it is excluded need not ask again.
-    mayParticipate: stoodDown === null ? composeFellows(context, { presence, clientPool, restart }) : async () => false,
+    mayParticipate:
+      exclusion === null ? composeExclusionCheck(context, { presence, clientPool, restart }) : async () => false,
     repairReleases: (signal) =>
       watchDamaged({ ...presence, ...cluster, clientPool, clock, logger, heartbeatMs }, signal),
-    notifications: composeNotices(context, {
+    notifications: composeNotifications(context, {
       ...{ store, journal, control, leads: raft.isLeader },
       clusterId: knownClusterId(context.boot) ?? '',
     }),
@@ -93,12 +95,12 @@ export function composeVoter(context: StoreContext, work: OwnWork, { etcdUsable,
     listen: services.listen,
     upkeep: async (signal) => {
       const mine = { base, own, nodeId, release: release.buildHash, healthy: presence.isHealthy };
-      const questions = ownAnswers({ store, raft, clock, journal }, nodeId);
+      const questions = answerClusterQueries({ store, raft, clock, journal }, nodeId);
       await Promise.all([
-        ownUpkeep({ ...mine, store, clock, logger, heartbeatMs }, signal),
+        runSelfMaintenance({ ...mine, store, clock, logger, heartbeatMs }, signal),
         probe?.run(signal),
         certificates.follow(signal),
-        keepAuditHead({ audit, questions, clock, logger, everyMs: heartbeatMs }, signal),
+        reportAuditHead({ audit, questions, clock, logger, everyMs: heartbeatMs }, signal),
       ]);
     },
     disconnect: async () => {

@@ -1,45 +1,53 @@
-/** A worker, put together from its parts: what every node has, and a link to its voters in the place of a store (ADR 19). */
-import { mendOwnEpoch } from '../../cluster/own-upkeep.ts';
+/** Assembles a worker: the parts of every node, and a link to its voters instead of a store (ADR 19). */
+import { keys } from '../../base/store-keys.ts';
+import { answerClusterQueries } from '../../cluster/answer-queries.ts';
+import { createJournal } from '../../cluster/journal/journal.ts';
+import { createRaftObserver } from '../../cluster/raft.ts';
+import { repairOwnEpoch } from '../../cluster/self-maintenance.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { loadProto } from '../../grpc/proto.ts';
 import { createGrpcServer } from '../../grpc/server.ts';
 import { connectVoter } from '../../grpc/voter-client.ts';
-import { createBeats } from '../../members/beats.ts';
-import { reportedClock } from '../../members/clocks.ts';
-import { createLink, type Link } from '../../members/link.ts';
-import { createVoterBook } from '../../members/voter-book.ts';
-import { askingCallers } from '../../members/who-is.ts';
-import { keepAuditHead } from '../audit-head.ts';
-import { workerAuthorities } from '../certificates/follow-authorities.ts';
+import { createVoterList } from '../../members/ask-voters.ts';
+import { checkClusterId } from '../../members/bootstrap.ts';
+import { isNamed } from '../../members/bootstrap-files.ts';
+import { callersFromVoters } from '../../members/callers.ts';
+import { reportedClock } from '../../members/clock-skew.ts';
+import { createHeartbeatLoop, createNodeLease, putOnLease } from '../../members/heartbeat.ts';
+import { createLink, type DirectConnection, type Link } from '../../members/link.ts';
+import { createMembership } from '../../members/membership.ts';
+import { registerMember } from '../../members/registration.ts';
+import { reportAuditHead } from '../audit-head.ts';
+import { createWorkerCaRotation } from '../certificates/follow-ca-rotation.ts';
 import { createRenewal, issueByVoter } from '../certificates/renew.ts';
 import { isInstalled } from '../config.ts';
-import type { NodeLife } from '../life/parts.ts';
-import { createWorkerLife } from '../node-life.ts';
-import { createOwnPart } from '../own-part.ts';
-import { workerControl } from '../worker-control.ts';
-import { composeAgent } from './agent.ts';
-import type { NodeContext } from './context.ts';
-import { openDirectWay } from './direct.ts';
-import { keepMetrics } from './metrics.ts';
-import type { OwnWork } from './own-work.ts';
-import { composeSelf, tellCas } from './self.ts';
+import { createWorkerLifecycle } from '../lifecycle/node.ts';
+import type { NodeLifecycle } from '../lifecycle/parts.ts';
+import { createNodeSocket } from '../node-socket.ts';
+import { workerControl } from '../redirect-control.ts';
+import { createWorkerNews } from '../worker-news.ts';
+import { composeAgent, type LocalWork } from './agent.ts';
+import { type NodeContext, storeContext } from './context.ts';
+import { composeStores } from './etcd.ts';
+import { serveMetrics } from './metrics.ts';
+import { composeSelfStatus, reportCaRotation } from './self.ts';
 
-export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: OwnWork): NodeLife {
+export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: LocalWork): NodeLifecycle {
   const { config, clock, logger, tls, incarnation, state, audit, revoked } = context;
   const { nodeId, own: base, heartbeatMs, leaseMs } = config;
-  const book = createVoterBook({ base, configured: config, clock, logger });
+  const book = createVoterList({ base, configured: config, clock, logger });
   const link = composeLink(context, book, () => void heartbeat.touch());
   link.onNews((news) => {
     if (news.revoked !== undefined) revoked.learn(news.revoked);
   });
-  const self = composeSelf(context, {
+  const self = composeSelfStatus(context, {
     member: null,
     verifier,
     draining: tasks.draining,
     written: () => heartbeat.written(),
   });
   const needsVoter = config.etcd === undefined;
-  const heartbeat = createBeats({
+  const heartbeat = createHeartbeatLoop({
     clock,
     logger,
     nodeId,
@@ -56,9 +64,13 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
   });
   const { questions } = link;
   const certificates = createRenewal({ ...context, issue: issueByVoter(nodeId, link.voters) });
-  const cas = workerAuthorities({ ...context, renew: certificates.renew, reportProgress: tellCas(context, heartbeat) });
+  const cas = createWorkerCaRotation({
+    ...context,
+    renew: certificates.renew,
+    reportProgress: reportCaRotation(context, heartbeat),
+  });
   link.onNews(cas.hear);
-  const nodeSocket = createOwnPart({
+  const nodeSocket = createNodeSocket({
     base,
     renew: certificates.renew,
     nodeId,
@@ -71,7 +83,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
   const { touch } = heartbeat;
   const nothing = { appliedIndex: async () => null, waitsFor: () => null };
   const agent = composeAgent(context, { self, touch, verifier, tasks, nodeSocket, questions, ...nothing });
-  return createWorkerLife({
+  return createWorkerLifecycle({
     ...context,
     ...self,
     heartbeat,
@@ -82,21 +94,31 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
     certificates,
     listen: async () => {
       await nodeSocket.listen();
-      void keepMetrics(context, self, null, context.ending.signal);
+      void serveMetrics(context, self, null, context.ending.signal);
       const control = workerControl(nodeId, book);
-      const rights = { callers: askingCallers(questions.whoIs, clock), olderBuilds: !isInstalled(config) };
-      const placeOf = (): Promise<never> => {
+      const rights = { callers: callersFromVoters(questions.whoIs, clock), olderBuilds: !isInstalled(config) };
+      const addressOf = (): Promise<never> => {
         throw new ClusterError('unavailable', `${nodeId} is a worker and does not relay connections`, {
           next: 'use --via with a voter',
         });
       };
-      return createGrpcServer({ listen: config.listen, tls, agent, control, placeOf, rights, revoked, audit, logger });
+      return createGrpcServer({
+        listen: config.listen,
+        tls,
+        agent,
+        control,
+        placeOf: addressOf,
+        rights,
+        revoked,
+        audit,
+        logger,
+      });
     },
     upkeep: async (signal) => {
       await Promise.all([
         cas.run(signal),
-        mendInTime(context, questions.storeEpoch, signal),
-        keepAuditHead({ audit, questions, clock, logger, everyMs: heartbeatMs }, signal),
+        repairEpochWithRetry(context, questions.storeEpoch, signal),
+        reportAuditHead({ audit, questions, clock, logger, everyMs: heartbeatMs }, signal),
       ]);
     },
     disconnect: async () => {
@@ -106,7 +128,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
   });
 }
 
-function composeLink(context: NodeContext, book: ReturnType<typeof createVoterBook>, onWay: () => void): Link {
+function composeLink(context: NodeContext, book: ReturnType<typeof createVoterList>, onWay: () => void): Link {
   const { config, clock, logger, tls } = context;
   const { leaseMs } = config;
   const proto = loadProto();
@@ -119,21 +141,75 @@ function composeLink(context: NodeContext, book: ReturnType<typeof createVoterBo
     book,
     leaseMs,
     dial: (address) => connectVoter(proto, address, tls, { ...settings, nodes: book.voterIds() }),
-    direct: config.etcd === undefined ? null : () => openDirectWay(context),
+    direct: config.etcd === undefined ? null : () => openDirectAccess(context),
     onWay,
   });
 }
 
 /** Repairs a stored epoch that the cluster never reached, which would make this node refuse every leader (P6). */
-async function mendInTime(context: NodeContext, storeEpoch: () => Promise<number>, signal: AbortSignal): Promise<void> {
+async function repairEpochWithRetry(
+  context: NodeContext,
+  storeEpoch: () => Promise<number>,
+  signal: AbortSignal,
+): Promise<void> {
   const { config, clock, logger } = context;
   const { own: base, nodeId, heartbeatMs } = config;
   while (!signal.aborted) {
     try {
-      return await mendOwnEpoch({ base, nodeId, logger, storeEpoch });
+      return await repairOwnEpoch({ base, nodeId, logger, storeEpoch });
     } catch (thrown) {
       logger.debug({ error: asClusterError(thrown).message }, 'cannot check the stored epoch, retrying');
       await clock.sleep(heartbeatMs, signal);
     }
   }
+}
+
+/**
+ * Gives a worker direct access to the store, as in 0.1.0. It is used only while no voter accepts the worker's stream,
+ * such as in an update from 0.1.0 that reaches the workers first. It connects on the first report.
+ * Throws ClusterError 'config' for unusable certificates.
+ */
+export function openDirectAccess(context: NodeContext): DirectConnection {
+  const { config, boot, clock, logger } = context;
+  const { nodeId, heartbeatMs } = config;
+  const { store, admin, close } = composeStores(storeContext(context));
+  const over = new AbortController();
+  const lease = createNodeLease({
+    store,
+    logger,
+    nodeId,
+    ttlMs: config.leaseMs,
+    stopping: over.signal,
+    onLost: () => undefined,
+  });
+  const raft = createRaftObserver(admin, clock);
+  const journal = createJournal(store, clock, nodeId, logger);
+  const membership = createMembership({ store, clock, logger, heartbeatMs });
+  const workerNews = createWorkerNews({ store, membership, clock, logger, heartbeatMs });
+  let joined = false;
+  let lastSent: object | null = null;
+  return {
+    questions: answerClusterQueries({ store, raft, clock, journal }, nodeId),
+    async report(record) {
+      if (!joined) {
+        await checkClusterId(store, clock, boot);
+        const { address, role, protocol, release } = record;
+        await registerMember(store, { nodeId, address, role, approved: isNamed(boot, nodeId), protocol, release });
+        await store.watch(keys.update, workerNews.hint);
+        void workerNews.run(over.signal);
+      }
+      joined = true;
+      await putOnLease(store, lease, record);
+      await membership.getAllNodes();
+      const news = workerNews.news();
+      const isNew = news !== lastSent;
+      lastSent = news;
+      return { recorded: record.seq, ...(isNew ? { news } : {}) };
+    },
+    async close() {
+      over.abort();
+      await lease.revoke();
+      await close();
+    },
+  };
 }

@@ -3,13 +3,13 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { tempDir } from '../../../test/support/temp.ts';
 import { ClusterError } from '../../errors.ts';
-import { findProgram, findPrograms, type ProgramPlaces, watchProgram } from './find.ts';
+import { findProgram, findPrograms, type ProgramSearchPaths, watchProgram } from './find.ts';
 
 const root = tempDir('find');
 let made = 0;
 
 /** A PATH whose last directory has programs of these names, each a shell script. */
-function placesWith(programs: Record<string, string>): ProgramPlaces & { bin: string } {
+function placesWith(programs: Record<string, string>): ProgramSearchPaths & { bin: string } {
   made += 1;
   const cwd = join(root, String(made));
   const bin = join(cwd, 'bin');

@@ -22,7 +22,7 @@ export interface FoundProgram {
   version: string | null;
 }
 
-export interface ProgramPlaces {
+export interface ProgramSearchPaths {
   /** PATH, as in the environment. */
   path: string | undefined;
   /** What a path in `binary` is relative to. */
@@ -60,11 +60,11 @@ const versionMs = 5_000;
  * Returns the programs in the order of `wanted`. Throws one ClusterError 'operator-needed' (exit code 5) for all that
  * are missing, cannot run or are too old, with the searched paths and how to install them.
  */
-export async function findPrograms(wanted: WantedProgram[], places: ProgramPlaces): Promise<FoundProgram[]> {
-  const looked = await Promise.all(wanted.map((one) => findProgram(one, places)));
-  const problems = looked.flatMap((one) => (one instanceof ClusterError ? [one] : []));
+export async function findPrograms(wanted: WantedProgram[], searchPaths: ProgramSearchPaths): Promise<FoundProgram[]> {
+  const results = await Promise.all(wanted.map((one) => findProgram(one, searchPaths)));
+  const problems = results.flatMap((one) => (one instanceof ClusterError ? [one] : []));
   const [first, ...others] = problems;
-  if (first === undefined) return looked.flatMap((one) => (one instanceof ClusterError ? [] : [one]));
+  if (first === undefined) return results.flatMap((one) => (one instanceof ClusterError ? [] : [one]));
   if (others.length === 0) throw first;
   const joined = (pick: (error: ClusterError) => string | undefined): string =>
     problems.map((one) => pick(one) ?? '').join('; ');
@@ -83,7 +83,7 @@ export async function findPrograms(wanted: WantedProgram[], places: ProgramPlace
 /** Finds one program. Returns the error instead of throwing it. */
 export async function findProgram(
   wanted: WantedProgram,
-  { path, cwd }: ProgramPlaces,
+  { path, cwd }: ProgramSearchPaths,
 ): Promise<FoundProgram | ClusterError> {
   const { name, binary = name } = wanted;
   const file = lookUp(binary, path, cwd);
@@ -102,12 +102,15 @@ export async function findProgram(
 }
 
 /** A cached `findProgram`. It runs the program again only when the file changes, as after an upgrade of the host. */
-export function watchProgram(wanted: WantedProgram, places: ProgramPlaces): () => Promise<FoundProgram | ClusterError> {
+export function watchProgram(
+  wanted: WantedProgram,
+  searchPaths: ProgramSearchPaths,
+): () => Promise<FoundProgram | ClusterError> {
   let last: { file: string; found: Promise<FoundProgram | ClusterError> } | null = null;
   return () => {
-    const file = fileStamp(lookUp(wanted.binary ?? wanted.name, places.path, places.cwd));
+    const file = fileStamp(lookUp(wanted.binary ?? wanted.name, searchPaths.path, searchPaths.cwd));
     if (last?.file === file) return last.found;
-    const asked = { file, found: findProgram(wanted, places) };
+    const asked = { file, found: findProgram(wanted, searchPaths) };
     last = asked;
     void asked.found.then((found) => {
       // Do not cache a timeout or a failure.
@@ -173,8 +176,8 @@ function askVersion(file: string): Promise<{ text: string } | { problem: string 
   return new Promise((done) => {
     execFile(file, ['--version'], { timeout: versionMs, encoding: 'utf8' }, (error, stdout, stderr) => {
       if (error === null || error.killed) return done({ text: stdout });
-      const said = `${stderr}${stdout}`.trim().split('\n')[0] ?? '';
-      done({ problem: said === '' ? error.message : said });
+      const firstLine = `${stderr}${stdout}`.trim().split('\n')[0] ?? '';
+      done({ problem: firstLine === '' ? error.message : firstLine });
     });
   });
 }

@@ -1,20 +1,27 @@
 /**
- * The node's own etcd process: started, watched, started again, ended. argv, spawn: how it is started · left-over, process: one
- * that outlived its daemon · probe: is it serving · crash-count: when again · members/bootstrap: may it be started at all.
+ * Supervises the node's etcd member: starts it, probes until it serves, restarts it with backoff, and stops it.
+ * argv.ts builds its arguments, and process.ts handles the process.
  */
 import type { ChildProcess } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
+import { request } from 'node:https';
 import { dirname } from 'node:path';
 import { identify } from '../../base/boot.ts';
-import { putMemberFirst } from '../../base/priority.ts';
+import { prioritizeMember } from '../../base/priority.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type CrashLimits, createCrashCount } from './crash-count.ts';
-import { endLeftOver, type LeftOver, notePid } from './left-over.ts';
-import { type EtcdProbeTarget, probeEtcd } from './probe.ts';
-import { endProcess } from './process.ts';
-import { type EtcdProgram, spawnEtcd, trimLog, whyEnded } from './spawn.ts';
+import type { Clock } from '../../ports/clock.ts';
+import {
+  type EtcdProgram,
+  endProcess,
+  etcdExitReason,
+  type OrphanOptions,
+  spawnEtcd,
+  stopOrphanedEtcd,
+  trimLog,
+  writePidFile,
+} from './process.ts';
 
-export interface EtcdMemberOptions extends EtcdProgram, LeftOver, CrashLimits {
+export interface EtcdMemberOptions extends EtcdProgram, OrphanOptions, CrashLimits {
   probe: EtcdProbeTarget;
   /** Time from SIGTERM to SIGKILL, in ms. Default 5,000. */
   stopGraceMs?: number;
@@ -54,12 +61,12 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
 
   const begun = (pid: number, life: AbortSignal): void => {
     become({ phase: 'starting', pid, reason: 'etcd is starting and not serving yet' });
-    notePid(options, pid);
-    putMemberFirst(pid);
+    writePidFile(options, pid);
+    prioritizeMember(pid);
     void probeEtcd(options.probe, clock, life).then(
       (serving) => {
         if (!serving || stopping.signal.aborted) return;
-        putMemberFirst(pid); // threads that started during the first call
+        prioritizeMember(pid); // threads that started during the first call
         become({ phase: 'serving', reason: '' });
       },
       // For example, certificate and key do not match. The daemon stays up and reports it in its health.
@@ -76,7 +83,7 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
       // `argv` throws if the data is gone, so that etcd never starts on what remains.
       return asClusterError(error).message;
     }
-    const ended = whyEnded(child, options.logFile);
+    const ended = etcdExitReason(child, options.logFile);
     const life = new AbortController();
     if (child.pid !== undefined) begun(child.pid, life.signal);
     const trimming = trimLog(options, clock, life.signal);
@@ -106,7 +113,7 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
     async start() {
       for (const file of [options.pidFile, options.logFile]) mkdirSync(dirname(file), { recursive: true });
       mkdirSync(options.dataDir, { recursive: true, mode: 0o700 });
-      await endLeftOver(options, stopGraceMs);
+      await stopOrphanedEtcd(options, stopGraceMs);
       running = supervise();
     },
     async ready(signal) {
@@ -125,4 +132,86 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
       await running;
     },
   };
+}
+
+export interface CrashLimits {
+  /** Number of crashes within `crashWindowMs` after which restarts slow down. Default 5. */
+  maxCrashes?: number;
+  /** Default 60,000. */
+  crashWindowMs?: number;
+  /** Pause between attempts after that, ms. Default 30,000. */
+  retryMs?: number;
+  /** First and longest pause after a crash, ms. Default 100 and 3,000. */
+  backoffMs?: { first: number; most: number };
+}
+
+export interface Crashes {
+  /** The process crashed too often, and is restarted only after `retryMs`. */
+  failing: boolean;
+  pauseMs: number;
+  /** For messages: "5 times in 60 s, retrying every 30 s". */
+  often: string;
+}
+
+export function createCrashCount(limits: CrashLimits): { count(nowMs: number): Crashes } {
+  const { maxCrashes = 5, crashWindowMs = 60_000, retryMs = 30_000, backoffMs } = limits;
+  const backoff = backoffMs ?? { first: 100, most: 3_000 };
+  const atMs: number[] = [];
+  return {
+    count(nowMs) {
+      atMs.push(nowMs);
+      while ((atMs[0] ?? nowMs) <= nowMs - crashWindowMs) atMs.shift();
+      const failing = atMs.length >= maxCrashes;
+      const pauseMs = failing ? retryMs : Math.min(backoff.first * 2 ** (atMs.length - 1), backoff.most);
+      const [window, retry] = [crashWindowMs, retryMs].map((ms) => Math.round(ms / 1000));
+      return { failing, pauseMs, often: `${atMs.length} times in ${window} s, retrying every ${retry} s` };
+    },
+  };
+}
+
+export interface EtcdProbeTarget {
+  /** host:port for clients. */
+  address: string;
+  /** PEM contents. */
+  tls: { ca: Buffer; cert: Buffer; key: Buffer };
+}
+
+/** Pause between probes, in ms. It is short because the node's readiness depends on it. */
+const probePauseMs = 25;
+/**
+ * A member listens long before it serves, and the handshake blocks until then. With a long timeout the probe returns as
+ * soon as the member serves.
+ */
+const probeTimeoutMs = 2_000;
+
+/** Returns true once the member responds over TLS, healthy or not, and false if `signal` aborts first. */
+export async function probeEtcd(target: EtcdProbeTarget, clock: Clock, signal: AbortSignal): Promise<boolean> {
+  while (!signal.aborted) {
+    if (await answers(target, signal)) return !signal.aborted;
+    await clock.sleep(probePauseMs, signal);
+  }
+  return false;
+}
+
+function answers(target: EtcdProbeTarget, signal: AbortSignal): Promise<boolean> {
+  const at = target.address.lastIndexOf(':');
+  return new Promise((resolve) => {
+    const call = request({
+      host: target.address.slice(0, at).replace(/^\[|\]$/g, ''),
+      port: Number(target.address.slice(at + 1)),
+      path: '/health',
+      agent: false,
+      timeout: probeTimeoutMs,
+      signal,
+      ...target.tls,
+    });
+    call.on('response', (response) => {
+      response.resume();
+      response.on('error', () => undefined);
+      resolve(true);
+    });
+    call.on('timeout', () => call.destroy());
+    call.on('error', () => resolve(false));
+    call.end();
+  });
 }

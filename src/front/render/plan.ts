@@ -1,6 +1,5 @@
 /** Renders an update plan: the order of the nodes, and every refusal (P8). */
-import type { Refusal } from '../../cluster/update/refusal.ts';
-import type { UpdatePlan } from '../../cluster/update/update-plan.ts';
+import type { Refusal, UpdatePlan } from '../../cluster/update/request.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { type Line, line, releaseText, short, span, table } from './text.ts';
 
@@ -35,13 +34,13 @@ function orderTable(plan: UpdatePlan): Line[] {
     line(node.nodeId, 'bold'),
     line(node.role),
     line(releaseText(node.from)),
-    thenCell(plan, node),
+    targetCell(plan, node),
     line(node.address),
   ]);
   return table(['#', 'NODE', 'ROLE', 'CURRENT', 'TARGET', 'ADDRESS'], rows, '  ');
 }
 
-function thenCell(plan: UpdatePlan, node: UpdatePlan['order'][number]): Line {
+function targetCell(plan: UpdatePlan, node: UpdatePlan['order'][number]): Line {
   if (node.left) return line(`left out: ${node.left}`, 'warn');
   return node.skip ? line('up to date', 'dim') : line(releaseText(plan.target));
 }

@@ -1,9 +1,7 @@
 /** Renders the final report of an update, `updates list`, `updates show` and `releases list`. */
 
 import type { ReleaseRow, UpdateSummary } from '../../cluster/control/control-api.ts';
-import type { Failure } from '../../cluster/update/failure.ts';
-import type { UpdateRecord } from '../../cluster/update/record.ts';
-import type { Outcome } from '../../cluster/update/states.ts';
+import type { Failure, Outcome, UpdateRecord } from '../../cluster/update/record.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import type { UpdateReport } from '../report.ts';
 import { fit, type Line, line, releaseText, type Style, short, span, table } from './text.ts';
@@ -20,12 +18,12 @@ const outcomeText: Record<Outcome, { text: string; style: Style }> = {
 const unknownOutcome = (outcome: string): { text: string; style: Style } => ({ text: outcome, style: 'warn' });
 
 export function reportLines(report: UpdateReport): Line[] {
-  const said = report.outcome
+  const outcomeLabel = report.outcome
     ? (outcomeText[report.outcome] ?? unknownOutcome(report.outcome))
     : { text: 'still in progress', style: 'warn' as const };
   const allRan = ranBefore(report.nodes);
   const rows: Line[] = [
-    [span(`update ${report.updateId ?? '(none)'} `), span(said.text, said.style)],
+    [span(`update ${report.updateId ?? '(none)'} `), span(outcomeLabel.text, outcomeLabel.style)],
     line(
       `took ${formatDuration(report.updateMs ?? report.elapsedMs)}, transferred ${formatBytes(report.bytesTransferred)}, ` +
         `Raft leader changes ${report.raftLeaderChanges}${allRan === null ? '' : `, from ${allRan}`}`,
@@ -84,12 +82,12 @@ function failureLines(failure: Failure): Line[] {
   return rows;
 }
 
-const personMost = 11;
+const maxUserWidth = 11;
 /**
  * Extracts "ann" from "operator/ann (as root@host1)" or the older "root@host1 (operator/ann)". `--json` has the full
  * value.
  */
-const personOf = (by: string): string => {
+const userOf = (by: string): string => {
   const [, certified = by] = /^(\w+\/[^ ]+) \(as /.exec(by) ?? /\((\w+\/[^ )]+)\)$/.exec(by) ?? [];
   return certified.replace(/^(operator|deployer|viewer)\//, '');
 };
@@ -103,7 +101,7 @@ export function updatesTable(updates: UpdateSummary[]): Line[] {
       outcomeCell(update),
       line(releaseText(update.target)),
       line(String(update.nodes)),
-      fit(line(personOf(update.startedBy) || '-'), personMost),
+      fit(line(userOf(update.startedBy) || '-'), maxUserWidth),
       line(minuteOf(update.startedAt)),
       line(update.endedAt ? formatDuration(Date.parse(update.endedAt) - Date.parse(update.startedAt)) : '-'),
     ]),
@@ -120,9 +118,9 @@ function outcomeCell({ kind, state, outcome }: UpdateSummary): Line {
 const minuteOf = (iso: string): string => (iso === '' ? '-' : `${iso.slice(0, 16).replace('T', ' ')}Z`);
 
 /** Longer lists of nodes are shown as a count. `--json` has all names. */
-const namesMost = 3;
+const maxNames = 3;
 const namesText = (names: string[]): string =>
-  names.length > namesMost ? `${names.length} nodes` : names.join(',') || '-';
+  names.length > maxNames ? `${names.length} nodes` : names.join(',') || '-';
 
 export function recordHead(record: UpdateRecord): Line[] {
   const rows: Line[] = [

@@ -2,13 +2,13 @@
 import { isNearlyFull } from '../../base/store-limits.ts';
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import { clockText } from '../../cluster/update/refuse-clocks.ts';
+import { clockText } from '../../cluster/update/refusals.ts';
 import { describeWait } from '../../cluster/update/waits.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { type Line, line, releaseText, type Span, short, span, table } from './text.ts';
 
-/** Uses at most `rowsMost` lines if possible. If not all nodes fit, those that need attention come first. */
-export function statusLines(status: ClusterStatus, rowsMost = Number.POSITIVE_INFINITY): Line[] {
+/** Uses at most `maxRows` lines if possible. If not all nodes fit, those that need attention come first. */
+export function statusLines(status: ClusterStatus, maxRows = Number.POSITIVE_INFINITY): Line[] {
   const rows: Line[] = [
     clusterLine(status),
     [span('release '), span(status.release === null ? 'none committed by an update yet' : short(status.release))],
@@ -16,7 +16,7 @@ export function statusLines(status: ClusterStatus, rowsMost = Number.POSITIVE_IN
   const store = storeLine(status);
   if (store !== null) rows.push(store);
   if (status.update) rows.push(...updateLines(status.update));
-  if (status.byHand) rows.push(byHandLine(status.byHand));
+  if (status.byHand) rows.push(voterHoldLine(status.byHand));
   if (status.backup?.problem) rows.push(...backupLines(status.backup));
   if (status.updateProblem) {
     const { message, seen, next } = status.updateProblem;
@@ -25,19 +25,19 @@ export function statusLines(status: ClusterStatus, rowsMost = Number.POSITIVE_IN
   }
   rows.push([]);
   // Two lines are reserved for the table header and the count of hidden nodes.
-  const shown = fitting(status.nodes, rowsMost - rows.length - 2);
+  const shown = fitting(status.nodes, maxRows - rows.length - 2);
   const left = status.nodes.length - shown.length;
   return [...rows, ...nodeTable(shown), ...(left === 0 ? [] : [line(`… ${left} more nodes`, 'dim')])];
 }
 
 /** The nodes that fit together with their notes, but at least one. */
-function fitting(nodes: NodeStatusView[], linesMost: number): NodeStatusView[] {
+function fitting(nodes: NodeStatusView[], maxLines: number): NodeStatusView[] {
   const linesOf = (some: NodeStatusView[]): number => some.reduce((sum, node) => sum + 1 + notesOf(node).length, 0);
-  if (linesOf(nodes) <= linesMost + 1) return nodes;
-  const isWell = ({ healthy, status, trial }: NodeStatusView): boolean =>
+  if (linesOf(nodes) <= maxLines + 1) return nodes;
+  const isHealthy = ({ healthy, status, trial }: NodeStatusView): boolean =>
     healthy && status === 'active' && trial === null;
-  const byNeed = [...nodes.filter((node) => !isWell(node)), ...nodes.filter(isWell)];
-  const past = byNeed.findIndex((_, at) => linesOf(byNeed.slice(0, at + 1)) > linesMost);
+  const byNeed = [...nodes.filter((node) => !isHealthy(node)), ...nodes.filter(isHealthy)];
+  const past = byNeed.findIndex((_, at) => linesOf(byNeed.slice(0, at + 1)) > maxLines);
   return byNeed.slice(0, Math.max(1, past));
 }
 
@@ -83,7 +83,7 @@ function updateLines(update: UpdateRecord): Line[] {
 }
 
 /** A voter hold blocks all updates, so the status always shows it. */
-function byHandLine({ nodeId, updateId, at }: NonNullable<ClusterStatus['byHand']>): Line {
+function voterHoldLine({ nodeId, updateId, at }: NonNullable<ClusterStatus['byHand']>): Line {
   return [span('voter hold: '), span(nodeId, 'bold'), span(` is out of service for ${updateId} since ${at}`, 'warn')];
 }
 
@@ -101,7 +101,7 @@ function backupLines({ last, problem }: NonNullable<ClusterStatus['backup']>): L
 
 function nodeTable(nodes: NodeStatusView[]): Line[] {
   const packages = packageCells(nodes);
-  const ends = certificateCells(nodes);
+  const expiries = certificateCells(nodes);
   const rows = nodes.map((node, at) => [
     [span(node.nodeId, 'bold')],
     line(node.role),
@@ -110,11 +110,11 @@ function nodeTable(nodes: NodeStatusView[]): Line[] {
     trialCell(node),
     line(node.lastSeenMsAgo === null ? 'never' : formatDuration(node.lastSeenMsAgo)),
     line(node.address),
-    ...ends.slice(at, at + 1),
+    ...expiries.slice(at, at + 1),
     ...packages.slice(at, at + 1),
   ]);
   const head = ['NODE', 'ROLE', 'STATUS', 'RELEASE', 'TRIAL', 'SEEN', 'ADDRESS'];
-  if (ends.length > 0) head.push('CERT');
+  if (expiries.length > 0) head.push('CERT');
   if (packages.length > 0) head.push('PACKAGE');
   const lines = table(head, rows);
   for (const node of nodes) {

@@ -2,10 +2,9 @@
  * Cluster responses for tests of the front ends: three nodes, a plan, an update and its events. Tests override fields.
  */
 import type { ClusterStatus } from '../../cluster/control/status.ts';
-import type { UpdateEvent } from '../../cluster/update/event.ts';
 import { defaultOptions } from '../../cluster/update/options.ts';
-import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
-import type { UpdatePlan } from '../../cluster/update/update-plan.ts';
+import type { NodeTask, UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
+import type { UpdatePlan } from '../../cluster/update/request.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/releases.ts';
 
 export const oldRelease: ReleaseRef = { buildHash: '09ab'.repeat(16), version: '0.1.0', gitCommit: 'aaaa111' };
@@ -134,7 +133,7 @@ export function fakeEvent(number: number, change: Partial<UpdateEvent> = {}): Up
   };
 }
 
-export const story: UpdateEvent[] = [
+export const fakeEvents: UpdateEvent[] = [
   fakeEvent(1, { kind: 'started', nodeId: null, text: 'update to 0.2.0 began' }),
   fakeEvent(2, { phase: 'committed', text: 'n2 is committed' }),
   fakeEvent(3, { kind: 'ended', nodeId: null, text: 'every node runs 0.2.0', outcome: 'committed' }),

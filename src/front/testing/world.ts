@@ -4,7 +4,7 @@ import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Context, Output, OutputFailure } from '../context.ts';
 import type { Session } from '../session.ts';
-import { fakePlan, fakeRecord, fakeStatus, newVersion, story } from './documents.ts';
+import { fakeEvents, fakePlan, fakeRecord, fakeStatus, newVersion } from './documents.ts';
 
 /** Every method responds as in a successful update, unless `change` overrides it. */
 function fakeControl(change: Partial<Control> = {}): Control {
@@ -13,7 +13,7 @@ function fakeControl(change: Partial<Control> = {}): Control {
     plan: async () => fakePlan(),
     start: async () => fakeRecord({ state: 'running', outcome: null, endedAt: '', lastEvent: 0 }),
     watch: async function* (_id, after) {
-      yield* story.filter(({ number }) => number > after);
+      yield* fakeEvents.filter(({ number }) => number > after);
     },
     listUpdates: async () => [],
     getUpdate: async () => fakeRecord(),

@@ -4,10 +4,9 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
-import { type Audit, type AuditDeps, createAudit } from './audit.ts';
+import { type Audit, type AuditDeps, createAudit, maxRefusalKinds } from './audit.ts';
 import { checkAudit } from './check.ts';
 import { appendDurably, auditFiles } from './files.ts';
-import { kindsMost } from './fold.ts';
 import { type AuditEvent, type AuditHead, parseLine } from './line.ts';
 
 let base: string;
@@ -159,6 +158,6 @@ it('ten thousand refusals produce a few audit lines with their count', async () 
   for (let number = 0; number < 1_000; number += 1) audit.refusal({ ...refused, who: '', peer: `10.0.${number}.1:1` });
   await audit.close();
   const lines = linesOf(await newest()).map(parseLine);
-  expect(lines).toHaveLength(kindsMost + 2);
-  expect(lines.slice(-2)).toMatchObject([{ who: 'viewer/tv', times: 9_999 }, { times: 1_000 - kindsMost + 1 }]);
+  expect(lines).toHaveLength(maxRefusalKinds + 2);
+  expect(lines.slice(-2)).toMatchObject([{ who: 'viewer/tv', times: 9_999 }, { times: 1_000 - maxRefusalKinds + 1 }]);
 });

@@ -1,16 +1,16 @@
 /**
- * A node's audit, for those who write to it: what an operator asks to change waits until it is written, and is refused where that
- * cannot be; orders of an update, ways back and refusals are noted, and nobody waits for them (ADR 32).
+ * Writes a node's audit log (ADR 32). An operator's change waits for its line, and is refused if the write fails.
+ * Update commands, rollbacks and refusals are written in the background. Each kind of refusal is written once in four
+ * hours and then counted, so a flood of them neither fills the disk nor displaces other lines.
  */
 import { writeFileSync } from 'node:fs';
 import { createDisk, errno } from '../../base/files.ts';
 import { tryLock } from '../../base/lock.ts';
-import { warnSeldom } from '../../base/seldom.ts';
+import { rateLimitedWarn } from '../../base/rate-limited-warn.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { type Append, type AuditPlace, appendDurably, appendEvent, headOf } from './files.ts';
-import { createRefusals } from './fold.ts';
+import { type Append, type AuditStorage, appendDurably, appendEvent, headOf } from './files.ts';
 import type { AuditEvent, AuditHead } from './line.ts';
 
 export interface Audit {
@@ -28,7 +28,7 @@ export interface Audit {
   close(): Promise<void>;
 }
 
-export interface AuditDeps extends AuditPlace {
+export interface AuditDeps extends AuditStorage {
   /** The path of the lock that serialises writers. */
   lock: string;
   clock: Clock;
@@ -38,34 +38,34 @@ export interface AuditDeps extends AuditPlace {
 
 /** How long to wait for another process to write its line, in ms. */
 const lockMs = 30_000;
-const lockAgainMs = 10;
+const lockRetryMs = 10;
 
 /** Skips fsync: the lock is taken often and need not survive a power failure. */
-const quickDisk = {
+const unsyncedDisk = {
   ...createDisk(),
   create: (path: string, text: string, mode: number) => writeFileSync(path, text, { flag: 'wx', mode }),
 };
 
-async function lockLines({ lock, clock }: AuditDeps): Promise<() => void> {
+async function lockAuditLog({ lock, clock }: AuditDeps): Promise<() => void> {
   const until = clock.nowMs() + lockMs;
   for (;;) {
-    const attempt = tryLock(lock, 'audit', quickDisk);
+    const attempt = tryLock(lock, 'audit', unsyncedDisk);
     if (attempt.held) return attempt.release;
     if (clock.nowMs() >= until) throw new Error(`process ${attempt.by?.pid ?? '?'} holds ${lock}`);
-    await clock.sleep(lockAgainMs);
+    await clock.sleep(lockRetryMs);
   }
 }
 
 export function createAudit(deps: AuditDeps): Audit {
   const { dir, clock, append = appendDurably } = deps;
-  const warn = warnSeldom(deps.logger);
-  const refusals = createRefusals(clock);
+  const warn = rateLimitedWarn(deps.logger);
+  const refusals = createRefusalCounter(clock);
   let queue: Promise<unknown> = Promise.resolve();
 
   const write = (event: AuditEvent): Promise<void> => {
     const at = clock.wallIso();
     const written = queue.then(async () => {
-      const unlock = await lockLines(deps);
+      const unlock = await lockAuditLog(deps);
       try {
         await appendEvent(deps, event, at, append);
       } finally {
@@ -103,6 +103,68 @@ export function createAudit(deps: AuditDeps): Audit {
     close: async () => {
       refusals.settle(true).forEach(note);
       await queue;
+    },
+  };
+}
+
+export interface RefusalCounter {
+  /** Returns the events to write now. A repeated refusal is not among them. */
+  add(event: AuditEvent): AuditEvent[];
+  /** Returns the repeat count of each refusal when the window has ended, or immediately with `all`. */
+  settle(all?: boolean): AuditEvent[];
+}
+
+export interface RefusalCounterDeps {
+  nowMs(): number;
+  wallIso(): string;
+}
+
+const refusalWindowMs = 4 * 3_600_000;
+/** How many kinds of refusal are written per window. Further kinds share one count. */
+export const maxRefusalKinds = 20;
+
+const kindOf = ({ who, peer, method, outcome }: AuditEvent): string =>
+  [who || peer.replace(/:\d+$/, ''), method, outcome].join(' ');
+
+export function createRefusalCounter({ nowMs, wallIso }: RefusalCounterDeps): RefusalCounter {
+  let sinceMs = nowMs();
+  let since = wallIso();
+  const kinds = new Map<string, { event: AuditEvent; more: number }>();
+  let others = 0;
+  const settle = (all = false): AuditEvent[] => {
+    if (!all && nowMs() - sinceMs < refusalWindowMs) return [];
+    const repeated = [...kinds.values()].filter(({ more }) => more > 0);
+    const left = {
+      who: '',
+      fingerprint: '',
+      peer: '',
+      method: '',
+      what: 'refusals of other kinds',
+      outcome: 'refused',
+    };
+    const summaries = [
+      ...repeated.map(({ event, more }) => ({ ...event, times: more, since })),
+      ...(others === 0 ? [] : [{ ...left, times: others, since }]),
+    ];
+    kinds.clear();
+    others = 0;
+    sinceMs = nowMs();
+    since = wallIso();
+    return summaries;
+  };
+  return {
+    settle,
+    add(event) {
+      const before = settle();
+      const kind = kindOf(event);
+      const known = kinds.get(kind);
+      if (known !== undefined) known.more += 1;
+      else if (kinds.size >= maxRefusalKinds) others += 1;
+      else {
+        kinds.set(kind, { event, more: 0 });
+        return [...before, event];
+      }
+      return before;
     },
   };
 }

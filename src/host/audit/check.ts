@@ -21,7 +21,7 @@ export interface AuditBreak {
   why: string;
 }
 
-interface Walk extends AuditCheck {
+interface Scan extends AuditCheck {
   /** According to the chain, the node itself removed the lines up to this number. */
   dropped: number;
   /** The position of unparsable text that no later line has marked as torn yet. */
@@ -36,45 +36,45 @@ interface Walk extends AuditCheck {
  */
 export async function checkAudit(dir: string, heads: readonly AuditHead[]): Promise<AuditCheck> {
   const seen = new Map(heads.map((head) => [head.seq, head.hash]));
-  const walk: Walk = { first: null, last: null, torn: 0, compared: 0, broken: null, dropped: 0, odd: null, at: dir };
+  const scan: Scan = { first: null, last: null, torn: 0, compared: 0, broken: null, dropped: 0, odd: null, at: dir };
   for (const file of await auditFiles(dir)) {
-    if (walk.broken === null) await walkFile(walk, file, seen);
+    if (scan.broken === null) await scanFile(scan, file, seen);
   }
-  walk.broken ??= wrongAtEnds(walk, heads.at(-1), dir);
-  const { first, last, torn, compared, broken } = walk;
+  scan.broken ??= checkEnds(scan, heads.at(-1), dir);
+  const { first, last, torn, compared, broken } = scan;
   return { first, last, torn, compared, broken };
 }
 
-async function walkFile(walk: Walk, { path }: AuditFile, seen: ReadonlyMap<number, string>): Promise<void> {
+async function scanFile(scan: Scan, { path }: AuditFile, seen: ReadonlyMap<number, string>): Promise<void> {
   const lines = (await readFile(path, 'utf8')).split('\n');
   if (lines.at(-1) === '') lines.pop();
   for (const [index, text] of lines.entries()) {
     const at = `${path}:${index + 1}`;
     const line = parseLine(text);
     if (line === null) {
-      walk.odd ??= at;
+      scan.odd ??= at;
       continue;
     }
     const hash = hashOfLine(text);
-    const why = wrongAfter(walk, line) ?? wrongInStore(line, hash, seen);
+    const why = checkLink(scan, line) ?? checkAgainstStore(line, hash, seen);
     if (why !== null) {
-      walk.broken = { at: walk.odd ?? (why.before ? walk.at : at), why: why.text };
+      scan.broken = { at: scan.odd ?? (why.before ? scan.at : at), why: why.text };
       return;
     }
-    if (walk.odd !== null) walk.torn += 1;
-    if (seen.has(line.seq)) walk.compared += 1;
-    walk.odd = null;
-    walk.at = at;
-    walk.first ??= line.seq;
-    walk.last = { seq: line.seq, hash };
-    walk.dropped = Math.max(walk.dropped, line.dropped ?? 0);
+    if (scan.odd !== null) scan.torn += 1;
+    if (seen.has(line.seq)) scan.compared += 1;
+    scan.odd = null;
+    scan.at = at;
+    scan.first ??= line.seq;
+    scan.last = { seq: line.seq, hash };
+    scan.dropped = Math.max(scan.dropped, line.dropped ?? 0);
   }
 }
 
 /** `before` is true if the problem is in the previous line. */
-type Wrong = { text: string; before: boolean };
+type ChainProblem = { text: string; before: boolean };
 
-function wrongAfter({ last, odd }: Walk, line: AuditLine): Wrong | null {
+function checkLink({ last, odd }: Scan, line: AuditLine): ChainProblem | null {
   if (odd !== null && line.torn !== true) return { text: 'this line is no longer readable', before: true };
   if (last === null) {
     const isFirst = line.seq > 1 || line.prev === noHash;
@@ -87,7 +87,7 @@ function wrongAfter({ last, odd }: Walk, line: AuditLine): Wrong | null {
   return { text: `line ${last.seq} was changed after line ${line.seq} had been written`, before: true };
 }
 
-function wrongInStore({ seq }: AuditLine, hash: string, seen: ReadonlyMap<number, string>): Wrong | null {
+function checkAgainstStore({ seq }: AuditLine, hash: string, seen: ReadonlyMap<number, string>): ChainProblem | null {
   if (!seen.has(seq) || seen.get(seq) === hash) return null;
   return {
     text: `line ${seq} is not the one that the cluster has seen: it or an earlier line was rewritten`,
@@ -96,7 +96,7 @@ function wrongInStore({ seq }: AuditLine, hash: string, seen: ReadonlyMap<number
 }
 
 /** Detects missing lines at the start and end of the log, which the chain alone cannot show. */
-function wrongAtEnds({ first, last, dropped, at }: Walk, head: AuditHead | undefined, dir: string): AuditBreak | null {
+function checkEnds({ first, last, dropped, at }: Scan, head: AuditHead | undefined, dir: string): AuditBreak | null {
   if (first !== null && first > dropped + 1) {
     return { at: dir, why: `lines ${dropped + 1} to ${first - 1} are missing, and the node did not remove them` };
   }

@@ -1,14 +1,14 @@
 /**
- * The files that a node's audit stands in: each named by the number of its first line, the newest written to until it is full, the
- * oldest removed. Nothing is kept in memory between two lines: the daemon writes, and so do verbs that an operator runs by hand.
+ * Reads and appends to the files of a node's audit log. Each file is named after its first line's number; full files
+ * are rotated and the oldest removed. Nothing is cached, because both the daemon and manually run node commands write.
  */
 import { constants } from 'node:fs';
-import { open, readdir, unlink } from 'node:fs/promises';
+import { open, readdir, readFile, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createDisk, errno, makeDir } from '../../base/files.ts';
-import { type AuditEvent, type AuditHead, hashOfLine, lineAfter, parseLine } from './line.ts';
+import { type AuditEvent, type AuditHead, type AuditLine, hashOfLine, lineAfter, parseLine } from './line.ts';
 
-export interface AuditPlace {
+export interface AuditStorage {
   dir: string;
   /** A file that has reached this size, in bytes, is rotated. */
   fileBytes: number;
@@ -41,7 +41,7 @@ export async function auditFiles(dir: string): Promise<AuditFile[]> {
 }
 
 /** Where the next line goes. */
-interface End {
+interface LogEnd {
   files: AuditFile[];
   /** The last complete line, or null if there is none. */
   head: AuditHead | null;
@@ -71,7 +71,7 @@ async function readLast(path: string): Promise<{ lines: string[]; bytes: number 
   }
 }
 
-async function readEnd(dir: string): Promise<End> {
+async function readEnd(dir: string): Promise<LogEnd> {
   const files = await auditFiles(dir);
   let bytes: number | null = null;
   let torn = false;
@@ -106,12 +106,12 @@ export const appendDurably: Append = async (path, text) => {
 
 /** Writes one line durably. The caller must hold the lock (audit.ts). Throws errno errors. */
 export async function appendEvent(
-  place: AuditPlace,
+  storage: AuditStorage,
   event: AuditEvent,
   at: string,
   append: Append,
 ): Promise<AuditHead> {
-  const { dir, fileBytes } = place;
+  const { dir, fileBytes } = storage;
   makeDir(dir);
   const { files, head, bytes, torn } = await readEnd(dir);
   const newest = files.at(-1);
@@ -123,7 +123,7 @@ export async function appendEvent(
     await append(newest.path, `${torn ? '\n' : ''}${line}\n`);
     return { seq, hash: hashOfLine(line) };
   }
-  const gone = files.slice(0, Math.max(0, files.length + 1 - place.files));
+  const gone = files.slice(0, Math.max(0, files.length + 1 - storage.files));
   const kept = [...files.slice(gone.length), { first: seq }];
   // Record the removal in the chain before removing the files.
   const line = lineAfter(head, event, { at, ...cut, dropped: (kept[0]?.first ?? 1) - 1 });
@@ -131,4 +131,39 @@ export async function appendEvent(
   createDisk().fsyncDir(dir);
   for (const { path } of gone) await unlink(path);
   return { seq, hash: hashOfLine(line) };
+}
+
+/** Remote callers may poll often, so only this many of the newest files are read for them. */
+const maxRemoteFiles = 2;
+
+/** Returns every complete line of a file verbatim. Throws errno errors. */
+export async function completeLines(path: string): Promise<string[]> {
+  return (await readFile(path, 'utf8')).split('\n').filter((text) => parseLine(text) !== null);
+}
+
+/** Returns the last lines, oldest first. Throws errno errors. */
+export async function lastLines(dir: string, count: number): Promise<string[]> {
+  const lines: string[] = [];
+  for (const { path } of (await auditFiles(dir)).toReversed()) {
+    if (lines.length < count) lines.unshift(...(await completeLines(path)));
+  }
+  return lines.slice(-count);
+}
+
+/**
+ * Returns recent changes and refusals for remote callers: one line per call, in its latest state. Omits the node
+ * commands of updates, and all command lines, which may contain secrets of this host. Throws errno errors.
+ */
+export async function lastChanges(dir: string, count: number): Promise<AuditLine[]> {
+  const calls = new Map<string, AuditLine>();
+  const files = (await auditFiles(dir)).slice(-maxRemoteFiles);
+  for (const { path } of files) {
+    for (const text of await completeLines(path)) {
+      const line = parseLine(text);
+      if (line === null || line.who.startsWith('node/')) continue;
+      const { call = `line ${line.seq}`, method, what } = line;
+      calls.set(call, { ...line, what: method === 'ExecuteTask' ? 'a command' : what });
+    }
+  }
+  return [...calls.values()].slice(-count);
 }

@@ -52,7 +52,7 @@ export type AuditLine = z.infer<typeof auditLineSchema> & AuditEvent;
 /** The `prev` value of the first line. */
 export const noHash = '0'.repeat(64);
 /** The maximum number of characters per field, so that a caller cannot fill the disk. */
-const textMost = 500;
+const maxFieldChars = 500;
 
 export function hashOfLine(line: string): string {
   return createHash('sha256').update(line).digest('hex');
@@ -81,4 +81,4 @@ export function lineAfter(
   });
 }
 
-const clip = (value: string): string => (value.length <= textMost ? value : `${value.slice(0, textMost)}…`);
+const clip = (value: string): string => (value.length <= maxFieldChars ? value : `${value.slice(0, maxFieldChars)}…`);

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { commandWords, withoutSecrets } from './secrets.ts';
+import { redactCommand, withoutSecrets } from './secrets.ts';
 
 it.each([
   [['systemctl', 'restart', 'web'], 'systemctl restart web'],
@@ -10,7 +10,7 @@ it.each([
   [['curl', '-H', 'Authorization: Bearer hunter2'], 'curl -H "Authorization: Bearer ***"'],
   [['claudecluster', 'join', 'CC1.abc.def.hunter2'], 'claudecluster join ***'],
 ])('a secret in a command line is redacted: %j', (argv, words) => {
-  expect(commandWords(argv)).toBe(words);
+  expect(redactCommand(argv)).toBe(words);
 });
 
 it.each([

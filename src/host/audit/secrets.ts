@@ -1,8 +1,8 @@
 /** Redacts likely secrets from text and command lines, for the audit log and the support bundle. Pure. */
 
 const names = 'pass(?:word|wd|phrase)?|secret|token|credential|authorization|api[-_]?key|private[-_]?key';
-const telling = new RegExp(names, 'i');
-const named = new RegExp(
+const secretName = new RegExp(names, 'i');
+const secretAssignment = new RegExp(
   `((?:${names})s?\\\\?["']?\\s*[:=]\\s*\\\\?)("(?:[^"\\\\]|\\\\.)*"|'[^']*'|["']?[^\\s"',}]+)`,
   'gi',
 );
@@ -19,7 +19,7 @@ export function withoutSecrets(text: string, instead: string): string {
       .replace(/\b[A-Z2-9]{4}(-[A-Z2-9]{4}){7}\b/g, instead) // The recovery key.
       .replace(/(:\/\/[^\s:/@]*:)[^\s/@]+@/g, `$1${instead}@`)
       .replace(/\b((?:basic|bearer|negotiate)\s+)[^\s'"\\,]+/gi, `$1${instead}`)
-      .replace(named, (whole, name: string, value: string) => {
+      .replace(secretAssignment, (whole, name: string, value: string) => {
         if (/^["']?(basic|bearer|negotiate)\b/i.test(value)) return whole; // Already redacted; keep the scheme.
         const quote = /^(["']).*\1$/s.test(value) ? value[0] : '';
         return `${name}${quote}${instead}${quote}`;
@@ -31,22 +31,22 @@ export function withoutSecrets(text: string, instead: string): string {
  * Formats a command as one redacted line. A secret that looks like any other argument remains. Secrets belong on
  * standard input, because `ps` shows arguments to all users.
  */
-export function commandWords(argv: readonly string[]): string {
+export function redactCommand(argv: readonly string[]): string {
   let after = false;
   const words = argv.map((word) => {
     const isValue = after && !word.startsWith('-');
-    after = /^--?[^=\s]+$/.test(word) && telling.test(word);
-    return isValue ? hidden : wordWithoutSecrets(word);
+    after = /^--?[^=\s]+$/.test(word) && secretName.test(word);
+    return isValue ? hidden : redactArgument(word);
   });
   return words.map((word) => (/^[\w@%+=:,./*-]+$/.test(word) ? word : JSON.stringify(word))).join(' ');
 }
 
 /** Also removes all PEM data, which is long and uninformative in a command line. */
-function wordWithoutSecrets(word: string): string {
+function redactArgument(word: string): string {
   const rest = word
     .replace(/-----BEGIN [\s\S]*/, hidden)
     .replace(/([\w-]+)=("[^"]*"|'[^']*'|[^\s;&|]+)/g, (whole, name: string) =>
-      telling.test(name) ? `${name}=${hidden}` : whole,
+      secretName.test(name) ? `${name}=${hidden}` : whole,
     );
   return withoutSecrets(rest, hidden);
 }

@@ -7,7 +7,7 @@ import { ClusterError } from '../../errors.ts';
 import { backupsDir, listBackups, pruneBackups } from './files.ts';
 import { openBackup } from './open.ts';
 import { type SaveDeps, saveBackup } from './save.ts';
-import { snapshotTool } from './tool.ts';
+import { snapshotTool } from './snapshot-tool.ts';
 import { verifyBackup } from './verify.ts';
 
 let own: string;

@@ -64,7 +64,7 @@ export function listBackups(own: string): BackupManifest[] {
     .sort((one, other) => (other.number ?? 0) - (one.number ?? 0) || (one.id < other.id ? 1 : -1));
 }
 
-export interface KeepRules {
+export interface RetentionRules {
   /** The maximum number of backups to keep. */
   keep: number;
   /** Backups older than this, in ms, are removed as newer ones replace them. */
@@ -76,14 +76,14 @@ export interface KeepRules {
  * reboot. A wrong clock makes all earlier backups look old at once, so age alone removes nothing: the number removed,
  * oldest first, stays below the number of recent backups.
  */
-export function pruneBackups(own: string, { keep, keepMs }: KeepRules, nowIso: string): string[] {
+export function pruneBackups(own: string, { keep, keepMs }: RetentionRules, nowIso: string): string[] {
   const dir = backupsDir(own);
   const nowMs = Date.parse(nowIso);
   const all = listBackups(own);
   const kept = all.slice(0, Math.max(1, keep));
   const old = kept.filter(({ at }) => nowMs - Date.parse(at) > keepMs);
-  const mayGo = Math.max(0, kept.length - old.length - 1);
-  const gone = [...all.slice(kept.length), ...old.slice(Math.max(0, old.length - mayGo))];
+  const removable = Math.max(0, kept.length - old.length - 1);
+  const gone = [...all.slice(kept.length), ...old.slice(Math.max(0, old.length - removable))];
   // Remove the manifest first, so that a crash leaves nothing that looks like a valid backup.
   for (const { id, file } of gone) for (const name of [`${id}.json`, file]) quietly(() => rmSync(join(dir, name)));
   removeStrayTmp(dir);

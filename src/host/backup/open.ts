@@ -2,8 +2,8 @@
  * Decrypts a sealed backup into an etcd snapshot. This runs on the machine with the private key, outside the cluster.
  */
 import { createReadStream, existsSync } from 'node:fs';
-import { unsealChunks } from '../../base/sealed-file.ts';
-import { readPemText } from '../../base/written-text.ts';
+import { unsealChunks } from '../../base/sealed.ts';
+import { readPemText } from '../../base/user-text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { writeSnapshotFile } from './files.ts';
 import { readSnapshot } from './verify.ts';

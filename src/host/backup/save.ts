@@ -1,21 +1,20 @@
 /** Saves a snapshot of the store from this node's etcd member. It is listed as a backup only once it is durable. */
 import { join } from 'node:path';
 import { writeJsonAtomic } from '../../base/files.ts';
-import { sealChunks } from '../../base/sealed-file.ts';
+import { sealChunks } from '../../base/sealed.ts';
 import { keys } from '../../base/store-keys.ts';
-import { readPemText } from '../../base/written-text.ts';
+import { readPemText } from '../../base/user-text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ReleaseRef } from '../../ports/releases.ts';
-import type { SnapshotSource } from '../../ports/snapshots.ts';
-import type { Store } from '../../ports/store.ts';
-import { diskRoom } from '../../release/room.ts';
+import type { SnapshotSource, Store } from '../../ports/store.ts';
+import { readDiskSpace } from '../../release/disk-space.ts';
 import {
   type BackupManifest,
-  type KeepRules,
   listBackups,
   makeBackupsDir,
   pruneBackups,
+  type RetentionRules,
   writeSnapshotFile,
 } from './files.ts';
 
@@ -33,7 +32,7 @@ export interface SaveDeps {
   publicKey?: string | undefined;
   /** Bytes of the disk that stay free. Default: as for releases. */
   reserveBytes?: number | undefined;
-  rules: KeepRules;
+  rules: RetentionRules;
 }
 
 /**
@@ -51,15 +50,15 @@ export async function saveBackup(deps: SaveDeps, why: string, timeoutMs: number)
   const file = publicKey === undefined ? `${id}.db` : `${id}.db.sealed`;
   try {
     const dir = makeBackupsDir(own);
-    await needRoom(own, about, reserveBytes);
+    await requireBackupSpace(own, about, reserveBytes);
     const written = await writeSnapshotFile(
       join(dir, file),
       publicKey === undefined ? chunks : seal(chunks, publicKey),
     );
     const by = { buildHash: release.buildHash, version: release.version };
-    const whose = { clusterId: clusterIdOf(cluster?.value), nodeId, revision, engine };
+    const origin = { clusterId: clusterIdOf(cluster?.value), nodeId, revision, engine };
     const number = 1 + Math.max(0, ...listBackups(own).map((one) => one.number ?? 0));
-    const manifest = { id, number, file, ...whose, at, why, by, ...written, sealed: publicKey !== undefined };
+    const manifest = { id, number, file, ...origin, at, why, by, ...written, sealed: publicKey !== undefined };
     writeJsonAtomic(join(dir, `${id}.json`), manifest);
     pruneBackups(own, rules, at);
     return manifest;
@@ -107,8 +106,8 @@ function badKey(cause: unknown): ClusterError {
 }
 
 /** A backup must not use the disk space that the store needs to keep running. */
-async function needRoom(own: string, bytes: number, reserve: number | undefined): Promise<void> {
-  const { freeBytes, reserveBytes } = await diskRoom(own, reserve);
+async function requireBackupSpace(own: string, bytes: number, reserve: number | undefined): Promise<void> {
+  const { freeBytes, reserveBytes } = await readDiskSpace(own, reserve);
   if (freeBytes - bytes >= reserveBytes) return;
   throw new ClusterError('disk', 'not enough disk space for a backup', {
     seen: `${freeBytes} bytes free`,

@@ -5,7 +5,7 @@ import { createReadStream } from 'node:fs';
 import { promisify } from 'node:util';
 import { hasMetaMagic, metaMagicEnd } from '../recover/database.ts';
 import { type BackupManifest, manifestPathOf, readManifest } from './files.ts';
-import { snapshotTool, toolEnv } from './tool.ts';
+import { snapshotTool, toolEnv } from './snapshot-tool.ts';
 
 interface Check {
   name: 'manifest' | 'hash' | 'structure' | 'etcd';
@@ -26,7 +26,7 @@ export interface BackupFinding {
 /** etcd ends a snapshot with the SHA-256 of the preceding bytes. */
 const digestBytes = 32;
 
-interface Read {
+interface SnapshotSummary {
   bytes: number;
   sha256: string;
   /** Why the file is not a valid etcd snapshot; '' if it is valid. */
@@ -34,7 +34,7 @@ interface Read {
 }
 
 /** Reads the file once. Throws errno errors. */
-export async function readSnapshot(file: string): Promise<Read> {
+export async function readSnapshot(file: string): Promise<SnapshotSummary> {
   const all = createHash('sha256');
   const body = createHash('sha256');
   let bytes = 0;
@@ -61,8 +61,8 @@ export async function readSnapshot(file: string): Promise<Read> {
 export async function verifyBackup(file: string): Promise<BackupFinding> {
   const manifest = readManifest(manifestPathOf(file));
   const checks: Check[] = [];
-  const check = (name: Check['name'], wrong: string, well: string, more: Pick<Check, 'unchecked'> = {}): void => {
-    checks.push({ name, ok: wrong === '', seen: wrong || well, ...more });
+  const check = (name: Check['name'], wrong: string, success: string, more: Pick<Check, 'unchecked'> = {}): void => {
+    checks.push({ name, ok: wrong === '', seen: wrong || success, ...more });
   };
   try {
     const read = await readSnapshot(file);
@@ -78,7 +78,7 @@ export async function verifyBackup(file: string): Promise<BackupFinding> {
     if (!file.endsWith('.sealed')) {
       check('structure', read.broken, 'an intact snapshot');
       if (read.broken === '') {
-        const { wrong, seen, ...more } = await askEtcd(file);
+        const { wrong, seen, ...more } = await runSnapshotStatus(file);
         check('etcd', wrong, seen, more);
       }
     }
@@ -89,7 +89,7 @@ export async function verifyBackup(file: string): Promise<BackupFinding> {
 }
 
 /** Runs `snapshot status` with etcd's own tool. */
-async function askEtcd(file: string): Promise<{ wrong: string; seen: string; unchecked?: true }> {
+async function runSnapshotStatus(file: string): Promise<{ wrong: string; seen: string; unchecked?: true }> {
   const found = await snapshotTool();
   if ('none' in found) return { wrong: '', seen: `cannot be checked here: ${found.none}`, unchecked: true };
   const { tool } = found;

@@ -1,8 +1,8 @@
 /**
- * The database of a stopped member (bbolt), as far as a recovery must read and mend it where etcd's own tools do not: how much of the
- * log it holds, and which members it names.
+ * Reads and repairs the bbolt database of a stopped etcd member, where etcd's own tools cannot: its applied log index,
+ * its members, and the cluster that it belongs to.
  */
-import { closeSync, fsyncSync, openSync, readSync, writeSync } from 'node:fs';
+import { closeSync, createReadStream, fsyncSync, openSync, readSync, writeSync } from 'node:fs';
 
 /** The size of a page header, and of the header of an inline bucket. */
 const headerBytes = 16;
@@ -17,7 +17,7 @@ export function hasMetaMagic(page: Buffer): boolean {
   return page.length >= metaMagicEnd && page.readUInt32LE(headerBytes) === metaMagic;
 }
 
-interface Open {
+interface OpenDatabase {
   fd: number;
   pageBytes: number;
   /** The offset of the root page, which lists all buckets. */
@@ -42,24 +42,24 @@ export function appliedIndexOf(file: string): number {
  * restore` of 3.4 leaves the old members in place, and 3.6 would trust them. Returns whether there were any. Throws
  * like `appliedIndexOf`.
  */
-export function forgetMembers(file: string): boolean {
+export function clearMembers(file: string): boolean {
   return withDatabase(file, 'r+', (db) => {
-    let were = false;
+    let hadMembers = false;
     for (const name of ['members', 'members_removed']) {
       const page = bucketIn(db, name);
       if (page === null) continue;
-      were ||= read(db.fd, page, headerBytes).readUInt16LE(10) > 0;
+      hadMembers ||= read(db.fd, page, headerBytes).readUInt16LE(10) > 0;
       // Write an empty leaf. Its child pages become unreachable, and etcd frees them when it opens the file.
       const empty = Buffer.alloc(4);
       empty.writeUInt16LE(kinds.leaf, 0);
       writeSync(db.fd, empty, 0, empty.length, page + 8);
     }
     fsyncSync(db.fd);
-    return were;
+    return hadMembers;
   });
 }
 
-function withDatabase<T>(file: string, flags: 'r' | 'r+', work: (db: Open) => T): T {
+function withDatabase<T>(file: string, flags: 'r' | 'r+', work: (db: OpenDatabase) => T): T {
   const fd = openSync(file, flags);
   try {
     return work(openDatabase(fd, file));
@@ -69,7 +69,7 @@ function withDatabase<T>(file: string, flags: 'r' | 'r+', work: (db: Open) => T)
 }
 
 /** bbolt alternates between two meta pages. The newer intact one is valid. */
-function openDatabase(fd: number, file: string): Open {
+function openDatabase(fd: number, file: string): OpenDatabase {
   const first = metaAt(fd, 0);
   // If the first meta page is torn, the page size is unknown, so try the common sizes.
   const second = [first?.pageBytes ?? 4096, 16_384, 65_536].map((bytes) => metaAt(fd, bytes));
@@ -104,7 +104,7 @@ function read(fd: number, at: number, bytes: number): Buffer {
 }
 
 /** Returns the offset of a bucket's page, or null if the bucket does not exist. A small bucket is stored inline. */
-function bucketIn(db: Open, name: string): number | null {
+function bucketIn(db: OpenDatabase, name: string): number | null {
   const value = find(db, db.root, name);
   if (value === null) return null;
   const page = Number(read(db.fd, value.at, 8).readBigUInt64LE());
@@ -112,7 +112,7 @@ function bucketIn(db: Open, name: string): number | null {
 }
 
 /** Returns the offset of the value of `key` in the tree whose root page is at `pageAt`. */
-function find(db: Open, pageAt: number, key: string): { at: number } | null {
+function find(db: OpenDatabase, pageAt: number, key: string): { at: number } | null {
   const header = read(db.fd, pageAt, headerBytes);
   const [kind, count] = [header.readUInt16LE(8), header.readUInt16LE(10)];
   const elements = read(db.fd, pageAt + headerBytes, count * elementBytes);
@@ -133,4 +133,33 @@ function find(db: Open, pageAt: number, key: string): { at: number } | null {
     }
   }
   return below === null ? null : find(db, below * db.pageBytes, key);
+}
+
+/** The overlap between chunks. It is longer than any match. */
+const overlap = 400;
+
+export interface DatabaseOrigin {
+  /** The creation times of the cluster. Two clusters may share an id. */
+  created: string[];
+  /** The ids of its initialisation and recoveries, where they have one. */
+  foundings: string[];
+}
+
+/**
+ * Scans a database for the records of a cluster; bbolt stores values verbatim. Returns null if the database belongs to
+ * another cluster. Throws errno errors.
+ */
+export async function readDatabaseOrigin(file: string, clusterId: string): Promise<DatabaseOrigin | null> {
+  const value = new RegExp(`"clusterId":"${clusterId}","createdAt":"([^"]*)"(?:,"founding":"([0-9a-f-]+)")?`, 'g');
+  const [created, foundings] = [new Set<string>(), new Set<string>()];
+  let held = '';
+  for await (const chunk of createReadStream(file, { highWaterMark: 1 << 20, encoding: 'latin1' })) {
+    held += chunk as string;
+    for (const [, at = '', founding] of held.matchAll(value)) {
+      created.add(at);
+      if (founding !== undefined) foundings.add(founding);
+    }
+    held = held.slice(-overlap);
+  }
+  return created.size === 0 ? null : { created: [...created], foundings: [...foundings] };
 }

@@ -1,11 +1,18 @@
 /**
- * `data/recovery/`: what a recovery of the cluster has made so far, and in `recovery.json` how far it is. Before it says
- * 'starting' this node's etcd does not start; and as long as it is there the same command goes on where it was.
+ * Makes a cluster recovery resumable. New data is built in `data/recovery/` and then swapped into place. While
+ * `recovery.json` exists, the same command resumes; etcd does not start before its phase is 'starting'.
  */
-import { rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, rmSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { z } from 'zod';
-import { readTextOrNull, removeDurable, writeJsonAtomic } from '../../base/files.ts';
+import {
+  createDisk,
+  type Disk,
+  readTextOrNull,
+  removeDurable,
+  renameDurable,
+  writeJsonAtomic,
+} from '../../base/files.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { ClusterError } from '../../errors.ts';
 
@@ -47,11 +54,40 @@ export function isHalfRecovered(data: string): boolean {
   return recovery !== null && recovery.phase !== 'starting';
 }
 
-export function noteRecovery(data: string, recovery: Recovery): void {
+export function writeRecovery(data: string, recovery: Recovery): void {
   writeJsonAtomic(fileOf(data), { v: 1, ...recovery });
 }
 
 export function endRecovery(data: string): void {
   rmSync(recoveryDir(data), { recursive: true, force: true });
   removeDurable(fileOf(data));
+}
+
+export interface Swap {
+  /** The directory with the old entries. */
+  target: string;
+  /** The directory with the new entries, under the same names. */
+  fresh: string;
+  /** The directory that the old entries are moved to. They are never deleted. */
+  aside: string;
+}
+
+/**
+ * Replaces old files and directories with new ones. Each step is one rename, so the same call resumes after a crash: an
+ * entry is done once it has left `fresh`. Throws errno errors.
+ */
+export function swapIn(
+  { target: place, fresh, aside }: Swap,
+  names: readonly string[],
+  disk: Disk = createDisk(),
+): void {
+  for (const name of names) {
+    const [old, next, kept] = [place, fresh, aside].map((dir) => join(dir, name)) as [string, string, string];
+    if (!existsSync(next)) continue;
+    disk.mkdir(dirname(kept));
+    disk.mkdir(dirname(old));
+    // If `kept` exists, it is the old entry, and anything at `old` is left over from an earlier attempt.
+    if (existsSync(old) && !existsSync(kept)) renameDurable(old, kept, disk);
+    renameDurable(next, old, disk);
+  }
 }

@@ -3,10 +3,9 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { createDisk } from '../../base/files.ts';
-import { lookInside } from './inside.ts';
-import { endRecovery, isHalfRecovered, noteRecovery, readRecovery } from './progress.ts';
+import { readDatabaseOrigin } from './database.ts';
+import { endRecovery, isHalfRecovered, readRecovery, swapIn, writeRecovery } from './progress.ts';
 import { restoreArgv } from './restore.ts';
-import { swapIn } from './swap.ts';
 
 let dir: string;
 beforeEach(() => {
@@ -24,7 +23,7 @@ const at = (path: string): string | null =>
 describe('swapping in recovered data', () => {
   const names = ['etcd', 'tls/peer', 'trust.json', 'founding.json'];
   const swap = (disk = createDisk()): void =>
-    swapIn({ place: join(dir, 'data'), fresh: join(dir, 'fresh'), aside: join(dir, 'aside') }, names, disk);
+    swapIn({ target: join(dir, 'data'), fresh: join(dir, 'fresh'), aside: join(dir, 'aside') }, names, disk);
 
   it('resumes after an interruption at any step and keeps all old data', () => {
     for (let step = 0; ; step += 1) {
@@ -69,9 +68,9 @@ describe('swapping in recovered data', () => {
 describe('recovery progress', () => {
   it('prevents etcd from starting until all data is in place', () => {
     expect(isHalfRecovered(dir)).toBe(false);
-    noteRecovery(dir, { id: '20260217', from: 'x', phase: 'making' });
+    writeRecovery(dir, { id: '20260217', from: 'x', phase: 'making' });
     expect(isHalfRecovered(dir)).toBe(true);
-    noteRecovery(dir, { id: '20260217', from: 'x', phase: 'starting' });
+    writeRecovery(dir, { id: '20260217', from: 'x', phase: 'starting' });
     expect([isHalfRecovered(dir), readRecovery(dir)?.id]).toEqual([false, '20260217']);
     endRecovery(dir);
     expect(readRecovery(dir)).toBeNull();
@@ -85,13 +84,13 @@ describe('an etcd database', () => {
     const value = (founding: string): string => `{"clusterId":"c1","createdAt":"2026-02-17T15:00:00Z"${founding}}`;
     const before = 'x'.repeat((1 << 20) - 20);
     put('db', `${before}${value('')}${before}${value(',"founding":"2-aaaaaaaa"')}`);
-    expect(await lookInside(join(dir, 'db'), 'c1')).toMatchObject({ foundings: ['2-aaaaaaaa'] });
-    expect(await lookInside(join(dir, 'db'), 'c')).toBeNull();
+    expect(await readDatabaseOrigin(join(dir, 'db'), 'c1')).toMatchObject({ foundings: ['2-aaaaaaaa'] });
+    expect(await readDatabaseOrigin(join(dir, 'db'), 'c')).toBeNull();
   });
 
   it('is restored as a single-member cluster with a new token', () => {
-    const wishes = { snapshot: 's.db', hashed: false, dataDir: 'd', name: 'n1', peer: 'h1:2380', token: 'c1-2' };
-    expect(restoreArgv(wishes, 'd.partial')).toEqual([
+    const options = { snapshot: 's.db', hashed: false, dataDir: 'd', name: 'n1', peer: 'h1:2380', token: 'c1-2' };
+    expect(restoreArgv(options, 'd.partial')).toEqual([
       'snapshot',
       'restore',
       's.db',
@@ -102,6 +101,6 @@ describe('an etcd database', () => {
       '--initial-cluster-token=c1-2',
       '--skip-hash-check',
     ]);
-    expect(restoreArgv({ ...wishes, hashed: true }, 'd')).not.toContain('--skip-hash-check');
+    expect(restoreArgv({ ...options, hashed: true }, 'd')).not.toContain('--skip-hash-check');
   });
 });

@@ -4,11 +4,11 @@ import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { ClusterError } from '../../errors.ts';
-import { minorOf, type SnapshotTool, snapshotTool, toolEnv } from '../backup/tool.ts';
-import { forgetMembers } from './database.ts';
-import { appendWrites, type LogEntry } from './log.ts';
+import { minorOf, type SnapshotTool, snapshotTool, toolEnv } from '../backup/snapshot-tool.ts';
+import { clearMembers } from './database.ts';
+import { appendWrites, type LogEntry } from './wal.ts';
 
-export interface RestoreWishes {
+export interface RestoreOptions {
   /** A snapshot, or the database of a member that was stopped. */
   snapshot: string;
   /** Whether the file ends with etcd's hash. A member's database does not. */
@@ -20,7 +20,7 @@ export interface RestoreWishes {
   peer: string;
   /** The new cluster token, from which etcd derives the cluster and member ids. */
   token: string;
-  /** Writes missing from the snapshot, in order (log.ts). The new cluster applies them first. */
+  /** Writes missing from the snapshot, in order (wal.ts). The new cluster applies them first. */
   later: readonly LogEntry[];
 }
 
@@ -29,7 +29,7 @@ const timeoutMs = 600_000;
 
 /** Returns the arguments, which are the same for etcdutl and etcdctl. Pure. */
 export function restoreArgv(
-  { snapshot, hashed, name, peer, token }: Omit<RestoreWishes, 'later'>,
+  { snapshot, hashed, name, peer, token }: Omit<RestoreOptions, 'later'>,
   dataDir: string,
 ): string[] {
   return [
@@ -49,7 +49,7 @@ export function restoreArgv(
  * Finds the tool to restore with. Throws ClusterError 'operator-needed' if none is installed.
  * @param etcd the binary that will run on the restored data
  */
-export async function needSnapshotTool(etcd: { path: string; version: string | null }): Promise<SnapshotTool> {
+export async function requireSnapshotTool(etcd: { path: string; version: string | null }): Promise<SnapshotTool> {
   const found = await snapshotTool(etcd);
   if (!('none' in found)) return found;
   throw new ClusterError('operator-needed', "etcd's snapshot tool is missing", {
@@ -60,13 +60,13 @@ export async function needSnapshotTool(etcd: { path: string; version: string | n
 }
 
 /** Throws ClusterError 'verify-failed' if etcd's tool rejects the snapshot. */
-export async function restoreSnapshot({ tool, version }: SnapshotTool, wishes: RestoreWishes): Promise<void> {
-  const { dataDir, snapshot, later } = wishes;
+export async function restoreSnapshot({ tool, version }: SnapshotTool, options: RestoreOptions): Promise<void> {
+  const { dataDir, snapshot, later } = options;
   const partial = `${dataDir}.partial`;
   for (const dir of [partial, dataDir]) rmSync(dir, { recursive: true, force: true });
   try {
-    await promisify(execFile)(tool, restoreArgv(wishes, partial), { env: toolEnv(), cwd: '/', timeout: timeoutMs });
-    if (minorOf(version) < 3005) forgetMembers(join(partial, 'member/snap/db'));
+    await promisify(execFile)(tool, restoreArgv(options, partial), { env: toolEnv(), cwd: '/', timeout: timeoutMs });
+    if (minorOf(version) < 3005) clearMembers(join(partial, 'member/snap/db'));
     if (later.length > 0) appendWrites(join(partial, 'member/wal'), later);
     renameSync(partial, dataDir);
   } catch (cause) {

@@ -8,12 +8,11 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { identify } from '../../base/boot.ts';
 import type { TaskRequest } from '../tasks/request.ts';
 import type { TaskIo, TaskStatus } from '../tasks/run.ts';
-import { frame, frameBytesMax, framesOf, kinds } from './frames.ts';
-import { parseSandboxRequest } from './request.ts';
-import { runSandboxed } from './run.ts';
-import { serveSandbox } from './serve.ts';
+import { runSandboxed } from './client.ts';
+import { frame, frameBytesMax, frameKinds, framesOf, parseSandboxRequest } from './protocol.ts';
+import { serveSandbox } from './server.ts';
 
-const known = Object.values(kinds);
+const known = Object.values(frameKinds);
 
 describe('sandbox frames', () => {
   const read = async (chunks: Buffer[]): Promise<[number, string][]> => {
@@ -39,13 +38,13 @@ describe('sandbox frames', () => {
 
   it('with an unknown kind or excessive length fail before their payload arrives', async () => {
     await expect(read([frame(99)])).rejects.toThrow('unknown frame kind 99');
-    const long = Buffer.from([kinds.stdin, 0, 0, 0, 0]);
+    const long = Buffer.from([frameKinds.stdin, 0, 0, 0, 0]);
     long.writeUInt32BE(frameBytesMax + 1, 1);
     await expect(read([long])).rejects.toThrow('too long');
   });
 
   it('that are truncated are dropped', async () => {
-    expect(await read([frame(kinds.stdin, Buffer.from('abc')).subarray(0, 7)])).toEqual([]);
+    expect(await read([frame(frameKinds.stdin, Buffer.from('abc')).subarray(0, 7)])).toEqual([]);
   });
 });
 
@@ -175,12 +174,12 @@ describe('a sandboxed command', () => {
 
   const begin = (request: object): Socket => {
     const socket = connect(path);
-    socket.write(frame(kinds.request, Buffer.from(JSON.stringify(request))));
+    socket.write(frame(frameKinds.request, Buffer.from(JSON.stringify(request))));
     return socket;
   };
   const pidFrom = async (socket: Socket): Promise<number> => {
     for await (const { kind, payload } of framesOf(socket, known)) {
-      if (kind === kinds.stdout) return Number(payload.toString());
+      if (kind === frameKinds.stdout) return Number(payload.toString());
     }
     throw new Error('it wrote nothing');
   };
@@ -189,8 +188,8 @@ describe('a sandboxed command', () => {
     const request = { argv: ['sh', '-c', 'echo $$; exec sleep 60'], stdin: true };
     const caller = begin(request);
     const pid = await pidFrom(caller);
-    caller.write(frame(kinds.stdin, Buffer.alloc(1 << 20)));
-    caller.write(frame(kinds.stdin, Buffer.alloc(1 << 20)));
+    caller.write(frame(frameKinds.stdin, Buffer.alloc(1 << 20)));
+    caller.write(frame(frameKinds.stdin, Buffer.alloc(1 << 20)));
     await until(() => caller.writableLength === 0 || caller.writableNeedDrain);
     caller.destroy();
     await until(() => !alive(pid));
@@ -201,15 +200,15 @@ describe('a sandboxed command', () => {
       const socket = connect(path);
       socket.write(word);
       for await (const { kind, payload } of framesOf(socket, known)) {
-        if (kind !== kinds.end) continue;
+        if (kind !== frameKinds.end) continue;
         socket.destroy();
         return (JSON.parse(payload.toString()) as TaskStatus).spawnError;
       }
       return 'nothing';
     };
     expect(await said(Buffer.from('GET / HTTP/1.1\r\n\r\n'))).toContain('unknown frame kind 71');
-    expect(await said(frame(kinds.stdin, Buffer.from('first')))).toContain('it must be the first frame');
-    expect(await said(frame(kinds.request, Buffer.from('{}')))).toContain('it has no argv');
+    expect(await said(frame(frameKinds.stdin, Buffer.from('first')))).toContain('it must be the first frame');
+    expect(await said(frame(frameKinds.request, Buffer.from('{}')))).toContain('it has no argv');
     const caller = begin({ argv: ['sh', '-c', 'echo $$; exec sleep 60'], stdin: false });
     const pid = await pidFrom(caller);
     caller.write(Buffer.from('rubbish rubbish'));
@@ -232,7 +231,7 @@ describe('a sandboxed command', () => {
   it('confirms that its unit has started before it runs', async () => {
     const socket = begin({ argv: ['echo', 'begun'], stdin: false });
     const { value: first } = await framesOf(socket, known).next();
-    expect(first?.kind).toBe(kinds.alive);
+    expect(first?.kind).toBe(frameKinds.alive);
     socket.destroy();
   });
 

@@ -1,9 +1,8 @@
 /** Tracks the running tasks of a node and decides whether new ones may start. */
 import { withSignals } from '../../base/signals.ts';
 import { ClusterError } from '../../errors.ts';
-import { within } from './output.ts';
-import { isNodeVerb, needPlainVerb, type TaskRequest } from './request.ts';
-import { runTask, type TaskDeps, type TaskIo, type TaskStatus } from './run.ts';
+import { isNodeCommand, requirePlainNodeCommand, type TaskRequest } from './request.ts';
+import { runTask, type TaskDeps, type TaskIo, type TaskStatus, within } from './run.ts';
 
 export interface TaskRegistry {
   /** Like runTask. Throws ClusterError 'draining' while the node accepts no new tasks. */
@@ -14,40 +13,40 @@ export interface TaskRegistry {
   drain(draining: boolean): number;
   draining(): boolean;
   /** Resolves when no node command is running, or after `ms`. */
-  verbsEnded(ms: number): Promise<void>;
+  nodeCommandsEnded(ms: number): Promise<void>;
   /** Stops all tasks, including node commands if requested. Resolves with their program names when they have exited. */
-  endAll(options?: { verbs?: boolean }): Promise<string[]>;
+  endAll(options?: { nodeCommands?: boolean }): Promise<string[]>;
 }
 
 export interface RegistryDeps extends TaskDeps {
   nodeId: string;
   /** Allows only node commands. Default: false. */
-  onlyVerbs?: boolean;
+  onlyNodeCommands?: boolean;
   /** The maximum number of concurrent tasks. Node commands have a separate limit of the same size. Default: 32. */
-  most?: number;
+  maxTasks?: number;
   /** Runs tasks other than node commands without this process's privileges. Default: they run as child processes. */
   sandbox?: (request: TaskRequest, io: TaskIo) => Promise<TaskStatus>;
 }
 
-const defaultMost = 32;
+const defaultMaxTasks = 32;
 
 /** The tasks of one node. */
 export function createTaskRegistry(deps: RegistryDeps): TaskRegistry {
-  const tasks = new Map<AbortController, { verb: boolean; program: string; done: Promise<unknown> }>();
+  const tasks = new Map<AbortController, { nodeCommand: boolean; program: string; done: Promise<unknown> }>();
   let draining = false;
   const { sandbox = (request, io) => runTask(deps, request, io) } = deps;
-  const running = (): number => [...tasks.values()].filter((task) => !task.verb).length;
+  const running = (): number => [...tasks.values()].filter((task) => !task.nodeCommand).length;
 
   const run = async (request: TaskRequest, io: TaskIo): Promise<TaskStatus> => {
-    const verb = isNodeVerb(request.argv);
-    if (deps.onlyVerbs === true && !verb) {
+    const nodeCommand = isNodeCommand(request.argv);
+    if (deps.onlyNodeCommands === true && !nodeCommand) {
       throw new ClusterError('denied', `remote commands are disabled on ${deps.nodeId}`, {
         nodeId: deps.nodeId,
         wanted: '`exec: true` in its configuration',
         next: 'to enable them, set it in /etc/claudecluster/config.yaml on that host and restart claudecluster.service',
       });
     }
-    if (draining && !verb) {
+    if (draining && !nodeCommand) {
       throw new ClusterError('draining', `${deps.nodeId} is draining and accepts no new tasks`, {
         nodeId: deps.nodeId,
         seen: `draining, ${running()} tasks still running`,
@@ -55,20 +54,20 @@ export function createTaskRegistry(deps: RegistryDeps): TaskRegistry {
         next: 'run it on another node, or try again after this node is updated',
       });
     }
-    const most = deps.most ?? defaultMost;
-    if ([...tasks.values()].filter((task) => task.verb === verb).length >= most) {
-      throw new ClusterError('unavailable', `${deps.nodeId} is already running ${most} tasks`, {
+    const maxTasks = deps.maxTasks ?? defaultMaxTasks;
+    if ([...tasks.values()].filter((task) => task.nodeCommand === nodeCommand).length >= maxTasks) {
+      throw new ClusterError('unavailable', `${deps.nodeId} is already running ${maxTasks} tasks`, {
         nodeId: deps.nodeId,
-        wanted: `at most ${most} at once`,
+        wanted: `at most ${maxTasks} at once`,
         next: 'try again when some of them have finished',
       });
     }
-    if (verb && deps.sandbox !== undefined) needPlainVerb(request);
+    if (nodeCommand && deps.sandbox !== undefined) requirePlainNodeCommand(request);
     const ender = new AbortController();
     const done = withSignals([io.signal, ender.signal], (signal) =>
-      verb ? runTask(deps, request, { ...io, signal }) : sandbox(request, { ...io, signal }),
+      nodeCommand ? runTask(deps, request, { ...io, signal }) : sandbox(request, { ...io, signal }),
     );
-    tasks.set(ender, { verb, program: request.argv[0] ?? '', done: done.catch(() => {}) });
+    tasks.set(ender, { nodeCommand, program: request.argv[0] ?? '', done: done.catch(() => {}) });
     try {
       return await done;
     } finally {
@@ -84,12 +83,12 @@ export function createTaskRegistry(deps: RegistryDeps): TaskRegistry {
       return running();
     },
     draining: () => draining,
-    verbsEnded: async (ms) => {
-      const verbs = [...tasks.values()].filter((task) => task.verb);
-      await within(Promise.all(verbs.map((task) => task.done)), ms);
+    nodeCommandsEnded: async (ms) => {
+      const nodeCommands = [...tasks.values()].filter((task) => task.nodeCommand);
+      await within(Promise.all(nodeCommands.map((task) => task.done)), ms);
     },
     endAll: async (options = {}) => {
-      const ended = [...tasks].filter(([, task]) => options.verbs === true || !task.verb);
+      const ended = [...tasks].filter(([, task]) => options.nodeCommands === true || !task.nodeCommand);
       for (const [ender] of ended) ender.abort();
       await Promise.all(ended.map(([, task]) => task.done));
       return ended.map(([, task]) => task.program);

@@ -1,4 +1,4 @@
-/** What may be asked of a task, and what a request that makes no sense is told. */
+/** Task requests: their format, their validation, and the restrictions on node commands. */
 import { ClusterError } from '../../errors.ts';
 
 export interface TaskRequest {
@@ -21,7 +21,7 @@ export const defaultTaskTimeoutMs = 600_000;
 const maxTaskTimeoutMs = 86_400_000;
 
 /** Returns whether this is a node command (`claudecluster node …`). These also run on a draining node. */
-export function isNodeVerb(argv: readonly string[]): boolean {
+export function isNodeCommand(argv: readonly string[]): boolean {
   return argv[0] === 'claudecluster' && argv[1] === 'node';
 }
 
@@ -54,7 +54,7 @@ export function checkTaskRequest(request: TaskRequest): void {
  * On an installed host only node commands have the daemon's privileges. A caller must therefore not set their
  * environment, input, working directory or configuration, which names hooks. Throws ClusterError 'denied' if it does.
  */
-export function needPlainVerb({ argv, cwd, env = {}, stdin }: TaskRequest): void {
+export function requirePlainNodeCommand({ argv, cwd, env = {}, stdin }: TaskRequest): void {
   const given = [
     ...Object.keys(env).map((name) => `${name} in its environment`),
     ...(cwd ? ['a working directory'] : []),
@@ -66,4 +66,45 @@ export function needPlainVerb({ argv, cwd, env = {}, stdin }: TaskRequest): void
     seen: given.join(', ').slice(0, 200),
     next: 'remove these from the call, or run the command on that host',
   });
+}
+
+const updateCommands = ['stage', 'rehearse', 'activate', 'commit', 'rollback', 'verify', 'status'];
+/** The allowed options, and whether each takes a value. In particular, `--config` is not allowed. */
+const updateOptions: Readonly<Record<string, boolean>> = {
+  '--json': false,
+  '--accept-downtime': false,
+  '--from': true,
+  '--timeout': true,
+  '--update': true,
+  '--epoch': true,
+  '--trial': true,
+  '--health-timeout': true,
+  '--boots': true,
+  '--incarnation': true,
+  '--why': true,
+};
+
+/**
+ * A node's certificate permits only the node commands of an update, as all releases since 0.1.0 send them (P9).
+ * Operators use their own certificates for other commands. Throws ClusterError 'denied' for any other task.
+ */
+export function requireUpdateCommand({ argv, cwd = '', env = {}, stdin }: TaskRequest): void {
+  const [, , command = '', ...args] = argv;
+  const isPlain = cwd === '' && Object.keys(env).length === 0 && (stdin?.length ?? 0) === 0;
+  if (isNodeCommand(argv) && updateCommands.includes(command) && isPlain && areOptions(args)) return;
+  throw new ClusterError('denied', 'a node is not allowed to run this command on another node', {
+    seen: JSON.stringify(argv.join(' ').slice(0, 200)),
+    wanted: `claudecluster node ${updateCommands.join('|')}, with the options that an update uses`,
+    next: 'use an operator certificate',
+  });
+}
+
+/** One argument may precede the options: a hash, which the node command validates. */
+function areOptions(args: readonly string[]): boolean {
+  const rest = args[0]?.startsWith('-') === false ? args.slice(1) : [...args];
+  for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
+    const hasValue = Object.hasOwn(updateOptions, word) ? updateOptions[word] : undefined;
+    if (hasValue === undefined || (hasValue && rest.shift() === undefined)) return false;
+  }
+  return true;
 }

@@ -1,14 +1,12 @@
 /**
- * Runs one command for somebody else: no shell, its own process group, and nothing of that group is left when the call
- * has ended. request: what may be asked · output: where its words go · group: how all of it ends.
+ * Runs one command for a caller, without a shell and in its own process group. No process of that group outlives the
+ * call. A slow reader pauses the command instead of filling memory.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { statSync } from 'node:fs';
 import type { Readable } from 'node:stream';
-import { setNice, verbNice } from '../../base/priority.ts';
-import { groupEnder } from './group.ts';
-import { type Consume, drained, pump, within } from './output.ts';
-import { checkTaskRequest, defaultTaskTimeoutMs, isNodeVerb, type TaskRequest } from './request.ts';
+import { nodeCommandNice, setNice } from '../../base/priority.ts';
+import { checkTaskRequest, defaultTaskTimeoutMs, isNodeCommand, type TaskRequest } from './request.ts';
 
 export interface TaskStatus {
   /** null if the task was killed by a signal or did not start. */
@@ -42,9 +40,9 @@ export interface TaskDeps {
   drainMs?: number;
 }
 
-const ofPeople = ['PATH', 'HOME', 'USER', 'LOGNAME', 'SHELL', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR'];
+const userVariables = ['PATH', 'HOME', 'USER', 'LOGNAME', 'SHELL', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR'];
 /** In a container only systemd knows the boot id. With a wrong one, a node command would treat held locks as stale. */
-const inherited = [...ofPeople, 'CLAUDECLUSTER_BOOT_ID'];
+const inherited = [...userVariables, 'CLAUDECLUSTER_BOOT_ID'];
 const defaultPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 
 function environment(deps: TaskDeps, request: TaskRequest): Record<string, string> {
@@ -113,8 +111,8 @@ export async function runTask(deps: TaskDeps, request: TaskRequest, io: TaskIo):
     const failed = await ended;
     return notStarted('spawnError' in failed ? failed.spawnError : 'the program did not start');
   }
-  if (isNodeVerb(request.argv)) setNice(child.pid, verbNice);
-  const group = groupEnder(child.pid, deps.killAfterMs ?? 2000);
+  if (isNodeCommand(request.argv)) setNice(child.pid, nodeCommandNice);
+  const group = createGroupStopper(child.pid, deps.killAfterMs ?? 2000);
   let timedOut = false;
   const timeout = setTimeout(() => {
     timedOut = true;
@@ -126,7 +124,7 @@ export async function runTask(deps: TaskDeps, request: TaskRequest, io: TaskIo):
   try {
     const end = await ended;
     // A stopped task has not finished its work, whatever its exit code. The caller must see that.
-    const cutShort = group.stopped() && !timedOut && !isNodeVerb(request.argv);
+    const cutShort = group.stopped() && !timedOut && !isNodeCommand(request.argv);
     const drainMs = deps.drainMs ?? 500;
     await within(Promise.all(pumps.map((one) => one.ended)), drainMs);
     group.kill(); // Kill leftover processes, whether or not they hold the pipes.
@@ -149,4 +147,87 @@ function feed(child: ChildProcess, stdin: Readable | Uint8Array | undefined): vo
   child.stdin.on('error', () => {});
   if (stdin === undefined || stdin instanceof Uint8Array) child.stdin.end(stdin);
   else stdin.pipe(child.stdin);
+}
+
+/** Receives output. A returned promise pauses the stream until it resolves; a rejection stops the task. */
+export type Consume = (chunk: Uint8Array) => void | Promise<void>;
+
+export interface Pump {
+  ended: Promise<void>;
+  /** Increases whenever a chunk is read or delivered. */
+  moves: number;
+  /** True while the consumer is processing a chunk. */
+  blocked: boolean;
+}
+
+export function pump(stream: Readable | null, consume: Consume, onConsumerGone: () => void): Pump {
+  const state: Pump = { ended: Promise.resolve(), moves: 0, blocked: false };
+  const run = async (source: Readable): Promise<void> => {
+    for await (const chunk of source) {
+      state.moves += 1;
+      state.blocked = true;
+      await consume(chunk as Uint8Array);
+      state.blocked = false;
+      state.moves += 1;
+    }
+  };
+  if (stream !== null) state.ended = run(stream).catch(onConsumerGone);
+  return state;
+}
+
+/** Waits for `done`, at most `ms`. */
+export async function within(done: Promise<unknown>, ms: number): Promise<boolean> {
+  let timer: NodeJS.Timeout | undefined;
+  const late = new Promise<boolean>((resolve) => {
+    timer = setTimeout(resolve, ms, false);
+  });
+  try {
+    return await Promise.race([done.then(() => true), late]);
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** Waits until the pipes close, or until they are idle for `quietMs` without a slow consumer being the cause. */
+export async function drained(pumps: Pump[], quietMs: number, given: () => boolean): Promise<void> {
+  const ended = Promise.all(pumps.map((one) => one.ended));
+  const moves = (): number => pumps.reduce((sum, one) => sum + one.moves, 0);
+  for (let before = moves(); !(await within(ended, quietMs)); before = moves()) {
+    const consumerIsSlow = pumps.some((one) => one.blocked) && !given();
+    if (!consumerIsSlow && moves() === before) return;
+  }
+}
+
+function signalGroup(pid: number, signal: NodeJS.Signals): void {
+  try {
+    process.kill(-pid, signal);
+  } catch {
+    // ESRCH: the group has already exited.
+  }
+}
+
+/** Stops a process group with SIGTERM, then SIGKILL. `stopped` returns whether a stop was requested. */
+export function createGroupStopper(
+  pid: number,
+  killAfterMs: number,
+): { stop: () => void; kill: () => void; stopped: () => boolean } {
+  let stopped = false;
+  let killed = false;
+  let timer: NodeJS.Timeout | undefined;
+  return {
+    stop: () => {
+      // After the final SIGKILL another group may reuse the id.
+      if (!stopped && !killed) {
+        signalGroup(pid, 'SIGTERM');
+        timer = setTimeout(signalGroup, killAfterMs, pid, 'SIGKILL');
+      }
+      stopped = true;
+    },
+    kill: () => {
+      killed = true;
+      clearTimeout(timer);
+      signalGroup(pid, 'SIGKILL');
+    },
+    stopped: () => stopped,
+  };
 }

@@ -280,7 +280,7 @@ describe('createTaskRegistry', () => {
     const verb = registry.run({ argv: ['claudecluster', 'node', 'stage'] }, silent);
     expect(registry.running()).toBe(0);
     expect(await registry.endAll()).toEqual([]);
-    expect(await registry.endAll({ verbs: true })).toEqual(['claudecluster']);
+    expect(await registry.endAll({ nodeCommands: true })).toEqual(['claudecluster']);
     expect(await verb).toMatchObject({ signal: 'SIGTERM' });
   });
 
@@ -290,9 +290,9 @@ describe('createTaskRegistry', () => {
     const other = registry.run({ argv: ['sleep', '60'] }, silent);
     const onStdout = (chunk: Uint8Array): void => void heard.push(Buffer.from(chunk).toString());
     const verb = registry.run({ argv: ['claudecluster', 'node', 'activate'] }, { ...silent, onStdout });
-    await registry.verbsEnded(1);
+    await registry.nodeCommandsEnded(1);
     expect(heard).toEqual([]);
-    await registry.verbsEnded(60_000);
+    await registry.nodeCommandsEnded(60_000);
     expect(heard).toEqual(['done\n']);
     expect(await verb).toMatchObject({ exitCode: 0, signal: null });
     await registry.endAll();
@@ -300,7 +300,7 @@ describe('createTaskRegistry', () => {
   });
 
   it('limits concurrent tasks, with a separate limit for node commands', async () => {
-    const registry = createTaskRegistry({ ...deps, nodeId: 'n2', most: 2 });
+    const registry = createTaskRegistry({ ...deps, nodeId: 'n2', maxTasks: 2 });
     const running = [registry.run({ argv: ['sleep', '60'] }, silent), registry.run({ argv: ['sleep', '60'] }, silent)];
     await expect(registry.run({ argv: ['true'] }, silent)).rejects.toMatchObject({
       code: 'unavailable',

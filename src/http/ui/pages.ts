@@ -1,6 +1,13 @@
-/** The HTML documents around the sections. All are readable without JavaScript. */
-import { documentOf, html } from '../../front/story/html.ts';
-import type { Tree } from '../../front/story/tree.ts';
+/**
+ * The static frame of the page: the HTML documents around the sections, which are readable without JavaScript, and the
+ * script and style sheet that scripts/build.js builds from in-browser/ into the release.
+ */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { documentOf, html } from '../../front/render/html.ts';
+import type { Tree } from '../../front/render/tree.ts';
+import { chartStyle } from '../../front/timeline/chart.ts';
 
 /** The Content-Security-Policy: scripts, styles and requests are limited to this server, and framing is forbidden. */
 export const policy =
@@ -10,10 +17,10 @@ const page = (title: string, body: Tree): string =>
   documentOf(html`<html lang="en"><head><meta charset="utf-8" /><meta name="viewport" content="width=device-width, initial-scale=1" /><title>${title}</title><link rel="icon" href="data:," /><link rel="stylesheet" href="/app.css" /><script src="/app.js" defer></script></head>
 <body>${body}</body></html>`);
 
-export const loginPage = (said: string): string =>
+export const loginPage = (message: string): string =>
   page(
     'claudecluster: log in',
-    html`<main><h1>claudecluster</h1><p>${said || 'Run `claudecluster ui` to get a login link. Each link works once.'}</p><form id="login" method="post" action="/login"><label>Code <input id="code" name="code" autocomplete="off" /></label> <button>Log in</button></form></main>`,
+    html`<main><h1>claudecluster</h1><p>${message || 'Run `claudecluster ui` to get a login link. Each link works once.'}</p><form id="login" method="post" action="/login"><label>Code <input id="code" name="code" autocomplete="off" /></label> <button>Log in</button></form></main>`,
   );
 
 export const overview = (
@@ -29,3 +36,26 @@ export const overview = (
 
 export const onePage = (title: string, body: Tree): string =>
   page(title, html`<main><p><a href="/">Back</a></p><h1>${title}</h1><section>${body}</section></main>`);
+
+/** Defined by scripts/build.js in the bundle only. */
+declare const CLAUDECLUSTER_BUNDLED: boolean | undefined;
+
+export interface Asset {
+  type: string;
+  text: string;
+}
+
+const read = (name: string): string => {
+  // Tests run from source and use the assets in dist/.
+  const dir =
+    typeof CLAUDECLUSTER_BUNDLED !== 'undefined'
+      ? join(__dirname, 'page')
+      : fileURLToPath(new URL('../../../dist/page', import.meta.url));
+  return readFileSync(join(dir, name), 'utf8');
+};
+
+/** Returns null for an unknown path. Throws if the file is missing from the release. */
+export function assetAt(path: string): Asset | null {
+  if (path === '/app.css') return { type: 'text/css', text: `${read('page.css')}${chartStyle}` };
+  return path === '/app.js' ? { type: 'text/javascript', text: read('page.js') } : null;
+}

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { textOf } from '../../front/story/html.ts';
+import { renderMarkup } from '../../front/render/html.ts';
 import { fakeRecord, fakeStatus } from '../../front/testing/documents.ts';
-import { nowSection } from './sections.ts';
+import { statusSection } from './sections.ts';
 
 const waiting = { nodeId: null, what: 'an operator to resume', seen: 'canary n2 is healthy', waitedMs: 0, atMostMs: 0 };
 const stuck = fakeRecord({ outcome: 'failed', operatorMust: 'the revert stopped at n2: see its log' });
@@ -10,20 +10,20 @@ const [first, ...others] = fakeStatus().nodes;
 describe('the list of required actions on the page', () => {
   it('includes an update that waits for an operator', () => {
     const running = fakeRecord({ state: 'running', outcome: null, endedAt: '', waiting });
-    const text = textOf(nowSection(fakeStatus({ update: running }), running));
+    const text = renderMarkup(statusSection(fakeStatus({ update: running }), running));
     expect(text).toContain('is waiting for an operator to resume: canary n2 is healthy');
     expect(text).not.toContain('No action required');
   });
 
   it('recognises a wait for an operator by its code, whatever its text', () => {
     const running = fakeRecord({ waiting: { ...waiting, code: 'operator', what: 'approval' } });
-    expect(textOf(nowSection(fakeStatus({ update: running }), running))).toContain('canary n2 is healthy');
+    expect(renderMarkup(statusSection(fakeStatus({ update: running }), running))).toContain('canary n2 is healthy');
   });
 
   it('includes the action that the last update requires, until the nodes are repaired', () => {
     const ill = { ...first, healthy: false, reasons: ['no quorum'] } as never;
-    const text = textOf(nowSection(fakeStatus({ nodes: [ill, ...others] }), stuck));
+    const text = renderMarkup(statusSection(fakeStatus({ nodes: [ill, ...others] }), stuck));
     expect(text).toContain('the revert stopped at n2');
-    expect(textOf(nowSection(fakeStatus(), stuck))).toContain('All healthy. No action required');
+    expect(renderMarkup(statusSection(fakeStatus(), stuck))).toContain('All healthy. No action required');
   });
 });

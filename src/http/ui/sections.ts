@@ -1,17 +1,19 @@
-/** What the page shows, part by part, as trees made from the documents that the CLI prints. What needs somebody comes first. */
+/** The sections of the page, built from the same documents that the CLI prints. Required actions come first. */
 import { z } from 'zod';
 import { isNearlyFull } from '../../base/store-limits.ts';
 import type { ReleaseRow, UpdateSummary } from '../../cluster/control/control-api.ts';
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
-import type { Notice } from '../../cluster/notices/notice.ts';
+import type { ClusterNotification } from '../../cluster/notifications/notification.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
+import type { UpdatePlan } from '../../cluster/update/request.ts';
 import { describeWait, waitCode } from '../../cluster/update/waits.ts';
-import { formatDuration } from '../../front/duration.ts';
+import { formatBytes, formatDuration } from '../../front/duration.ts';
+import type { LastChanges } from '../../front/last-changes.ts';
+import { html } from '../../front/render/html.ts';
 import { releaseText, short } from '../../front/render/text.ts';
-import { html } from '../../front/story/html.ts';
-import { laneName, pictureOf } from '../../front/story/picture.ts';
-import type { Timeline } from '../../front/story/timeline.ts';
-import type { Tree } from '../../front/story/tree.ts';
+import type { Tree } from '../../front/render/tree.ts';
+import { laneName, timelineChart } from '../../front/timeline/chart.ts';
+import type { Timeline } from '../../front/timeline/timeline.ts';
 
 /** A certificate that has fewer days left should have been renewed. */
 const lateDays = 7;
@@ -20,14 +22,14 @@ const lateDays = 7;
  * The action that the last update requires, as long as a node is unhealthy or runs another release. It disappears after
  * the repair, without an acknowledgement.
  */
-function leftToDo({ nodes, release, update }: ClusterStatus, last: UpdateRecord | null): string[] {
+function requiredActions({ nodes, release, update }: ClusterStatus, last: UpdateRecord | null): string[] {
   if (update !== null || last === null || !last.operatorMust) return [];
-  const isMended = nodes.every((node) => node.healthy && (release === null || node.release?.buildHash === release));
-  return isMended ? [] : [`Update ${last.id} requires action: ${last.operatorMust}`];
+  const isRepaired = nodes.every((node) => node.healthy && (release === null || node.release?.buildHash === release));
+  return isRepaired ? [] : [`Update ${last.id} requires action: ${last.operatorMust}`];
 }
 
 /** Problems that need an operator's attention. Empty if all is healthy. */
-function needs(status: ClusterStatus): string[] {
+function problemsOf(status: ClusterStatus): string[] {
   const { cluster, nodes, byHand, backup, update, updateProblem } = status;
   const found: string[] = [];
   const margin = cluster.healthyVoters - cluster.quorum;
@@ -61,9 +63,9 @@ function needs(status: ClusterStatus): string[] {
 }
 
 /** @param last the running update, or else the latest one */
-export function nowSection(status: ClusterStatus, last: UpdateRecord | null): Tree {
+export function statusSection(status: ClusterStatus, last: UpdateRecord | null): Tree {
   const { cluster, nodes, release } = status;
-  const found = [...leftToDo(status, last), ...needs(status)];
+  const found = [...requiredActions(status, last), ...problemsOf(status)];
   const list =
     found.length === 0
       ? html`<p class="well">✓ All healthy. No action required.</p>`
@@ -75,13 +77,13 @@ export function nowSection(status: ClusterStatus, last: UpdateRecord | null): Tr
 
 /** Younger heartbeats show as "just now". An exact age would resend the section to every user each second. */
 const freshMs = 15_000;
-const heard = (msAgo: number | null): string =>
+const lastSeenText = (msAgo: number | null): string =>
   msAgo === null ? '-' : msAgo < freshMs ? 'just now' : `${formatDuration(msAgo)} ago`;
 
 /** A smaller lag is normal in a busy store. */
-const lagLeast = 100;
+const minLag = 100;
 const behind = (lag: number | undefined): string =>
-  lag === undefined ? '-' : lag < lagLeast ? 'none' : `${lag} entries`;
+  lag === undefined ? '-' : lag < minLag ? 'none' : `${lag} entries`;
 
 /** The time left to become healthy and to commit before the node rolls back automatically. */
 function trialCell(trial: NodeStatusView['trial']): Tree | string {
@@ -97,7 +99,7 @@ function nodeRow(node: NodeStatusView, leader: string | null): Tree {
   const health = healthy
     ? html`<span class="good">✓ healthy</span>`
     : html`<span class="bad">✗ ${reasons[0] ?? 'not healthy'}</span>`;
-  return html`<tr><th scope="row">${nodeId}${nodeId === leader ? ' ★' : ''}</th><td>${role}</td><td>${status}</td><td>${status === 'offline' ? '-' : health}</td><td>${releaseText(release)}</td><td>${trialCell(trial)}</td><td>${behind(node.lag)}</td><td>${certificate === undefined ? '-' : `${Math.floor(certificate.daysLeft)} days`}</td><td>${heard(lastSeenMsAgo)}</td></tr>`;
+  return html`<tr><th scope="row">${nodeId}${nodeId === leader ? ' ★' : ''}</th><td>${role}</td><td>${status}</td><td>${status === 'offline' ? '-' : health}</td><td>${releaseText(release)}</td><td>${trialCell(trial)}</td><td>${behind(node.lag)}</td><td>${certificate === undefined ? '-' : `${Math.floor(certificate.daysLeft)} days`}</td><td>${lastSeenText(lastSeenMsAgo)}</td></tr>`;
 }
 
 /** @param may the CSRF token if the user may control the update, otherwise null */
@@ -108,17 +110,17 @@ export function updateSection(record: UpdateRecord | null, may: { token: string 
     waiting === null || endedAt !== ''
       ? null
       : html`<p>Waiting for ${describeWait(waiting)}: ${waiting.seen}${waiting.atMostMs === 0 ? '' : html`, at most <span data-left="${waiting.atMostMs - waiting.waitedMs}">${formatDuration(waiting.atMostMs - waiting.waitedMs)}</span> more`}.</p>`;
-  const buttons = may === null || endedAt !== '' ? null : steering(id, may.token, requested);
+  const buttons = may === null || endedAt !== '' ? null : controlButtons(id, may.token, requested);
   return html`<p data-event="${record.lastEvent}"><strong>${id}</strong> to ${releaseText(target)}: ${outcome ?? state}${requested === null ? '' : `, ${requested} requested`}</p>${waits}${buttons}`;
 }
 
 /** The timeline is separate from the countdowns, so that it is sent only when an event changes it. */
-export function storySection(record: UpdateRecord | null, timeline: Timeline | null): Tree {
+export function timelineSection(record: UpdateRecord | null, timeline: Timeline | null): Tree {
   if (record === null || timeline === null) return html``;
   const { id, startedBy, startedAt, endedAt, operatorMust } = record;
   const ended = endedAt === '' ? null : html`, ended ${whenOf(endedAt)}`;
   const must = operatorMust ? html`<p><strong>Action required:</strong> ${operatorMust}</p>` : null;
-  return html`<p>Started by ${startedBy || 'unknown'} ${whenOf(startedAt)}${ended}.</p>${must}<div class="scroll" tabindex="0">${pictureOf(timeline, `Timeline of ${id} by node`, false)}</div>${inWords(timeline)}${gapOf(record)}${failureOf(record)}`;
+  return html`<p>Started by ${startedBy || 'unknown'} ${whenOf(startedAt)}${ended}.</p>${must}<div class="scroll" tabindex="0">${timelineChart(timeline, `Timeline of ${id} by node`, false)}</div>${timelineText(timeline)}${gapOf(record)}${failureOf(record)}`;
 }
 
 function gapOf({ writeGap }: UpdateRecord): Tree | null {
@@ -128,7 +130,7 @@ function gapOf({ writeGap }: UpdateRecord): Tree | null {
 }
 
 /** The timeline as text for keyboards and screen readers: each node's steps, durations and waits. */
-function inWords({ lanes, marks }: Timeline): Tree {
+function timelineText({ lanes, marks }: Timeline): Tree {
   const lane = ({ nodeId, phase, stretches }: Timeline['lanes'][number]): Tree => {
     const did = stretches.map(({ part, fromMs, toMs, waitedFor }) => {
       const waits = waitedFor.length === 0 ? '' : `, waited for ${waitedFor.join('; ')}`;
@@ -148,7 +150,7 @@ const words = {
   revert: 'Return the updated nodes to their previous releases',
 } as const;
 
-function steering(id: string, token: string, requested: UpdateRecord['requested']): Tree {
+function controlButtons(id: string, token: string, requested: UpdateRecord['requested']): Tree {
   const able =
     requested === 'pause'
       ? (['resume', 'abort', 'revert'] as const)
@@ -169,8 +171,12 @@ function failureOf({ failure }: UpdateRecord): Tree | null {
 }
 
 /** @param may whether the user may read the audit log */
-export function historySection(updates: readonly UpdateSummary[], notices: readonly Notice[], may: boolean): Tree {
-  const line = ({ at, text }: Notice): Tree => html`<li>${whenOf(at)} ${text}</li>`;
+export function historySection(
+  updates: readonly UpdateSummary[],
+  notices: readonly ClusterNotification[],
+  may: boolean,
+): Tree {
+  const line = ({ at, text }: ClusterNotification): Tree => html`<li>${whenOf(at)} ${text}</li>`;
   const list =
     notices.length === 0
       ? null
@@ -204,12 +210,12 @@ function updatesTable(updates: readonly UpdateSummary[]): Tree {
 }
 
 /** Fewer points show no trend. */
-const plottedLeast = 3;
+const minPlotPoints = 3;
 
-/** The data of the table as a chart, which the browser draws (in-browser/plot.ts). */
+/** The data of the table as a chart, which the browser draws (in-browser/components.ts). */
 function plotOf(updates: readonly UpdateSummary[]): Tree {
   const ended = updates.filter(({ startedAt, endedAt }) => startedAt !== '' && endedAt !== '').toReversed();
-  if (ended.length < plottedLeast) return null;
+  if (ended.length < minPlotPoints) return null;
   const points = [
     ended.map(({ startedAt }) => Date.parse(startedAt) / 1_000),
     ended.map((update) => tookMs(update) / 1_000),
@@ -256,4 +262,41 @@ function backupsOf(backup: ClusterStatus['backup']): Tree {
       ? null
       : html`<details><summary>Earlier backups</summary><ul>${earlier.map(line)}</ul></details>`;
   return html`<p>Last backup of the store: ${whenOf(last.at)} on ${last.nodeId}.</p>${before}`;
+}
+
+/**
+ * An update plan, with the button or the command that starts exactly this plan.
+ * @param token the CSRF token, or null to show the command because the user cannot start updates here
+ */
+export function planSection(plan: UpdatePlan, token: string | null): Tree {
+  const { target, order, refusals, leaderMoves, notes } = plan;
+  const row = (node: UpdatePlan['order'][number], at: number): Tree => {
+    const then = node.left || (node.skip ? 'up to date' : releaseText(target));
+    return html`<tr><td>${at + 1}</td><th scope="row">${node.nodeId}</th><td>${node.role}</td><td>${releaseText(node.from)}</td><td>${then}</td></tr>`;
+  };
+  const list = (title: string, texts: readonly string[]): Tree | null =>
+    texts.length === 0 ? null : html`<h2>${title}</h2><ul>${texts.map((text) => html`<li>${text}</li>`)}</ul>`;
+  const refused = refusals.map(({ code, nodeId, seen, wanted, next }) =>
+    [`${code}${nodeId ? ` ${nodeId}` : ''}: ${seen}`, `wanted: ${wanted}`, next].filter(Boolean).join('. '),
+  );
+  const command = `claudecluster update ${target.buildHash.slice(0, 12)} --plan ${plan.planHash.slice(0, 12)}`;
+  const begin =
+    token === null
+      ? html`<p>To start this plan, run this on a machine with your certificate: <code>${command}</code></p>`
+      : html`<form method="post" action="/start"><input type="hidden" name="token" value="${token}" /><input type="hidden" name="release" value="${target.buildHash}" /><input type="hidden" name="plan" value="${plan.planHash}" /><button data-ask="Update ${order.length} nodes to ${releaseText(target)}?">Start this update</button></form>`;
+  return html`<p>To <strong>${releaseText(target)}</strong>: ${plan.healthyVoters} of ${plan.voters} voters healthy, ${plan.quorum} needed. It takes ${formatDuration(plan.bestMs)} at best and ${formatDuration(plan.worstMs)} at worst, and transfers at most ${formatBytes(plan.bytesAtMost)} to each node.</p>
+<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">#</th><th scope="col">Node</th><th scope="col">Role</th><th scope="col">Current</th><th scope="col">Target</th></tr></thead><tbody>${order.map(row)}</tbody></table></div>
+${list('Leader changes', leaderMoves)}${list('Notes', notes)}${list('Refused', refused)}${refused.length === 0 ? begin : null}`;
+}
+
+/** The audit log of the voters, including refused requests. */
+export function auditSection({ lines, missing }: LastChanges): Tree {
+  const row = ({ at, nodeId, who, peer, method, what, outcome, why }: LastChanges['lines'][number]): Tree => {
+    const succeeded = outcome === 'done' || outcome === 'begun';
+    const end = html`<span class="${succeeded ? 'good' : 'bad'}">${succeeded ? '✓' : '✗'} ${[outcome, why].filter(Boolean).join(', ')}</span>`;
+    return html`<tr><td>${whenOf(at)}</td><th scope="row">${who || 'unknown'}</th><td>${what || method}</td><td>${end}</td><td>${nodeId}</td><td>${peer}</td></tr>`;
+  };
+  const unreachable = missing.map(({ nodeId, why }) => html`<li>Cannot read the audit log of ${nodeId}: ${why}</li>`);
+  return html`<p>Entries from all voters, newest first. To see the arguments of a command, run this on the host that executed it: <code>claudecluster audit tail</code>.</p>${unreachable.length === 0 ? null : html`<ul>${unreachable}</ul>`}
+<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">When</th><th scope="col">Who</th><th scope="col">What</th><th scope="col">Outcome</th><th scope="col">Node</th><th scope="col">From</th></tr></thead><tbody>${lines.map(row)}</tbody></table></div>`;
 }

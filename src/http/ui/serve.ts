@@ -4,14 +4,12 @@
  */
 
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
-import { hostAndPort } from '../../base/address.ts';
-import { listenAt } from '../../base/listen.ts';
+import { hostAndPort, listenAt } from '../../base/address.ts';
 import type { Session } from '../../front/session.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { bodyOf, cookieOf, sendCookie } from './browser.ts';
+import { bodyOf, cookieOf, createLocalLogins, sendCookie } from './login.ts';
 import { loginPage } from './pages.ts';
-import { createSite, guardHeaders, send, sendAsset, sendProblem } from './site.ts';
-import { createTickets } from './tickets.ts';
+import { createSite, send, sendAsset, sendProblem, setSecurityHeaders } from './site.ts';
 
 export interface UiOptions {
   /** The port on 127.0.0.1; 0 picks a free one. */
@@ -30,7 +28,7 @@ export interface Ui {
 
 /** Throws ClusterError 'unavailable' when the port is taken. */
 export async function serveUi(session: Session, clock: Clock, { port, who, steers }: UiOptions): Promise<Ui> {
-  const tickets = createTickets(clock);
+  const logins = createLocalLogins(clock);
   const site = createSite(session, clock, { who });
   const ending = new AbortController();
   let address = '';
@@ -45,23 +43,23 @@ export async function serveUi(session: Session, clock: Clock, { port, who, steer
     if (sendAsset(path, response)) return;
     const form = request.method === 'POST' ? new URLSearchParams(await bodyOf(request)) : null;
     if (path === '/login' && form !== null) {
-      const fresh = tickets.redeem(form.get('code') ?? '');
+      const fresh = logins.redeem(form.get('code') ?? '');
       return sendCookie(response, cookieName, fresh?.cookie ?? null, 'Run `claudecluster ui` again.');
     }
-    const visitor = tickets.visitor(cookieOf(request, cookieName));
+    const visitor = logins.visitor(cookieOf(request, cookieName));
     if (visitor === null) return send(response, path === '/' ? 200 : 403, 'text/html', loginPage(''));
     await site.answer({ path, form, token: steers ? visitor.token : null }, response);
   };
 
   const server = createServer((request, response) => {
-    guardHeaders(response);
+    setSecurityHeaders(response);
     serve(request, response).catch((thrown: unknown) => sendProblem(response, thrown));
   });
   address = `127.0.0.1:${await listenAt(server, `127.0.0.1:${port}`, 'choose another port with --port NUMBER')}`;
   cookieName = `claudecluster-${hostAndPort(address).port}`;
   void site.run(ending.signal);
   return {
-    url: () => `http://${address}/#${tickets.mint()}`,
+    url: () => `http://${address}/#${logins.mint()}`,
     close: () => {
       ending.abort();
       server.close();

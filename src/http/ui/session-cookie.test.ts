@@ -21,29 +21,29 @@ async function open() {
   const cookie = cookieFor({ certificate: String(viewer.cert), key: String(viewer.key) });
   const session = openSession(cookie, { tls, revoked: { refusal }, clock });
   if (session === null) throw new Error('the cookie opened nothing');
-  expect(session.isGood()).toBe(true);
+  expect(session.isValid()).toBe(true);
   return { ca, tls, viewer, revoked, clock, session };
 }
 
 it('a page session ends when its certificate is revoked', async () => {
   const { viewer, revoked, session } = await open();
   revoked.add(new X509Certificate(viewer.cert).serialNumber);
-  expect(session.isGood()).toBe(false);
+  expect(session.isValid()).toBe(false);
 });
 
 it('a page session ends when its certificate expires', async () => {
   const { clock, session } = await open();
   clock.now = new Date(Date.now() + 86_400_000).toISOString();
-  expect(session.isGood()).toBe(false);
+  expect(session.isValid()).toBe(false);
 });
 
 it('a page session survives an added CA, and ends when its own CA is no longer trusted', async () => {
   const { ca, tls, session } = await open();
   const { certPem } = await createCa('c');
   tls.ca = Buffer.from(`${ca.certPem}\n${certPem}`);
-  expect(session.isGood()).toBe(true);
+  expect(session.isValid()).toBe(true);
   tls.ca = Buffer.from(certPem);
-  expect(session.isGood()).toBe(false);
+  expect(session.isValid()).toBe(false);
 });
 
 it('a page session requires the key of its certificate, whatever the type of the other key', async () => {

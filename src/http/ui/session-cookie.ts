@@ -3,8 +3,8 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import type { PeerCertificate } from 'node:tls';
 import type { Revoked } from '../../grpc/revoked.ts';
 import { type Tls, tlsFromPem } from '../../grpc/tls.ts';
-import { caThatCertified } from '../../grpc/trust.ts';
-import { lifeOf } from '../../grpc/validity.ts';
+import { findIssuingCa } from '../../grpc/trust.ts';
+import { lifetimeOf } from '../../grpc/validity.ts';
 import type { Clock } from '../../ports/clock.ts';
 
 export interface SessionPem {
@@ -22,7 +22,7 @@ export function cookieFor({ certificate, key }: SessionPem): string {
   }
 }
 
-export interface Judge {
+export interface SessionTrust {
   /** This node's cluster identity and trusted CAs. The CAs change in place during a CA rotation. */
   tls: Tls;
   revoked: Pick<Revoked, 'refusal'>;
@@ -35,11 +35,11 @@ export interface PageSession {
   /**
    * Checks that the session is still valid. It runs at every poll for every user, so it avoids parsing certificates.
    */
-  isGood(): boolean;
+  isValid(): boolean;
 }
 
 /** Returns null if the cookie is invalid, expired or revoked. */
-export function openSession(cookie: string, { tls, revoked, clock }: Judge): PageSession | null {
+export function openSession(cookie: string, { tls, revoked, clock }: SessionTrust): PageSession | null {
   try {
     const [certificate = '', key = ''] = cookie.split('.').map((part) => Buffer.from(part, 'base64url'));
     const shown = new X509Certificate(certificate);
@@ -52,21 +52,21 @@ export function openSession(cookie: string, { tls, revoked, clock }: Judge): Pag
     const { clusterId, role } = session.identity;
     if (clusterId !== tls.identity.clusterId || role === 'node') return null;
     const peer = shown.toLegacyObject() as unknown as PeerCertificate;
-    const { endsMs } = lifeOf(cert);
+    const { endsMs } = lifetimeOf(cert);
     let trusted: { by: Tls['ca'] | null; is: boolean } = { by: null, is: false };
-    const isGood = (): boolean => {
-      if (trusted.by !== tls.ca) trusted = { by: tls.ca, is: isCertified(cert, tls.ca) };
+    const isValid = (): boolean => {
+      if (trusted.by !== tls.ca) trusted = { by: tls.ca, is: isIssuedBy(cert, tls.ca) };
       return trusted.is && Date.parse(clock.wallIso()) < endsMs && revoked.refusal(peer) === null;
     };
-    return isGood() ? { tls: session, isGood } : null;
+    return isValid() ? { tls: session, isValid } : null;
   } catch {
     return null;
   }
 }
 
-function isCertified(cert: string, ca: Tls['ca']): boolean {
+function isIssuedBy(cert: string, ca: Tls['ca']): boolean {
   try {
-    return caThatCertified(cert, String(ca)) !== '';
+    return findIssuingCa(cert, String(ca)) !== '';
   } catch {
     return false;
   }

@@ -3,19 +3,23 @@ import type { ServerResponse } from 'node:http';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { lastChanges } from '../../front/last-changes.ts';
+import { html } from '../../front/render/html.ts';
+import type { Tree } from '../../front/render/tree.ts';
 import type { Session } from '../../front/session.ts';
-import { eventsOf } from '../../front/story/events.ts';
-import { html } from '../../front/story/html.ts';
-import { timelineOf } from '../../front/story/timeline.ts';
-import type { Tree } from '../../front/story/tree.ts';
+import { readUpdateEvents, timelineOf } from '../../front/timeline/timeline.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { assetAt } from './assets.ts';
-import { changesSection } from './changes-section.ts';
-import { createLive, type Live, over, type Picture } from './live.ts';
+import { createLiveFeed, type LiveFeed, type PageSnapshot, reloadMessage } from './live-feed.ts';
 import { livePath } from './live-path.ts';
-import { onePage, overview, policy } from './pages.ts';
-import { planSection } from './plan-section.ts';
-import { historySection, nowSection, releasesSection, storySection, updateSection } from './sections.ts';
+import { assetAt, onePage, overview, policy } from './pages.ts';
+import {
+  auditSection,
+  historySection,
+  planSection,
+  releasesSection,
+  statusSection,
+  timelineSection,
+  updateSection,
+} from './sections.ts';
 
 export interface SiteOptions {
   /** The identity from the certificate, such as "operator/ann". */
@@ -27,10 +31,10 @@ export interface SiteOptions {
   /** Whether the login has ended. Default: never. */
   isOver?(): boolean;
   /** A poller shared with other users. Default: a private one. */
-  live?: Live;
+  live?: LiveFeed;
 }
 
-export interface Asked {
+export interface PageRequest {
   path: string;
   /** The posted form, or null for a read. */
   form: URLSearchParams | null;
@@ -40,7 +44,7 @@ export interface Asked {
 
 export interface Site {
   /** Throws ClusterError. */
-  answer(asked: Asked, response: ServerResponse): Promise<void>;
+  answer(asked: PageRequest, response: ServerResponse): Promise<void>;
   /** Keeps open pages up to date until `signal` aborts. Never rejects. */
   run(signal: AbortSignal): Promise<void>;
 }
@@ -49,7 +53,7 @@ const changesShown = 100;
 const actions: readonly ControlAction[] = ['pause', 'resume', 'abort', 'revert'];
 
 /** Sets the security headers of every response: no foreign scripts, framing, caching or referrers. */
-export function guardHeaders(response: ServerResponse): void {
+export function setSecurityHeaders(response: ServerResponse): void {
   response.setHeader('content-security-policy', policy);
   response.setHeader('x-content-type-options', 'nosniff');
   response.setHeader('referrer-policy', 'no-referrer');
@@ -83,44 +87,44 @@ export function sendAsset(path: string, response: ServerResponse): boolean {
 }
 
 /** The connection to the cluster that is used on behalf of the user. */
-export type Asks = Pick<Session, 'control' | 'lastChanges'>;
+export type PageClient = Pick<Session, 'control' | 'lastChanges'>;
 
-export function createSite(asks: Asks, clock: Clock, options: SiteOptions): Site {
+export function createSite(asks: PageClient, clock: Clock, options: SiteOptions): Site {
   const { control } = asks;
   const { who, begins = true } = options;
-  const own = createLive({ control }, clock);
+  const own = createLiveFeed({ control }, clock);
   const live = options.live ?? own;
 
   const partsFor = (token: string | null) => {
     const may = token === null ? null : { token };
-    return ({ status, record, timeline, updates, releases, notices }: Picture) => ({
-      now: () => nowSection(status, record),
+    return ({ status, record, timeline, updates, releases, notices }: PageSnapshot) => ({
+      now: () => statusSection(status, record),
       update: () => updateSection(record, may),
-      story: () => storySection(record, timeline),
+      story: () => timelineSection(record, timeline),
       history: () => historySection(updates, notices, may !== null),
       releases: () => releasesSection(releases, status, may !== null),
     });
   };
   /** Only the update section differs per user, because its buttons carry the CSRF token. */
-  const messagesFor = (picture: Picture, token: string | null): Record<string, string> => {
+  const messagesFor = (snapshot: PageSnapshot, token: string | null): Record<string, string> => {
     const message = ([id, part]: [string, () => Tree]): [string, string] => {
       const key = `${id} ${id === 'update' ? token : token !== null}`;
-      const known = picture.made.get(key) ?? `event: part\ndata: ${JSON.stringify({ id, tree: part() })}\n\n`;
-      picture.made.set(key, known);
+      const known = snapshot.rendered.get(key) ?? `event: part\ndata: ${JSON.stringify({ id, tree: part() })}\n\n`;
+      snapshot.rendered.set(key, known);
       return [id, known];
     };
-    return Object.fromEntries(Object.entries(partsFor(token)(picture)).map(message));
+    return Object.fromEntries(Object.entries(partsFor(token)(snapshot)).map(message));
   };
 
-  const order = async (path: string, form: URLSearchParams, token: string | null): Promise<void> => {
-    if (token === null || form.get('token') !== token) throw notFromHere();
+  const handleForm = async (path: string, form: URLSearchParams, token: string | null): Promise<void> => {
+    if (token === null || form.get('token') !== token) throw csrfError();
     if (path === '/start') {
       const [buildHash = '', planHash = ''] = [form.get('release') ?? '', form.get('plan') ?? ''];
       await control.start({ buildHash, planHash, by: who });
       return;
     }
     const action = actions.find((one) => one === form.get('action'));
-    if (path !== '/steer' || action === undefined) throw notFromHere();
+    if (path !== '/steer' || action === undefined) throw csrfError();
     await control.controlUpdate(form.get('update') ?? '', action, who, 'on the page');
   };
 
@@ -129,24 +133,24 @@ export function createSite(asks: Asks, clock: Clock, options: SiteOptions): Site
     async answer({ path, form, token }, response) {
       const answerWith = (text: string, code = 200): void => send(response, code, 'text/html', text);
       if (form !== null) {
-        await order(path, form, token);
+        await handleForm(path, form, token);
         return send(response, 303, 'text/plain', '', { location: '/' });
       }
       const render = partsFor(token);
       if (path.startsWith('/live')) {
         response.writeHead(200, { 'content-type': 'text/event-stream' });
-        if (path !== livePath) return void response.end(over);
-        return live.follow(response, (picture) => messagesFor(picture, token), options.isOver);
+        if (path !== livePath) return void response.end(reloadMessage);
+        return live.follow(response, (snapshot) => messagesFor(snapshot, token), options.isOver);
       }
       if (path === '/') {
         // A page load uses the user's own certificate, so that the leader authorises it.
-        const picture = await own.look();
-        const { now, update, story, history, releases } = render(picture);
+        const snapshot = await own.poll();
+        const { now, update, story, history, releases } = render(snapshot);
         const parts = { now: now(), update: update(), story: story(), history: history(), releases: releases() };
-        return answerWith(overview(picture.status.cluster.id, options, parts));
+        return answerWith(overview(snapshot.status.cluster.id, options, parts));
       }
       if (path === '/changes' && token !== null) {
-        return answerWith(onePage('Audit log', changesSection(await lastChanges(asks, changesShown))));
+        return answerWith(onePage('Audit log', auditSection(await lastChanges(asks, changesShown))));
       }
       const [, kind, id = ''] = /^\/(updates|plan)\/([\w-]+)$/.exec(path) ?? [];
       if (kind === 'plan' && token !== null) {
@@ -155,10 +159,10 @@ export function createSite(asks: Asks, clock: Clock, options: SiteOptions): Site
       }
       if (kind !== 'updates') return answerWith(onePage('Page not found', null), 404);
       const record = await control.getUpdate(id);
-      const timeline = timelineOf(record, await eventsOf({ control }, record));
-      answerWith(onePage(`Update ${id}`, html`${updateSection(record, null)}${storySection(record, timeline)}`));
+      const timeline = timelineOf(record, await readUpdateEvents({ control }, record));
+      answerWith(onePage(`Update ${id}`, html`${updateSection(record, null)}${timelineSection(record, timeline)}`));
     },
   };
 }
 
-const notFromHere = (): ClusterError => new ClusterError('denied', 'the request did not come from this page');
+const csrfError = (): ClusterError => new ClusterError('denied', 'the request did not come from this page');

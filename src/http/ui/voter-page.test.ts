@@ -2,7 +2,7 @@ import { createServer } from 'node:http';
 import type { PeerCertificate } from 'node:tls';
 import { afterEach, expect, it } from 'vitest';
 import { systemClock } from '../../adapters/system-clock.ts';
-import { listenAt } from '../../base/listen.ts';
+import { listenAt } from '../../base/address.ts';
 import { ClusterError } from '../../errors.ts';
 import { fakeRecord, fakeStatus } from '../../front/testing/documents.ts';
 import { fakeSession } from '../../front/testing/world.ts';

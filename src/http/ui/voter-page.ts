@@ -1,24 +1,23 @@
 /**
  * The page that a voter serves. A user logs in with an eight-hour certificate (`claudecluster ui --at`), which becomes
- * the cookie. Requests to the cluster use that certificate, so the voter adds none of its own permissions.
+ * the cookie. Requests to the cluster use that certificate, so the voter adds none of its own permissions. Each user's
+ * site is cached while the user has requests open, and for a short time afterwards.
  */
 import { createHash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { ClusterError } from '../../errors.ts';
-import { peerOf } from '../../grpc/newcomers.ts';
 import { challengePattern, provePage } from '../../grpc/page-proof.ts';
+import { peerOf } from '../../grpc/pending-handshakes.ts';
 import type { Revoked } from '../../grpc/revoked.ts';
 import type { Tls } from '../../grpc/tls.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { bodyOf, cookieOf, sendCookie } from './browser.ts';
-import { createCodes } from './codes.ts';
-import { createKeptSites, type OwnSite } from './kept-sites.ts';
+import { createSharedFeeds } from './live-feed.ts';
+import { bodyOf, cookieOf, createLoginCodes, sendCookie } from './login.ts';
 import { loginPage } from './pages.ts';
 import { cookieFor, openSession, type PageSession } from './session-cookie.ts';
-import { createSharedLives } from './shared-lives.ts';
-import { type Asks, createSite, guardHeaders, send, sendAsset, sendProblem } from './site.ts';
+import { createSite, type PageClient, type Site, send, sendAsset, sendProblem, setSecurityHeaders } from './site.ts';
 
 export interface VoterPageDeps {
   clock: Clock;
@@ -26,11 +25,11 @@ export interface VoterPageDeps {
   tls: Tls;
   revoked: Pick<Revoked, 'refusal'>;
   /** Connects to the cluster with a user's certificate. */
-  connect(tls: Tls): Asks & { close(): void };
+  connect(tls: Tls): PageClient & { close(): void };
   /** Reports a failed login. `peer` is address:port. */
   refused(peer: string, why: string): void;
   /** The connection and display name for anonymous users, or null if a login is required. */
-  anybody: { asks: Asks; who: string } | null;
+  anybody: { asks: PageClient; who: string } | null;
 }
 
 export interface VoterPage {
@@ -40,21 +39,21 @@ export interface VoterPage {
 }
 
 const sessionSchema = z.strictObject({ certificate: z.string(), key: z.string() });
-const howTo =
+const loginHelp =
   'To log in, run `claudecluster ui --at` with the address of this page on a machine that has your certificate.';
 
 export function createVoterPage({ clock, tls, revoked, connect, refused, anybody }: VoterPageDeps): VoterPage {
-  const codes = createCodes<string>(clock);
-  const sites = createKeptSites();
-  const lives = createSharedLives(clock);
+  const codes = createLoginCodes<string>(clock);
+  const sites = createSiteCache();
+  const feeds = createSharedFeeds(clock);
   const cookieName = `claudecluster-${tls.identity.clusterId}`;
   const sessionBy = (cookie: string): PageSession | null => openSession(cookie, { tls, revoked, clock });
 
-  const siteFor = (session: PageSession) => (): OwnSite => {
+  const siteFor = (session: PageSession) => (): UserSite => {
     const asks = connect(session.tls);
     const { role, name } = session.tls.identity;
-    const { live, leave } = lives.join(role, asks.control);
-    const isOver = (): boolean => !session.isGood();
+    const { live, leave } = feeds.join(role, asks.control);
+    const isOver = (): boolean => !session.isValid();
     const site = createSite(asks, clock, { who: `${role}/${name}`, mayLeave: true, begins: false, isOver, live });
     const close = (): void => {
       leave();
@@ -91,13 +90,13 @@ export function createVoterPage({ clock, tls, revoked, connect, refused, anybody
     if (path === '/login' && form !== null) {
       const opened = codes.redeem(form.get('code') ?? '');
       if (opened === null) refused(peerOf(request.socket), 'used, expired or unknown login code');
-      return sendCookie(response, cookieName, opened, howTo);
+      return sendCookie(response, cookieName, opened, loginHelp);
     }
     const challenge = searchParams.get('challenge') ?? '';
     if (path === '/session' && form === null && challengePattern.test(challenge)) {
       return send(response, 200, 'application/json', provePage(tls, challenge));
     }
-    if (path === '/login') return send(response, 200, 'text/html', loginPage(howTo));
+    if (path === '/login') return send(response, 200, 'text/html', loginPage(loginHelp));
     const session = sessionBy(cookie);
     if (path === '/logout' && form !== null) {
       sites.end(cookie);
@@ -110,18 +109,79 @@ export function createVoterPage({ clock, tls, revoked, connect, refused, anybody
     }
     if (cookie !== '') sites.end(cookie);
     if (anybody === null || form !== null) {
-      return send(response, path === '/' && form === null ? 200 : 403, 'text/html', loginPage(howTo));
+      return send(response, path === '/' && form === null ? 200 : 403, 'text/html', loginPage(loginHelp));
     }
     const { asks, who } = anybody;
-    const make = (): OwnSite => ({ site: createSite(asks, clock, { who }), close: () => undefined });
+    const make = (): UserSite => ({ site: createSite(asks, clock, { who }), close: () => undefined });
     return sites.use('', make, response).answer({ path, form: null, token: null }, response);
   };
 
   return {
     async answer(request, response) {
-      guardHeaders(response);
+      setSecurityHeaders(response);
       await serve(request, response).catch((thrown: unknown) => sendProblem(response, thrown));
     },
     close: sites.close,
+  };
+}
+
+/** How long a site stays after its last response. */
+const idleMs = 60_000;
+/** The number is limited, because each site has its own connection to the cluster. */
+const maxSites = 64;
+
+export interface UserSite {
+  site: Site;
+  close(): void;
+}
+
+interface CachedSite extends UserSite {
+  /** The number of open responses. */
+  open: number;
+  ending: AbortController;
+  rest?: NodeJS.Timeout;
+}
+
+export interface SiteCache {
+  /** Gets or creates the site for `key`, for one response. Throws ClusterError 'unavailable' if the cache is full. */
+  use(key: string, make: () => UserSite, response: ServerResponse): Site;
+  end(key: string): void;
+  close(): void;
+}
+
+export function createSiteCache(): SiteCache {
+  const all = new Map<string, CachedSite>();
+  const end = (key: string): void => {
+    const kept = all.get(key);
+    if (kept === undefined) return;
+    all.delete(key);
+    clearTimeout(kept.rest);
+    kept.ending.abort();
+    kept.close();
+  };
+  const add = (key: string, make: () => UserSite): CachedSite => {
+    if (all.size >= maxSites) {
+      throw new ClusterError('unavailable', 'too many users have this page open', {
+        next: 'use the page of another voter',
+      });
+    }
+    const kept = { ...make(), open: 0, ending: new AbortController() };
+    void kept.site.run(kept.ending.signal);
+    all.set(key, kept);
+    return kept;
+  };
+  return {
+    use(key, make, response) {
+      const kept = all.get(key) ?? add(key, make);
+      kept.open += 1;
+      clearTimeout(kept.rest);
+      response.once('close', () => {
+        kept.open -= 1;
+        if (kept.open === 0) kept.rest = setTimeout(() => end(key), idleMs).unref();
+      });
+      return kept.site;
+    },
+    end,
+    close: () => [...all.keys()].forEach(end),
   };
 }

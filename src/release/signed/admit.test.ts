@@ -21,10 +21,8 @@ import { noteCommitted } from '../committed.ts';
 import { installPartial } from '../install.ts';
 import { stageRelease } from '../stage.ts';
 import { partialPath, releasePath } from '../store.ts';
-import { createAdmit, isRevoked, trustedKeys } from './admit.ts';
-import { readKeys } from './keys.ts';
-import type { KeyRing } from './ring.ts';
-import { trustKeys } from './trust.ts';
+import { createAdmit, isRevoked, trustedKeys, trustKeys } from './admit.ts';
+import { type KeyRing, readKeys } from './keys.ts';
 
 const ann = person('ann');
 const bob = person('bob');

@@ -1,6 +1,7 @@
 /**
- * Which releases may come onto this node, and run on it, where its configuration has `releases.require: signed`. Asked wherever
- * a tree was verified that is new here, and before a switch. Never by the guard: the way back asks nobody (P2, P3).
+ * Decides which releases a node with `releases.require: signed` accepts, from its trusted keys and recorded serials.
+ * The check runs after a new tree is verified and before an activation. The guard never runs it, because nothing may
+ * block a rollback (P2, P3).
  */
 import { chmodSync, existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -11,10 +12,17 @@ import { parseAs } from '../../base/parse-as.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
 import { committedHere } from '../committed.ts';
-import { type Signed, signedSchema } from './envelope.ts';
-import { followKeys, type Keys, readKeys } from './keys.ts';
-import { notedSerials, noteSerial } from './serials.ts';
-import { needNotRevoked, needSignature, signatureOf, statementOf } from './signature.ts';
+import {
+  firstKeys,
+  followKeys,
+  type KeyRing,
+  type KeySet,
+  newestKeySet,
+  readKeys,
+  type Signed,
+  signedSchema,
+} from './keys.ts';
+import { requireNotRevoked, requireSignature, signatureOf, statementOf } from './signature.ts';
 
 /** The `releases` section of config.yaml. An unknown value counts as `signed`, the stricter choice. */
 export const releaseRules = z.strictObject({ require: z.enum(['none', 'signed']).catch('signed').default('none') });
@@ -56,7 +64,7 @@ export function isRevoked(base: string, hash: string): boolean {
 }
 
 /** Saves the trusted key set, readable by all users. Throws ClusterError 'disk'. */
-export function keepTrustedKeys(base: string, keys: Signed): void {
+export function saveTrustedKeys(base: string, keys: Signed): void {
   const { trustedKeys: path } = nodePaths(base);
   try {
     writeJsonAtomic(path, keys);
@@ -81,15 +89,15 @@ const stampOf = (dir: string): Promise<string> => readFile(join(dir, 'version.js
  * The highest serial among committed releases, from their signatures or the recorded serials. Revoked releases do not
  * count.
  */
-async function highestSerial(base: string, keys: Keys): Promise<number> {
+async function highestSerial(base: string, keys: KeySet): Promise<number> {
   const hashes = committedHere(base).filter((hash) => !keys.revoked.includes(hash));
-  const noted = notedSerials(base);
+  const noted = readSerials(base);
   const serials = hashes.map(async (hash) => {
     const stamp = await stampOf(join(nodePaths(base).releases, hash));
     return statementOf(signatureOf(stamp, hash), keys).serial;
   });
-  const said = await Promise.all(serials.map((serial) => serial.catch(() => 0)));
-  return Math.max(0, ...said, ...hashes.map((hash) => noted[hash] ?? 0));
+  const signedSerials = await Promise.all(serials.map((serial) => serial.catch(() => 0)));
+  return Math.max(0, ...signedSerials, ...hashes.map((hash) => noted[hash] ?? 0));
 }
 
 /** `dir` holds the tree that was verified as `hash`. */
@@ -101,18 +109,18 @@ export function createAdmit({ base, required, keeps, nowMs = Date.now }: AdmitOp
       if (held === null) throw noKeys(base);
       const stamp = await stampOf(dir);
       const newest = followKeys(held, signatureOf(stamp, hash).keys);
-      if (newest !== held && keeps) keepTrustedKeys(base, newest);
+      if (newest !== held && keeps) saveTrustedKeys(base, newest);
       held = newest;
       const keys = readKeys(held);
-      needNotRevoked(hash, keys);
-      const serial = needSignature({ stamp, hash, keys, nowMs: nowMs(), serial: await highestSerial(base, keys) });
-      if (keeps) noteSerial(base, hash, serial);
+      requireNotRevoked(hash, keys);
+      const serial = requireSignature({ stamp, hash, keys, nowMs: nowMs(), serial: await highestSerial(base, keys) });
+      if (keeps) recordSerial(base, hash, serial);
       return 'signed';
     } catch (thrown) {
       // A release that ran here stays available for rollback and repair, even if it is unsigned or its signature has
       // expired.
       if (!ranHere(base, hash)) throw thrown;
-      if (held !== null) needNotRevoked(hash, readKeys(held));
+      if (held !== null) requireNotRevoked(hash, readKeys(held));
       return 'known';
     }
   };
@@ -124,4 +132,61 @@ function noKeys(base: string): ClusterError {
     wanted: 'the keys that sign releases',
     next: 'on every host, as root: claudecluster keys trust keys.json',
   });
+}
+
+const serialsSchema = z.looseObject({ serials: z.record(z.string(), z.int().min(0)) });
+/** More than any node remembers as committed. */
+const maxSerials = 100;
+
+/**
+ * The recorded serials by buildHash. Empty if the file is unreadable; the signatures are checked as well. Never throws.
+ */
+export function readSerials(base: string): Record<string, number> {
+  try {
+    const parsed = parseAs(readTextOrNull(nodePaths(base).signedSerials) ?? '', serialsSchema);
+    return 'value' in parsed ? parsed.value.serials : {};
+  } catch {
+    return {};
+  }
+}
+
+/**
+ * Records the serial of an admitted release, so that an old release does not pass as new after a key rotation. Throws
+ * errno errors.
+ */
+export function recordSerial(base: string, hash: string, serial: number): void {
+  const known = readSerials(base);
+  if (known[hash] === serial) return;
+  const others = Object.entries(known).filter(([one]) => one !== hash);
+  const serials = Object.fromEntries([...others, [hash, serial]].slice(-maxSerials));
+  const path = nodePaths(base).signedSerials;
+  writeJsonAtomic(path, { v: 1, serials });
+  // The daemon's user must be able to read it, regardless of root's umask.
+  chmodSync(path, 0o644);
+}
+
+/**
+ * Makes the node at `base` trust the newest key set of the ring. Operators use it for the first key set, and for
+ * versions that no release has delivered yet. Throws ClusterError 'refused' if the ring does not continue the trusted
+ * key set, or 'disk' if the write fails.
+ */
+export function trustKeys(base: string, ring: KeyRing): KeySet {
+  const held = trustedKeys(base);
+  const newest = newestKeySet(ring).signed;
+  if (held === null) {
+    const keys = firstKeys(newest);
+    saveTrustedKeys(base, newest);
+    return keys;
+  }
+  const { version } = readKeys(held);
+  if (!ring.chain.some(({ text }) => text === held.text)) {
+    throw new ClusterError('refused', 'this node trusts other keys', {
+      seen: `version ${version}, which is not in that file`,
+      wanted: 'a keys.json that includes the key set this node trusts',
+      next: `to replace the trusted keys, first remove trusted-keys.json in ${base}, as root, on every host`,
+    });
+  }
+  const next = followKeys(held, ring.chain);
+  if (next !== held) saveTrustedKeys(base, next);
+  return readKeys(next);
 }

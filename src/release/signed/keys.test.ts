@@ -1,15 +1,23 @@
 import { describe, expect, it } from 'vitest';
 import { person, ringOf } from '../../../test/support/signing.ts';
-import { signedBy } from './envelope.ts';
-import { firstKeys, followKeys, type Keys, keysText, readKeys } from './keys.ts';
-import { newestOf, signNext, waitingFor } from './ring.ts';
+import {
+  firstKeys,
+  followKeys,
+  type KeySet,
+  keysText,
+  newestKeySet,
+  pendingSignatures,
+  readKeys,
+  signedBy,
+  signNext,
+} from './keys.ts';
 
 const ann = person('ann');
 const bob = person('bob');
 const cid = person('cid');
 const dee = person('dee');
 const first = ringOf([ann, bob, cid], 2);
-const held = newestOf(first).signed;
+const held = newestKeySet(first).signed;
 const refused = (words: string) =>
   expect.objectContaining({ code: 'refused', message: expect.stringContaining(words) });
 
@@ -20,17 +28,21 @@ describe('the next version of a key set', () => {
     expect(third.chain).toHaveLength(3);
     expect(readKeys(followKeys(held, third.chain.slice(1)))).toMatchObject({ version: 3, threshold: 1 });
     // Versions older than the trusted one are ignored.
-    expect(followKeys(newestOf(third).signed, second.chain)).toBe(newestOf(third).signed);
+    expect(followKeys(newestKeySet(third).signed, second.chain)).toBe(newestKeySet(third).signed);
   });
 
   it('stays pending until it has enough signatures, and lists the possible signers', () => {
     const waiting = ringOf([ann, bob, dee], 2, { before: first, signers: [ann] });
     expect(waiting.chain).toHaveLength(1);
-    expect(waitingFor(waiting)).toEqual({ version: 2, signed: ['ann'], wanted: ['1 of bob, cid', '1 of bob, dee'] });
+    expect(pendingSignatures(waiting)).toEqual({
+      version: 2,
+      signed: ['ann'],
+      wanted: ['1 of bob, cid', '1 of bob, dee'],
+    });
     expect(signNext(waiting, [bob.secret])).toMatchObject({ next: null, chain: { length: 2 } });
   });
 
-  const next = (change: Partial<Keys>, signers: (typeof ann)[]) => {
+  const next = (change: Partial<KeySet>, signers: (typeof ann)[]) => {
     const keys = { ...readKeys(held), version: 2, ...change };
     return signedBy(
       { text: keysText(keys), signatures: [] },

@@ -1,12 +1,76 @@
 /**
- * Whose signatures a cluster believes: a document with keys and how many of them must sign. A next version counts when it is
- * signed by enough keys of the one before and by enough of its own, so that a node goes from the one that it holds to the
- * newest without asking anybody. The ideas are TUF's, the machinery is not.
+ * A key set lists the Ed25519 keys that a cluster trusts, and how many of them must sign. As in TUF, the next version
+ * is valid if enough of the previous keys and enough of its own keys signed it, so a node can follow a rotation
+ * offline. A signature covers the exact text that is parsed, so all readers interpret it alike. Each text has a `type`,
+ * so one kind of document cannot pass for another.
  */
+import { createPrivateKey, createPublicKey, type KeyObject, sign, verify } from 'node:crypto';
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { ClusterError } from '../../errors.ts';
-import { publicKey, type Signed, signedSchema, signersOf } from './envelope.ts';
+
+/** Exactly `count` bytes in canonical base64url. A key with two encodings would count twice. */
+const bytes = (count: number) =>
+  z
+    .string()
+    .refine(
+      (text) =>
+        Buffer.from(text, 'base64url').length === count &&
+        Buffer.from(text, 'base64url').toString('base64url') === text,
+      `${count} bytes in base64url`,
+    );
+export const publicKey = bytes(32);
+
+export const signedSchema = z.object({
+  text: z.string().max(100_000),
+  signatures: z.array(z.object({ key: publicKey, value: bytes(64) })).max(100),
+});
+export type Signed = z.infer<typeof signedSchema>;
+
+/** A public key and its name. */
+export interface NamedKey {
+  name: string;
+  key: string;
+}
+
+/** The public key of a private key, encoded as in a key set. */
+export function publicKeyOf(key: KeyObject): string {
+  return createPublicKey(key).export({ format: 'jwk' }).x ?? '';
+}
+
+/** Parses a PEM private key. Returns null unless it is an Ed25519 key. */
+export function readPrivateKey(pem: string): KeyObject | null {
+  try {
+    const key = createPrivateKey(pem);
+    return key.asymmetricKeyType === 'ed25519' ? key : null;
+  } catch {
+    return null;
+  }
+}
+
+/** Adds the signatures of `keys`. Signing again with the same key changes nothing. */
+export function signedBy({ text, signatures }: Signed, keys: KeyObject[]): Signed {
+  const fresh = keys.map((key) => ({
+    key: publicKeyOf(key),
+    value: sign(null, Buffer.from(text), key).toString('base64url'),
+  }));
+  const others = signatures.filter(({ key }) => !fresh.some((one) => one.key === key));
+  return { text, signatures: [...others, ...fresh] };
+}
+
+/** The names of the keys with a valid signature (`good`) and with only invalid ones (`bad`). Each key counts once. */
+export function signersOf({ text, signatures }: Signed, keys: NamedKey[]): { good: string[]; bad: string[] } {
+  const good: string[] = [];
+  const bad: string[] = [];
+  for (const { name, key } of keys) {
+    const theirs = signatures.filter((one) => one.key === key);
+    if (theirs.length === 0) continue;
+    const whose = createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x: key }, format: 'jwk' });
+    const fits = theirs.some(({ value }) => verify(null, Buffer.from(text), whose, Buffer.from(value, 'base64url')));
+    (fits ? good : bad).push(name);
+  }
+  return { good, bad };
+}
 
 /** Valid key names. They are also used as file names. */
 export const keyName = /^[a-z0-9][a-z0-9.-]{0,39}$/;
@@ -32,7 +96,7 @@ const keysSchema = z
     'duplicate key or key name',
   )
   .refine(({ keys, threshold }) => threshold <= keys.length, 'the threshold exceeds the number of keys');
-export type Keys = z.infer<typeof keysSchema>;
+export type KeySet = z.infer<typeof keysSchema>;
 
 /** Versions of the key set, oldest first, as stored in keys.json and in a signed release. */
 export const chainSchema = z.array(signedSchema).max(1_000);
@@ -45,21 +109,21 @@ const refused = (message: string, seen: string, wanted: string): ClusterError =>
   });
 
 /** The text to sign. Throws ClusterError 'usage' for an invalid key set. */
-export function keysText(keys: Keys): string {
+export function keysText(keys: KeySet): string {
   const parsed = keysSchema.safeParse(keys);
   if (parsed.success) return JSON.stringify(parsed.data);
   throw new ClusterError('usage', `invalid key set: ${parsed.error.issues[0]?.message}`);
 }
 
 /** Throws ClusterError 'refused' if the text is truncated or not a key set. */
-export function readKeys({ text }: Signed): Keys {
+export function readKeys({ text }: Signed): KeySet {
   const parsed = parseAs(text, keysSchema);
   if ('value' in parsed) return parsed.value;
   throw refused('the key set is truncated or damaged', parsed.problem, 'a key set created by `claudecluster keys`');
 }
 
 /** Throws ClusterError 'refused' if the signatures do not reach the threshold of `by`. */
-function needEnough(signed: Signed, by: Keys, whose: string): void {
+function requireThreshold(signed: Signed, by: KeySet, whose: string): void {
   const { good } = signersOf(signed, by.keys);
   if (good.length >= by.threshold) return;
   const { version } = readKeys(signed);
@@ -73,14 +137,14 @@ function needEnough(signed: Signed, by: Keys, whose: string): void {
 /**
  * Validates the first key set, which an operator installs. Throws ClusterError 'refused' unless its own keys signed it.
  */
-export function firstKeys(signed: Signed): Keys {
+export function firstKeys(signed: Signed): KeySet {
   const keys = readKeys(signed);
-  needEnough(signed, keys, 'its own keys');
+  requireThreshold(signed, keys, 'its own keys');
   return keys;
 }
 
 /** Validates the direct successor of `held`. Throws ClusterError 'refused'. */
-export function nextKeys(held: Keys, signed: Signed): Keys {
+export function nextKeys(held: KeySet, signed: Signed): KeySet {
   const keys = readKeys(signed);
   if (keys.version !== held.version + 1) {
     throw refused(
@@ -89,8 +153,8 @@ export function nextKeys(held: Keys, signed: Signed): Keys {
       `version ${held.version + 1}`,
     );
   }
-  needEnough(signed, held, 'the previous keys');
-  needEnough(signed, keys, 'its own keys');
+  requireThreshold(signed, held, 'the previous keys');
+  requireThreshold(signed, keys, 'its own keys');
   return keys;
 }
 
@@ -106,4 +170,61 @@ export function followKeys(held: Signed, chain: Signed[]): Signed {
     newest = next;
   }
   return newest;
+}
+
+/** The signers' keys.json: every version of the key set, and the pending version that still needs signatures. */
+export const ringSchema = z.object({ chain: chainSchema, next: signedSchema.nullable() });
+export type KeyRing = z.infer<typeof ringSchema>;
+
+/** The newest key set with enough signatures. Throws ClusterError 'usage' if there is none. */
+export function newestKeySet({ chain }: KeyRing): { signed: Signed; keys: KeySet } {
+  const signed = chain.at(-1);
+  if (signed !== undefined) return { signed, keys: readKeys(signed) };
+  throw new ClusterError('usage', 'this keys.json contains no keys', {
+    next: 'create keys: claudecluster keys init NAME…',
+  });
+}
+
+/** Appends the pending version to the chain once it has enough signatures. */
+function promotePending({ chain, next }: KeyRing): KeyRing {
+  const last = chain.at(-1);
+  if (next === null) return { chain, next };
+  try {
+    if (last === undefined) firstKeys(next);
+    else nextKeys(readKeys(last), next);
+    return { chain: [...chain, next], next: null };
+  } catch (thrown) {
+    if (thrown instanceof ClusterError && thrown.code === 'refused') return { chain, next };
+    throw thrown;
+  }
+}
+
+/** Creates and signs the next version, replacing a pending one. Throws ClusterError 'usage' for an invalid key set. */
+export function propose(ring: KeyRing, keys: Omit<KeySet, 'type' | 'version'>, signers: KeyObject[]): KeyRing {
+  const text = keysText({ ...keys, type: 'keys', version: ring.chain.length + 1 });
+  return promotePending({ chain: ring.chain, next: signedBy({ text, signatures: [] }, signers) });
+}
+
+/** Adds signatures to the pending version. Throws ClusterError 'usage' if there is none. */
+export function signNext(ring: KeyRing, signers: KeyObject[]): KeyRing {
+  if (ring.next !== null) return promotePending({ chain: ring.chain, next: signedBy(ring.next, signers) });
+  throw new ClusterError('usage', 'no version of the key set is waiting for signatures', {
+    next: 'claudecluster keys --help',
+  });
+}
+
+/** Describes the signatures that the pending version has and still needs. Returns null if there is none. */
+export function pendingSignatures(ring: KeyRing): { version: number; signed: string[]; wanted: string[] } | null {
+  const { next, chain } = ring;
+  if (next === null) return null;
+  const own = readKeys(next);
+  const last = chain.at(-1);
+  const before = last === undefined ? [] : [readKeys(last)];
+  const lacking = [...before, own].flatMap(({ threshold, keys }) => {
+    const { good } = signersOf(next, keys);
+    const others = keys.map(({ name }) => name).filter((name) => !good.includes(name));
+    return good.length >= threshold ? [] : [`${threshold - good.length} of ${others.join(', ')}`];
+  });
+  const all = [...before, own].flatMap(({ keys }) => signersOf(next, keys).good);
+  return { version: own.version, signed: [...new Set(all)], wanted: [...new Set(lacking)] };
 }

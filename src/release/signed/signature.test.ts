@@ -1,23 +1,30 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { person, ringOf } from '../../../test/support/signing.ts';
-import { newestOf } from './ring.ts';
-import { type SignRequest, signRelease } from './sign.ts';
-import { type Judged, needSignature, signatureOf, stampHash, withSignature } from './signature.ts';
+import { newestKeySet } from './keys.ts';
+import {
+  requireSignature,
+  type SignatureCheck,
+  type SignRequest,
+  signatureOf,
+  signRelease,
+  stampHash,
+  withSignature,
+} from './signature.ts';
 
 const ann = person('ann');
 const bob = person('bob');
 const cid = person('cid');
 const ring = ringOf([ann, bob, cid], 2);
-const { keys } = newestOf(ring);
+const { keys } = newestKeySet(ring);
 const hash = 'a'.repeat(64);
 const nowMs = Date.parse('2026-03-01T12:00:00Z');
 const unsigned = `${JSON.stringify({ buildHash: hash, version: '1.2.3' }, null, 2)}\n`;
 
 const signed = (who = [ann, bob], more: Partial<SignRequest> = {}): string =>
   signRelease({ stamp: unsigned, hash, ring, signers: who.map(({ secret }) => secret), nowMs, serial: 7, ...more });
-const judge = (stamp: string, more: Partial<Judged> = {}): number =>
-  needSignature({ stamp, hash, keys, nowMs, serial: 7, ...more });
+const judge = (stamp: string, more: Partial<SignatureCheck> = {}): number =>
+  requireSignature({ stamp, hash, keys, nowMs, serial: 7, ...more });
 /** The signature as JSON, changed. */
 const altered = (change: (signature: ReturnType<typeof signatureOf>) => object): string => {
   const before = signatureOf(signed(), hash);
@@ -44,7 +51,7 @@ describe('a release that enough keys signed', () => {
 
 const value = (of: string): string => signatureOf(of, hash).signatures[0]?.value ?? '';
 const otherText = (text: string): string => text.replace('"serial":7', '"serial":8');
-const refusals: [what: string, stamp: () => string, more: Partial<Judged>, words: string][] = [
+const refusals: [what: string, stamp: () => string, more: Partial<SignatureCheck>, words: string][] = [
   ['without a signature', () => unsigned, {}, 'is not signed'],
   [
     'whose signature was truncated',
@@ -95,7 +102,7 @@ const refusals: [what: string, stamp: () => string, more: Partial<Judged>, words
   ['that is replayed', () => signed(), { serial: 8 }, 'is older than a release committed on this node'],
   [
     'with a key set as its signature',
-    () => withSignature(unsigned, { ...newestOf(ring).signed, keys: [] }),
+    () => withSignature(unsigned, { ...newestKeySet(ring).signed, keys: [] }),
     {},
     'does not describe a release',
   ],

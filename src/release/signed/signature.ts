@@ -1,14 +1,22 @@
 /**
- * A release's signature: over its buildHash, the SHA-256 of its version.json, a serial number and an expiry. It is a field of
- * version.json, the one file that the hash leaves out: so it travels wherever the release does, builds that know no signatures
- * read past it, and a release can be signed anew without getting another name. version.json is hashed as it was before.
+ * Creates and verifies the signature of a release. It covers the buildHash, the SHA-256 of the unsigned version.json, a
+ * serial number and an expiry. It is stored in version.json, the only file that the buildHash excludes. So it travels
+ * with the release, older releases ignore it, and signing again does not change the release's name.
  */
-import { createHash } from 'node:crypto';
+import { createHash, type KeyObject } from 'node:crypto';
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Signed, signedSchema, signersOf } from './envelope.ts';
-import { chainSchema, type Keys } from './keys.ts';
+import {
+  chainSchema,
+  type KeyRing,
+  type KeySet,
+  newestKeySet,
+  type Signed,
+  signedBy,
+  signedSchema,
+  signersOf,
+} from './keys.ts';
 
 export const statementSchema = z.object({
   type: z.literal('release'),
@@ -31,7 +39,7 @@ const refused = (message: string, seen: string, wanted: string, next = signAgain
   new ClusterError('refused', message, { seen, wanted, next });
 
 /** Splits version.json into its signature and the fields that scripts/write-version.js wrote. */
-function taken(stamp: string): { plain: object; signature: unknown } {
+function splitSignature(stamp: string): { plain: object; signature: unknown } {
   const { signature, ...plain } = JSON.parse(stamp) as Record<string, unknown>;
   return { plain, signature };
 }
@@ -41,18 +49,18 @@ const stampText = (stamp: object): string => `${JSON.stringify(stamp, null, 2)}\
 /** The SHA-256 of version.json without its signature. `stamp` is the JSON text of the file. */
 export function stampHash(stamp: string): string {
   return createHash('sha256')
-    .update(stampText(taken(stamp).plain))
+    .update(stampText(splitSignature(stamp).plain))
     .digest('hex');
 }
 
 /** The text of a signed version.json. */
 export function withSignature(stamp: string, signature: Signature): string {
-  return stampText({ ...taken(stamp).plain, signature });
+  return stampText({ ...splitSignature(stamp).plain, signature });
 }
 
 /** Throws ClusterError 'refused' if the signature is missing or incomplete. */
 export function signatureOf(stamp: string, hash: string): Signature {
-  const { signature } = taken(stamp);
+  const { signature } = splitSignature(stamp);
   const name = `release ${hash.slice(0, 12)}`;
   if (signature === undefined) {
     throw refused(`${name} is not signed`, 'no signature in its version.json', 'a signed release (releases.require)');
@@ -68,7 +76,7 @@ export function signatureOf(stamp: string, hash: string): Signature {
 }
 
 /** Returns the signed statement if enough keys signed it. Throws ClusterError 'refused'. */
-export function statementOf(signed: Signed, { keys, threshold }: Keys): Statement {
+export function statementOf(signed: Signed, { keys, threshold }: KeySet): Statement {
   const { good, bad } = signersOf(signed, keys);
   const all = `${threshold} of ${keys.map(({ name }) => name).join(', ')}`;
   if (good.length < threshold && bad.length > 0) {
@@ -82,11 +90,11 @@ export function statementOf(signed: Signed, { keys, threshold }: Keys): Statemen
   throw refused('the signed document does not describe a release', parsed.problem, 'the signature of a release');
 }
 
-export interface Judged {
+export interface SignatureCheck {
   /** Text of the release's version.json, and the hash of its tree, which was verified. */
   stamp: string;
   hash: string;
-  keys: Keys;
+  keys: KeySet;
   nowMs: number;
   /** The highest serial among the releases committed on this node. */
   serial: number;
@@ -95,37 +103,38 @@ export interface Judged {
 /**
  * Verifies the signature of a release and returns its serial. Throws ClusterError 'refused' with the specific reason.
  */
-export function needSignature({ stamp, hash, keys, nowMs, serial }: Judged): number {
-  const said = statementOf(signatureOf(stamp, hash), keys);
+export function requireSignature({ stamp, hash, keys, nowMs, serial }: SignatureCheck): number {
+  const statement = statementOf(signatureOf(stamp, hash), keys);
   const name = `release ${hash.slice(0, 12)}`;
-  if (said.buildHash !== hash) throw refused(`the signature of ${name} belongs to another build`, said.buildHash, hash);
-  if (said.version !== stampHash(stamp)) {
+  if (statement.buildHash !== hash)
+    throw refused(`the signature of ${name} belongs to another build`, statement.buildHash, hash);
+  if (statement.version !== stampHash(stamp)) {
     throw refused(
       `${name} was modified after it was signed`,
       'version.json was changed afterwards',
       'the version.json that was signed',
     );
   }
-  if (Date.parse(said.expires) <= nowMs) {
+  if (Date.parse(statement.expires) <= nowMs) {
     throw refused(
       `the signature of ${name} has expired`,
-      `it was valid until ${said.expires}`,
+      `it was valid until ${statement.expires}`,
       new Date(nowMs).toISOString(),
     );
   }
-  if (said.serial < serial) {
+  if (statement.serial < serial) {
     throw refused(
       `${name} is older than a release committed on this node`,
-      `serial ${said.serial}`,
+      `serial ${statement.serial}`,
       `${serial} or higher, or a release that was committed here before`,
       'use a newer release, or sign this one again to give it a new serial',
     );
   }
-  return said.serial;
+  return statement.serial;
 }
 
 /** Throws ClusterError 'refused' if the release is revoked. */
-export function needNotRevoked(hash: string, { revoked, version }: Keys): void {
+export function requireNotRevoked(hash: string, { revoked, version }: KeySet): void {
   if (!revoked.includes(hash)) return;
   const seen = `it is revoked in version ${version} of the key set`;
   throw refused(
@@ -134,4 +143,55 @@ export function needNotRevoked(hash: string, { revoked, version }: Keys): void {
     'a release that is not revoked',
     'use another release',
   );
+}
+
+export interface SignRequest {
+  /** Text of version.json, and the hash of the tree, which was verified. */
+  stamp: string;
+  hash: string;
+  ring: KeyRing;
+  signers: KeyObject[];
+  nowMs: number;
+  /** Either option starts a new signature. Without them, the keys are added to an existing valid signature. */
+  serial?: number | undefined;
+  days?: number | undefined;
+}
+
+/** Default validity of a signature, in days. */
+export const defaultDays = 365;
+const dayMs = 86_400_000;
+
+/** The existing signature, if it matches this release and has not expired. */
+function existingSignature({ stamp, hash, nowMs, serial, days }: SignRequest): Signed | null {
+  if (serial !== undefined || days !== undefined) return null;
+  try {
+    const { text, signatures } = signatureOf(stamp, hash);
+    const statement = parseAs(text, statementSchema);
+    const fits =
+      'value' in statement &&
+      statement.value.buildHash === hash &&
+      statement.value.version === stampHash(stamp) &&
+      Date.parse(statement.value.expires) > nowMs;
+    return fits ? { text, signatures } : null;
+  } catch {
+    return null; // The signature is missing or damaged, so start a new one.
+  }
+}
+
+/**
+ * Signs a release offline and returns the new text of version.json. Throws ClusterError 'usage' if there are no keys.
+ */
+export function signRelease(request: SignRequest): string {
+  const { stamp, hash, ring, signers, nowMs } = request;
+  newestKeySet(ring);
+  const fresh: Statement = {
+    type: 'release',
+    buildHash: hash,
+    version: stampHash(stamp),
+    serial: request.serial ?? Math.floor(nowMs / 1000),
+    expires: new Date(nowMs + (request.days ?? defaultDays) * dayMs).toISOString(),
+  };
+  const signed = signedBy(existingSignature(request) ?? { text: JSON.stringify(fresh), signatures: [] }, signers);
+  // An operator installs the first version of the key set. Later versions travel with the release.
+  return withSignature(stamp, { ...signed, keys: ring.chain.slice(1) });
 }

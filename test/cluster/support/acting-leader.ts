@@ -18,7 +18,7 @@ import { createMembership } from '../../../src/members/membership.ts';
 import type { Store } from '../../../src/ports/store.ts';
 import type { DevNode } from '../../support/dev-cluster.ts';
 import { silent, until } from './etcd.ts';
-import { adminOf, wayToStore } from './way-to-store.ts';
+import { adminOf, storeOptionsOf } from './store-access.ts';
 
 export interface ActingLeader {
   updater: RollingUpdater;
@@ -32,7 +32,7 @@ export interface ActingLeader {
 export async function actAsLeader(worker: DevNode, voter: DevNode): Promise<ActingLeader> {
   const config = loadNodeConfig(join(worker.base, 'config.yaml'));
   const { nodeId, heartbeatMs, service } = config;
-  const store = createEtcdStore(wayToStore(voter));
+  const store = createEtcdStore(storeOptionsOf(voter));
   const admin = adminOf(voter);
   const lease = await store.grantLease(10);
   const membership = createMembership({ store, clock, logger: silent, heartbeatMs });

@@ -7,7 +7,7 @@ import { createRaft, type RaftView } from '../../../src/cluster/raft.ts';
 import { createHeartbeat, type Heartbeat } from '../../../src/members/heartbeat.ts';
 import { createMembership, type LiveMembership } from '../../../src/members/membership.ts';
 import { registerMember } from '../../../src/members/registration.ts';
-import type { RaftAdmin } from '../../../src/ports/raft-admin.ts';
+import type { RaftAdmin } from '../../../src/ports/raft.ts';
 import type { Store } from '../../../src/ports/store.ts';
 import { silent, type TestEtcd } from './etcd.ts';
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connectEndpoint, type EtcdTls } from '../../../src/adapters/etcd/connect.ts';
 import { systemClock } from '../../../src/adapters/system-clock.ts';
-import { freePorts } from '../../../src/cli/dev/ports.ts';
+import { freePorts } from '../../../src/cli/dev/create.ts';
 import { etcdArgv } from '../../../src/daemon/etcd/argv.ts';
 import { createEtcdMember, type EtcdMember } from '../../../src/daemon/etcd/member.ts';
 import type { Logger } from '../../../src/ports/logger.ts';

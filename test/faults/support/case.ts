@@ -11,13 +11,13 @@ import { type DevCluster, startDevCluster } from '../../support/dev-cluster.ts';
 import { removeDir, tempDir } from '../../support/temp.ts';
 import { nowMs } from '../../support/wait.ts';
 import { startWriteProbe, type WriteProbe } from '../../support/write-probe.ts';
-import { createHands, type Hands } from './hands.ts';
+import { createFaultInjector, type FaultInjector } from './fault-injector.ts';
+import { expectIntactReleases, expectRecordMatchesNodes, waitForHealthyCluster } from './invariants.ts';
 import { isRoot } from './network.ts';
 import { noteRow } from './table.ts';
-import { expectTruth, expectWholeReleases, untilWell } from './truth.ts';
-import { startWalk, type Walk } from './walk.ts';
+import { startWatchedUpdate, type WatchedUpdate } from './watched-update.ts';
 
-export interface Case extends Hands {
+export interface Case extends FaultInjector {
   cluster: DevCluster;
   /** The leader at the start of the case, and two other nodes. An update takes nodes in name order, the leader last. */
   leader: string;
@@ -28,7 +28,7 @@ export interface Case extends Hands {
   probe: WriteProbe;
   build(options?: Pick<BuildOptions, 'behaviour'>): Promise<Build>;
   /** Begins an update to a new build, or to the one given. */
-  update(options?: { build?: Build; only?: string[]; flags?: string[] }): Promise<Walk>;
+  update(options?: { build?: Build; only?: string[]; flags?: string[] }): Promise<WatchedUpdate>;
   base(nodeId: string): string;
   /** The fault lasts for so long. */
   pause(ms: number): Promise<void>;
@@ -36,7 +36,7 @@ export interface Case extends Hands {
   note(text: string): void;
 }
 
-export interface Room {
+export interface FaultSuiteOptions {
   /** Starts the test file's cluster. It is called again after a failed case. */
   start?: () => Promise<DevCluster>;
   /** Section of the table. */
@@ -51,13 +51,13 @@ export type FaultTest = (title: string, promises: string, body: (c: Case) => Pro
  * Sets up a file's cluster and returns what declares its cases. A `variant` is close to another case, which stands for
  * it where time is short (`FAULTS_SHORT=1`, as in CI).
  */
-export function faultRoom(room: Room): { fault: FaultTest; rootFault: FaultTest; variant: FaultTest } {
-  const start = room.start ?? (() => startDevCluster());
+export function faultSuite(suite: FaultSuiteOptions): { fault: FaultTest; rootFault: FaultTest; variant: FaultTest } {
+  const start = suite.start ?? (() => startDevCluster());
   let cluster: DevCluster | null = null;
   let scratch = '';
   let builds = 0;
   beforeAll(async () => {
-    if (room.root === true && !isRoot) return;
+    if (suite.root === true && !isRoot) return;
     scratch = tempDir('faults');
     cluster = await start();
   });
@@ -76,15 +76,15 @@ export function faultRoom(room: Room): { fault: FaultTest; rootFault: FaultTest;
     cluster ??= await start();
     const held = cluster;
     cluster = null; // Only a case that ends well hands it on.
-    const hands = createHands(held.nodes);
+    const injector = createFaultInjector(held.nodes);
     const probes: WriteProbe[] = [];
     try {
-      await runOn(held, hands, probes, { title, promises, body, section: room.section, scratch, build });
+      await runOn(held, injector, probes, { title, promises, body, section: suite.section, scratch, build });
       cluster = held;
     } catch (failed) {
       const error = failed as Error;
       error.message += `\n${held.logs(25)}`;
-      hands.mend();
+      injector.mend();
       for (const probe of probes) probe.kill();
       await held.stop().catch((left: Error) => {
         error.message += `\n${left.message}`;
@@ -99,7 +99,7 @@ export function faultRoom(room: Room): { fault: FaultTest; rootFault: FaultTest;
   const rootFault: FaultTest = isRoot
     ? fault
     : (title) => void it(title, (context) => context.skip('it takes root: namespaces and mounts'));
-  const own = room.root === true ? rootFault : fault;
+  const own = suite.root === true ? rootFault : fault;
   const variant: FaultTest =
     process.env.FAULTS_SHORT === '1'
       ? (title) => void it(title, (context) => context.skip('a variant of another case: left out by FAULTS_SHORT'))
@@ -114,8 +114,13 @@ interface Running extends Pick<Case, 'scratch' | 'build'> {
   body: (c: Case) => Promise<void>;
 }
 
-async function runOn(cluster: DevCluster, hands: Hands, probes: WriteProbe[], running: Running): Promise<void> {
-  const before = await untilWell(cluster);
+async function runOn(
+  cluster: DevCluster,
+  injector: FaultInjector,
+  probes: WriteProbe[],
+  running: Running,
+): Promise<void> {
+  const before = await waitForHealthyCluster(cluster);
   const ran = Object.fromEntries(before.nodes.map((node) => [node.nodeId, node.release?.buildHash ?? '']));
   const leader = before.cluster.leader ?? '';
   const [follower = '', other = ''] = before.nodes.map(({ nodeId }) => nodeId).filter((nodeId) => nodeId !== leader);
@@ -124,10 +129,10 @@ async function runOn(cluster: DevCluster, hands: Hands, probes: WriteProbe[], ru
     running.build(),
   ]);
   probes.push(probe);
-  const walks: Walk[] = [];
+  const walks: WatchedUpdate[] = [];
   const notes: string[] = [];
   const c: Case = {
-    ...hands,
+    ...injector,
     cluster,
     leader,
     follower,
@@ -138,7 +143,7 @@ async function runOn(cluster: DevCluster, hands: Hands, probes: WriteProbe[], ru
     update: async ({ build, only = [], flags = [] } = {}) => {
       const made = build ?? (walks.length === 0 ? ready : await running.build());
       const named = only.length === 0 ? [] : ['--only', ...only];
-      const walk = startWalk(cluster, made.dir, made.version.buildHash, [...named, ...flags]);
+      const walk = startWatchedUpdate(cluster, made.dir, made.version.buildHash, [...named, ...flags]);
       walks.push(walk);
       return walk;
     },
@@ -148,19 +153,19 @@ async function runOn(cluster: DevCluster, hands: Hands, probes: WriteProbe[], ru
   };
   await running.body(c);
 
-  hands.mend();
-  const status = await untilWell(cluster);
+  injector.mend();
+  const status = await waitForHealthyCluster(cluster);
   const wellMs = nowMs();
-  await expectWholeReleases(cluster, status);
+  await expectIntactReleases(cluster, status);
   const record = walks.some((walk) => walk.events().length > 0) ? await cluster.record() : null;
-  if (record !== null) expectTruth(record, status, ran);
+  if (record !== null) expectRecordMatchesNodes(record, status, ran);
   const report = await probe.stop();
   expect(report.lost, `${report.lost} of ${report.acknowledged} acknowledged writes are lost`).toBe(0);
   expect(report.acknowledged).toBeGreaterThan(50);
   noteRow(running.section, {
     fault: running.title,
     happened: [...notes, ...(record === null ? [] : [summary(record)])].join('; '),
-    healthyMs: wellMs - (hands.firstFaultMs() ?? wellMs),
+    healthyMs: wellMs - (injector.firstFaultMs() ?? wellMs),
     gapMs: report.longestGapMs,
     writes: report.acknowledged,
     promises: running.promises,

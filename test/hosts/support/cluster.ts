@@ -35,12 +35,12 @@ export async function installedHosts(
 }
 
 /** `init` on the first one. Returns the token for two more voters. */
-export async function found(host: Host): Promise<string> {
+export async function initCluster(host: Host): Promise<string> {
   const said = await host.ok(['claudecluster', 'init', '--advertise', host.address, '--json']);
   return (JSON.parse(said) as { token: string }).token;
 }
 
-export function join2(host: Host, voter: Host, token: string, ...flags: string[]): Promise<Ran> {
+export function joinCluster(host: Host, voter: Host, token: string, ...flags: string[]): Promise<Ran> {
   return host.run(['claudecluster', 'join', voter.address, '--token-file', '-', ...flags], { input: token });
 }
 
@@ -95,12 +95,12 @@ export function useHosts(count: number, { voters = count, ...options }: HostsOpt
 
 async function becomeCluster(hosts: Host[]): Promise<void> {
   const [first, ...rest] = hosts as [Host, ...Host[]];
-  const token = await found(first);
+  const token = await initCluster(first);
   for (const next of rest) {
-    const { code, stderr } = await join2(next, first, token);
+    const { code, stderr } = await joinCluster(next, first, token);
     if (code !== 0) throw new Error(`${next.name} did not join\n${stderr}\n${await journal(next)}`);
   }
-  await allWell(first, hosts.length);
+  await waitUntilHealthy(first, hosts.length);
 }
 
 export interface Status {
@@ -122,7 +122,7 @@ export async function statusOf(host: Host): Promise<Status> {
 }
 
 /** Every node of the cluster healthy, and on no trial. */
-export async function allWell(host: Host, count: number): Promise<void> {
+export async function waitUntilHealthy(host: Host, count: number): Promise<void> {
   await waitFor(
     `${count} healthy nodes`,
     async () => {
@@ -144,7 +144,7 @@ const quick = [
 ];
 
 /** The file to which `update` streams its events as JSON lines. */
-export const storyOf = (host: Host): string => join(host.root, 'root/story');
+export const eventLogOf = (host: Host): string => join(host.root, 'root/story');
 
 /** Runs an update and returns the outcome from its last line. */
 export async function update(host: Host, what: string, ...flags: string[]): Promise<{ outcome: string; ran: Ran }> {

@@ -4,7 +4,7 @@ import { StdioClientTransport } from '@modelcontextprotocol/client/stdio';
 import { expect } from 'vitest';
 import type { ClusterStatus } from '../../../src/cluster/control/status.ts';
 import type { UpdateRecord } from '../../../src/cluster/update/record.ts';
-import type { UpdatePlan } from '../../../src/cluster/update/update-plan.ts';
+import type { UpdatePlan } from '../../../src/cluster/update/request.ts';
 
 export interface Agent {
   status(): Promise<ClusterStatus>;

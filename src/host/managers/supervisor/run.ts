@@ -1,12 +1,25 @@
-/** One run of the daemon: guard, start, wait for its end or an order, and clean up behind it. */
+/**
+ * One run of the daemon: run the guard, start the daemon, watch it until it exits or an order arrives, and clean up.
+ * Watching covers trial deadlines, the installed release, the base directory and a due handover.
+ */
 import { quietly } from '../../../base/files.ts';
-import { type Daemon, type Exit, endGroup, forgetDaemon, noteExit, startDaemon, stopDaemon } from './child.ts';
-import { checkDueInMs, damageTold, guardRun } from './guard-watch.ts';
-import { beat, give, orderOf, type State, stopping, wakeUp } from './state.ts';
-import { baseIsThere, guardTakesMs, watch } from './watch.ts';
+import { nodePaths } from '../../../base/paths.ts';
+import { guardLimitMs } from '../../../trial/guard-process.ts';
+import {
+  type Daemon,
+  type Exit,
+  endGroup,
+  forgetDaemon,
+  recordExit,
+  rotateLog,
+  startDaemon,
+  stopDaemon,
+} from './daemon-process.ts';
+import { checkDueInMs, damageEnv, guardRun, runsOtherRelease } from './guard-runner.ts';
+import { orderOf, type SupervisorState, sendHeartbeat, setOrder, stopping, wakeUp } from './state.ts';
 
 /** Starts the daemon unless it is running, and supervises it until it exits or is handed over. */
-export async function oneRun(state: State): Promise<void> {
+export async function runDaemonOnce(state: SupervisorState): Promise<void> {
   const daemon = state.daemon ?? (await begin(state));
   if (daemon === null) return;
   state.phase = 'running';
@@ -15,16 +28,16 @@ export async function oneRun(state: State): Promise<void> {
 }
 
 /** Asks the guard which release to run, and starts it. Returns null if nothing was started. */
-async function begin(state: State): Promise<Daemon | null> {
+async function begin(state: SupervisorState): Promise<Daemon | null> {
   const { base, clock, logger, settings } = state;
   state.phase = 'starting';
   state.order = null;
-  if (!baseIsThere(state)) {
+  if (!baseExists(state)) {
     await pause(state);
     return null;
   }
-  await state.presence.ensure();
-  beat(state, guardTakesMs(state));
+  await state.ownership.ensure();
+  sendHeartbeat(state, guardTakesMs(state));
   const { result, by } = await guardRun(base, 'start', settings.guardTimeoutMs, logger);
   state.lastGuard = [result.action, ...result.notes].join('; ');
   logger.info({ guard: by, action: result.action, release: result.release, notes: result.notes }, 'guard');
@@ -46,7 +59,7 @@ async function begin(state: State): Promise<Daemon | null> {
       ...process.env,
       CLAUDECLUSTER_SUPERVISOR_PID: String(process.pid),
       CLAUDECLUSTER_BASE: base,
-      ...damageTold(result),
+      ...damageEnv(result),
     },
     clock,
     logMaxBytes: settings.logMaxBytes,
@@ -54,31 +67,31 @@ async function begin(state: State): Promise<Daemon | null> {
   state.daemon = daemon;
   state.child = daemon;
   state.starts += 1;
-  beat(state, settings.pollMs);
+  sendHeartbeat(state, settings.pollMs);
   return daemon;
 }
 
 /** Returns the daemon's exit status, or null if it keeps running under another supervisor. */
-async function untilEnd(state: State, daemon: Daemon): Promise<Exit | null> {
+async function untilEnd(state: SupervisorState, daemon: Daemon): Promise<Exit | null> {
   const ended = new AbortController();
-  const byItself = daemon.exited.then((exit) => {
+  const exited = daemon.exited.then((exit) => {
     ended.abort();
     wakeUp(state);
     return exit;
   });
   await watch(state, daemon, ended.signal);
-  if (ended.signal.aborted) return byItself;
+  if (ended.signal.aborted) return exited;
   if (orderOf(state)?.kind === 'hand-over') return null;
   state.phase = 'stopping';
   const back = orderOf(state)?.kind === 'rolled-back';
   const graceMs = back ? state.settings.rollbackGraceMs : state.settings.stopTimeoutMs;
-  beat(state, graceMs);
+  sendHeartbeat(state, graceMs);
   return stopDaemon(daemon, graceMs, state.clock);
 }
 
-async function cleanUp(state: State, daemon: Daemon, exit: Exit): Promise<void> {
+async function cleanUp(state: SupervisorState, daemon: Daemon, exit: Exit): Promise<void> {
   const { base, clock, logger, settings } = state;
-  noteExit(base, daemon, exit, clock);
+  recordExit(base, daemon, exit, clock);
   const left = await endGroup(daemon.identity, 500, clock);
   forgetDaemon(base);
   state.daemon = null;
@@ -93,9 +106,9 @@ async function cleanUp(state: State, daemon: Daemon, exit: Exit): Promise<void> 
 }
 
 /** Waits for the restart backoff. An order or a trial deadline ends the wait early (P3). */
-async function pause(state: State): Promise<void> {
+async function pause(state: SupervisorState): Promise<void> {
   state.phase = state.phase === 'stuck' ? 'stuck' : 'waiting';
-  beat(state, state.backoffMs);
+  sendHeartbeat(state, state.backoffMs);
   const until = state.clock.nowMs() + Math.min(state.backoffMs, deadlineInMs(state));
   state.backoffMs = Math.min(state.backoffMs * 2, state.settings.backoffMaxMs);
   while (state.order === null && state.clock.nowMs() < until) {
@@ -104,7 +117,7 @@ async function pause(state: State): Promise<void> {
 }
 
 /** An overdue check does not shorten the backoff, because the previous start already failed to resolve it. */
-function deadlineInMs({ base, clock, bootId }: State): number {
+function deadlineInMs({ base, clock, bootId }: SupervisorState): number {
   let dueInMs = 0;
   quietly(() => {
     dueInMs = checkDueInMs(base, clock, bootId) ?? 0;
@@ -113,7 +126,7 @@ function deadlineInMs({ base, clock, bootId }: State): number {
 }
 
 /** Logs an unexpected error. Supervision continues with the running daemon (P3). */
-export async function afterFault(state: State, thrown: unknown): Promise<void> {
+export async function handleInternalError(state: SupervisorState, thrown: unknown): Promise<void> {
   const stack = thrown instanceof Error ? thrown.stack : String(thrown);
   state.logger.error({ stack }, 'internal error; the supervisor keeps running');
   if (!stopping(state)) state.order = null;
@@ -121,7 +134,89 @@ export async function afterFault(state: State, thrown: unknown): Promise<void> {
 }
 
 /** Stops the daemon if it is running. */
-export async function stopRun(state: State, why: string): Promise<void> {
-  give(state, { kind: 'stop', why });
-  if (state.daemon !== null) await oneRun(state);
+export async function stopRun(state: SupervisorState, why: string): Promise<void> {
+  setOrder(state, { kind: 'stop', why });
+  if (state.daemon !== null) await runDaemonOnce(state);
+}
+
+const readProblem = 'cannot read the trial; running the guard instead';
+
+/** The worst case in ms: three guards are each verified and run, plus a margin for a slow lock or disk. */
+export function guardTakesMs({ base, settings }: SupervisorState): number {
+  return 6 * guardLimitMs(base, settings.guardTimeoutMs) + 20_000;
+}
+
+/** Returns when the daemon has exited or there is an order, from outside or from this loop. */
+export async function watch(state: SupervisorState, daemon: Daemon, ended: AbortSignal): Promise<void> {
+  const { clock, settings } = state;
+  const poll = createPoll(state, daemon);
+  while (!ended.aborted && state.order === null) {
+    const waitMs = await poll();
+    sendHeartbeat(state, settings.pollMs);
+    if (state.order === null && !ended.aborted) await clock.sleep(waitMs, state.wake.signal);
+  }
+}
+
+/** Creates one poll, which returns the ms until the next one. It never throws for disk errors. */
+function createPoll(state: SupervisorState, daemon: Daemon): () => Promise<number> {
+  const { base, clock, settings } = state;
+  let notBeforeMs = 0;
+  let otherSeen = 0;
+  return async () => {
+    if (!baseExists(state)) return settings.pollMs;
+    await state.ownership.ensure();
+    const dueInMs = dueIn(state);
+    if (dueInMs !== null && dueInMs <= 0 && clock.nowMs() >= notBeforeMs) {
+      await check(state, daemon);
+      // Delay the next check. One that changed nothing has logged the reason, and needs an operator.
+      notBeforeMs = clock.nowMs() + 2 * settings.pollMs;
+      return 0;
+    }
+    // Require two polls in a row, because a node command may be between its switch and its restart request.
+    otherSeen = runsOtherRelease(base, daemon.release) ? otherSeen + 1 : 0;
+    if (otherSeen >= 2) setOrder(state, { kind: 'restart', why: 'dist no longer points to the running release' });
+    rotateLog(nodePaths(base).daemonLog, settings.logMaxBytes);
+    state.pollSuccessor();
+    return dueInMs === null || dueInMs <= 0 ? settings.pollMs : Math.min(settings.pollMs, dueInMs + 1);
+  };
+}
+
+/**
+ * Returns whether decisions can be based on the base directory. While it is missing, nothing is decided or created.
+ * Once it counts as deleted, the daemon and the supervisor stop.
+ */
+export function baseExists(state: SupervisorState): boolean {
+  const seen = state.baseMonitor.check();
+  const problem = 'the base directory is missing';
+  if (seen === 'gone' && state.gone === '') {
+    state.gone = state.baseMonitor.why();
+    setOrder(state, { kind: 'stop', why: `the base directory is gone: ${state.gone}` });
+  }
+  if (seen === 'missing') state.problems.report(problem, state.baseMonitor.why());
+  if (seen === 'there') state.problems.resolved(problem);
+  // An unreadable directory may hold an expired trial, so the guard decides from what it can read.
+  return seen === 'there' || seen === 'unreadable';
+}
+
+/** Returns the ms until the next guard check. A read error makes it due now: the guard uses what it can read (P3). */
+function dueIn(state: SupervisorState): number | null {
+  try {
+    const dueInMs = checkDueInMs(state.base, state.clock, state.bootId);
+    state.problems.resolved(readProblem);
+    return dueInMs;
+  } catch (error) {
+    state.problems.report(readProblem, error);
+    return 0;
+  }
+}
+
+async function check(state: SupervisorState, daemon: Daemon): Promise<void> {
+  sendHeartbeat(state, guardTakesMs(state));
+  const { result, restart, by } = await guardRun(state.base, 'check', state.settings.guardTimeoutMs, state.logger);
+  state.lastGuard = [result.action, ...result.notes].join('; ');
+  if (result.action !== 'nothing')
+    state.logger.warn({ guard: by, action: result.action, notes: result.notes }, 'guard check');
+  // On a read-only disk every check requests a restart, even if the wanted release is already running.
+  if (!restart || result.run === daemon.run || result.run === null) return;
+  setOrder(state, { kind: 'rolled-back', why: result.notes.join('; ') });
 }

@@ -1,12 +1,11 @@
 /** The supervisor's options and state, and the orders that interrupt its waits. */
-import type { BaseLook } from '../../../base/base-look.ts';
+import type { BaseCheck } from '../../../base/base-check.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { Logger } from '../../../ports/logger.ts';
-import type { Daemon } from './child.ts';
-import type { Complaints } from './complaints.ts';
-import type { Predecessor } from './predecessor.ts';
-import type { Presence } from './presence.ts';
-import type { SupervisorStatus } from './socket.ts';
+import type { SupervisorStatus } from './control-socket.ts';
+import type { Daemon } from './daemon-process.ts';
+import type { Predecessor } from './handover.ts';
+import type { Ownership, ProblemLog } from './ownership.ts';
 
 /** Times in ms. */
 export interface SupervisorOptions {
@@ -74,7 +73,7 @@ export interface Order {
 }
 
 /** Everything that one supervisor knows. */
-export interface State extends SupervisorDeps {
+export interface SupervisorState extends SupervisorDeps {
   settings: SupervisorOptions;
   bootId: string;
   order: Order | null;
@@ -89,49 +88,49 @@ export interface State extends SupervisorDeps {
   lastGuard: string;
   /** The buildHash of this supervisor's own code; null if it is not from a release. */
   ownRelease: string | null;
-  baseLook: BaseLook;
+  baseMonitor: BaseCheck;
   /** Why the base directory counts as deleted; '' while it exists. */
   gone: string;
-  complaints: Complaints;
-  presence: Presence;
+  problems: ProblemLog;
+  ownership: Ownership;
   /** Set during a handover. Resolves to true if another supervisor is then in charge. */
   handing: Promise<boolean> | null;
   /** Starts a successor or orders the handover when due. Called at every poll while a daemon runs. */
-  lookForSuccessor(): void;
+  pollSuccessor(): void;
 }
 
 /** Sends a heartbeat to the predecessor, and promises the next one within `withinMs`. */
-export function beat(state: State, withinMs: number): void {
+export function sendHeartbeat(state: SupervisorState, withinMs: number): void {
   state.predecessor?.send({
     t: 'beat',
     withinMs: withinMs + 10_000,
-    daemon: noteOf(state.daemon),
+    daemon: daemonRecordOf(state.daemon),
     starts: state.starts,
   });
 }
 
-export function noteOf(daemon: Daemon | null) {
+export function daemonRecordOf(daemon: Daemon | null) {
   if (daemon === null) return null;
   const { identity, release, run, startedAtMs } = daemon;
   return { ...identity, release, run, startedAtMs };
 }
 
 /** Defeats TypeScript's narrowing, because `order` can change during an await. */
-export function orderOf(state: State): Order | null {
+export function orderOf(state: SupervisorState): Order | null {
   return state.order;
 }
 
-export function stopping(state: State): boolean {
+export function stopping(state: SupervisorState): boolean {
   return state.order?.kind === 'stop';
 }
 
 /** The newest order wins, except that nothing overrides a stop. */
-export function give(state: State, order: Order): void {
+export function setOrder(state: SupervisorState, order: Order): void {
   if (!stopping(state)) state.order = order;
   wakeUp(state);
 }
 
-export function wakeUp(state: State): void {
+export function wakeUp(state: SupervisorState): void {
   const { wake } = state;
   state.wake = new AbortController();
   wake.abort();

@@ -1,21 +1,25 @@
 /**
- * A supervisor outlives many releases, so its code would be the oldest on its node. When another release is committed,
- * past its probation, and its daemon is healthy, that release's own supervisor takes over, and the daemon runs on.
- * Whoever was started from outside stays as its parent: it waits, passes a stop on, and takes the base back from a
- * successor that ends, hangs, or gives it back (docs/adr/0018). So a node is never without a supervisor (P3).
+ * Upgrades the supervisor itself, which would otherwise be the oldest code on its node. When a release is committed,
+ * past probation and healthy, its supervisor takes over the running daemon. The original supervisor stays as the
+ * parent: it forwards a stop, and resumes control if the successor exits, hangs or returns it (ADR 18). A node
+ * therefore always has a supervisor (P3).
  */
-import { existsSync } from 'node:fs';
+import { existsSync, lstatSync } from 'node:fs';
 import { join } from 'node:path';
-import { identify } from '../../../base/boot.ts';
+import { asIdentity, identify, isSameProcess } from '../../../base/boot.ts';
+import { quietly, readLinkHash, readTextOrNull } from '../../../base/files.ts';
+import { lockHolder } from '../../../base/lock.ts';
 import { nodePaths } from '../../../base/paths.ts';
-import { adoptDaemon, daemonLeftBy } from './adopt.ts';
-import { give, noteOf, type State, stopping, wakeUp } from './state.ts';
-import { type Successor, startSuccessor } from './successor.ts';
-import { successorDue } from './successor-due.ts';
+import type { Clock } from '../../../ports/clock.ts';
+import { completeReleases } from '../../../trial/release-integrity.ts';
+import { readHealthyMarker } from '../../../trial/trial-view.ts';
+import { type Daemon, daemonFile, type Exit } from './daemon-process.ts';
+import { type DaemonRecord, type Successor, startSuccessor } from './handover.ts';
+import { daemonRecordOf, type SupervisorState, setOrder, stopping, wakeUp } from './state.ts';
 
 export interface Succession {
   /** Called at every poll. Starts a successor when one is due, and orders the handover when it is ready. */
-  look(): void;
+  poll(): void;
   /**
    * Hands over and waits until the successor ends. Returns 'stopped' if it stopped on request, or 'back' if this
    * process supervises the daemon again.
@@ -24,19 +28,19 @@ export interface Succession {
 }
 
 /** A successor must be due in this many consecutive polls, to rule out transient states. */
-const looksMin = 2;
+const minPolls = 2;
 
 type Preparing =
   | { at: 'none' }
   | { at: 'verifying'; release: string }
-  | { at: 'starting'; heir: Successor; sinceMs: number };
+  | { at: 'starting'; successor: Successor; sinceMs: number };
 
-export function createSuccession(state: State): Succession {
+export function createSuccession(state: SupervisorState): Succession {
   const { base, clock, logger, settings } = state;
   /** Releases whose supervisor failed here: this process does not try them again. */
   const refused = new Map<string, string>();
   let preparing: Preparing = { at: 'none' };
-  let seen = { release: '', looks: 0 };
+  let seen = { release: '', polls: 0 };
 
   const refuse = (release: string, why: string): void => {
     refused.set(release, why);
@@ -51,91 +55,92 @@ export function createSuccession(state: State): Succession {
       await state.verify?.(base, release);
       if (stopping(state)) return;
       const args = successorArgs(state, release);
-      const start = { release, args, cwd: base, daemon: noteOf(state.daemon), starts: state.starts };
-      const heir = startSuccessor({ ...start, onNews: () => wakeUp(state) });
-      preparing = { at: 'starting', heir, sinceMs: clock.nowMs() };
-      logger.info({ release, pid: heir.pid }, 'starting the supervisor of the installed release');
+      const start = { release, args, cwd: base, daemon: daemonRecordOf(state.daemon), starts: state.starts };
+      const successor = startSuccessor({ ...start, onChange: () => wakeUp(state) });
+      preparing = { at: 'starting', successor, sinceMs: clock.nowMs() };
+      logger.info({ release, pid: successor.pid }, 'starting the supervisor of the installed release');
     } catch (thrown) {
       preparing = { at: 'none' };
       refuse(release, thrown instanceof Error ? thrown.message : String(thrown));
     }
   };
-  const giveUp = (heir: Successor, why: string): void => {
+  const giveUp = (successor: Successor, why: string): void => {
     preparing = { at: 'none' };
-    if (why !== '') refuse(heir.release, why);
-    void heir.kill();
+    if (why !== '') refuse(successor.release, why);
+    void successor.kill();
   };
-  const lookAtHeir = (heir: Successor, sinceMs: number, due: string | null): void => {
-    if (heir.ended() !== '') giveUp(heir, `it exited before it was ready: ${heir.ended()}`);
-    else if (due !== heir.release) giveUp(heir, '');
-    else if (heir.ready())
-      give(state, { kind: 'hand-over', why: `the supervisor of releases/${heir.release} is ready` });
-    else if (clock.nowMs() - sinceMs > settings.readyMs) giveUp(heir, `not ready within ${settings.readyMs} ms`);
+  const checkSuccessor = (successor: Successor, sinceMs: number, due: string | null): void => {
+    if (successor.ended() !== '') giveUp(successor, `it exited before it was ready: ${successor.ended()}`);
+    else if (due !== successor.release) giveUp(successor, '');
+    else if (successor.ready())
+      setOrder(state, { kind: 'hand-over', why: `the supervisor of releases/${successor.release} is ready` });
+    else if (clock.nowMs() - sinceMs > settings.readyMs) giveUp(successor, `not ready within ${settings.readyMs} ms`);
   };
 
   return {
-    look() {
+    poll() {
       const due = successorDue(base, state.ownRelease, state.daemon?.release ?? null, state.bootId);
-      if (preparing.at === 'starting') return lookAtHeir(preparing.heir, preparing.sinceMs, due);
+      if (preparing.at === 'starting') return checkSuccessor(preparing.successor, preparing.sinceMs, due);
       if (preparing.at === 'verifying') return;
-      seen = { release: due ?? '', looks: seen.release === due ? seen.looks + 1 : 1 };
-      if (due === null || seen.looks < looksMin) return;
+      seen = { release: due ?? '', polls: seen.release === due ? seen.polls + 1 : 1 };
+      if (due === null || seen.polls < minPolls) return;
       // Only the original supervisor starts successors. A successor returns control to it instead.
-      if (state.predecessor?.connected()) give(state, { kind: 'hand-over', why: `releases/${due} is installed` });
+      if (state.predecessor?.connected()) setOrder(state, { kind: 'hand-over', why: `releases/${due} is installed` });
       else if (!refused.has(due)) void prepare(due);
     },
     async handOver() {
       if (!stopping(state)) state.order = null;
       if (preparing.at !== 'starting') return 'back';
-      const { heir } = preparing;
+      const { successor } = preparing;
       preparing = { at: 'none' };
-      seen = { release: '', looks: 0 };
-      const failed = await transfer(state, heir);
-      if (failed !== '') refuse(heir.release, failed);
+      seen = { release: '', polls: 0 };
+      const failed = await transfer(state, successor);
+      if (failed !== '') refuse(successor.release, failed);
       else {
-        const end = await keep(state, heir);
+        const end = await monitorSuccessor(state, successor);
         if (end === 'stopped') return 'stopped';
-        if (end !== '') refuse(heir.release, end);
+        if (end !== '') refuse(successor.release, end);
       }
-      await takeBack(state, heir);
+      await resumeControl(state, successor);
       return 'back';
     },
   };
 }
 
-function successorArgs(state: State, release: string): string[] {
+function successorArgs(state: SupervisorState, release: string): string[] {
   const dir = join(nodePaths(state.base).releases, release);
   const args = state.successorArgs?.(dir);
   return args ?? [join(dir, 'index.js'), 'supervise', '--config', state.configFile, '--take-over'];
 }
 
 /** Returns '' if the successor took over. Otherwise kills it and returns the reason. Requests wait for the outcome. */
-async function transfer(state: State, heir: Successor): Promise<string> {
+async function transfer(state: SupervisorState, successor: Successor): Promise<string> {
   const { clock, settings, logger } = state;
   let settle: (over: boolean) => void = () => {};
   state.handing = new Promise((done) => {
     settle = done;
   });
-  heir.send({ t: 'go', daemon: noteOf(state.daemon), starts: state.starts });
+  successor.send({ t: 'go', daemon: daemonRecordOf(state.daemon), starts: state.starts });
   const until = clock.nowMs() + settings.takeOverMs;
-  while (heir.beats() === 0 && heir.ended() === '' && clock.nowMs() < until) {
+  while (successor.beats() === 0 && successor.ended() === '' && clock.nowMs() < until) {
     await clock.sleep(Math.max(1, until - clock.nowMs()), state.wake.signal);
   }
-  const failed = heir.beats() > 0 ? '' : heir.ended() || `it did not take over within ${settings.takeOverMs} ms`;
-  if (failed !== '') await heir.kill();
+  const failed =
+    successor.beats() > 0 ? '' : successor.ended() || `it did not take over within ${settings.takeOverMs} ms`;
+  if (failed !== '') await successor.kill();
   else {
     logger.info(
-      { release: heir.release, pid: heir.pid, daemon: state.daemon?.pid },
+      { release: successor.release, pid: successor.pid, daemon: state.daemon?.pid },
       'handed over; this process stands by',
     );
     const { child } = state;
-    void child?.exited.then((exit) => heir.send({ t: 'exit', pid: child.pid, ...exit }));
-    state.daemon?.letGo();
+    void child?.exited.then((exit) => successor.send({ t: 'exit', pid: child.pid, ...exit }));
+    state.daemon?.detach();
   }
   settle(failed === '');
   state.handing = null;
   // Pending requests finish in the background.
-  if (failed === '') void state.presence.leave();
+  if (failed === '') void state.ownership.leave();
   return failed;
 }
 
@@ -143,43 +148,129 @@ async function transfer(state: State, heir: Successor): Promise<string> {
  * Monitors the successor. Returns 'stopped' if it stopped on request, '' if it returns control, or else why it failed.
  * Missed heartbeats are counted in polls, so that a paused host is not mistaken for a hung successor.
  */
-async function keep(state: State, heir: Successor): Promise<string> {
+async function monitorSuccessor(state: SupervisorState, successor: Successor): Promise<string> {
   const { clock, settings, logger } = state;
   let silentMs = 0;
-  let beats = heir.beats();
-  let told = false;
-  while (heir.ended() === '' && !heir.wantsBack()) {
-    if (stopping(state) && !told) {
-      told = true;
-      heir.stop();
+  let beats = successor.beats();
+  let stopSent = false;
+  while (successor.ended() === '' && !successor.wantsBack()) {
+    if (stopping(state) && !stopSent) {
+      stopSent = true;
+      successor.stop();
     }
     await clock.sleep(settings.pollMs, state.wake.signal);
     // Keep polling, so that a deleted base directory is already known if the successor exits because of it.
-    state.baseLook.look();
-    silentMs = heir.beats() === beats ? silentMs + settings.pollMs : 0;
-    beats = heir.beats();
-    if (silentMs > heir.withinMs()) {
-      logger.error({ pid: heir.pid, silentMs }, 'the new supervisor is not responding; killing it');
-      await heir.kill();
+    state.baseMonitor.check();
+    silentMs = successor.beats() === beats ? silentMs + settings.pollMs : 0;
+    beats = successor.beats();
+    if (silentMs > successor.withinMs()) {
+      logger.error({ pid: successor.pid, silentMs }, 'the new supervisor is not responding; killing it');
+      await successor.kill();
       return `it hung: no heartbeat for ${silentMs} ms`;
     }
   }
-  if (heir.wantsBack()) return '';
-  if (heir.stopped()) return 'stopped';
-  return `it exited: ${heir.ended()}`;
+  if (successor.wantsBack()) return '';
+  if (successor.stopped()) return 'stopped';
+  return `it exited: ${successor.ended()}`;
 }
 
 /** Reclaims the lock, the socket and the daemon, in whatever state the successor left them. */
-async function takeBack(state: State, heir: Successor): Promise<void> {
+async function resumeControl(state: SupervisorState, successor: Successor): Promise<void> {
   const { base, clock, logger } = state;
-  const note = daemonLeftBy(base, heir.daemon(), clock);
+  const note = daemonLeftBy(base, successor.daemon(), clock);
   const child = state.child;
   const isChild = child !== null && note?.pid === child.pid && note.startTime === child.identity.startTime;
   state.daemon = isChild ? child : note === null ? null : adoptDaemon(note, clock, null);
-  state.starts = Math.max(state.starts, heir.starts());
+  state.starts = Math.max(state.starts, successor.starts());
   if (!stopping(state)) state.order = null;
   // Taking the lock must not recreate a deleted base directory.
-  if (existsSync(base)) await state.presence.inherit(heir.identity ?? { pid: 0, startTime: '', bootId: '' });
-  heir.send({ t: 'have' });
+  if (existsSync(base)) await state.ownership.inherit(successor.identity ?? { pid: 0, startTime: '', bootId: '' });
+  successor.send({ t: 'have' });
   logger.warn({ daemon: state.daemon?.pid ?? null, own: identify(process.pid)?.pid }, 'resumed supervision');
+}
+
+/**
+ * Returns the installed release if its supervisor should replace the one from release `own`, or else null. The release
+ * must be past any automatic rollback, and its daemon must be running and have reported healthy.
+ */
+export function successorDue(base: string, own: string | null, running: string | null, bootId: string): string | null {
+  const paths = nodePaths(base);
+  const installed = readLinkHash(paths.dist);
+  if (own === null || installed === null || installed === own || installed !== running) return null;
+  const unsettled = [paths.trial, paths.trialEnding, paths.distBak, paths.probation, paths.probationEnding];
+  if (unsettled.some(mayExist) || lockHolder(paths.commandLock) !== null) return null;
+  if (!completeReleases(base).includes(installed)) return null;
+  let marker = null as ReturnType<typeof readHealthyMarker>;
+  quietly(() => {
+    marker = readHealthyMarker(base);
+  });
+  return marker?.release === installed && marker.bootId === bootId ? installed : null;
+}
+
+/** An unreadable path counts as present, so that no handover happens on a failing disk. */
+function mayExist(path: string): boolean {
+  try {
+    return lstatSync(path, { throwIfNoEntry: false }) !== undefined;
+  } catch {
+    return true;
+  }
+}
+
+/** The poll interval for an adopted daemon, in ms. A restart waits at least 100 ms anyway. */
+const adoptedPollMs = 200;
+/** How long to wait for the daemon's parent to report its exit status, and the poll interval for that, in ms. */
+const exitReportWaitMs = 1000;
+const exitReportPollMs = 20;
+
+/**
+ * Adopts a daemon that another process started. Only the parent receives the exit status, so this polls the process
+ * identity. If `reportedExit` does not provide the status within a second of the exit, exitCode and signal are null.
+ */
+export function adoptDaemon(
+  note: DaemonRecord,
+  clock: Clock,
+  reportedExit: ((pid: number) => Exit | null) | null,
+): Daemon {
+  const { pid, startTime, bootId, release, run, startedAtMs } = note;
+  const identity = { pid, startTime, bootId };
+  const detached = new AbortController();
+  const exited = untilGone();
+  async function untilGone(): Promise<Exit> {
+    while (isSameProcess(identity)) {
+      if (detached.signal.aborted) return new Promise(() => {});
+      await clock.sleep(adoptedPollMs, detached.signal);
+    }
+    const until = clock.nowMs() + exitReportWaitMs;
+    while (reportedExit !== null && reportedExit(pid) === null && clock.nowMs() < until)
+      await clock.sleep(exitReportPollMs);
+    return reportedExit?.(pid) ?? { exitCode: null, signal: null };
+  }
+  return { pid, identity, run, release, startedAtMs, exited, adopted: true, detach: () => detached.abort() };
+}
+
+/** Reads the record that the supervisor wrote when it started the daemon. Returns null if there is none. */
+function readDaemonRecord(base: string, clock: Clock): DaemonRecord | null {
+  try {
+    const value: unknown = JSON.parse(readTextOrNull(daemonFile(base)) ?? 'null');
+    const identity = asIdentity(value);
+    if (identity === null) return null;
+    const { release, run, startedAtMs } = value as Record<string, unknown>;
+    return {
+      ...identity,
+      release: typeof release === 'string' ? release : null,
+      run: typeof run === 'string' ? run : '',
+      startedAtMs: typeof startedAtMs === 'number' ? startedAtMs : clock.nowMs(),
+    };
+  } catch {
+    return null;
+  }
+}
+
+/**
+ * Returns the daemon to adopt from a supervisor that exited or hangs. A live daemon recorded on disk comes first,
+ * because it may have started after the last message. Otherwise it is the daemon from that message, dead or alive.
+ */
+export function daemonLeftBy(base: string, reported: DaemonRecord | null, clock: Clock): DaemonRecord | null {
+  const noted = readDaemonRecord(base, clock);
+  return noted !== null && isSameProcess(noted) ? noted : reported;
 }

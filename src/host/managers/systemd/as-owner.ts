@@ -1,9 +1,11 @@
 /**
- * Root looks into a directory that belongs to somebody else as that somebody: a link, pipe or directory put in the way then
- * leads nowhere that its owner could not go himself. Synchronous, for the rights are those of the whole process.
+ * Lets root access another user's directory as that user, so that a planted symlink, pipe or directory reaches nothing
+ * that the user could not reach. Access is synchronous, because the effective ids apply to the whole process.
  */
+import { execFileSync } from 'node:child_process';
 import { closeSync, constants, fstatSync, openSync, readdirSync, readSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { ClusterError } from '../../../errors.ts';
 
 export interface Owner {
   uid: number;
@@ -25,7 +27,7 @@ export function asOwner<T>({ uid, gid }: Owner, work: () => T): T {
 }
 
 /** The asynchronous variant. Use it only in a command that does nothing else in the meantime. */
-export async function whileOwner<T>({ uid, gid }: Owner, work: () => Promise<T>): Promise<T> {
+export async function asOwnerAsync<T>({ uid, gid }: Owner, work: () => Promise<T>): Promise<T> {
   const { seteuid, setegid, geteuid } = process;
   if (seteuid === undefined || setegid === undefined || geteuid?.() !== 0) return work();
   setegid(gid);
@@ -39,18 +41,18 @@ export async function whileOwner<T>({ uid, gid }: Owner, work: () => Promise<T>)
 }
 
 /** Does not follow symlinks or block on pipes. */
-const plainly = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+const safeOpenFlags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
 /**
- * Opens a regular file that belongs to `owner` or to the user `orOf`. Throws errno errors, or an Error that describes
+ * Opens a regular file that belongs to `owner` or to the user `otherUid`. Throws errno errors, or an Error that describes
  * what is there instead.
  */
-export function openPlain(path: string, owner: Owner, orOf = owner.uid): number {
-  const fd = asOwner(owner, () => openSync(path, plainly));
+export function openRegularFile(path: string, owner: Owner, otherUid = owner.uid): number {
+  const fd = asOwner(owner, () => openSync(path, safeOpenFlags));
   const stats = fstatSync(fd);
   const why = !stats.isFile()
     ? 'not a regular file'
-    : ![owner.uid, orOf].includes(stats.uid)
+    : ![owner.uid, otherUid].includes(stats.uid)
       ? 'owned by another user'
       : '';
   if (why === '') return fd;
@@ -58,9 +60,9 @@ export function openPlain(path: string, owner: Owner, orOf = owner.uid): number 
   throw new Error(`${path} is ${why}`);
 }
 
-/** Reads a small file of `owner`. Throws like `openPlain`, and if the file is too large or has other hard links. */
+/** Reads a small file of `owner`. Throws like `openRegularFile`, and if the file is too large or has other hard links. */
 export function readSmall(path: string, owner: Owner, bytesMax: number): string {
-  const fd = openPlain(path, owner);
+  const fd = openRegularFile(path, owner);
   try {
     if (fstatSync(fd).nlink !== 1) throw new Error(`${path} has more than one hard link`);
     const buffer = Buffer.alloc(bytesMax + 1);
@@ -73,7 +75,7 @@ export function readSmall(path: string, owner: Owner, bytesMax: number): string 
 }
 
 /** Lists a directory as `owner`. Returns [] if it is unreadable. */
-export function namesIn(dir: string, owner: Owner): string[] {
+export function listAsOwner(dir: string, owner: Owner): string[] {
   try {
     return asOwner(owner, () => readdirSync(dir));
   } catch {
@@ -84,4 +86,16 @@ export function namesIn(dir: string, owner: Owner): string[] {
 /** Removes an entry of any type, recursively. Throws errno errors. */
 export function removeAsOwner(dir: string, name: string, owner: Owner): void {
   asOwner(owner, () => rmSync(join(dir, name), { recursive: true, force: true }));
+}
+
+/** Looks up a user in the host's user database. Throws ClusterError 'operator-needed' if there is no such user. */
+export function lookUpUser(user: string): Owner {
+  try {
+    const row = execFileSync('getent', ['passwd', user], { encoding: 'utf8', timeout: 5_000 });
+    const [, , uid, gid] = row.split(':');
+    return { uid: Number(uid), gid: Number(gid) };
+  } catch (cause) {
+    const next = 'systemd-sysusers claudecluster.conf';
+    throw new ClusterError('operator-needed', `there is no user ${user} on this host`, { next }, cause);
+  }
 }

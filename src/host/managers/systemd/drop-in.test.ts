@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../../test/support/temp.ts';
 import { createDisk } from '../../../base/files.ts';
-import { needAllowedUnit, setDropIn } from './drop-in.ts';
+import { requireAllowedUnit, setDropIn } from './unit-conf.ts';
 
 const dirs: string[] = [];
 let dir = '';
@@ -63,19 +63,19 @@ it('a release with a forbidden unit.conf starts without it and cannot be importe
   const bad = release('bad', '[Service]\nUser=root\n');
   await start(bad);
   expect(loaded).toBe('');
-  await expect(needAllowedUnit(bad)).rejects.toThrow('sets User, which is not allowed');
+  await expect(requireAllowedUnit(bad)).rejects.toThrow('sets User, which is not allowed');
 });
 
 it('a symlink at unit.conf is not followed', async () => {
   writeFileSync(join(dir, 'elsewhere'), text(4_096));
   symlinkSync(join(dir, 'elsewhere'), join(release('linked'), 'unit.conf'));
-  await expect(needAllowedUnit(join(dir, 'linked'))).rejects.toThrow('cannot be read');
+  await expect(requireAllowedUnit(join(dir, 'linked'))).rejects.toThrow('cannot be read');
 });
 
 it('a unit.conf that systemd rejects is refused, and an empty one is not checked', async () => {
   const complains = async (): Promise<string> => 'unknown key';
-  await needAllowedUnit(release('plain'), complains);
-  await expect(needAllowedUnit(release('one', text(4_096)), complains)).rejects.toMatchObject({
+  await requireAllowedUnit(release('plain'), complains);
+  await expect(requireAllowedUnit(release('one', text(4_096)), complains)).rejects.toMatchObject({
     detail: { seen: 'unknown key' },
   });
 });

@@ -2,13 +2,13 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../../test/support/temp.ts';
-import { needHostContract } from './host-contract.ts';
+import { requireHostContract } from './host-package.ts';
 
 const dir = tempDir('host-contract');
 afterAll(() => removeDir(dir));
 const check = (claudecluster: unknown): (() => void) => {
   writeFileSync(join(dir, 'package.json'), JSON.stringify({ version: '9.9.9', claudecluster }));
-  return () => needHostContract(dir, 2);
+  return () => requireHostContract(dir, 2);
 };
 
 it('a release that needs the same or an older host contract is accepted', () => {

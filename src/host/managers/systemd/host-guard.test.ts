@@ -8,10 +8,10 @@ import { systemClock } from '../../../adapters/system-clock.ts';
 import { readBootId } from '../../../base/boot.ts';
 import { createDisk, type DiskHook, switchLink } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
-import { keepHolders } from '../../../trial/holders-file.ts';
+import { writeHolders } from '../../../trial/holders-file.ts';
 import type { Trial } from '../../../trial/trial-file.ts';
-import { afterEnd, beforeStart, type HostGuardDeps, openUpdate, watchTrial } from './host-guard.ts';
-import type { RootLog } from './root-log.ts';
+import { afterExit, beforeStart, type HostGuardDeps, openUpdate, watchTrial } from './host-guard.ts';
+import type { RootLog } from './root-ports.ts';
 
 const dirs: string[] = [];
 let base = '';
@@ -74,7 +74,7 @@ it('a damaged Node.js binary is not started repeatedly', async () => {
   mkdirSync(dirname(program), { recursive: true });
   const startAfter = (exitCode: string, content: string): boolean => {
     writeFileSync(program, content);
-    afterEnd(deps(), { EXIT_CODE: 'exited', EXIT_STATUS: exitCode });
+    afterExit(deps(), { EXIT_CODE: 'exited', EXIT_STATUS: exitCode });
     beforeStart(deps());
     return order().includes(program);
   };
@@ -124,6 +124,6 @@ it('a host with no release to start names a node that has the release', async ()
   const hash = 'a'.repeat(64);
   switchTo(hash);
   mkdirSync(join(base, 'node'));
-  keepHolders(join(base, 'node'), [{ nodeId: 'n2', address: 'host-2:7420', release: hash }]);
+  writeHolders(join(base, 'node'), [{ nodeId: 'n2', address: 'host-2:7420', release: hash }]);
   expect(beforeStart(deps()).notes.join()).toContain(`copy releases/${hash} here from n2 (host-2:7420)`);
 });

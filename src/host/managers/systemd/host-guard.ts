@@ -9,18 +9,21 @@ import { type Disk, readLinkHash } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import { startLine } from '../../../trial/evidence.ts';
-import { runGuard } from '../../../trial/guard.ts';
-import type { GuardResult } from '../../../trial/guard-result.ts';
+import { type GuardResult, runGuard } from '../../../trial/guard.ts';
 import { parseTrial } from '../../../trial/trial-file.ts';
-import { checkDueInMs, runsOther } from '../supervisor/guard-watch.ts';
-import { probationOn, textOf } from '../supervisor/trusted-guard.ts';
+import { checkDueInMs, probationOn, runsOtherRelease, textOf } from '../supervisor/guard-runner.ts';
 import type { Owner } from './as-owner.ts';
-import { noteEnd, takeLog } from './evidence.ts';
-import { noteStart, readStart, takeMarker } from './marker.ts';
-import { nodeFor } from './node-for.ts';
-import { daemonUnit } from './places.ts';
-import type { About, RootLog } from './root-log.ts';
-import { takeHolders } from './take-holders.ts';
+import {
+  copyHealthMarker,
+  copyHolders,
+  copyJournal,
+  readStart,
+  recordDaemonExit,
+  recordDaemonStart,
+} from './daemon-state.ts';
+import { daemonUnit } from './host-paths.ts';
+import type { LogContext, RootLog } from './root-ports.ts';
+import { selectRuntime } from './select-runtime.ts';
 
 export interface HostGuardDeps {
   base: string;
@@ -35,37 +38,37 @@ export interface HostGuardDeps {
 }
 
 /** Formats `start.env`, the systemd environment file that tells the launcher what to start. */
-function startOrder(base: string, { run, damaged }: GuardResult): string {
+function formatStartEnv(base: string, { run, damaged }: GuardResult): string {
   const plain = (text: string): string => text.replace(/[^ -~]|["\\$`]/g, ' ');
-  const node = nodeFor(base, run);
+  const node = selectRuntime(base, run);
   const rows = { CLAUDECLUSTER_RUN: run ?? '', CLAUDECLUSTER_RUNTIME: node, CLAUDECLUSTER_DAMAGED: damaged?.why ?? '' };
-  const said = Object.entries(rows).filter(([, value]) => value !== '');
-  return said.map(([name, value]) => `${name}="${plain(value)}"\n`).join('');
+  const entries = Object.entries(rows).filter(([, value]) => value !== '');
+  return entries.map(([name, value]) => `${name}="${plain(value)}"\n`).join('');
 }
 
 /** The poll interval during a trial, in ms. */
-const lookMs = 500;
+const pollMs = 500;
 /** The delay after a check that changed nothing, in ms. It has logged the reason, and needs an operator. */
-const againMs = 2_000;
+const retryMs = 2_000;
 /** The number of restart attempts, and the wait for each, which exceeds the unit's TimeoutStopSec. */
 const restarts = { times: 5, eachMs: 20_000 };
 
 function guard(deps: HostGuardDeps, reason: 'start' | 'tick'): GuardResult {
   const { base, owner, disk, clock } = deps;
-  takeMarker(deps, owner, disk);
-  takeHolders(deps, owner, disk);
-  if (somethingStands(base)) takeLog(base, disk);
+  copyHealthMarker(deps, owner, disk);
+  copyHolders(deps, owner, disk);
+  if (trialOrProbationExists(base)) copyJournal(base, disk);
   return runGuard({ base, reason, bootId: readBootId(), nowMs: monotonicMs(), wallIso: clock.wallIso(), disk });
 }
 
 /** Returns whether there is a trial or a probation, or an unfinished rollback of either. */
-function somethingStands(base: string): boolean {
+function trialOrProbationExists(base: string): boolean {
   const { trial, trialEnding, probation, probationEnding } = nodePaths(base);
   return [trial, trialEnding, probation, probationEnding].some((path) => textOf(path) !== null);
 }
 
 /** Returns the log fields of the open update; empty if there is none or its file is damaged. Never throws. */
-export function openUpdate(base: string): About {
+export function openUpdate(base: string): LogContext {
   const { trial, trialEnding } = nodePaths(base);
   const open = parseTrial(textOf(trial) ?? textOf(trialEnding) ?? '') ?? probationOn(base);
   return open === null ? {} : { updateId: open.updateId, epoch: open.epoch };
@@ -83,19 +86,19 @@ export function beforeStart(deps: HostGuardDeps): GuardResult {
   const { release } = result;
   disk.mkdir(run);
   const next = join(run, `.start.env.${process.pid}`);
-  disk.create(next, startOrder(deps.base, result), 0o644);
+  disk.create(next, formatStartEnv(deps.base, result), 0o644);
   disk.rename(next, join(run, 'start.env'));
-  noteStart(run, { bootId: readBootId(), atMs: clock.nowMs(), release }, disk);
+  recordDaemonStart(run, { bootId: readBootId(), atMs: clock.nowMs(), release }, disk);
   for (const note of result.notes) log(note, about);
   log(startLine(release ?? 'none', clock.wallIso()), about);
   return result;
 }
 
 /** Runs after each exit. `outside` is true if the stop was requested through systemd. */
-export function afterEnd(deps: HostGuardDeps, env: NodeJS.ProcessEnv, outside = false): void {
+export function afterExit(deps: HostGuardDeps, env: NodeJS.ProcessEnv, outside = false): void {
   const { owner, disk, clock } = deps;
-  takeMarker(deps, owner, disk);
-  noteEnd(deps, env, { at: clock.wallIso(), outside }, disk);
+  copyHealthMarker(deps, owner, disk);
+  recordDaemonExit(deps, env, { at: clock.wallIso(), outside }, disk);
 }
 
 /** Watches the deadlines until the trial has ended and the installed release runs (P3). Failed steps are retried. */
@@ -103,34 +106,35 @@ export async function watchTrial(deps: HostGuardDeps): Promise<void> {
   const { base, run, owner, disk, clock, log } = deps;
   const bootId = readBootId();
   for (;;) {
-    takeMarker(deps, owner, disk);
+    copyHealthMarker(deps, owner, disk);
     const dueInMs = dueIn(deps, bootId);
     if (dueInMs === null) break;
     if (dueInMs > 0) {
-      await clock.sleep(Math.min(lookMs, dueInMs + 1));
+      await clock.sleep(Math.min(pollMs, dueInMs + 1));
       continue;
     }
     const about = openUpdate(base);
     const result = guard(deps, 'tick');
     const back = result.action === 'rolled-back' || result.action === 'disk-refused';
     if (result.action !== 'nothing') log(`${result.action}: ${result.notes.join('; ')}`, about);
-    if (back) await haveRun(deps, result.release, about);
-    else await clock.sleep(result.action === 'nothing' ? lookMs : againMs);
+    if (back) await restartUntilRunning(deps, result.release, about);
+    else await clock.sleep(result.action === 'nothing' ? pollMs : retryMs);
   }
   // The process that rolled back may have been killed before it requested the restart.
-  if (runsOther(base, readStart(run)?.release ?? null)) await haveRun(deps, readLinkHash(nodePaths(base).dist));
+  if (runsOtherRelease(base, readStart(run)?.release ?? null))
+    await restartUntilRunning(deps, readLinkHash(nodePaths(base).dist));
 }
 
 /** Restarts the daemon until `release` is the one that started last. */
-async function haveRun(
+async function restartUntilRunning(
   { run, clock, log, restart }: HostGuardDeps,
   release: string | null,
-  about: About = {},
+  about: LogContext = {},
 ): Promise<void> {
   const runs = (): boolean => readStart(run)?.release === release;
   for (let time = 0; time < restarts.times && !runs(); time += 1) {
     await restart().catch((thrown: unknown) => log(`the daemon cannot be restarted: ${String(thrown)}`, about));
-    for (let waited = 0; waited < restarts.eachMs && !runs(); waited += lookMs) await clock.sleep(lookMs);
+    for (let waited = 0; waited < restarts.eachMs && !runs(); waited += pollMs) await clock.sleep(pollMs);
   }
   if (!runs()) log(`the daemon was not restarted; run: systemctl restart ${daemonUnit}`, about);
 }

@@ -3,8 +3,7 @@ import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import manifest from '../../../../package.json' with { type: 'json' };
 import { removeDir, tempDir } from '../../../../test/support/temp.ts';
-import { hostContract } from './host-contract.ts';
-import { readHostPackage } from './host-package.ts';
+import { hostContract, readHostPackage } from './host-package.ts';
 
 const home = tempDir('host-package');
 afterAll(() => removeDir(home));

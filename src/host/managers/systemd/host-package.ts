@@ -1,10 +1,38 @@
-/** What the package on this host says of its programs. The daemon may read it, and no release can change it. */
+/**
+ * The installed package and its contract with a release's daemon: requests and answers, the health marker and the start
+ * procedure. A release declares the contract that it needs as `claudecluster.host` in its package.json, inside the
+ * hashed tree.
+ */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { readTextOrNull } from '../../../base/files.ts';
 import { parseAs } from '../../../base/parse-as.ts';
+import { ClusterError } from '../../../errors.ts';
 import type { HostPackage } from '../../../ports/membership.ts';
+import { fieldsOf } from '../../../trial/trial-file.ts';
+
+/** The contract version that this package provides. */
+export const hostContract = 1;
+
+/** Throws ClusterError 'refused' if the release in `dir` needs a newer contract, or declares none. */
+export function requireHostContract(dir: string, ours = hostContract): void {
+  const manifest = fieldsOf(readTextOrNull(join(dir, 'package.json')) ?? '') ?? {};
+  const needs = fieldsOf(JSON.stringify(manifest.claudecluster ?? {}))?.host;
+  if (typeof needs === 'number' && needs >= 1 && needs <= ours) return;
+  const version = String(manifest.version ?? '').slice(0, 40);
+  if (typeof needs === 'number' && needs > ours) {
+    throw new ClusterError('refused', `release ${version} needs a newer package on this host`, {
+      seen: `contract ${ours}`,
+      wanted: `contract ${needs}`,
+      next: `apt install the claudecluster package of ${version} on every host (this does not affect the running daemon), then update`,
+    });
+  }
+  throw new ClusterError('refused', `release ${version} cannot run on an installed host`, {
+    seen: 'no claudecluster.host in its package.json: it is older than the package',
+    next: 'use a newer release',
+  });
+}
 
 const programs = z.looseObject({ version: z.string(), contract: z.int() });
 

@@ -3,25 +3,25 @@
  */
 import { parse } from 'yaml';
 import { z } from 'zod';
-import { readWrittenOrNull } from '../../../base/written-text.ts';
-import { releaseBounds } from '../../../release/bounds.ts';
+import { readUserTextOrNull } from '../../../base/user-text.ts';
+import { releaseLimits } from '../../../release/disk-space.ts';
 import { releaseRules } from '../../../release/signed/admit.ts';
 
 const signed = { require: 'signed' } as const;
-const bounds = z.object(releaseBounds);
+const bounds = z.object(releaseLimits);
 /** An invalid limit falls back to its default. */
 const config = z.object({
   releases: releaseRules.catch(signed).default({ require: 'none' }),
-  keepReleases: releaseBounds.keepReleases.catch(bounds.parse({}).keepReleases),
-  diskReserveBytes: releaseBounds.diskReserveBytes.catch(undefined),
-  pushBytesMax: releaseBounds.pushBytesMax.catch(bounds.parse({}).pushBytesMax),
+  keepReleases: releaseLimits.keepReleases.catch(bounds.parse({}).keepReleases),
+  diskReserveBytes: releaseLimits.diskReserveBytes.catch(undefined),
+  pushBytesMax: releaseLimits.pushBytesMax.catch(bounds.parse({}).pushBytesMax),
 });
 
 export type HostReleaseRules = z.output<typeof config>;
 
 /** A host that is not a node yet requires no signatures. If the setting is invalid, signatures are required. */
 export function readReleaseRules(nodeConfig: string): HostReleaseRules {
-  const text = readWrittenOrNull(nodeConfig);
+  const text = readUserTextOrNull(nodeConfig);
   if (text === null) return config.parse({});
   try {
     return config.parse(parse(text));

@@ -1,6 +1,8 @@
-/** systemd, asked through its own command: state is read as properties, never out of prose. */
+/** Controls systemd through `systemctl`. Unit state is read from properties, never from human-readable output. */
 import { execFile } from 'node:child_process';
 import { ClusterError } from '../../../errors.ts';
+import type { ServiceManager } from '../../../ports/service-manager.ts';
+import { daemonUnit, guardUnit, helperUnit } from './host-paths.ts';
 
 /** Runs `systemctl ARGS` and returns its output. Throws ClusterError 'service-manager'. */
 export type Systemctl = (args: string[]) => Promise<string>;
@@ -23,8 +25,55 @@ export async function showUnit<K extends string>(
   unit: string,
   properties: readonly K[],
 ): Promise<Record<K, string>> {
-  const said = await run(['show', unit, `--property=${properties.join(',')}`]);
-  const rows = said.split('\n').map((row) => [row.slice(0, row.indexOf('=')), row.slice(row.indexOf('=') + 1)]);
+  const output = await run(['show', unit, `--property=${properties.join(',')}`]);
+  const rows = output.split('\n').map((row) => [row.slice(0, row.indexOf('=')), row.slice(row.indexOf('=') + 1)]);
   const found = Object.fromEntries(rows) as Partial<Record<K, string>>;
   return Object.fromEntries(properties.map((name) => [name, found[name] ?? ''])) as Record<K, string>;
+}
+
+/** Implements the ServiceManager port for root. The units come with the package; the guard's unit watches deadlines. */
+export function createSystemdManager(run: Systemctl = systemctl): ServiceManager {
+  return {
+    kind: 'systemd',
+    // The path unit starts the guard as soon as the trial is on disk, and again after a power failure (P3).
+    armTrial: () => requireActiveUnits(run, [guardUnit]),
+    disarmTrial: async () => undefined,
+    requestRestart: async () => {
+      // A daemon that an operator stopped stays stopped. The guard runs at its next start.
+      await run(['try-restart', '--no-block', daemonUnit]);
+    },
+  };
+}
+
+/** Throws ClusterError 'service-manager' unless each of these path units waits, or its service runs. */
+async function requireActiveUnits(run: Systemctl, units: readonly string[]): Promise<void> {
+  for (const unit of units) {
+    const { ActiveState: state } = await showUnit(run, unit, ['ActiveState']);
+    if (state === 'active') continue;
+    throw new ClusterError('service-manager', `${unit} is not active`, {
+      seen: state || 'no such unit',
+      wanted: 'active',
+      next: `systemctl start ${unit}, and see why it was stopped: journalctl -u ${unit}`,
+    });
+  }
+}
+
+/**
+ * Checks that a failed trial could roll back, and returns a status for display. Throws ClusterError 'service-manager'.
+ */
+export async function probeSystemd(run: Systemctl = systemctl): Promise<string> {
+  await requireActiveUnits(run, [guardUnit, helperUnit]);
+  return 'systemd: guard and helper are ready';
+}
+
+/**
+ * While the daemon exits, returns whether systemd has a job for that (stop, restart or shutdown). A daemon that exits
+ * unexpectedly is restarted without such a job. Never rejects.
+ */
+export async function stopWasRequested(run: Systemctl = systemctl): Promise<boolean> {
+  const jobs = await run(['list-jobs', '--no-legend', '--plain', '--full', daemonUnit]).catch(() => '');
+  return jobs.split('\n').some((line) => {
+    const [, unit, type = ''] = line.trim().split(/\s+/);
+    return unit === daemonUnit && ['stop', 'restart', 'try-restart'].includes(type);
+  });
 }

@@ -3,31 +3,29 @@
  * times.
  */
 import { type ComponentType, Fragment, h, render } from 'preact';
-import { draw, type Shape, type Tree } from '../../../front/story/tree.ts';
+import { draw, type Tree, type TreeElement } from '../../../front/render/tree.ts';
 import { livePath } from '../live-path.ts';
-import { CountDown } from './count-down.ts';
-import { LocalTime } from './local-time.ts';
-import { Plot } from './plot.ts';
+import { CountDown, LocalTime, Plot } from './components.ts';
 
 /** The reconnect delay. While a voter restarts its proxy returns an error, after which the browser does not retry. */
-const againMs = 3_000;
+const reconnectMs = 3_000;
 const staleMs = 15_000;
 
 const find = <Kind extends HTMLElement>(id: string): Kind | null => document.getElementById(id) as Kind | null;
 
-function instead({ tag, attributes = {} }: Shape): ComponentType<Record<string, unknown>> | null {
+function componentFor({ tag, attributes = {} }: TreeElement): ComponentType<Record<string, unknown>> | null {
   if (tag === 'time') return LocalTime;
   if ('data-left' in attributes) return CountDown;
   return 'data-points' in attributes ? Plot : null;
 }
 
 /** Keeps unchanged elements, and with them the user's selection, focus and click target. */
-const show = (part: Element, tree: Tree): void => render(h(Fragment, null, draw(tree, instead)), part);
+const show = (part: Element, tree: Tree): void => render(h(Fragment, null, draw(tree, componentFor)), part);
 
-const asItStands = (node: Node): Tree => {
+const treeFromDom = (node: Node): Tree => {
   if (!(node instanceof Element)) return node.textContent;
   const attributes = Object.fromEntries([...node.attributes].map(({ name, value }) => [name, value]));
-  return { tag: node.localName, attributes, children: [...node.childNodes].map(asItStands) };
+  return { tag: node.localName, attributes, children: [...node.childNodes].map(treeFromDom) };
 };
 
 /** `claudecluster ui` puts the login code in the URL fragment, which the browser never sends. */
@@ -41,18 +39,18 @@ function logIn(): void {
 }
 
 function follow(stale: HTMLElement): void {
-  let heardMs = performance.now();
+  let receivedMs = performance.now();
   setInterval(() => {
-    stale.hidden = performance.now() - heardMs < staleMs;
+    stale.hidden = performance.now() - receivedMs < staleMs;
   }, 1_000);
   const listen = (): void => {
     const live = new EventSource(livePath);
-    live.onerror = () => void (live.readyState === EventSource.CLOSED && setTimeout(listen, againMs));
+    live.onerror = () => void (live.readyState === EventSource.CLOSED && setTimeout(listen, reconnectMs));
     live.onmessage = () => {
-      heardMs = performance.now();
+      receivedMs = performance.now();
     };
     live.addEventListener('part', ({ data }) => {
-      heardMs = performance.now();
+      receivedMs = performance.now();
       const { id, tree } = JSON.parse(data) as { id: string; tree: Tree };
       const part = find(id);
       if (part !== null) show(part, tree);
@@ -60,13 +58,13 @@ function follow(stale: HTMLElement): void {
     live.addEventListener('over', () => {
       live.close();
       // The reload is delayed, because voters of two releases may share one address.
-      setTimeout(() => location.reload(), againMs);
+      setTimeout(() => location.reload(), reconnectMs);
     });
   };
   listen();
 }
 
-for (const part of document.querySelectorAll('section')) show(part, [...part.childNodes].map(asItStands));
+for (const part of document.querySelectorAll('section')) show(part, [...part.childNodes].map(treeFromDom));
 document.addEventListener('submit', (event) => {
   const ask = event.submitter?.dataset.ask;
   if (ask !== undefined && !confirm(ask)) event.preventDefault();

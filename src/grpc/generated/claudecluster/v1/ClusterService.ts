@@ -28,14 +28,14 @@ export interface ClusterServiceClient extends grpc.Client {
   approveNode(argument: _claudecluster_v1_ApproveRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * Changes membership: tokens for new nodes, removals. The document: src/members/member-request.ts.
+   * Changes membership: tokens for new nodes, removals. The document: src/members/client-requests.ts.
    */
   ChangeMembers(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ChangeMembers(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ChangeMembers(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ChangeMembers(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * Changes membership: tokens for new nodes, removals. The document: src/members/member-request.ts.
+   * Changes membership: tokens for new nodes, removals. The document: src/members/client-requests.ts.
    */
   changeMembers(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   changeMembers(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -43,14 +43,14 @@ export interface ClusterServiceClient extends grpc.Client {
   changeMembers(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * Configures where notifications are sent: src/cluster/notices/request.ts.
+   * Configures where notifications are sent: src/cluster/notifications/request.ts.
    */
   ChangeNotices(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ChangeNotices(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ChangeNotices(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ChangeNotices(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * Configures where notifications are sent: src/cluster/notices/request.ts.
+   * Configures where notifications are sent: src/cluster/notifications/request.ts.
    */
   changeNotices(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   changeNotices(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -59,7 +59,7 @@ export interface ClusterServiceClient extends grpc.Client {
   
   /**
    * Checks that a user's or program's certificate is valid now, for servers that authenticate clients themselves. The documents:
-   * src/members/certificate-check.ts.
+   * src/members/client-requests.ts.
    */
   CheckCertificate(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   CheckCertificate(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -67,7 +67,7 @@ export interface ClusterServiceClient extends grpc.Client {
   CheckCertificate(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
    * Checks that a user's or program's certificate is valid now, for servers that authenticate clients themselves. The documents:
-   * src/members/certificate-check.ts.
+   * src/members/client-requests.ts.
    */
   checkCertificate(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   checkCertificate(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -142,7 +142,7 @@ export interface ClusterServiceClient extends grpc.Client {
   
   /**
    * Issues an eight-hour certificate for the caller's key, which a voter's page uses on the caller's behalf. The documents:
-   * src/members/page-session.ts.
+   * src/members/client-requests.ts.
    */
   OpenSession(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   OpenSession(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -150,7 +150,7 @@ export interface ClusterServiceClient extends grpc.Client {
   OpenSession(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
    * Issues an eight-hour certificate for the caller's key, which a voter's page uses on the caller's behalf. The documents:
-   * src/members/page-session.ts.
+   * src/members/client-requests.ts.
    */
   openSession(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   openSession(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -229,18 +229,18 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   ApproveNode: grpc.handleUnaryCall<_claudecluster_v1_ApproveRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * Changes membership: tokens for new nodes, removals. The document: src/members/member-request.ts.
+   * Changes membership: tokens for new nodes, removals. The document: src/members/client-requests.ts.
    */
   ChangeMembers: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * Configures where notifications are sent: src/cluster/notices/request.ts.
+   * Configures where notifications are sent: src/cluster/notifications/request.ts.
    */
   ChangeNotices: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
   /**
    * Checks that a user's or program's certificate is valid now, for servers that authenticate clients themselves. The documents:
-   * src/members/certificate-check.ts.
+   * src/members/client-requests.ts.
    */
   CheckCertificate: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
@@ -264,7 +264,7 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   
   /**
    * Issues an eight-hour certificate for the caller's key, which a voter's page uses on the caller's behalf. The documents:
-   * src/members/page-session.ts.
+   * src/members/client-requests.ts.
    */
   OpenSession: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   

@@ -10,14 +10,14 @@ import type { DocumentInput as _claudecluster_v1_DocumentInput, DocumentMessage 
  */
 export interface WorkerServiceClient extends grpc.Client {
   /**
-   * Answers a node's cluster queries (src/host/own-questions.ts).
+   * Answers a node's cluster queries (src/host/cluster-queries.ts).
    */
   Ask(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   Ask(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   Ask(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   Ask(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * Answers a node's cluster queries (src/host/own-questions.ts).
+   * Answers a node's cluster queries (src/host/cluster-queries.ts).
    */
   ask(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ask(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -47,7 +47,7 @@ export interface WorkerServiceClient extends grpc.Client {
  */
 export interface WorkerServiceHandlers extends grpc.UntypedServiceImplementation {
   /**
-   * Answers a node's cluster queries (src/host/own-questions.ts).
+   * Answers a node's cluster queries (src/host/cluster-queries.ts).
    */
   Ask: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   

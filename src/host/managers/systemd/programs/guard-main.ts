@@ -3,23 +3,20 @@
  * guard, for rehearsals. Exit codes: 0 success, 1 failure (the reason is logged), 2 usage.
  */
 import { guardCommand } from '../../../../trial/guard-command.ts';
-import { setDropIn } from '../drop-in.ts';
-import { createHostDisk } from '../host-disk.ts';
-import { afterEnd, beforeStart, type HostGuardDeps, openUpdate, watchTrial } from '../host-guard.ts';
-import { createSystemdManager, endIsOrdered } from '../manager.ts';
-import { ownerNamed } from '../owner-of.ts';
-import { daemonUser, hostPlaces } from '../places.ts';
-import { createRootLog } from '../root-log.ts';
-import { systemctl } from '../systemctl.ts';
-import { rootClock } from './root-clock.ts';
+import { lookUpUser } from '../as-owner.ts';
+import { afterExit, beforeStart, type HostGuardDeps, openUpdate, watchTrial } from '../host-guard.ts';
+import { daemonUser, hostPaths } from '../host-paths.ts';
+import { createHostDisk, createRootLog, rootClock } from '../root-ports.ts';
+import { createSystemdManager, stopWasRequested, systemctl } from '../systemctl.ts';
+import { setDropIn } from '../unit-conf.ts';
 
-const { base, own, run, dropIns, nodeConfig } = hostPlaces();
+const { base, own, run, dropIns, nodeConfig } = hostPaths();
 const log = createRootLog(nodeConfig, rootClock.wallIso);
 
 async function main(args: string[]): Promise<number> {
   if (args.includes('--base')) return guardCommand(args);
-  const [verb, ...rest] = args;
-  if (rest.length > 0 || verb === undefined || !['start', 'ended', 'watch'].includes(verb)) {
+  const [command, ...rest] = args;
+  if (rest.length > 0 || command === undefined || !['start', 'ended', 'watch'].includes(command)) {
     process.stderr.write('usage: guard start|ended|watch\n');
     return 2;
   }
@@ -31,22 +28,22 @@ async function main(args: string[]): Promise<number> {
     base,
     own,
     run,
-    owner: ownerNamed(daemonUser),
+    owner: lookUpUser(daemonUser),
     disk: createHostDisk(),
     clock: rootClock,
     log,
     restart: () => manager.requestRestart('the guard rolled back the node'),
   };
-  if (verb === 'start') {
+  if (command === 'start') {
     const release = beforeStart(deps).run;
-    const told = { ...deps, log: (msg: string) => log(msg, openUpdate(base)) };
-    await setDropIn({ ...told, dropIns, reload: () => systemctl(['daemon-reload']) }, release);
+    const withUpdateLog = { ...deps, log: (msg: string) => log(msg, openUpdate(base)) };
+    await setDropIn({ ...withUpdateLog, dropIns, reload: () => systemctl(['daemon-reload']) }, release);
     return release === null ? 1 : 0;
   }
-  if (verb === 'ended') {
+  if (command === 'ended') {
     // Record the exit before querying systemd, which may be busy while this step has little time.
-    afterEnd(deps, process.env);
-    if (await endIsOrdered()) afterEnd(deps, process.env, true);
+    afterExit(deps, process.env);
+    if (await stopWasRequested()) afterExit(deps, process.env, true);
   } else await watchTrial(deps);
   return 0;
 }

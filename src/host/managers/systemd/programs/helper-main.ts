@@ -9,43 +9,46 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { switchLink } from '../../../../base/files.ts';
-import { lockVerbs } from '../../../../base/lock.ts';
+import { takeCommandLock } from '../../../../base/lock.ts';
 import { nodePaths } from '../../../../base/paths.ts';
+import { removeStale } from '../../../../release/cleanup.ts';
 import { noteCommitted } from '../../../../release/committed.ts';
+import { defaultPushBytesMax } from '../../../../release/disk-space.ts';
 import type { Installed } from '../../../../release/install.ts';
 import { prune } from '../../../../release/prune.ts';
-import { defaultPushBytesMax } from '../../../../release/room.ts';
-import { needRuntime, pruneRuntimes, runtimeOf, runtimeProgram, runtimeWaitsMs } from '../../../../release/runtime.ts';
-import { judgeFairly } from '../../../../release/self-test.ts';
+import {
+  pruneRuntimes,
+  requireRuntime,
+  runtimeGraceMs,
+  runtimeOf,
+  runtimeProgram,
+} from '../../../../release/runtime.ts';
+import { selfTestWithControl } from '../../../../release/self-test.ts';
 import { createAdmit } from '../../../../release/signed/admit.ts';
 import { releasePath, verifyRelease } from '../../../../release/store.ts';
-import { removeStale } from '../../../../release/tidy.ts';
 import { readVersion } from '../../../../release/version.ts';
 import { readInstalled } from '../../../../trial/trial-view.ts';
-import { guardGoesBack } from '../../../rehearse-guard.ts';
-import { createHostDisk } from '../host-disk.ts';
-import { createSystemdManager } from '../manager.ts';
-import { nodeFor } from '../node-for.ts';
-import { ownerNamed } from '../owner-of.ts';
-import { daemonUser, hostPlaces, receivingUser } from '../places.ts';
+import { rehearseRollback } from '../../../commands/rehearse.ts';
+import { lookUpUser } from '../as-owner.ts';
+import { serveRequests } from '../helper-server.ts';
+import { daemonUser, hostPaths, receivingUser } from '../host-paths.ts';
+import { type HostImportOptions, importHostRelease, importHostRuntime } from '../import-release.ts';
 import { refusePurge } from '../refuse-purge.ts';
 import { readReleaseRules } from '../release-rules.ts';
-import { createRootLog } from '../root-log.ts';
-import { selfTestApart } from '../self-test-apart.ts';
-import { serveRequests } from '../serve-requests.ts';
-import { type TakeInOptions, takeIn } from '../take-in.ts';
-import { takeInRuntime } from '../take-in-runtime.ts';
-import { rootClock } from './root-clock.ts';
+import { createHostDisk, createRootLog, rootClock } from '../root-ports.ts';
+import { runSandboxedSelfTest } from '../sandboxed-jobs.ts';
+import { selectRuntime } from '../select-runtime.ts';
+import { createSystemdManager } from '../systemctl.ts';
 
 /** How long to wait for a running node command, in ms. */
 const lockWaitMs = 60_000;
 
-const { base, own, run, nodeConfig } = hostPlaces();
+const { base, own, run, nodeConfig } = hostPaths();
 const disk = createHostDisk();
 
 async function serve(): Promise<number> {
   const { releases, keepReleases, diskReserveBytes: reserveBytes, pushBytesMax } = readReleaseRules(nodeConfig);
-  const verbs = {
+  const commands = {
     base,
     nodeId: 'this node',
     service: 'claudecluster',
@@ -56,34 +59,36 @@ async function serve(): Promise<number> {
     quorumCheck: async () => undefined,
     storeEpoch: async () => 0,
     // A release is intact only together with its Node.js runtime (P7).
-    verifyRelease: async (store: string, hash: string) => needRuntime(store, (await verifyRelease(store, hash)).path),
+    verifyRelease: async (store: string, hash: string) =>
+      requireRuntime(store, (await verifyRelease(store, hash)).path),
     // The daemon's user has already checked the signature, but root does not trust that.
     admit: createAdmit({ base, required: releases.require === 'signed', keeps: true }),
     prune: async () => {
       await prune(base, keepReleases);
-      await pruneRuntimes(base, runtimeWaitsMs);
+      await pruneRuntimes(base, runtimeGraceMs);
       await removeStale(base);
     },
   };
   const log = createRootLog(nodeConfig, rootClock.wallIso);
-  const test = (dir: string): Promise<void> => selfTestApart(dir, run, nodeFor(base, dir) || process.execPath);
+  const test = (dir: string): Promise<void> =>
+    runSandboxedSelfTest(dir, run, selectRuntime(base, dir) || process.execPath);
   const runs = readInstalled(base);
   const known = runs === null ? null : () => test(releasePath(base, runs));
-  const selfTest = (dir: string): Promise<void> => judgeFairly(() => test(dir), known);
-  const owner = ownerNamed(daemonUser);
-  const receiver = ownerNamed(receivingUser).uid;
+  const selfTest = (dir: string): Promise<void> => selfTestWithControl(() => test(dir), known);
+  const owner = lookUpUser(daemonUser);
+  const receiver = lookUpUser(receivingUser).uid;
   // A lower limit was already enforced at the push, by this node or by the node that the release comes from.
-  const may = { releaseBytesMax: Math.max(pushBytesMax, defaultPushBytesMax), reserveBytes };
+  const limits = { releaseBytesMax: Math.max(pushBytesMax, defaultPushBytesMax), reserveBytes };
   // systemd waits after a failure (claudecluster-helper.service).
-  return (await serveRequests({ verbs, own, run, owner, receiver, ...may, selfTest, log })) ? 0 : 1;
+  return (await serveRequests({ commands, own, run, owner, receiver, ...limits, selfTest, log })) ? 0 : 1;
 }
 
 async function seed(dir: string): Promise<number> {
   const { buildHash: hash, version } = await readVersion(dir);
-  const brought = { base, owner: { uid: 0, gid: 0 }, bytesMax: defaultPushBytesMax };
+  const options = { base, owner: { uid: 0, gid: 0 }, bytesMax: defaultPushBytesMax };
   // Without the lock, a commit could prune the Node.js runtime before its release is imported.
-  const unlock = await lockVerbs(nodePaths(base).verbLock, 'release of the package', rootClock, lockWaitMs);
-  const { alreadyThere } = await takeInBoth(dir, hash, brought).finally(unlock);
+  const unlock = await takeCommandLock(nodePaths(base).commandLock, 'release of the package', rootClock, lockWaitMs);
+  const { alreadyThere } = await importPackagedRelease(dir, hash, options).finally(unlock);
   const { dist } = nodePaths(base);
   const first = !existsSync(dist);
   if (first) {
@@ -96,16 +101,16 @@ async function seed(dir: string): Promise<number> {
 }
 
 /** Imports the package's release together with the package's Node.js, which that release names. */
-async function takeInBoth(
+async function importPackagedRelease(
   dir: string,
   hash: string,
-  brought: Omit<TakeInOptions, 'from' | 'hash'>,
+  options: Omit<HostImportOptions, 'from' | 'hash'>,
 ): Promise<Installed> {
   const runtime = runtimeOf(dir);
   if (runtime !== null) {
-    await takeInRuntime({ ...brought, from: join(hostPlaces().package, runtimeProgram), hash: runtime });
+    await importHostRuntime({ ...options, from: join(hostPaths().package, runtimeProgram), hash: runtime });
   }
-  return takeIn({ ...brought, from: dir, hash });
+  return importHostRelease({ ...options, from: dir, hash });
 }
 
 /** Checks that this package's guard can roll back this host. It changes nothing on the host. */
@@ -114,7 +119,11 @@ async function rehearse(guardFile: string): Promise<number> {
   if (knownGood === null) return 0;
   const scratch = mkdtempSync(join(tmpdir(), 'claudecluster-rehearsal-'));
   try {
-    const { ok, seen } = await guardGoesBack({ base, own: scratch, guardFile, clock: rootClock }, knownGood, knownGood);
+    const { ok, seen } = await rehearseRollback(
+      { base, own: scratch, guardFile, clock: rootClock },
+      knownGood,
+      knownGood,
+    );
     process.stdout.write(`rehearsal of the guard: ${seen}\n`);
     return ok ? 0 : 1;
   } finally {
@@ -131,14 +140,14 @@ async function mayPurge(): Promise<number> {
   return 3;
 }
 
-async function main([verb, dir, ...rest]: string[]): Promise<number> {
+async function main([command, dir, ...rest]: string[]): Promise<number> {
   process.umask(0o022);
   // Drop root's supplementary groups, so that they do not apply while acting as the daemon's user.
   process.setgroups?.([]);
-  if (verb === undefined) return serve();
-  if (verb === 'rehearse' && dir === undefined) return rehearse(join(hostPlaces().package, 'host-guard.js'));
-  if (verb === 'seed' && dir !== undefined && rest.length === 0) return seed(dir);
-  if (verb === 'may-purge' && dir === undefined) return mayPurge();
+  if (command === undefined) return serve();
+  if (command === 'rehearse' && dir === undefined) return rehearse(join(hostPaths().package, 'host-guard.js'));
+  if (command === 'seed' && dir !== undefined && rest.length === 0) return seed(dir);
+  if (command === 'may-purge' && dir === undefined) return mayPurge();
   process.stderr.write('usage: helper [seed DIR | rehearse | may-purge]\n');
   return 2;
 }

@@ -4,9 +4,9 @@
  * socket to its standard input and output.
  */
 import { connect, Socket } from 'node:net';
-import { serveSandbox } from '../../../sandbox/serve.ts';
+import { serveSandbox } from '../../../sandbox/server.ts';
 
-function reach(path: string, words: string[]): void {
+function connectRemoteShell(path: string, words: string[]): void {
   const leave = (): never => process.exit(1);
   const socket = connect({ path, allowHalfOpen: true });
   // rsync sends this signal when it gives up. By default Node.js would start its debugger.
@@ -18,7 +18,7 @@ function reach(path: string, words: string[]): void {
   socket.pipe(process.stdout);
 }
 
-const [verb, path, ...words] = process.argv.slice(2);
-if (verb === 'to' && path !== undefined) reach(path, words);
+const [command, path, ...args] = process.argv.slice(2);
+if (command === 'to' && path !== undefined) connectRemoteShell(path, args);
 // When this process exits, systemd stops the unit and any processes that the command left behind.
 else serveSandbox(new Socket({ fd: 0, readable: true, writable: true })).finally(() => process.exit(0));

@@ -1,0 +1,43 @@
+/** Writes manually run node commands to the same audit log as remote requests. */
+import { nodePaths } from '../../base/paths.ts';
+import { asClusterError } from '../../errors.ts';
+import { type Context, configFile, type GlobalOptions } from '../../front/context.ts';
+import { createAudit } from '../../host/audit/audit.ts';
+import { calledByDaemon } from '../../host/tasks/request.ts';
+import { loadNodeCommandDeps } from './node-command-deps.ts';
+
+/**
+ * Runs a node command between two audit entries. A rollback does not wait for its entry to be written.
+ * @param verb the command name
+ * @param what its argument or reason
+ */
+export async function withAuditEntries<T>(
+  ctx: Context,
+  options: GlobalOptions,
+  { verb, what }: { verb: string; what: string },
+  work: () => Promise<T>,
+): Promise<T> {
+  if (ctx.env[calledByDaemon] !== undefined) return work(); // The daemon has already logged the call.
+  const { config } = await loadNodeCommandDeps(configFile(ctx, options, 'node'), ctx); // Switches to the daemon's user.
+  const { audit: dir, auditLock: lock } = nodePaths(config.own);
+  const warn = (fields: object, message: string): void =>
+    void ctx.stderr.write(`${message}: ${JSON.stringify(fields)}\n`);
+  const audit = createAudit({ ...config.audit, dir, lock, clock: ctx.clock, logger: { warn } });
+  const event = {
+    ...{ who: ctx.user, fingerprint: '', peer: 'this host', method: `node ${verb}`, what },
+    call: ctx.clock.randomId(6),
+  };
+  if (verb === 'rollback') audit.note({ ...event, outcome: 'begun' });
+  else await audit.write({ ...event, outcome: 'begun' });
+  try {
+    const done = await work();
+    audit.note({ ...event, outcome: 'done' });
+    return done;
+  } catch (thrown) {
+    const { code, message } = asClusterError(thrown);
+    audit.note({ ...event, outcome: code, why: message });
+    throw thrown;
+  } finally {
+    await audit.close();
+  }
+}

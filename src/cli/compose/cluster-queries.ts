@@ -1,0 +1,106 @@
+/**
+ * The cluster queries of node commands. They go through the local daemon, which has open connections. Without a daemon,
+ * a voter queries the store directly. A worker asks the voters, and uses the store only if no voter supports the query.
+ */
+import type { QuorumDeps } from '../../cluster/quorum-check.ts';
+import { etcdTlsPaths, type NodeConfig, storeEndpoints, storePrefix, withEtcd } from '../../daemon/config.ts';
+import { externalEtcdAdmin } from '../../daemon/etcd/external.ts';
+import { type ClusterQueries, queryLocalDaemon } from '../../host/cluster-queries.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { Store } from '../../ports/store.ts';
+
+/** A node command prints only its result, so log messages are discarded. */
+const quiet: Logger = {
+  debug: () => undefined,
+  info: () => undefined,
+  warn: () => undefined,
+  error: () => undefined,
+  child: () => quiet,
+};
+
+export function createNodeCommandQueries(config: NodeConfig, clock: Clock): ClusterQueries {
+  const inStore = queriesViaStore(config, clock);
+  return queryLocalDaemon(config.own, () =>
+    config.role === 'voter' ? inStore : queriesViaVoters(config, clock, inStore),
+  );
+}
+
+/** Each query opens and closes its own connection. */
+function queriesViaStore(config: NodeConfig, clock: Clock): ClusterQueries {
+  const answered = <T>(ask: (queries: ClusterQueries) => Promise<T>): Promise<T> =>
+    withCluster(config, clock, async (deps) => {
+      const [{ answerClusterQueries: ownAnswers }, { createJournal }] = await Promise.all([
+        import('../../cluster/answer-queries.ts'),
+        import('../../cluster/journal/journal.ts'),
+      ]);
+      const journal = createJournal(deps.store, clock, config.nodeId, quiet);
+      return ask(ownAnswers({ ...deps, journal }, config.nodeId));
+    });
+  return {
+    quorumCheck: (asked) => answered((queries) => queries.quorumCheck(asked)),
+    storeEpoch: () => answered((queries) => queries.storeEpoch()),
+    updateEnded: (updateId) => answered((queries) => queries.updateEnded(updateId)),
+    whoIs: (nodeId) => answered((queries) => queries.whoIs(nodeId)),
+    mayFetch: (query) => answered((queries) => queries.mayFetch(query)),
+    auditHeads: (head) => answered((queries) => queries.auditHeads(head)),
+  };
+}
+
+function queriesViaVoters(config: NodeConfig, clock: Clock, inStore: ClusterQueries): ClusterQueries {
+  const asked = async (): Promise<ClusterQueries> => {
+    const [{ askVoters }, { createVoterList: createVoterBook }, { connectVoter }, { loadProto }, { loadTls }] =
+      await Promise.all([
+        import('../../members/ask-voters.ts'),
+        import('../../members/ask-voters.ts'),
+        import('../../grpc/voter-client.ts'),
+        import('../../grpc/proto.ts'),
+        import('../../grpc/tls.ts'),
+      ]);
+    const { own: base, etcd } = config;
+    const book = createVoterBook({ base, configured: config, clock, logger: quiet });
+    const proto = loadProto();
+    const tls = loadTls(config.tls);
+    return askVoters({
+      addresses: () => book.dialOrder(),
+      dial: (address) => connectVoter(proto, address, tls, { connectTimeoutMs: 1_000, nodes: book.voterIds() }),
+      otherwise: () => (etcd === undefined ? null : inStore),
+    });
+  };
+  return {
+    quorumCheck: async (query) => (await asked()).quorumCheck(query),
+    storeEpoch: async () => (await asked()).storeEpoch(),
+    updateEnded: async (updateId) => (await asked()).updateEnded(updateId),
+    whoIs: async (nodeId) => (await asked()).whoIs(nodeId),
+    mayFetch: async (query) => (await asked()).mayFetch(query),
+    auditHeads: async (head) => (await asked()).auditHeads(head),
+  };
+}
+
+/**
+ * Runs `work` with a direct connection to the store. gRPC and etcd load only here, so other node commands start fast.
+ */
+export function withStore<T>(config: NodeConfig, clock: Clock, work: (store: Store) => Promise<T>): Promise<T> {
+  return withCluster(config, clock, ({ store }) => work(store));
+}
+
+async function withCluster<T>(config: NodeConfig, clock: Clock, work: (deps: QuorumDeps) => Promise<T>): Promise<T> {
+  const { etcd } = withEtcd(config);
+  const [{ createEtcdStore }, { createEtcdMaintenance }, { createRaftObserver: createRaftLook }, { loadPems }] =
+    await Promise.all([
+      import('../../adapters/etcd/store.ts'),
+      import('../../adapters/etcd/maintenance.ts'),
+      import('../../cluster/raft.ts'),
+      import('../../grpc/tls.ts'),
+    ]);
+  const endpoints = storeEndpoints({ etcd });
+  const tls = loadPems(etcdTlsPaths(config));
+  const store = createEtcdStore({ endpoints, tls, clock, ...storePrefix(config) });
+  const asked = createEtcdMaintenance({ endpoints, tls, clock });
+  const admin = 'endpoints' in etcd ? externalEtcdAdmin(asked, etcd.endpoints) : asked;
+  try {
+    return await work({ store, raft: createRaftLook(admin, clock), clock });
+  } finally {
+    await Promise.all([store.close(), admin.close()]);
+  }
+}

@@ -1,0 +1,91 @@
+/** Builds the dependencies of the node commands on this host. */
+import { admitReleases } from '../../daemon/admit-releases.ts';
+import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
+import type { Context } from '../../front/context.ts';
+import type { NodeCommandDeps } from '../../host/commands/node-commands.ts';
+import type { HostNodeCommands } from '../../host/managers/systemd/host-commands.ts';
+import { createNodeCommandQueries } from './cluster-queries.ts';
+
+export interface HostTools {
+  config: NodeConfig;
+  deps: NodeCommandDeps;
+  /** Runs the commands through the root helper when root owns the releases. null: this process runs them itself. */
+  host: HostNodeCommands | null;
+  serviceManagerAnswers(): Promise<string>;
+}
+
+export async function loadNodeCommandDeps(
+  configFile: string,
+  { clock, interrupts }: Pick<Context, 'clock' | 'interrupts'>,
+): Promise<HostTools> {
+  const config = loadNodeConfig(configFile);
+  const { base, own, nodeId } = config;
+  const [
+    { createSupervisorServiceManager, createSupervisorClient },
+    { createHooks },
+    { notifyLoggedInUsers: tellPeople },
+  ] = await Promise.all([
+    import('../../host/managers/supervisor/control-socket.ts'),
+    import('../../host/hooks.ts'),
+    import('../../base/wall.ts'),
+  ]);
+  const hooked = Object.keys(config.hooks).length > 0;
+  const deps: NodeCommandDeps = {
+    base: config.base,
+    nodeId: config.nodeId,
+    service: config.service,
+    clock,
+    serviceManager: createSupervisorServiceManager(config.base),
+    ...createNodeCommandQueries(config, clock),
+    verifyRelease: async (base, hash) => (await import('../../release/store.ts')).verifyRelease(base, hash),
+    admit: admitReleases(config),
+    prune: (base) => pruneAll(base, config.keepReleases),
+    // An interrupted node command also stops its hook.
+    ...(hooked
+      ? { hooks: createHooks({ base: own, nodeId, config: config.hooks, clock, signal: () => interrupts() }) }
+      : {}),
+    notifyUsers: tellPeople,
+  };
+  if (isInstalled(config)) {
+    await becomeDaemonUser();
+    const [{ createHostNodeCommands: createHostVerbs }, { hostPaths: hostPlaces }, { probeSystemd: systemdAnswers }] =
+      await Promise.all([
+        import('../../host/managers/systemd/host-commands.ts'),
+        import('../../host/managers/systemd/host-paths.ts'),
+        import('../../host/managers/systemd/systemctl.ts'),
+      ]);
+    const host = createHostVerbs({ ...deps, own, run: hostPlaces().run });
+    return { config, deps, host, serviceManagerAnswers: () => systemdAnswers() };
+  }
+  const serviceManagerAnswers = async (): Promise<string> => {
+    const { pid, state } = await createSupervisorClient(base).status();
+    return `supervisor ${pid}: ${state}`;
+  };
+  return { config, deps, host: null, serviceManagerAnswers };
+}
+
+/**
+ * Drops from root to the daemon's user. The daemon must own the files that node commands write, and their requests go
+ * through the root helper like any other.
+ */
+export async function becomeDaemonUser(): Promise<void> {
+  if (process.geteuid?.() !== 0) return;
+  const [{ lookUpUser: ownerNamed }, { daemonUser }] = await Promise.all([
+    import('../../host/managers/systemd/as-owner.ts'),
+    import('../../host/managers/systemd/host-paths.ts'),
+  ]);
+  const { uid, gid } = ownerNamed(daemonUser);
+  process.setgroups?.([gid]);
+  process.setgid?.(gid);
+  process.setuid?.(uid);
+}
+
+/** Removes unneeded releases and incomplete directories after an update. */
+async function pruneAll(base: string, keepReleases: number): Promise<void> {
+  const [{ prune }, { removeStale }] = await Promise.all([
+    import('../../release/prune.ts'),
+    import('../../release/cleanup.ts'),
+  ]);
+  await prune(base, keepReleases);
+  await removeStale(base);
+}

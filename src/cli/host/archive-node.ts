@@ -1,0 +1,58 @@
+/** Decommissions this host's node: stops the daemon and archives its data under another name. */
+import { execFile } from 'node:child_process';
+import { renameSync, rmSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { promisify } from 'node:util';
+import { ClusterError } from '../../errors.ts';
+import { daemonUnit, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { showUnit, systemctl } from '../../host/managers/systemd/systemctl.ts';
+import type { Clock } from '../../ports/clock.ts';
+
+/** Allows time for a daemon that stops without a quorum. */
+const stopMs = 60_000;
+
+/** Stops the daemon through systemd and waits for it. Without a quorum, its shutdown is slow. */
+export async function stopDaemon(clock: Pick<Clock, 'nowMs' | 'sleep'>): Promise<void> {
+  const until = clock.nowMs() + stopMs;
+  await systemctl(['stop', '--no-block', daemonUnit]);
+  for (;;) {
+    const { ActiveState: state } = await showUnit(systemctl, daemonUnit, ['ActiveState']);
+    if (state === 'inactive' || state === 'failed') return;
+    if (clock.nowMs() >= until) {
+      throw new ClusterError('service-manager', `${daemonUnit} did not stop in time`, {
+        seen: state,
+        next: 'run the command again',
+      });
+    }
+    await clock.sleep(200);
+  }
+}
+
+/** Starts the daemon without waiting for it. */
+export async function startDaemon(): Promise<void> {
+  await systemctl(['start', '--no-block', daemonUnit]);
+}
+
+/** Removes the files of an unfinished `init`, so that the host is no longer a node. */
+export async function undoInit(places: HostPaths, clock: Clock): Promise<void> {
+  rmSync(await archiveNode(places, clock, 'unmade'), { recursive: true, force: true });
+  rmSync(dirname(places.operatorConfig), { recursive: true, force: true });
+}
+
+/** Returns a timestamp for use in file names. */
+export const stampOf = (clock: Pick<Clock, 'wallIso'>): string =>
+  clock
+    .wallIso()
+    .replace(/[^0-9]/g, '')
+    .slice(0, 14);
+
+/** Stops the daemon, archives its data, and returns the archive's path. @param why becomes part of that path */
+export async function archiveNode(places: HostPaths, clock: Clock, why: string): Promise<string> {
+  await stopDaemon(clock);
+  await systemctl(['disable', '--quiet', daemonUnit]);
+  const aside = `${places.own}.${why}-${stampOf(clock)}`;
+  renameSync(places.own, aside);
+  rmSync(places.nodeConfig, { force: true });
+  await promisify(execFile)('systemd-tmpfiles', ['--create', 'claudecluster.conf']);
+  return aside;
+}

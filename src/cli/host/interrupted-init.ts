@@ -1,0 +1,83 @@
+/**
+ * Cleans up after an interrupted `init`. A marker file exists while `init` runs. If it was killed (SIGKILL, power
+ * loss), the operator never saw its keys, so the next `init` or `join` removes what it created.
+ */
+import { existsSync, rmSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { lockHolder, tryLock } from '../../base/lock.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { Context } from '../../front/context.ts';
+import { daemonUnit, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { type Systemctl, showUnit } from '../../host/managers/systemd/systemctl.ts';
+import type { Clock } from '../../ports/clock.ts';
+
+/** Allows time for the node's first start, because `init` may have been killed before it. */
+const answerMs = 60_000;
+
+const markOf = ({ operatorConfig }: HostPaths): string => join(dirname(operatorConfig), 'founding');
+
+/**
+ * Returns a function that removes the marker. Throws ClusterError 'refused' while another `init` runs, and errno
+ * errors.
+ */
+export function markInitRunning(places: HostPaths): () => void {
+  const lock = tryLock(markOf(places), 'init');
+  if (lock.held) return () => void lock.release();
+  throw initRunningError();
+}
+
+const initRunningError = (): ClusterError =>
+  new ClusterError('refused', 'another `claudecluster init` is running on this host', {
+    next: 'wait for it to finish',
+  });
+
+export interface InterruptedInitDeps {
+  places: HostPaths;
+  systemctl: Systemctl;
+  unmake(places: HostPaths, clock: Clock): Promise<void>;
+}
+
+/**
+ * Undoes an interrupted `init`, unless other nodes have joined since: that cluster is in use. Throws ClusterError
+ * 'refused' while `init` still runs, and 'operator-needed' if it is unknown whether other nodes have joined.
+ */
+export async function undoInterruptedInit(
+  ctx: Context,
+  { places, systemctl, unmake }: InterruptedInitDeps,
+): Promise<void> {
+  const mark = markOf(places);
+  if (!existsSync(mark)) return;
+  if (lockHolder(mark) !== null) throw initRunningError();
+  const { UnitFileState: state } = await showUnit(systemctl, daemonUnit, ['UnitFileState']);
+  // A unit that is not enabled has never run, so no node can have joined.
+  if (state === 'enabled') {
+    await systemctl(['start', '--no-block', daemonUnit]);
+    if ((await countNodes(ctx, places)) > 1) return rmSync(mark, { force: true });
+  }
+  await ctx.stderr.write('an earlier init was interrupted before it printed its keys; removing its files\n');
+  await unmake(places, ctx.clock);
+}
+
+async function countNodes(ctx: Context, { operatorConfig }: HostPaths): Promise<number> {
+  const until = ctx.clock.nowMs() + answerMs;
+  for (;;) {
+    try {
+      const session = await ctx.connect(operatorConfig);
+      return (await session.control.status().finally(() => session.close())).nodes.length;
+    } catch (thrown) {
+      if (ctx.clock.nowMs() >= until) throw notRespondingError(thrown);
+      await ctx.clock.sleep(500);
+    }
+  }
+}
+
+const notRespondingError = (thrown: unknown): ClusterError =>
+  new ClusterError(
+    'operator-needed',
+    'an earlier init was interrupted, and its node is not responding: cannot check whether other nodes have joined',
+    {
+      seen: asClusterError(thrown).message,
+      next: 'check journalctl -u claudecluster and try again; if no other node has joined, run apt purge claudecluster and reinstall',
+    },
+    thrown,
+  );

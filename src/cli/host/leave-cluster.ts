@@ -1,0 +1,122 @@
+/** `claudecluster leave`: asks the other voters to remove this host's node, which frees its name and its vote. */
+import { rmSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { parse, stringify } from 'yaml';
+import { readUserText } from '../../base/user-text.ts';
+import type { ClusterStatus } from '../../cluster/control/status.ts';
+import type { NodeConfig } from '../../daemon/config.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { Context } from '../../front/context.ts';
+import type { Session } from '../../front/session.ts';
+import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { leaveAnswerSchema } from '../../members/node-requests.ts';
+import { askAsNode } from './ask-as-node.ts';
+
+/** The fields of a client configuration that say which nodes to contact. */
+interface ClientTarget {
+  addresses: string[];
+  nodes?: string[];
+  tls?: NodeConfig['tls'];
+}
+
+/** Returns the cluster's status, or null if the cluster has already removed this node. Throws ClusterError. */
+export async function statusUnlessRemoved(
+  ctx: Context,
+  places: HostPaths,
+  config: NodeConfig,
+): Promise<ClusterStatus | null> {
+  const own = await ctx.connect(places.operatorConfig);
+  try {
+    return await own.control.status();
+  } catch (thrown) {
+    if (asClusterError(thrown).code !== 'denied') throw thrown;
+    // Perhaps only root's certificate was revoked. Ask the other nodes whether they still accept this node.
+    if (!(await isRemoved(ctx, places, config))) throw thrown;
+    return null;
+  } finally {
+    await own.close();
+  }
+}
+
+async function isRemoved(ctx: Context, places: HostPaths, { advertise, tls }: NodeConfig): Promise<boolean> {
+  const { addresses } = parse(readUserText(places.operatorConfig)) as ClientTarget;
+  const others = addresses.filter((one) => one !== advertise);
+  if (others.length === 0) return false;
+  try {
+    await withSessionTo(ctx, places, { addresses: others, tls }, ({ control }) => control.status());
+    return false;
+  } catch (thrown) {
+    if (asClusterError(thrown).code === 'denied') return true;
+    throw thrown;
+  }
+}
+
+/**
+ * Returns false if the cluster had already removed the node, such as a learner that did not catch up. Throws
+ * ClusterError.
+ */
+export async function leaveCluster(
+  ctx: Context,
+  places: HostPaths,
+  config: NodeConfig,
+  { nodes }: Pick<ClusterStatus, 'nodes'>,
+): Promise<boolean> {
+  const { nodeId } = config;
+  const voters = nodes.filter((one) => one.nodeId !== nodeId && one.role === 'voter' && one.status === 'active');
+  if (voters.length === 0) {
+    throw new ClusterError(
+      'refused',
+      `${nodeId} is the last voter and cannot leave: no other active voter can record its removal`,
+      {
+        nodeId,
+        next: 'to delete the cluster: apt purge claudecluster',
+      },
+    );
+  }
+  const target = { addresses: voters.map(({ address }) => address), nodes: voters.map((one) => one.nodeId) };
+  try {
+    if (config.role === 'worker' && (await leaveAsNode(config, target))) return true;
+    await withSessionTo(ctx, places, target, ({ control }) =>
+      control.changeMembers({ do: 'remove', node: nodeId, dead: true }, ctx.user),
+    );
+    return true;
+  } catch (thrown) {
+    const { code } = asClusterError(thrown);
+    if (code === 'not-found' || (code === 'denied' && (await isRemoved(ctx, places, config)))) return false;
+    throw thrown;
+  }
+}
+
+/**
+ * Root on a worker has read-only access, so the node makes the request. Returns false if no voter answers it: older
+ * builds do not know the request, but they gave root the operator role.
+ */
+async function leaveAsNode(config: NodeConfig, target: { addresses: string[]; nodes: string[] }): Promise<boolean> {
+  const read = (answer: unknown): boolean => leaveAnswerSchema.parse(answer).left;
+  const result = await askAsNode(config, {
+    ...target,
+    ask: { ask: 'leave' },
+    read,
+    isFinal: ['not-found', 'denied', 'update-running'],
+  });
+  return 'answer' in result;
+}
+
+/** Opens a session with the given nodes instead of the node that leaves. */
+async function withSessionTo<T>(
+  ctx: Context,
+  { operatorConfig }: HostPaths,
+  asked: ClientTarget,
+  ask: (session: Session) => Promise<T>,
+): Promise<T> {
+  const { nodes: _, ...config } = parse(readUserText(operatorConfig)) as ClientTarget;
+  const file = join(dirname(operatorConfig), 'leaving.yaml');
+  writeFileSync(file, stringify({ ...config, ...asked }), { mode: 0o600 });
+  const session = await ctx.connect(file);
+  try {
+    return await ask(session);
+  } finally {
+    await session.close();
+    rmSync(file, { force: true });
+  }
+}

@@ -1,0 +1,85 @@
+/**
+ * Prepares a host that is already a node to join again with a new token. A worker whose certificate expired, or that
+ * missed a CA rotation, keeps its name, configuration and data (a voter issues its own certificate at startup). A host
+ * that was excluded by `claudecluster recover` archives its data first. It needs no consent from the old cluster: a
+ * token with the same cluster ID and a different root CA proves the recovery.
+ */
+import { copyFileSync, existsSync, readFileSync, renameSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { hostAndPort } from '../../base/address.ts';
+import { nodePaths } from '../../base/paths.ts';
+import { loadNodeConfig } from '../../daemon/config.ts';
+import { ClusterError } from '../../errors.ts';
+import type { Context } from '../../front/context.ts';
+import { fingerprint, readTrust } from '../../grpc/trust.ts';
+import { lifetimeOf } from '../../grpc/validity.ts';
+import { asOwner, lookUpUser } from '../../host/managers/systemd/as-owner.ts';
+import { daemonUser, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import type { Clock } from '../../ports/clock.ts';
+import { archiveNode, stampOf } from './archive-node.ts';
+import { requireRoot } from './host-check.ts';
+import { fetchTrust } from './request-join.ts';
+
+/**
+ * Detects a worker that was offline while its certificate expired or the CAs were rotated. Returns its name and
+ * address, or null for any other host. Throws ClusterError as `fetchTrust` does.
+ */
+export async function lockedOutWorker(
+  places: HostPaths,
+  clock: Pick<Clock, 'wallIso'>,
+  asked: { at: string; token: string },
+): Promise<{ node: string; advertise: string } | null> {
+  // Only root can read these files, and only root may join.
+  if (process.getuid?.() !== 0 || !existsSync(places.nodeConfig)) return null;
+  const { role, nodeId, advertise, tls, own } = loadNodeConfig(places.nodeConfig);
+  if (role !== 'worker') return null;
+  const isExpired = Date.parse(clock.wallIso()) >= lifetimeOf(readFileSync(tls.cert)).endsMs;
+  if (!isExpired && !(await hasOtherCas(nodePaths(own).data, asked))) return null;
+  return { node: nodeId, advertise: hostAndPort(advertise).host };
+}
+
+/** Checks whether the token belongs to the same cluster but to a different root CA. */
+async function hasOtherCas(data: string, { at, token }: { at: string; token: string }): Promise<boolean> {
+  const [own, now] = [readTrust(data), await fetchTrust(at, token)];
+  return own.clusterId === now.clusterId && own.root !== now.root;
+}
+
+/** The admission address and the join token. */
+export interface JoinTarget {
+  at: string;
+  token: string;
+}
+
+/**
+ * Leaves the cluster as it was before a recovery, and returns the node's name and address. Throws ClusterError
+ * 'refused', 'trial-busy', or as `fetchTrust` does; in that case nothing was changed.
+ */
+export async function leavePreviousGeneration(
+  ctx: Context,
+  places: HostPaths,
+  { at, token }: JoinTarget,
+): Promise<{ nodeId: string; advertise: string }> {
+  const { nodeId, own, base, advertise } = loadNodeConfig(places.nodeConfig);
+  requireRoot();
+  const known = asOwner(lookUpUser(daemonUser), () => readTrust(nodePaths(own).data));
+  const there = await fetchTrust(at, token);
+  if (known.clusterId !== there.clusterId || fingerprint(known.root) === fingerprint(there.root)) {
+    throw new ClusterError('refused', `${nodeId} cannot rejoin: the token is not from a recovery of its cluster`, {
+      nodeId,
+      seen: known.clusterId === there.clusterId ? 'it has the same root CA' : `${nodeId} belongs to ${known.clusterId}`,
+      wanted: `a node that belonged to ${there.clusterId} before claudecluster recover`,
+      next: 'remove this host from its cluster first: claudecluster leave',
+    });
+  }
+  if (existsSync(nodePaths(base).trial)) {
+    const next = 'wait for the trial to end, or run: claudecluster node rollback';
+    throw new ClusterError('trial-busy', `${nodeId} is on trial`, { nodeId, next });
+  }
+  const operator = dirname(places.operatorConfig);
+  const kept = `${operator}.former-${stampOf(ctx.clock)}`;
+  copyFileSync(places.nodeConfig, `${operator}/node-config.yaml`);
+  const aside = await archiveNode(places, ctx.clock, 'former');
+  renameSync(operator, kept);
+  await ctx.stderr.write(`moved the previous data of ${nodeId} to ${aside}, and root's files to ${kept}\n`);
+  return { nodeId, advertise: hostAndPort(advertise).host };
+}

@@ -1,0 +1,176 @@
+/**
+ * The leader derives notifications from the events of updates and the conditions of the cluster, and appends them to
+ * the outbox.
+ */
+import { keys } from '../../base/store-keys.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { Store } from '../../ports/store.ts';
+import type { ClusterStatus } from '../control/status.ts';
+import type { Journal } from '../journal/journal.ts';
+import type { UpdateEvent } from '../update/record.ts';
+import { conditionsOf, membersChanged, membersOf } from './conditions.ts';
+import type { NotificationDraft } from './notification.ts';
+import { append, type OutboxState, readState } from './outbox.ts';
+import { listReceivers } from './receivers.ts';
+
+export interface GatherDeps {
+  store: Pick<Store, 'get' | 'list' | 'txn'>;
+  journal: Pick<Journal, 'list' | 'current' | 'events'>;
+  clock: Clock;
+  logger: Pick<Logger, 'info'>;
+  /** Throws ClusterError. */
+  status(): Promise<ClusterStatus>;
+}
+
+/** A store transaction allows 128 operations. The next poll handles the rest. */
+const maxDrafts = 25;
+
+/**
+ * Conditions are checked at every Nth poll: the status costs a request to every voter, and a few seconds do not matter.
+ */
+const conditionsEvery = 3;
+
+interface Conditions extends Pick<OutboxState, 'told' | 'members'> {
+  drafts: NotificationDraft[];
+}
+
+/** Applies the joins and departures in `drafts` to the list of nodes. */
+const applyMemberChanges = (members: string[], drafts: NotificationDraft[]): string[] => {
+  const left = drafts.filter(({ type }) => type === 'node.left').map(({ subject }) => subject);
+  const joined = drafts.filter(({ type }) => type === 'node.joined').map(({ subject }) => subject);
+  return [...members.filter((nodeId) => !left.includes(nodeId)), ...joined];
+};
+
+/** Returns a poll function that appends new notifications to the outbox. It throws ClusterError 'unavailable'. */
+export function createGatherer(deps: GatherDeps): () => Promise<void> {
+  const { store, journal, clock, logger } = deps;
+  /** When each condition began, by key. A condition is reported only after its `holdsMs`. */
+  const since = new Map<string, number>();
+  let polls = 0;
+  /** The position after events that caused no notification. It is kept only in memory, to avoid reading them again. */
+  let read: OutboxState['update'] = { id: '', after: 0, ended: true };
+
+  /** The id of the next update (ids sort by time); null if there is none yet. */
+  const nextUpdate = async (id: string): Promise<string | null> => {
+    const [ended] = await store.list(keys.updates, { after: keys.updateRecord(id), limit: 1, keysOnly: true });
+    if (ended !== undefined) return ended.key.slice(keys.updates.length);
+    const running = (await journal.current())?.id ?? '';
+    return running > id ? running : null;
+  };
+
+  const readEvents = async (
+    from: OutboxState['update'],
+  ): Promise<{ at: OutboxState['update']; drafts: NotificationDraft[] }> => {
+    const drafts: NotificationDraft[] = [];
+    let at = read.id === from.id && read.after > from.after ? read : from;
+    while (drafts.length < maxDrafts) {
+      if (at.ended) {
+        const next = await nextUpdate(at.id);
+        if (next === null) break;
+        at = { id: next, after: 0, ended: false };
+      }
+      const events = await journal.events(at.id, at.after);
+      for (const event of events) {
+        drafts.push(...notificationsOf(event));
+        at = { id: at.id, after: event.number, ended: event.kind === 'ended' };
+        if (drafts.length >= maxDrafts) break;
+      }
+      if (at.ended) continue;
+      // Either the update is still running, or its last events were pruned with it.
+      const isOver = events.length === 0 && (await journal.current())?.id !== at.id;
+      if (!isOver) break;
+      at = { ...at, ended: true };
+    }
+    // Events that cause notifications are read again until these are stored.
+    if (drafts.length === 0) read = at;
+    return { at, drafts };
+  };
+
+  const readConditions = async ({ told, members }: Pick<OutboxState, 'told' | 'members'>): Promise<Conditions> => {
+    const nowMs = clock.nowMs();
+    const [status, receivers] = await Promise.all([deps.status(), listReceivers(store)]);
+    const conditions = conditionsOf(
+      status,
+      [...receivers.values()].map(({ waitMinutes }) => waitMinutes),
+    );
+    const held = new Set(conditions.map(({ key }) => key));
+    for (const key of since.keys()) if (!held.has(key)) since.delete(key);
+    const there = membersOf(status);
+    const changed = membersChanged(members, there);
+    // Changes that do not fit into one transaction are reported at the next poll.
+    const drafts = changed.slice(0, maxDrafts);
+    const isAll = drafts.length === changed.length;
+    const now: OutboxState['told'] = {};
+    for (const [key, ends] of Object.entries(told)) {
+      if (held.has(key) || drafts.length >= maxDrafts) now[key] = ends;
+      else if (ends !== null) drafts.push(ends as NotificationDraft);
+    }
+    for (const { key, holdsMs, begins, ends } of conditions) {
+      if (key in told) continue;
+      const from = since.get(key) ?? nowMs;
+      since.set(key, from);
+      if (nowMs - from < holdsMs || drafts.length >= maxDrafts) continue;
+      now[key] = ends;
+      drafts.push(begins);
+    }
+    return { told: now, members: isAll ? there : applyMemberChanges(members ?? [], drafts), drafts };
+  };
+
+  return async () => {
+    const before = await readState(store);
+    if (before === null) {
+      // Finished updates are not reported. A running update is reported from its start.
+      const [last] = await journal.list(1);
+      const runs = (await journal.current())?.id === last?.id && last !== undefined;
+      await append(
+        store,
+        null,
+        { update: { id: last?.id ?? '', after: 0, ended: !runs }, told: {}, members: null },
+        [],
+        clock.wallIso(),
+      );
+      return;
+    }
+    const { update, told, members } = before.state;
+    const fromEvents = await readEvents(update);
+    polls += 1;
+    const conditions =
+      polls % conditionsEvery === 1 ? await readConditions(before.state) : { told, members, drafts: [] };
+    const drafts = [...fromEvents.drafts, ...conditions.drafts];
+    const isSame =
+      (members !== null) === (conditions.members !== null) &&
+      Object.keys(conditions.told).join('\n') === Object.keys(told).join('\n');
+    if (drafts.length === 0 && isSame) return;
+    // Log first: a duplicate line is better than a missing one.
+    for (const { type, text, data } of drafts) logger.info({ notice: type, ...data }, text);
+    const after = { update: fromEvents.at, told: conditions.told, members: conditions.members };
+    await append(store, before, after, drafts, clock.wallIso());
+  };
+}
+
+/** The notifications that an event of an update causes. Pure. */
+export function notificationsOf({
+  kind,
+  updateId,
+  nodeId,
+  phase,
+  text,
+  outcome,
+  operatorMust,
+  by,
+}: UpdateEvent): NotificationDraft[] {
+  const about = { subject: updateId, data: { updateId } };
+  if (kind === 'started') return [{ ...about, type: 'update.started', text }];
+  if (kind === 'phase' && phase === 'rolled-back') {
+    return [{ ...about, type: 'update.node-went-back', text, data: { updateId, nodeId } }];
+  }
+  if (kind === 'ended') {
+    const data = { updateId, outcome: outcome ?? null, by };
+    const ended: NotificationDraft = { ...about, type: 'update.ended', text: `update ${updateId}: ${text}`, data };
+    if (operatorMust === undefined) return [ended];
+    // A separate notification, for receivers that subscribe only to required actions.
+    return [ended, { ...about, type: 'update.needs-somebody', text: `update ${updateId}: ${operatorMust}`, data }];
+  }
+  return [];
+}

@@ -1,0 +1,80 @@
+/** The receivers of notifications and their positions in the outbox. Both are stored, so the next leader can continue. */
+import { z } from 'zod';
+import { parseAs } from '../../base/parse-as.ts';
+import { keys } from '../../base/store-keys.ts';
+import type { KeyValue, Store } from '../../ports/store.ts';
+import { usualWaits } from './conditions.ts';
+import { type ClusterNotification, chatFormats } from './notification.ts';
+import { readState } from './outbox.ts';
+
+export const receiverSchema = z.object({
+  url: z.string(),
+  /** Newest first. They are read from the store only for signing. */
+  secrets: z.array(z.string()).min(1),
+  /** The subscribed types, or prefixes such as `update`. Empty means all. */
+  types: z.array(z.string()),
+  /** The wait of an update is reported after this many minutes. */
+  waitMinutes: z.int(),
+  at: z.string(),
+  by: z.string(),
+  /** The message format of a chat service. Default: a CloudEvent. */
+  format: z.enum(chatFormats).optional(),
+  /** When it last accepted a test notification. */
+  testedAt: z.string().optional(),
+});
+export type Receiver = z.infer<typeof receiverSchema>;
+
+const positionSchema = z.object({
+  /** Number of the last notification that was delivered or skipped. */
+  after: z.int(),
+  /** Time of the last delivery, ISO 8601; '' if there was none. */
+  heardAt: z.string().default(''),
+  /** Why the next delivery failed. */
+  problem: z.object({ at: z.string(), seen: z.string(), tries: z.int() }).nullable().default(null),
+  /** How many notifications were dropped. */
+  missed: z.int().default(0),
+  /** The receiver unsubscribed (HTTP 410). */
+  gone: z.boolean().default(false),
+});
+export type ReceiverPosition = z.infer<typeof positionSchema>;
+
+const read = <T>({ value }: KeyValue, schema: z.ZodType<T>): T | null => {
+  const parsed = parseAs(value, schema);
+  return 'value' in parsed ? parsed.value : null;
+};
+
+/** The receivers by name, without those that this release cannot read. Throws ClusterError 'unavailable'. */
+export async function listReceivers(store: Pick<Store, 'list'>): Promise<Map<string, Receiver>> {
+  const found = new Map<string, Receiver>();
+  for (const kv of await store.list(keys.notices.receivers)) {
+    const receiver = read(kv, receiverSchema);
+    if (receiver !== null) found.set(kv.key.slice(keys.notices.receivers.length), receiver);
+  }
+  return found;
+}
+
+/** The receiver's position in the outbox. A new receiver starts at the end. Throws ClusterError 'unavailable'. */
+export async function positionOf(store: Pick<Store, 'get' | 'put'>, name: string): Promise<ReceiverPosition> {
+  const kv = await store.get(keys.notices.place(name));
+  const known = kv === null ? null : read(kv, positionSchema);
+  if (known !== null) return known;
+  const position = positionSchema.parse({ after: ((await readState(store))?.state.next ?? 1) - 1 });
+  await writePosition(store, name, position);
+  return position;
+}
+
+export const writePosition = (store: Pick<Store, 'put'>, name: string, position: ReceiverPosition): Promise<void> =>
+  store.put(keys.notices.place(name), JSON.stringify(position));
+
+/** Whether the receiver subscribes to this notification. Pure. */
+export function subscribesTo(
+  { types, waitMinutes }: Pick<Receiver, 'types' | 'waitMinutes'>,
+  notification: ClusterNotification,
+): boolean {
+  const { type, data } = notification;
+  if (type === 'update.waits') {
+    const minutes = Number(data.minutes);
+    if (minutes !== waitMinutes && !(minutes > waitMinutes && usualWaits.includes(minutes))) return false;
+  }
+  return types.length === 0 || types.some((one) => type === one || type.startsWith(`${one}.`));
+}

@@ -1,0 +1,37 @@
+import { expect, it } from 'vitest';
+import { record as aRecord } from '../../test/scenarios/sample-record.ts';
+import { nodesToPoll } from './observe.ts';
+import type { UpdateRecord } from './update/record.ts';
+
+const begun = aRecord();
+const to = begun.target.buildHash;
+const release = { buildHash: to, version: '', gitCommit: '' };
+type Known = Parameters<typeof nodesToPoll>[1][number];
+const worker = (nodeId: string, part: Partial<Known> = {}): Known => ({
+  nodeId,
+  role: 'worker',
+  status: 'active',
+  release,
+  trial: null,
+  healthy: true,
+  ...part,
+});
+
+it('the leader polls voters, nodes in flight, and a few nodes whose state contradicts the record (P12)', () => {
+  const many = Array.from({ length: 1_000 }, (_, at) => worker(`w${at}`));
+  const phases: Record<string, string> = { w0: 'trial', w1: 'draining', w2: 'staged' };
+  const [task] = begun.tasks;
+  const tasks = many.map(({ nodeId }) => ({ ...task, nodeId, role: 'worker', phase: phases[nodeId] ?? 'committed' }));
+  const record = { ...begun, tasks } as UpdateRecord;
+  const voters = ['n1', 'n2', 'n3'].map((nodeId) => worker(nodeId, { role: 'voter' }));
+  const ask = (nodes: Known[], busy: string[] = []) => [...nodesToPoll(record, nodes, new Set(busy))];
+  expect(ask([...voters, ...many])).toEqual(['n1', 'n2', 'n3', 'w0', 'w1']);
+  expect(ask([...voters, ...many], ['w0'])).toEqual(['n1', 'n2', 'n3', 'w1']);
+  const odd = [
+    worker('w3', { status: 'offline' }),
+    worker('w4', { healthy: false }),
+    worker('w5', { release: { ...release, buildHash: 'other' } }),
+  ];
+  expect(ask(odd)).toEqual(['w3', 'w4', 'w5']);
+  expect(ask(many.map((one) => ({ ...one, status: 'offline' as const })))).toHaveLength(2 + 8);
+});

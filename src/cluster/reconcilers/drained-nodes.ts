@@ -1,0 +1,50 @@
+/**
+ * Puts nodes back into service that an update left drained. This happens if the node, its disk or its network was
+ * unavailable when the update tried to end the drain. Such a node would otherwise never accept a task again.
+ */
+import { asClusterError } from '../../errors.ts';
+import type { ClientPool } from '../../ports/agent.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { Membership } from '../../ports/membership.ts';
+import type { Raft } from '../../ports/raft.ts';
+import type { Journal } from '../journal/journal.ts';
+
+export interface DrainReconcilerDeps {
+  journal: Journal;
+  membership: Membership;
+  raft: Raft;
+  clientPool: ClientPool;
+  selfNodeId: string;
+  clock: Clock;
+  logger: Logger;
+  /** The cluster's membership heartbeat, ms. */
+  heartbeatMs: number;
+}
+
+/** Returns the reconciler that the leader calls when no update is running. It runs at most once in two heartbeats. */
+export function createDrainReconciler(deps: DrainReconcilerDeps): { reconcile(): Promise<void> } {
+  let lastMs: number | null = null;
+  return {
+    reconcile: async () => {
+      const nowMs = deps.clock.nowMs();
+      if (lastMs !== null && nowMs - lastMs < 2 * deps.heartbeatMs) return;
+      lastMs = nowMs;
+      const drained = (await deps.membership.getAllNodes()).filter((node) => node.status === 'draining');
+      // Read after the nodes, so that an update that has just drained one of them is seen.
+      if (drained.length === 0 || (await deps.journal.current()) !== null) return;
+      const { epoch, leader } = await deps.raft.leadership();
+      if (leader !== deps.selfNodeId) return; // P6
+      for (const node of drained) {
+        try {
+          await deps.clientPool.getConnection(node.address, node.nodeId).drain(false, '', epoch);
+          deps.logger.info({ nodeId: node.nodeId, epoch }, 'drained node is back in service: no update is running');
+        } catch (thrown) {
+          const error = asClusterError(thrown);
+          if (error.code === 'stale-epoch') throw error; // P6
+          deps.logger.debug({ nodeId: node.nodeId, error: error.message }, 'still draining');
+        }
+      }
+    },
+  };
+}

@@ -1,0 +1,43 @@
+/**
+ * The leader raises the cluster's agreed protocol when no update is running and every node speaks a newer one. This is
+ * one recorded step (journal/agreed-protocol.ts). Offline nodes count, and so do nodes that never reported a protocol.
+ */
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { Membership } from '../../ports/membership.ts';
+import type { Raft } from '../../ports/raft.ts';
+import type { Journal } from '../journal/journal.ts';
+import { lowestProtocol } from '../update/features.ts';
+
+export interface ProtocolReconcilerDeps {
+  journal: Pick<Journal, 'agree'>;
+  membership: Membership;
+  raft: Pick<Raft, 'leadership'>;
+  selfNodeId: string;
+  clock: Pick<Clock, 'nowMs'>;
+  logger: Logger;
+  /** The cluster's membership heartbeat, ms. */
+  heartbeatMs: number;
+}
+
+/** Heartbeats between two checks. Nothing waits for the result. */
+const everyHeartbeats = 10;
+
+/** Returns the reconciler that the leader calls when no update is running. */
+export function createProtocolReconciler(deps: ProtocolReconcilerDeps): { reconcile(): Promise<void> } {
+  let lastMs: number | null = null;
+  return {
+    reconcile: async () => {
+      const nowMs = deps.clock.nowMs();
+      if (lastMs !== null && nowMs - lastMs < everyHeartbeats * deps.heartbeatMs) return;
+      lastMs = nowMs;
+      const members = (await deps.membership.getAllNodes()).filter(({ status }) => status !== 'pending_approval');
+      const protocol = lowestProtocol(members);
+      const { epoch, leader } = await deps.raft.leadership();
+      if (leader !== deps.selfNodeId) return; // P6
+      if (await deps.journal.agree(protocol, epoch)) {
+        deps.logger.info({ protocol, epoch }, 'cluster protocol raised: every node supports it');
+      }
+    },
+  };
+}

@@ -1,0 +1,75 @@
+/** Issues the certificates that a user or program obtains with an existing one: page sessions and renewals. */
+import { ClusterError } from '../../errors.ts';
+import { issueCert } from '../../grpc/ca.ts';
+import type { Role } from '../../grpc/identity.ts';
+import { readIssuingCas } from '../../grpc/trust.ts';
+import type { SessionAnswer, SessionOwner, SessionRequest } from '../../members/client-requests.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { Store } from '../../ports/store.ts';
+import { trustedByClients } from './ca-rotation.ts';
+import { expiryOfIssued, isSession, recordIssued } from './revoke.ts';
+
+/** Lifetime of a page session. */
+const sessionDays = 8 / 24;
+
+export interface ClientCertificateDeps {
+  store: Store;
+  clock: Clock;
+  logger: Logger;
+  /** data/ of this voter. */
+  data: string;
+}
+
+/**
+ * Issues a certificate in the user's name that allows only what the page does. Throws ClusterError 'denied', 'usage',
+ * 'unavailable'.
+ */
+export async function openPageSession(
+  { store, clock, logger, data }: ClientCertificateDeps,
+  { csr }: SessionRequest,
+  { role, name, fingerprint }: SessionOwner,
+): Promise<SessionAnswer> {
+  if (await isSession(store, fingerprint)) {
+    const next = 'use the certificate that opened this session';
+    throw new ClusterError('denied', 'a session cannot open another session', { next });
+  }
+  // The page only controls running updates: a stolen cookie cannot run commands, upload a release or start an update.
+  const least = role === 'viewer' ? 'viewer' : 'deployer';
+  const { certPem } = await issueCert(readIssuingCas(data).nodes, {
+    role: least,
+    name,
+    days: sessionDays,
+    csr,
+    forPage: true,
+  });
+  await recordIssued(store, clock, name, certPem, { of: fingerprint });
+  logger.info({ name, role: least }, 'page session opened');
+  return { certificate: certPem };
+}
+
+const dayMs = 86_400_000;
+
+/**
+ * Reissues a client certificate with the current CA and the same name, role and expiry. Throws ClusterError 'denied',
+ * 'usage', 'unavailable'.
+ */
+export async function renewClientCertificate(
+  { store, clock, logger, data }: ClientCertificateDeps,
+  { csr }: SessionRequest,
+  { role, name, fingerprint }: SessionOwner,
+): Promise<SessionAnswer> {
+  const endsMs = await expiryOfIssued(store, fingerprint);
+  if (endsMs === null) {
+    const next = `ask an operator for another one: claudecluster operator create ${name} --role ${role}`;
+    throw new ClusterError('denied', 'cannot renew this certificate: the cluster has no record of its expiry', {
+      next,
+    });
+  }
+  const { nodes } = readIssuingCas(data);
+  const days = (endsMs - Date.parse(clock.wallIso())) / dayMs;
+  const { certPem } = await issueCert(nodes, { role: role as Role, name, days, csr });
+  await recordIssued(store, clock, name, certPem, { renews: fingerprint });
+  logger.info({ name, role }, 'a certificate was renewed');
+  return { certificate: certPem, ca: await trustedByClients(store, nodes) };
+}

@@ -1,0 +1,137 @@
+/**
+ * Applies the current step of a CA rotation on this node, and reports the progress in its heartbeat. The next poll
+ * repeats an interrupted step: files are replaced atomically, and only if they differ.
+ */
+import { createPublicKey, X509Certificate } from 'node:crypto';
+import type { LivePem } from '../../base/live-tls.ts';
+import { unseal } from '../../base/sealed.ts';
+import { keys } from '../../base/store-keys.ts';
+import { asClusterError } from '../../errors.ts';
+import { loadPems, loadTls, type Tls } from '../../grpc/tls.ts';
+import { type IssuingKeys, readIssuingCas, readTrust, writeIssuingKeys, writeTrust } from '../../grpc/trust.ts';
+import { caProgressMarker, caSteps } from '../../members/ca-steps.ts';
+import type { News } from '../../members/news.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { Store } from '../../ports/store.ts';
+import { etcdTlsPaths, type NodeConfig } from '../config.ts';
+import { whenChanged } from '../when-changed.ts';
+import { type CaRotationRecord, readCaRotation } from './ca-rotation.ts';
+import { readAuthorities, writeAuthorities } from './own-files.ts';
+
+export interface FollowRotationDeps {
+  config: NodeConfig;
+  /** The live credentials of this process: the node's, and on a voter those for etcd. */
+  tls: Tls;
+  etcdTls?: LivePem;
+  clock: Clock;
+  logger: Logger;
+  renew(): Promise<string>;
+  /** Reports this node's progress in its heartbeat. */
+  reportProgress(word: string): void;
+}
+
+export interface VoterRotationDeps extends FollowRotationDeps {
+  store: Store;
+  data: string;
+  /** True if the voter runs an etcd member, which reads its trusted CAs only at startup. */
+  hasMember: boolean;
+  /** Takes the voter hold and restarts the daemon. Throws ClusterError if that is not possible now. */
+  restart(): Promise<void>;
+  /** Cancels a pending restart: the rotation was cancelled before this voter's turn. */
+  cancelRestart(): Promise<void>;
+  /** Forwards the step to the workers. */
+  forwardToWorkers(news: NonNullable<News['cas']>): void;
+}
+
+/** Poll interval, in ms. The watch reports most changes sooner. */
+const pollMs = 5_000;
+
+/** True if node certificates come from the new CAs in this step. */
+const reissues = (step: CaRotationRecord['step']): boolean => caSteps.indexOf(step) >= caSteps.indexOf('reissue');
+
+function isIssuedBy(cert: Buffer, authority: string): boolean {
+  return new X509Certificate(cert).verify(new X509Certificate(authority).publicKey);
+}
+
+function reload({ config, tls, etcdTls }: FollowRotationDeps): void {
+  Object.assign(tls, loadTls(config.tls));
+  if (etcdTls !== undefined) Object.assign(etcdTls, loadPems(etcdTlsPaths(config)));
+}
+
+/** Follows rotations on a voter until `signal` aborts. Never rejects. */
+export function followCaRotation(deps: VoterRotationDeps, signal: AbortSignal): Promise<void> {
+  const { store, clock, logger, config, tls, data, hasMember } = deps;
+  // The CAs that this process and its etcd loaded at startup.
+  const atStart = readAuthorities(config);
+  let waitsForTurn = false;
+  const poll = async (): Promise<void> => {
+    const found = await readCaRotation(store);
+    // A removed voter must not decrypt the new keys with its old ones.
+    if (found === null || (await store.get(keys.member(config.nodeId))) === null) return;
+    const { change } = found;
+    const { id, step, trust, trusted } = change;
+    if (writeAuthorities(config, trusted)) reload(deps);
+    if (step !== 'trust') installIssuingKeys(data, change);
+    if (reissues(step) && !isIssuedBy(tls.cert, trust.authorities.nodes)) await deps.renew();
+    deps.forwardToWorkers({ id, step, trusted: trusted.nodes, issuer: trust.authorities.nodes });
+    const now = readAuthorities(config);
+    if (hasMember && (now.etcd !== atStart.etcd || now.peers !== atStart.peers)) {
+      waitsForTurn = true;
+      await deps.restart();
+      waitsForTurn = false;
+      return;
+    }
+    if (waitsForTurn) await deps.cancelRestart();
+    waitsForTurn = false;
+    deps.reportProgress(caProgressMarker(change));
+  };
+  const onFailure = (thrown: unknown): void => {
+    const { message, detail } = asClusterError(thrown);
+    logger.info({ error: message, seen: detail.seen }, 'CA rotation step not completed, retrying');
+  };
+  return whenChanged({ store, clock, prefix: keys.cas, everyMs: pollMs, poll, onFailure }, signal);
+}
+
+/** Makes this voter issue certificates with the new CAs. */
+function installIssuingKeys(data: string, { trust, issuing }: CaRotationRecord): void {
+  if (readTrust(data).root === trust.root) return;
+  const { nodes } = readIssuingCas(data);
+  // After a crash between the two writes, the new keys are already there.
+  const isTaken = createPublicKey(nodes.keyPem).equals(new X509Certificate(trust.authorities.nodes).publicKey);
+  if (!isTaken) writeIssuingKeys(data, JSON.parse(unseal(issuing, nodes.keyPem)) as IssuingKeys);
+  writeTrust(data, trust);
+}
+
+/** Follows rotations on a worker. Its voter sends the CAs to trust and issues its new certificate. */
+export function createWorkerCaRotation(deps: FollowRotationDeps) {
+  const { config, tls, clock, logger } = deps;
+  let wanted: News['cas'];
+  let wake = new AbortController();
+  const follow = async ({ id, step, trusted, issuer }: NonNullable<News['cas']>): Promise<string> => {
+    if (writeAuthorities(config, { nodes: trusted })) reload(deps);
+    if (reissues(step) && !isIssuedBy(tls.cert, issuer)) await deps.renew();
+    return caProgressMarker({ id, step });
+  };
+  return {
+    hear({ cas }: News): void {
+      wanted = cas;
+      wake.abort();
+    },
+    /** Runs until `signal` aborts. Never rejects. */
+    async run(signal: AbortSignal): Promise<void> {
+      let reported = '';
+      signal.addEventListener('abort', () => wake.abort(), { once: true });
+      while (!signal.aborted) {
+        wake = new AbortController();
+        try {
+          if (wanted !== undefined && reported !== caProgressMarker(wanted)) reported = await follow(wanted);
+          if (reported !== '') deps.reportProgress(reported);
+        } catch (thrown) {
+          logger.info({ error: asClusterError(thrown).message }, 'CA rotation step not completed, retrying');
+        }
+        if (!signal.aborted) await clock.sleep(pollMs, wake.signal);
+      }
+    },
+  };
+}

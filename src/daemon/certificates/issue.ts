@@ -1,0 +1,42 @@
+/** Issues the certificates of a node for its addresses, when it joins, moves or renews them. */
+import { isIP } from 'node:net';
+import { hostAndPort } from '../../base/address.ts';
+import { issueCert } from '../../grpc/ca.ts';
+import { readIssuingCas } from '../../grpc/trust.ts';
+
+const dayMs = 86_400_000;
+
+export interface NodeCertificateRequest {
+  nodeId: string;
+  /** host:port each. */
+  addresses: string[];
+  /** Certificate requests in PEM. Only voters have those for etcd. */
+  requests: { node: string; etcd?: string | undefined; peer?: string | undefined };
+  /** Lifetime of the certificates. */
+  lifeMs: number;
+  /** Default: the machine's time. */
+  now?: Date | undefined;
+}
+
+export type NodeCertificates = { node: string; etcd?: string; peer?: string };
+
+/**
+ * Returns PEM certificates, issued with the CAs in this voter's `data` directory.
+ * Throws ClusterError 'usage' for an invalid request, 'config' if this node cannot issue certificates.
+ */
+export async function issueNodeCertificates(
+  data: string,
+  { nodeId, addresses, requests, lifeMs, now }: NodeCertificateRequest,
+): Promise<NodeCertificates> {
+  const cas = readIssuingCas(data);
+  const hosts = [...new Set(addresses.map((one) => hostAndPort(one).host))];
+  const ips = hosts.filter((host) => isIP(host) !== 0);
+  const named = { name: nodeId, days: lifeMs / dayMs, ips, dns: hosts.filter((one) => !ips.includes(one)) };
+  const issue = async (issuer: keyof typeof cas, csr: string): Promise<string> =>
+    (await issueCert(cas[issuer], { ...named, role: 'node', csr, now })).certPem;
+  return {
+    node: await issue('nodes', requests.node),
+    ...(requests.etcd === undefined ? {} : { etcd: await issue('etcd', requests.etcd) }),
+    ...(requests.peer === undefined ? {} : { peer: await issue('peers', requests.peer) }),
+  };
+}

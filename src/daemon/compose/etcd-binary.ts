@@ -1,0 +1,83 @@
+/** Checks a voter's etcd binary, which comes with the host and not with a release. */
+import { existsSync } from 'node:fs';
+import { nodePaths } from '../../base/paths.ts';
+import { requireEtcdRestarts } from '../../cluster/voters/etcd-versions.ts';
+import type { ClusterQueries } from '../../host/cluster-queries.ts';
+import type { NextEtcd } from '../../ports/agent.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Raft } from '../../ports/raft.ts';
+import type { NodeConfig } from '../config.ts';
+import { findPrograms, toNextEtcd, watchProgram } from '../etcd/find.ts';
+
+/**
+ * Returns a check that this node's etcd is usable; a success is cached. The check throws ClusterError 'operator-needed'
+ * with what is missing and how to install it.
+ */
+export function createEtcdCheck({ etcd, role }: Partial<Pick<NodeConfig, 'etcd' | 'role'>>): () => Promise<void> {
+  if (etcd === undefined || 'endpoints' in etcd || role === 'worker') return async () => undefined;
+  let known: Promise<void> | null = null;
+  const check = async (): Promise<void> => {
+    try {
+      await findPrograms([{ name: 'etcd', binary: etcd.binary }], { path: process.env.PATH, cwd: process.cwd() });
+    } catch (thrown) {
+      known = null;
+      throw thrown;
+    }
+  };
+  return () => {
+    known ??= check();
+    return known;
+  };
+}
+
+/** How long a health check waits for etcd's version, in ms. */
+const versionMs = 1_000;
+
+/** Reports the etcd that the next start would use, since the host can be upgraded at any time. Undefined on timeout. */
+export function watchNextEtcd(binary: string, clock: Pick<Clock, 'sleep'>): () => Promise<NextEtcd | undefined> {
+  const check = watchProgram({ name: 'etcd', binary }, { path: process.env.PATH, cwd: process.cwd() });
+  return async () => {
+    const answered = new AbortController();
+    const found = await Promise.race([check(), clock.sleep(versionMs, answered.signal)]);
+    answered.abort();
+    return found === undefined ? undefined : toNextEtcd(found);
+  };
+}
+
+/**
+ * Adds the host's etcd to a voter's last check before it stops, because the host may have been upgraded since
+ * preflight. A voter that cannot restart endangers the quorum (P1), through no fault of the release on trial.
+ */
+export function withEtcdCheck(
+  questions: ClusterQueries,
+  {
+    nodeId,
+    nextEtcd,
+    raft,
+  }: { nodeId: string; nextEtcd: ReturnType<typeof watchNextEtcd>; raft: Pick<Raft, 'getPeers'> },
+): ClusterQueries {
+  return {
+    ...questions,
+    quorumCheck: async (asked) => {
+      // If no member responds, the quorum check below retries until one does.
+      const peers = await raft.getPeers().catch(() => []);
+      requireEtcdRestarts(nodeId, await nextEtcd(), peers);
+      await questions.quorumCheck(asked);
+    },
+  };
+}
+
+/**
+ * True if the daemon should exit when etcd is missing. Under a supervisor it stays up and reports the problem in the
+ * cluster's status, since it would only be restarted. It also stays up during a trial or probation: the release is not
+ * at fault, and etcd may return after a package upgrade. The trial's deadlines still apply (P3).
+ */
+export function exitsWithoutEtcd(base: string): boolean {
+  return process.env.CLAUDECLUSTER_SUPERVISOR_PID === undefined && !startsCount(base);
+}
+
+/** True if a failed start would count against a trial or a probation. */
+export function startsCount(base: string): boolean {
+  const { trial, probation } = nodePaths(base);
+  return existsSync(trial) || existsSync(probation); // An unreadable file counts too.
+}

@@ -1,0 +1,33 @@
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { steppedClock } from '../../../test/support/stepped-clock.ts';
+import { tempDir } from '../../../test/support/temp.ts';
+import { saveGeneration } from '../../members/generation.ts';
+import type { NodeContext } from './context.ts';
+import { composeExclusionCheck, type ExclusionCheckDeps } from './voter-exclusion.ts';
+
+it('a voter that a recovery excluded shuts down cleanly even if it cannot record the exclusion', async () => {
+  const data = tempDir('fellows');
+  saveGeneration(data, '1');
+  writeFileSync(join(data, 'fellows.json'), JSON.stringify({ voters: [{ nodeId: 'n2', address: '10.0.0.2:1' }] }));
+  mkdirSync(join(data, 'stood-down.json', 'in the way'), { recursive: true });
+  const said: string[] = [];
+  const logger = { error: (_: object, text: string) => void said.push(text) };
+  const context = { config: { heartbeatMs: 1_000 }, boot: { data }, clock: steppedClock(), logger };
+  let ended = 0;
+  const deps = {
+    presence: { membership: { lastView: () => ({ nodes: [] }) } },
+    clientPool: { getConnection: () => ({ healthCheck: async () => ({ founding: '2-aaaaaaaa' }) }) },
+    restart: () => {
+      ended += 1;
+    },
+  };
+  const mayParticipate = composeExclusionCheck(
+    context as unknown as NodeContext,
+    deps as unknown as ExclusionCheckDeps,
+  );
+  expect(await mayParticipate(new AbortController().signal)).toBe(false);
+  await expect.poll(() => ended).toBe(1);
+  expect(said).toContain('cannot record that this voter is excluded');
+});

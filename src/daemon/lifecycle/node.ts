@@ -1,0 +1,105 @@
+/**
+ * Runs a node of either role: starts it, and reports its health to the cluster and to its guard (P3). The role's own
+ * steps are in lifecycle/voter.ts and lifecycle/worker.ts. lifecycle/cleanup.ts removes stale releases, and
+ * lifecycle/shutdown.ts stops the node. compose/ assembles the parts that lifecycle/parts.ts describes.
+ */
+import { asClusterError } from '../../errors.ts';
+import type { GrpcServer } from '../../grpc/server.ts';
+import { endProbationViaHelper } from '../../host/managers/systemd/host-commands.ts';
+import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { watchProbation } from '../../trial/probation-lifecycle.ts';
+import { readTrial, writeHealthyMarker } from '../../trial/trial-view.ts';
+import { isInstalled } from '../config.ts';
+import { unhealthyReasons } from '../self-health.ts';
+import { createReleaseCleanup } from './cleanup.ts';
+import type { LifecycleParts, NodeLifecycle, RoleLifecycle, VoterParts } from './parts.ts';
+import { shutDownNode, shutdownStepMs, within } from './shutdown.ts';
+import { createVoterRole } from './voter.ts';
+import { createWorkerRole, type WorkerParts } from './worker.ts';
+
+export const createVoterLifecycle = (parts: VoterParts): NodeLifecycle =>
+  createLifecycle(parts, createVoterRole(parts));
+export const createWorkerLifecycle = (parts: WorkerParts): NodeLifecycle =>
+  createLifecycle(parts, createWorkerRole(parts));
+
+function createLifecycle(parts: LifecycleParts, role: RoleLifecycle): NodeLifecycle {
+  const { clock, logger } = parts;
+  const { base, own, probationMs, diskReserveBytes: reserveBytes } = parts.config;
+  const { updateEnded } = role;
+  const cleanup = createReleaseCleanup({ base: own, clock, logger, reserveBytes, update: role.runningUpdate });
+  let server: GrpcServer | null = null;
+  return {
+    run: async (signal) => {
+      // Start the server first, so that a node that cannot reach its cluster still answers health checks.
+      server = await parts.listen();
+      parts.notifier.ready();
+      void parts.certificates.run(signal);
+      const self = monitorOwnHealth(parts, server, signal);
+      const end = isInstalled(parts.config) ? { end: endProbationViaHelper({ own, run: hostPaths().run, clock }) } : {};
+      const { isHealthy: healthy } = parts;
+      void watchProbation({ base, clock, logger, probationMs, updateEnded, healthy, ...end }, signal);
+      await cleanup.purge();
+      void cleanup.run(signal);
+      void parts.verifier.run(signal, role.stepDown);
+      const started = role.start(signal, cleanup.hint);
+      await aborted(signal);
+      await within(clock, shutdownStepMs, Promise.all([self, started]));
+    },
+    shutDown: () => shutDownNode(parts, role, server),
+  };
+}
+
+function aborted(signal: AbortSignal): Promise<void> {
+  return new Promise((done) => {
+    if (signal.aborted) done();
+    signal.addEventListener('abort', () => done(), { once: true });
+  });
+}
+
+/** Interval between checks of the node's own health, in ms. */
+const selfCheckMs = 250;
+
+interface Seen {
+  healthy: boolean | null;
+  trial: string | null;
+}
+
+/** Reports health changes to the cluster, and writes the healthy marker for the guard, until `signal` aborts. */
+export async function monitorOwnHealth(parts: LifecycleParts, server: GrpcServer, signal: AbortSignal): Promise<void> {
+  const { logger, clock } = parts;
+  const seen: Seen = { healthy: null, trial: null };
+  let lastError = '';
+  while (!signal.aborted) {
+    try {
+      checkOwnHealth(parts, server, seen);
+      lastError = '';
+    } catch (thrown) {
+      // A disk error must not stop a serving node. The next check retries the write.
+      const { message } = asClusterError(thrown);
+      if (message !== lastError) logger.warn({ error: message }, "cannot record this node's health");
+      lastError = message;
+    }
+    await clock.sleep(selfCheckMs, signal);
+  }
+}
+
+function checkOwnHealth(parts: LifecycleParts, server: GrpcServer, seen: Seen): void {
+  const { config, clock, logger, heartbeat, incarnation, release } = parts;
+  const reasons = unhealthyReasons(parts.facts());
+  const healthy = reasons.length === 0;
+  parts.notifier.status(healthy ? 'healthy' : reasons.join('; '));
+  const trial = readTrial(config.base)?.release ?? null;
+  const changed = healthy !== seen.healthy || trial !== seen.trial;
+  if (healthy !== seen.healthy) {
+    server.setServing(healthy);
+    if (healthy) {
+      writeHealthyMarker(config.own, incarnation, release.buildHash, clock);
+      logger.info({ incarnation }, 'ready');
+      void parts.hooks.afterRestart();
+    } else if (seen.healthy !== null) logger.warn({ reasons }, 'unhealthy');
+    seen.healthy = healthy;
+  }
+  // Other nodes read the health only from the record.
+  if (changed && heartbeat.written().seq > 0) void heartbeat.touch();
+  seen.trial = trial;
+}

@@ -1,0 +1,67 @@
+/** The Control API of workers and excluded voters: every call redirects the client to a voter (grpc/failover-client.ts). */
+import type { Control } from '../cluster/control/control-api.ts';
+import { ClusterError } from '../errors.ts';
+import type { VoterList } from '../members/ask-voters.ts';
+import { describeExclusion } from '../members/bootstrap.ts';
+import type { VoterExclusion } from '../members/generation.ts';
+
+/** @param book the voters that this worker currently knows */
+export function workerControl(nodeId: string, book: Pick<VoterList, 'dialOrder' | 'voterIds'>): Control {
+  const elsewhere = (): ClusterError => {
+    const [known, voterIds] = [book.dialOrder(), book.voterIds()];
+    const list = known.length === 0 ? 'none known yet' : known.join(', ');
+    // With `unavailable`, older clients that do not know `voters` try their next address (P11).
+    return new ClusterError(
+      'unavailable',
+      `${nodeId} is a worker and does not answer for the cluster; voters: ${list}`,
+      {
+        nodeId,
+        seen: 'a worker',
+        wanted: 'a voter',
+        next: known.length === 0 ? 'ask a voter' : `ask ${known[0]}, or another voter`,
+        voters: known,
+        ...(voterIds && { voterIds: [...voterIds] }),
+      },
+    );
+  };
+  return redirectingControl(elsewhere);
+}
+
+/** Redirects clients from an excluded voter to the recovered cluster (ADR 35). */
+export function excludedVoterControl(nodeId: string, where: VoterExclusion): Control {
+  const detail = {
+    nodeId,
+    seen: describeExclusion(where),
+    wanted: 'a voter of the recovered cluster',
+    next: `ask ${where.address}`,
+    voters: [where.address],
+    voterIds: [where.nodeId],
+  };
+  return redirectingControl(() => new ClusterError('unavailable', `${nodeId} was excluded by a recovery`, detail));
+}
+
+function redirectingControl(elsewhere: () => ClusterError): Control {
+  const refuse = async (): Promise<never> => {
+    throw elsewhere();
+  };
+  return {
+    status: refuse,
+    plan: refuse,
+    start: refuse,
+    // biome-ignore lint/correctness/useYield: it throws before the first event
+    watch: async function* () {
+      throw elsewhere();
+    },
+    listUpdates: refuse,
+    getUpdate: refuse,
+    controlUpdate: refuse,
+    listReleases: refuse,
+    setQuarantine: refuse,
+    approveNode: refuse,
+    changeMembers: refuse,
+    listNotices: refuse,
+    changeNotices: refuse,
+    openSession: refuse,
+    checkCertificate: refuse,
+  };
+}

@@ -1,0 +1,110 @@
+/**
+ * Verifies the node's known-good release soon after the start and then hourly, with jitter. A node with a damaged
+ * release is unhealthy and does not lead (P7). The leader stages the release again (cluster/reconcilers/damaged-releases.ts) and
+ * requests a verification at once.
+ */
+import type { VerificationReport } from '../host/background-verify.ts';
+import {
+  damageOf,
+  knownGoodOf,
+  readLastVerification,
+  type UnrecordedDamage,
+  whyDamaged,
+} from '../host/commands/verify.ts';
+import type { DamageView } from '../ports/agent.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Logger } from '../ports/logger.ts';
+
+/** Interval between verifications, in ms. It is below the age that preflight accepts (cluster/observe.ts). */
+const intervalMs = 50 * 60_000;
+const intervalJitterMs = 8 * 60_000;
+/** Delay from a start or a commit to the first verification, in ms. */
+const firstMs = 5_000;
+const firstJitterMs = 10_000;
+/** How often to check whether a verification is due or a damaged node is the leader, in ms. */
+const pollMs = 1_000;
+
+export interface ReleaseVerifierDeps {
+  base: string;
+  /** buildHash that this process runs. */
+  running: string;
+  clock: Clock;
+  logger: Logger;
+  /** Damage that the guard found before this start and may not have recorded on disk, or null. */
+  told: string | null;
+  /** Verifies in a separate process at idle priority. Returns null if that gives no result. */
+  look(signal: AbortSignal): Promise<VerificationReport | null>;
+  /** Verifies in this process, whose code is intact in memory, if the code on disk is too damaged to run. */
+  lookHere(): Promise<VerificationReport>;
+}
+
+export interface ReleaseVerifier {
+  /** Describes the damage that makes this node unhealthy, or returns ''. */
+  damaged(): string;
+  /** For the health report. */
+  looked(): { damage: DamageView[]; lastLookMsAgo: number | null };
+  /** Runs until `signal` aborts. `stepDown` gives up the leadership; the node may lead again once it is healthy. */
+  run(signal: AbortSignal, stepDown: () => Promise<void>): Promise<void>;
+}
+
+export function createReleaseVerifier(deps: ReleaseVerifierDeps): ReleaseVerifier {
+  const { base, running, clock, logger } = deps;
+  let unwritten: UnrecordedDamage | null =
+    deps.told === null
+      ? null
+      : { damaged: [{ release: running, why: deps.told, at: clock.wallIso() }], atMs: clock.nowMs() };
+  const damaged = (): string => whyDamaged(base, running, unwritten);
+
+  /** A random time from 0 to `mostMs`. */
+  const jitter = (mostMs: number): number => (Number.parseInt(clock.randomId(4), 16) / 2 ** 32) * mostMs;
+
+  const verify = async (signal: AbortSignal): Promise<void> => {
+    const answer = (await deps.look(signal)) ?? (signal.aborted ? null : await deps.lookHere());
+    if (answer === null) return;
+    const before = damaged();
+    unwritten = answer;
+    const now = damaged();
+    if (now !== '' && now !== before)
+      logger.error({ damaged: answer.damaged }, 'this node is damaged and cannot be the leader');
+    if (now === '' && before !== '') logger.info({}, 'the known-good release is intact again');
+  };
+
+  let due = { release: '', atMs: 0 };
+  /** When the next verification is due. */
+  const dueAtMs = (): number => {
+    const last = readLastVerification(base);
+    if (last !== null) return last.atMs + intervalMs + jitter(intervalJitterMs);
+    // After a start or a change of the known-good release there has been no verification yet.
+    return clock.nowMs() + firstMs + jitter(firstJitterMs);
+  };
+
+  const verifyIfDue = async (signal: AbortSignal): Promise<void> => {
+    const release = knownGoodOf(base) ?? '';
+    if (release !== due.release) due = { release, atMs: dueAtMs() };
+    if (clock.nowMs() >= due.atMs) {
+      await verify(signal);
+      due = { release, atMs: clock.nowMs() + intervalMs + jitter(intervalJitterMs) };
+    }
+  };
+
+  return {
+    damaged,
+    looked: () => {
+      const last = readLastVerification(base);
+      const lastLookMsAgo = last === null ? null : Math.max(0, clock.nowMs() - last.atMs);
+      return { damage: damageOf(base, unwritten), lastLookMsAgo };
+    },
+    run: async (signal, stepDown) => {
+      while (!signal.aborted) {
+        try {
+          await verifyIfDue(signal);
+          if (damaged() !== '') await stepDown();
+        } catch (thrown) {
+          // The disk is unreadable. The next poll retries.
+          logger.warn({ error: String(thrown) }, 'cannot verify the known-good release');
+        }
+        await clock.sleep(pollMs, signal);
+      }
+    },
+  };
+}

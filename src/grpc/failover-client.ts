@@ -1,0 +1,157 @@
+/**
+ * A client that fails over between nodes, starting with the address that worked last. It follows redirects from a
+ * worker to the voters, and from a voter to the leader. Only the named node may answer as the leader.
+ */
+import type { MethodDefinition } from '@grpc/grpc-js';
+import { isAddress } from '../base/address.ts';
+import { asClusterError, ClusterError } from '../errors.ts';
+import type { Logger } from '../ports/logger.ts';
+import { type Channel, type ChannelSettings, createChannel } from './channel.ts';
+import { fromStatus, isUnknownCall } from './errors.ts';
+import type { DocumentMessage } from './proto.ts';
+import type { Tls } from './tls.ts';
+
+export interface FailoverOptions {
+  /** host:port of nodes; the first that answers is kept. */
+  addresses: readonly string[];
+  tls: Tls;
+  logger?: Logger;
+  channel?: ChannelSettings;
+  /** Returns the address at which this client can reach a node. Default: the node's own address. */
+  reach?: (node: { nodeId: string; address: string }) => Promise<string>;
+}
+
+/** A request and the parser for its response. */
+export interface FailoverRequest<Request, T> {
+  method: MethodDefinition<Request, DocumentMessage>;
+  request: Request;
+  /** @param address of the node that answered */
+  read: (json: string, address: string) => T;
+  /** Milliseconds for one node's answer. */
+  timeoutMs: number;
+}
+
+export interface FailoverClient {
+  /** The node that is asked first. */
+  first: () => Channel;
+  /** Reports a failed node. The next request starts with another one, preferably one that the error names. */
+  failed: (channel: Channel, error: ClusterError) => void;
+  /** Tries each node until one answers. Use it only for requests that are safe to repeat. */
+  ask: <Request, T>(question: FailoverRequest<Request, T>) => Promise<T>;
+  /** Tries the first node and follows only redirects to the leader. A node that redirects has changed nothing. */
+  askLeader: <Request, T>(question: FailoverRequest<Request, T>) => Promise<T>;
+  close: () => void;
+}
+
+/** Combines the failures of all addresses into one error. */
+function allFailedError(errors: { address: string; error: ClusterError }[]): ClusterError {
+  const [only] = errors;
+  if (errors.length === 1 && only !== undefined) return only.error;
+  // A running voter's report of a lost quorum is more useful than the connection errors.
+  const lostQuorum = errors.find(({ error }) => error.detail.silentVoters !== undefined);
+  if (lostQuorum !== undefined) return lostQuorum.error;
+  const knowsLeader = errors.some(({ error }) => namesLeader(error));
+  return new ClusterError('unavailable', `cannot reach ${knowsLeader ? 'the leader' : 'any node'} of the cluster`, {
+    seen: errors
+      .map(({ address, error }) => (error.message.includes(address) ? error.message : `${address}: ${error.message}`))
+      .join('; '),
+    wanted: knowsLeader ? 'a response from the leader' : 'a response from any node',
+    next: 'check that the daemons are running and that the configured addresses are correct',
+  });
+}
+
+/** Checks whether another node might succeed after this error. */
+export function shouldFailOver(error: ClusterError): boolean {
+  return error.code === 'unavailable' || namesLeader(error);
+}
+
+const namesLeader = ({ code, detail }: ClusterError): boolean => code === 'not-leader' && detail.leader !== undefined;
+
+/** Maximum number of attempts while the leadership keeps moving. */
+const maxLeaderAttempts = 4;
+
+/** Connects on the first request. Throws ClusterError 'usage' for invalid addresses. */
+export function createFailoverClient(options: FailoverOptions): FailoverClient {
+  const channels = [...new Set(options.addresses)].map((one) => createChannel(one, options.tls, options.channel));
+  if (channels.length === 0) throw new ClusterError('usage', 'no node address is configured');
+  const leaders = new Map<string, Channel>();
+  let at = 0;
+  const add = (channel: Channel): number => channels.push(channel) - 1;
+  /** Tries the voters that the error names next. */
+  const learn = ({ detail }: ClusterError): void => {
+    const settings = { ...options.channel, nodes: detail.voterIds ?? options.channel?.nodes };
+    const [first] = (detail.voters ?? []).filter(isAddress).map((address) => {
+      const known = channels.findIndex((one) => one.address === address);
+      return known >= 0 ? known : add(createChannel(address, options.tls, settings));
+    });
+    if (first !== undefined) at = first;
+  };
+  const follow = async ({ detail: { leader } }: ClusterError): Promise<void> => {
+    if (leader === undefined) return;
+    const { nodeId } = leader;
+    const address = (await options.reach?.(leader)) ?? leader.address;
+    const known = leaders.get(`${nodeId} ${address}`);
+    const channel = known ?? createChannel(address, options.tls, { ...options.channel, nodes: [nodeId] });
+    leaders.set(`${nodeId} ${address}`, channel);
+    at = known === undefined ? add(channel) : channels.indexOf(channel);
+  };
+  const order = (): Channel[] => [...channels.slice(at), ...channels.slice(0, at)];
+
+  const askOne = async <Request, T>(channel: Channel, question: FailoverRequest<Request, T>): Promise<T> => {
+    const { method, request, read, timeoutMs } = question;
+    try {
+      const reply = await channel.unary(method, request, { timeoutMs });
+      at = channels.indexOf(channel);
+      return read(reply.json, channel.address);
+    } catch (thrown) {
+      throw fromStatus(thrown, channel.address);
+    }
+  };
+
+  const ask: FailoverClient['ask'] = async (question) => {
+    const errors: { address: string; error: ClusterError }[] = [];
+    const asked = new Set<Channel>();
+    for (;;) {
+      const channel = order().find((one) => !asked.has(one));
+      if (channel === undefined)
+        throw errors.find(({ error }) => isUnknownCall(error))?.error ?? allFailedError(errors);
+      asked.add(channel);
+      try {
+        return await askOne(channel, question);
+      } catch (thrown) {
+        const error = asClusterError(thrown);
+        // Another node may run a newer build that supports the call.
+        if (!shouldFailOver(error) && !isUnknownCall(error)) throw error;
+        options.logger?.debug({ address: channel.address, error: error.message }, 'asking another node');
+        errors.push({ address: channel.address, error });
+        learn(error);
+        await follow(error);
+      }
+    }
+  };
+
+  const askLeader: FailoverClient['askLeader'] = async (question) => {
+    for (let moves = 1; ; moves += 1) {
+      try {
+        return await askOne(channels[at] as Channel, question);
+      } catch (thrown) {
+        const error = asClusterError(thrown);
+        if (!namesLeader(error) || moves === maxLeaderAttempts) throw error;
+        await follow(error);
+      }
+    }
+  };
+
+  return {
+    first: () => channels[at] as Channel,
+    failed: (channel, error) => {
+      if (channels.indexOf(channel) === at) at = (at + 1) % channels.length;
+      learn(error);
+    },
+    ask,
+    askLeader,
+    close: () => {
+      for (const channel of channels) channel.close();
+    },
+  };
+}

@@ -1,0 +1,87 @@
+/**
+ * The client's side of tunnels through a voter to nodes that the client cannot reach. Each node gets a local address.
+ * TLS runs end to end, so a process that connects to it still needs its own certificate.
+ */
+import { createServer, type Server, type Socket } from 'node:net';
+import type { ClientDuplexStream } from '@grpc/grpc-js';
+import type { Channel } from './channel.ts';
+import { fromStatus } from './errors.ts';
+import type { Proto, TunnelChunkMessage } from './proto.ts';
+
+/** Long enough to watch a whole update. */
+const lifeMs = 24 * 3_600_000;
+
+export interface Tunnels {
+  /** Returns a local host:port that leads to the node. Throws errno errors if no port can be opened. */
+  to(nodeId: string): Promise<string>;
+  close(): void;
+}
+
+/**
+ * @param through the channel to the forwarding voter; closed with the tunnels
+ * @param warn reports why a tunnel failed, because its user sees only a broken connection
+ */
+export function createTunnels(through: Channel, proto: Proto, warn: (text: string) => void): Tunnels {
+  const report = (thrown: unknown): void => {
+    const { message, detail } = fromStatus(thrown, through.address);
+    warn([`--via: ${message}`, detail.seen].filter(Boolean).join(': '));
+  };
+  const listeners = new Map<string, Promise<{ server: Server; address: string }>>();
+  const sockets = new Set<Socket>();
+  const open = (nodeId: string): Promise<{ server: Server; address: string }> =>
+    new Promise((resolve, reject) => {
+      const server = createServer({ pauseOnConnect: true }, (socket) => {
+        sockets.add(socket);
+        socket.on('error', () => {}); // It closes.
+        socket.once('close', () => sockets.delete(socket));
+        through.duplex(proto.cluster.Tunnel, { timeoutMs: lifeMs }).then(
+          (call) => {
+            call.on('error', (error) => {
+              if (!socket.destroyed) report(error);
+              socket.destroy();
+            });
+            join(call, socket, nodeId);
+          },
+          (thrown: unknown) => {
+            report(thrown);
+            socket.destroy();
+          },
+        );
+      });
+      server.once('error', reject);
+      server.listen(0, '127.0.0.1', () => {
+        const { port } = server.address() as { port: number };
+        resolve({ server, address: `127.0.0.1:${port}` });
+      });
+    });
+  return {
+    async to(nodeId) {
+      const listener = listeners.get(nodeId) ?? open(nodeId);
+      listeners.set(nodeId, listener);
+      return (await listener).address;
+    },
+    close() {
+      for (const listener of listeners.values()) listener.then(({ server }) => server.close()).catch(() => undefined);
+      for (const socket of sockets) socket.destroy();
+      through.close();
+    },
+  };
+}
+
+function join(call: ClientDuplexStream<TunnelChunkMessage, TunnelChunkMessage>, socket: Socket, nodeId: string): void {
+  call.on('end', () => socket.end());
+  call.on('data', ({ data }: TunnelChunkMessage) => {
+    if (data === undefined || socket.write(data)) return;
+    call.pause();
+    socket.once('drain', () => call.resume());
+  });
+  call.write({ nodeId });
+  socket.on('data', (data) => {
+    if (call.write({ data })) return;
+    socket.pause();
+    call.once('drain', () => socket.resume());
+  });
+  socket.on('end', () => call.end());
+  socket.on('close', () => call.cancel());
+  socket.resume();
+}

@@ -1,0 +1,159 @@
+/** `node activate`. The order of its steps guarantees that no release runs without a rollback target. */
+import { join } from 'node:path';
+import { readBootId } from '../../base/boot.ts';
+import { createDisk, quietly } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
+import { ClusterError } from '../../errors.ts';
+import { noteCommitted } from '../../release/committed.ts';
+import { armTrial, disarm, switchTo, type TrialOptions, trialOptions } from '../../trial/arm.ts';
+import { endProbation } from '../../trial/probation-lifecycle.ts';
+import { completeReleases } from '../../trial/release-integrity.ts';
+import type { Trial } from '../../trial/trial-file.ts';
+import { readInstalled, readLastRollback, readTrial, readTrialView } from '../../trial/trial-view.ts';
+import { admitEpoch } from '../epoch.ts';
+import {
+  exclusively,
+  guard,
+  type NodeCommandDeps,
+  type NodeCommandResult,
+  requireBuildHash,
+  requireUpdateId,
+  result,
+} from './context.ts';
+
+export interface ActivateRequest extends Partial<TrialOptions> {
+  release: string;
+  updateId: string;
+  epoch: number;
+  acceptDowntime?: boolean;
+}
+
+/**
+ * Puts a staged release on trial: verify (P7), epoch (P6), quorum (P1), hook, arm, switch, request the restart. A
+ * repeated call for the same trial requests the restart again if the release has not started yet.
+ * Throws ClusterError 'usage' | 'not-found' | 'verify-failed' | 'stale-epoch' | 'quorum-unsafe' (the check failed) |
+ * 'unavailable' (no response; retry) | 'trial-busy' | 'quarantined' | 'refused' (signature, hook or unknown epoch) |
+ * 'operator-needed' | 'service-manager' | 'disk'. After an error nothing is switched, unless only the restart request
+ * failed: then the trial stays open, with its limits.
+ */
+export async function activate(deps: NodeCommandDeps, request: ActivateRequest): Promise<NodeCommandResult> {
+  const { release, updateId, epoch } = request;
+  requireUpdateId(updateId);
+  requireBuildHash(release);
+  const options = trialOptions(request);
+  return exclusively(deps, `activate ${updateId}`, async () => {
+    await deps.verifyRelease(deps.base, release);
+    await admitEpoch(deps, epoch);
+    guard(deps);
+    const trial = readTrial(deps.base);
+    if (trial !== null) return activateAgain(deps, request, trial);
+    if (readInstalled(deps.base) === release) {
+      return result(deps, 'activate', updateId, false, `releases/${release} is already installed and committed`);
+    }
+    refuseFailedBefore(deps, request);
+    await deps.admit?.(join(nodePaths(deps.base).releases, release), release);
+    const knownGood = requireRollbackTarget(deps);
+    const look = () => deps.quorumCheck({ updateId, acceptDowntime: request.acceptDowntime ?? false, epoch });
+    await look();
+    if (deps.hooks !== undefined) {
+      await deps.hooks.beforeRestart({ updateId, release });
+      // The hook may be slow, and the last quorum check must come right before the stop (P1).
+      await undoHookOnFailure(deps, look);
+    }
+    await deps.notifyUsers?.(`claudecluster: ${deps.nodeId} is restarting now for update ${updateId}.`);
+    const { nodeId, service, clock } = deps;
+    const stamp = {
+      id: clock.randomId(8),
+      bootId: deps.bootId ?? readBootId(),
+      startedAtMs: clock.nowMs(),
+      armedAt: clock.wallIso(),
+    };
+    await undoHookOnFailure(deps, () =>
+      putOnTrial(deps, { v: 1, service, updateId, release, knownGood, epoch, ...stamp, ...options }),
+    );
+    return result(deps, 'activate', updateId, true, `${nodeId} is on trial with releases/${release}`);
+  });
+}
+
+/** Runs the afterRestart hook to undo beforeRestart if `work` fails and no restart follows. */
+async function undoHookOnFailure(deps: NodeCommandDeps, work: () => Promise<void>): Promise<void> {
+  try {
+    await work();
+  } catch (cause) {
+    if (readTrial(deps.base) === null) await deps.hooks?.afterRestart();
+    throw cause;
+  }
+}
+
+async function putOnTrial(deps: NodeCommandDeps, trial: Trial): Promise<void> {
+  const disk = deps.disk ?? createDisk();
+  // The running release was committed here, possibly by an older build that keeps no list.
+  quietly(() => noteCommitted(deps.base, trial.knownGood, trial.armedAt, disk));
+  armTrial(deps.base, trial, disk);
+  try {
+    await deps.serviceManager.armTrial();
+    switchTo(deps.base, trial.release, disk);
+    // The running release is now the rollback target, so its probation ends. A leftover file is ignored during a trial.
+    quietly(() => endProbation(deps.base, disk));
+  } catch (cause) {
+    disarm(deps.base, trial, disk);
+    await deps.serviceManager.disarmTrial();
+    throw cause;
+  }
+  // From here on the trial stays open: a restart request that failed may still have been carried out, and then the
+  // trial release is running. Its limits apply either way, and a repeated call retries the request.
+  await deps.serviceManager.requestRestart(`update ${trial.updateId}: trial of ${trial.release}`);
+}
+
+async function activateAgain(
+  deps: NodeCommandDeps,
+  request: ActivateRequest,
+  trial: Trial,
+): Promise<NodeCommandResult> {
+  const { release, updateId } = request;
+  if (trial.updateId !== updateId || trial.release !== release) {
+    throw new ClusterError('trial-busy', `${deps.nodeId} is on trial for another update or release`, {
+      nodeId: deps.nodeId,
+      seen: `update ${trial.updateId}, releases/${trial.release}`,
+      wanted: `no trial, or the trial of update ${updateId} with releases/${release}`,
+      next: `end that trial first: claudecluster node rollback --update ${trial.updateId}`,
+    });
+  }
+  const view = readTrialView(deps.base, deps.clock, deps.bootId);
+  if (view?.bootsUsed !== 0) return result(deps, 'activate', updateId, false, 'already on trial');
+  // Switched but never started: the previous command died before it requested the restart.
+  await deps.serviceManager.armTrial();
+  await deps.serviceManager.requestRestart(`update ${updateId}: trial of ${release}`);
+  return result(deps, 'activate', updateId, false, 'already on trial; requested the restart again');
+}
+
+/** A late or duplicate command of the same update must not reactivate a release that this node just rolled back. */
+function refuseFailedBefore(deps: NodeCommandDeps, request: ActivateRequest): void {
+  const last = readLastRollback(deps.base);
+  if (last === null || last.updateId !== request.updateId || last.release !== request.release) return;
+  throw new ClusterError(
+    'quarantined',
+    `this update's trial of releases/${request.release} has been rolled back here`,
+    {
+      nodeId: deps.nodeId,
+      seen: `${last.cause}: ${last.why} (${last.at})`,
+      wanted: 'an update that this node has not rolled back',
+      next: 'start a new update, with another build or with the quarantine lifted',
+    },
+  );
+}
+
+/** Returns the installed release, and throws if it cannot serve as the rollback target. */
+function requireRollbackTarget(deps: NodeCommandDeps): string {
+  const installed = readInstalled(deps.base);
+  if (installed !== null && completeReleases(deps.base).includes(installed)) return installed;
+  throw new ClusterError('operator-needed', `${deps.nodeId} has no release to roll back to`, {
+    nodeId: deps.nodeId,
+    seen:
+      installed === null
+        ? 'dist is not a link to a release'
+        : `releases/${installed} lacks index.js, guard.js or version.json`,
+    wanted: 'dist -> releases/<hash>, complete',
+    next: 'restart the supervisor to convert a plain dist/ directory into a release, or install a complete release',
+  });
+}

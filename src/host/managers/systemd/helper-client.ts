@@ -1,0 +1,140 @@
+/** The client of the root helper. It writes a request file as the daemon's user and waits for the answer file. */
+import { lstatSync, readdirSync, unlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { errno, quietly, readTextOrNull, writeJsonAtomic } from '../../../base/files.ts';
+import { parseAs } from '../../../base/parse-as.ts';
+import { ClusterError, errorCodes } from '../../../errors.ts';
+import type { Clock } from '../../../ports/clock.ts';
+import { type RootRequest, requestTtlMs } from './helper-request.ts';
+import { answersOf, helperUnit, requestsOf } from './host-paths.ts';
+
+export interface RootHelperClientDeps {
+  own: string;
+  run: string;
+  clock: Clock;
+}
+
+/** The time limit once the helper has started a request, in ms. It may have to hash a release on a slow disk. */
+const workMs = 120_000;
+const pollMs = 20;
+
+const text = z.string().optional();
+const reply = z.union([
+  z.object({ answer: z.looseObject({}) }),
+  z.object({
+    error: z.looseObject({
+      code: z.enum(errorCodes),
+      message: z.string(),
+      nodeId: text,
+      seen: text,
+      wanted: text,
+      next: text,
+    }),
+  }),
+]);
+
+/**
+ * Sends a request to the root helper and returns its answer. If the caller times out or is terminated before the helper
+ * starts, the request is withdrawn, because the cluster may have moved on. Throws the helper's ClusterError if it
+ * refuses, 'service-manager' if it does not respond, and 'disk' if the request cannot be written.
+ */
+export async function callRootHelper<T extends object>(deps: RootHelperClientDeps, request: RootRequest): Promise<T> {
+  const { own, run, clock } = deps;
+  const id = clock.randomId(8);
+  const path = join(requestsOf(own), id);
+  try {
+    writeJsonAtomic(path, request);
+  } catch (cause) {
+    const next = 'free up disk space or make the disk writable';
+    throw new ClusterError(
+      'disk',
+      'cannot write the request to the root helper',
+      { seen: `${path}: ${errno(cause)}`, next },
+      cause,
+    );
+  }
+  const forget = withdrawOnSignal(path);
+  try {
+    const answered = async (ms: number): Promise<string | null> => {
+      for (const until = clock.nowMs() + ms; ; await clock.sleep(pollMs)) {
+        const response = readTextOrNull(join(answersOf(run), id));
+        if (response !== null || clock.nowMs() >= until) return response;
+      }
+    };
+    const inTime = await answered(requestTtlMs);
+    if (inTime !== null) return readAnswer<T>(inTime);
+    if (withdraw(path)) {
+      throw new ClusterError('service-manager', 'the root helper is not responding', {
+        seen: `no response within ${requestTtlMs / 1_000} s; the request was withdrawn, and nothing was changed`,
+        wanted: `${helperUnit} to be active`,
+        next: `systemctl status ${helperUnit}`,
+      });
+    }
+    const late = await answered(workMs);
+    if (late !== null) return readAnswer<T>(late);
+    throw new ClusterError('service-manager', 'the root helper started the request but is not responding', {
+      seen: `no response within another ${workMs / 1_000} s`,
+      wanted: 'a response',
+      next: 'see journalctl -u claudecluster-helper; `claudecluster node status` shows which release this host runs',
+    });
+  } finally {
+    forget();
+  }
+}
+
+/** Returns true if the request was still pending. The helper then never starts it. */
+function withdraw(path: string): boolean {
+  try {
+    unlinkSync(path);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Withdraws the request if this process is terminated, as when the leader stops waiting. Returns a cleanup function.
+ */
+function withdrawOnSignal(path: string): () => void {
+  const signals = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
+  const onSignal = (signal: NodeJS.Signals): void => {
+    withdraw(path);
+    forget();
+    // Without another listener, raise the signal again for its default action.
+    if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
+  };
+  const forget = (): void => {
+    for (const signal of signals) process.off(signal, onSignal);
+  };
+  for (const signal of signals) process.on(signal, onSignal);
+  return forget;
+}
+
+/** A working, idle helper picks up a request within this time, in ms. */
+const pickupMs = 2_000;
+
+/**
+ * Removes old requests when the daemon starts, because their callers exited with the previous daemon. Recent requests
+ * stay: a local operator may be rolling back a release that keeps crashing. Never throws.
+ */
+export function dropRequests(own: string): void {
+  const dir = requestsOf(own);
+  quietly(() => {
+    for (const name of readdirSync(dir)) {
+      quietly(() => {
+        if (Date.now() - lstatSync(join(dir, name)).mtimeMs > pickupMs) unlinkSync(join(dir, name));
+      });
+    }
+  });
+}
+
+function readAnswer<T>(response: string): T {
+  const parsed = parseAs(response, reply);
+  if ('problem' in parsed)
+    throw new ClusterError('internal', 'invalid response from the root helper', { seen: parsed.problem });
+  const { value } = parsed;
+  if ('answer' in value) return value.answer as T;
+  const { code, message, ...detail } = value.error;
+  throw new ClusterError(code, message, Object.fromEntries(Object.entries(detail).filter(([, one]) => one)));
+}

@@ -1,0 +1,176 @@
+/**
+ * Imports a release or Node.js runtime that the daemon's user fetched into root's store. It copies first and verifies
+ * the copy, because a process with an open descriptor could still modify the original.
+ */
+import {
+  chmodSync,
+  closeSync,
+  fstatSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readlinkSync,
+  readSync,
+  symlinkSync,
+  writeSync,
+} from 'node:fs';
+import { rename, utimes } from 'node:fs/promises';
+import { join } from 'node:path';
+import { nodePaths } from '../../../base/paths.ts';
+import { ClusterError } from '../../../errors.ts';
+import { diskSpaceError, inodesOfTree, readDiskSpace } from '../../../release/disk-space.ts';
+import { findIntactRelease, type Installed, installPartial } from '../../../release/install.ts';
+import { removeDirectory } from '../../../release/prune.ts';
+import { hasRuntime, requireRuntime, runtimePath, runtimeProgram, verifyProgram } from '../../../release/runtime.ts';
+import type { Admit } from '../../../release/signed/admit.ts';
+import { isDirectory, partialPath, verifyTree } from '../../../release/store.ts';
+import { removeTree, sealTree, syncDirectory } from '../../../release/tree.ts';
+import { asOwner, type Owner, openRegularFile } from './as-owner.ts';
+import { requireHostContract } from './host-package.ts';
+import { requireAllowedUnit } from './unit-conf.ts';
+
+/** Deeper than any release. */
+const maxDepth = 32;
+
+export interface HostImportOptions {
+  base: string;
+  /** A directory with the tree. */
+  from: string;
+  hash: string;
+  owner: Owner;
+  /** The uid of the user who received the files, and who may also own them. */
+  receiver?: number | undefined;
+  /** The size limit, in bytes. */
+  bytesMax: number;
+  reserveBytes?: number | undefined;
+  /** Tests the copy, which only root can change. Its errors are passed on. Default: no test. */
+  selfTest?: ((dir: string) => Promise<void>) | undefined;
+  /** Checks the copy's signature before any of its code runs. Default: no check. */
+  admit?: Admit | undefined;
+}
+
+/**
+ * Throws ClusterError 'disk', 'refused', 'verify-failed', 'self-test-failed' or 'release-invalid', and then leaves
+ * nothing behind.
+ */
+export async function importHostRelease(options: HostImportOptions): Promise<Installed> {
+  const { base, from, hash, owner, receiver, bytesMax, reserveBytes, selfTest, admit } = options;
+  const existing = await findIntactRelease(base, hash, admit);
+  if (existing !== null) {
+    await requireRuntime(base, existing.path);
+    return { release: existing, alreadyThere: true };
+  }
+  const partial = partialPath(base, hash);
+  const short = diskSpaceError(await readDiskSpace(base, reserveBytes), 0, await inodesOfTree(from));
+  if (short !== null) throw short;
+  await removeTree(partial);
+  try {
+    // Keep the copy private until it is verified.
+    mkdirSync(partial, { mode: 0o700 });
+    copyTree({ from, to: partial, owner, receiver, left: { bytes: bytesMax } }, 0);
+    // Verify first, because a symlink in the tree could make root read another file.
+    await verifyTree(partial, hash);
+    await admit?.(partial, hash);
+    requireHostContract(partial);
+    await requireRuntime(base, partial);
+    await requireAllowedUnit(partial);
+    if (selfTest !== undefined) {
+      chmodSync(partial, 0o755);
+      await selfTest(partial);
+    }
+    return await installPartial(base, hash, { admit });
+  } catch (thrown) {
+    // Ignore cleanup errors, so that the operator sees the original error.
+    await removeTree(partial).catch(() => undefined);
+    if (thrown instanceof ClusterError) throw thrown;
+    throw new ClusterError('refused', 'cannot import the fetched release', { seen: String(thrown) }, thrown);
+  }
+}
+
+interface Copy {
+  from: string;
+  to: string;
+  owner: Owner;
+  receiver: number | undefined;
+  left: { bytes: number };
+}
+
+function copyTree(copy: Copy, depth: number): void {
+  const { from, to, owner, left } = copy;
+  if (depth > maxDepth)
+    throw new ClusterError('refused', 'the directories of the fetched release are nested too deeply');
+  for (const entry of asOwner(owner, () => readdirSync(from, { withFileTypes: true }))) {
+    const one: Copy = { ...copy, from: join(from, entry.name), to: join(to, entry.name) };
+    left.bytes -= 4096;
+    if (entry.isDirectory()) {
+      mkdirSync(one.to, { mode: 0o755 });
+      copyTree(one, depth + 1);
+    } else if (entry.isSymbolicLink()) {
+      symlinkSync(
+        asOwner(owner, () => readlinkSync(one.from)),
+        one.to,
+      );
+    } else copyFile(one);
+    if (left.bytes < 0) throw new ClusterError('refused', 'the fetched release exceeds the release size limit');
+  }
+}
+
+/** Copies a regular file of the owner or the receiver, until the `left` bytes are used up. Throws like `openRegularFile`. */
+export function copyFile({ from, to, owner, receiver, left }: Copy): void {
+  const source = openRegularFile(from, owner, receiver);
+  try {
+    const target = openSync(to, 'wx', fstatSync(source).mode & 0o777);
+    try {
+      const buffer = Buffer.alloc(1 << 20);
+      for (let length = -1; length !== 0 && left.bytes >= 0; ) {
+        length = readSync(source, buffer, 0, buffer.length, null);
+        for (let at = 0; at < length; ) at += writeSync(target, buffer, at, length - at);
+        left.bytes -= length;
+      }
+    } finally {
+      closeSync(target);
+    }
+  } finally {
+    closeSync(source);
+  }
+}
+
+/**
+ * Imports a Node.js binary. `from` is the binary and `hash` its SHA-256. A damaged existing copy is replaced. Throws
+ * ClusterError 'disk', 'refused' or 'verify-failed', and then leaves nothing behind.
+ */
+export async function importHostRuntime(options: HostImportOptions): Promise<{ alreadyThere: boolean }> {
+  const { base, from, hash, owner, receiver, bytesMax, reserveBytes } = options;
+  const target = runtimePath(base, hash);
+  if (await hasRuntime(base, hash)) {
+    // Protect it from pruneRuntimes until its release arrives.
+    const now = new Date();
+    await utimes(target, now, now);
+    return { alreadyThere: true };
+  }
+  const short = diskSpaceError(await readDiskSpace(base, reserveBytes), 0);
+  if (short !== null) throw short;
+  const { runtimes } = nodePaths(base);
+  const partial = `${target}.partial`;
+  await removeTree(partial);
+  try {
+    mkdirSync(runtimes, { recursive: true, mode: 0o755 });
+    mkdirSync(partial, { mode: 0o700 });
+    const program = join(partial, runtimeProgram);
+    const left = { bytes: bytesMax };
+    copyFile({ from, to: program, owner, receiver, left });
+    if (left.bytes < 0) throw new ClusterError('refused', 'the fetched Node.js binary exceeds the release size limit');
+    await verifyProgram(program, hash);
+    chmodSync(program, 0o755);
+    await sealTree(partial);
+    if (await isDirectory(target)) await removeDirectory(target);
+    await rename(partial, target);
+    await syncDirectory(runtimes);
+    return { alreadyThere: false };
+  } catch (thrown) {
+    // Ignore cleanup errors, so that the operator sees the original error.
+    await removeTree(partial).catch(() => undefined);
+    if (thrown instanceof ClusterError) throw thrown;
+    throw new ClusterError('refused', 'cannot import the fetched Node.js binary', { seen: String(thrown) }, thrown);
+  }
+}

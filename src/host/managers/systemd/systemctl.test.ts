@@ -1,0 +1,12 @@
+import { expect, it } from 'vitest';
+import { stopWasRequested } from './systemctl.ts';
+
+it('a daemon exit counts as requested if systemd has a stop or restart job for it', async () => {
+  const jobs = (text: string): Promise<boolean> => stopWasRequested(async () => text);
+  expect(await jobs('1234 claudecluster.service restart running\n')).toBe(true);
+  expect(await jobs(' 77 other.service start waiting\n 78 claudecluster.service stop running\n')).toBe(true);
+  // The daemon exited before it was ready, so the job is still a start job.
+  expect(await jobs('1234 claudecluster.service start running\n')).toBe(false);
+  expect(await jobs('No jobs running.\n')).toBe(false);
+  expect(await stopWasRequested(() => Promise.reject(new Error('busy')))).toBe(false);
+});

@@ -1,0 +1,106 @@
+/** Notifications about an update arrive even if the receiver fails, hangs and redirects, and the leader dies. */
+import { createServer, type Server, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { Webhook } from 'standardwebhooks';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { makeBuild } from '../support/builds.ts';
+import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { daemonOf, killHard } from '../support/processes.ts';
+import { removeDir, tempDir } from '../support/temp.ts';
+import { waitFor } from '../support/wait.ts';
+
+interface Received {
+  id: string;
+  type: string;
+  data: { text: string; outcome?: string };
+}
+
+const work = tempDir('notices');
+let cluster: DevCluster;
+let server: Server;
+let url: string;
+let secret = '';
+/** The accepted notifications, in order. */
+const received: Received[] = [];
+/** Faulty responses for the next requests. */
+const trouble: ((response: ServerResponse) => void)[] = [];
+
+beforeAll(async () => {
+  server = createServer((request, response) => {
+    let body = '';
+    request.on('data', (chunk) => {
+      body += chunk;
+    });
+    request.on('end', () => {
+      const next = trouble.shift();
+      if (next !== undefined) return next(response);
+      received.push(new Webhook(secret).verify(body, request.headers as Record<string, string>) as Received);
+      response.end();
+    });
+  });
+  await new Promise<void>((done) => void server.listen(0, '127.0.0.1', done));
+  url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/hook`;
+  cluster = await startDevCluster({ nodes: 3, heartbeatMs: 1000 });
+}, 180_000);
+
+afterAll(async () => {
+  server?.close();
+  server?.closeAllConnections();
+  await cluster?.stop();
+  removeDir(work);
+}, 60_000);
+
+const notify = (...words: string[]) => cluster.cli(['notify', ...words]);
+const typesOf = (): string[] => received.map(({ type }) => type.replace('claudecluster.', ''));
+
+describe('notifications', () => {
+  it('reach the configured URL with a valid signature', async () => {
+    const added = await notify('add', 'chat', url, '--only', 'update', 'test');
+    expect(added.code, added.stderr).toBe(0);
+    secret = added.stdout.trim();
+    expect(secret).toMatch(/^whsec_/);
+    const tested = await notify('test', 'chat');
+    expect([tested.code, typesOf()], tested.stderr).toEqual([0, ['test']]);
+    trouble.push((response) => void response.writeHead(500).end());
+    const failed = await notify('test', 'chat');
+    expect([failed.code, failed.stderr]).toEqual([1, expect.stringContaining('HTTP 500')]);
+    const listed = await notify('list', '--json');
+    expect(listed.stdout).not.toContain(secret);
+    expect(listed.json[0]).toEqual([expect.objectContaining({ name: 'chat', secrets: 1 })]);
+  });
+
+  it('of an update survive a leader crash and a failing receiver', { timeout: 300_000 }, async () => {
+    received.length = 0;
+    trouble.push(
+      (response) => void response.writeHead(503).end(),
+      (response) => void response.writeHead(302, { location: 'http://127.0.0.1:1/' }).end(),
+      () => undefined, // never answered
+    );
+    const build = await makeBuild({ to: join(work, 'next'), note: 'for notices' });
+    const running = cluster.cli(['update', build.dir, '--yes', '--json']);
+    const leader = await waitFor(
+      'the first node to be on trial',
+      async () => {
+        const { update, cluster: now } = await cluster.status();
+        return update?.tasks.some(({ phase }) => phase === 'trial') && now.leader;
+      },
+      { timeoutMs: 120_000, everyMs: 100 },
+    );
+    const { base = '' } = cluster.nodes.find(({ nodeId }) => nodeId === leader) ?? {};
+    const daemon = daemonOf(base);
+    killHard(daemon?.pid);
+    const { code, stdout, stderr } = await running;
+    expect(code, stdout + stderr + cluster.logs(20)).toBe(0);
+    await waitFor('the update.ended notification', () => typesOf().includes('update.ended'), { timeoutMs: 120_000 });
+    const once = received.filter(({ id }, at) => received.findIndex((other) => other.id === id) === at);
+    expect(once.map(({ type }) => type.replace('claudecluster.', ''))).toEqual(['update.started', 'update.ended']);
+    expect(once.at(-1)?.data.outcome).toBe('committed');
+  });
+
+  it('stop when the receiver is removed', async () => {
+    expect((await notify('remove', 'chat')).code).toBe(0);
+    const gone = await notify('test', 'chat');
+    expect([gone.code === 0, gone.stderr]).toEqual([false, expect.stringContaining('receiver chat not found')]);
+  });
+});
