@@ -1,6 +1,6 @@
 /**
- * What no update of voters can do without: the Raft leader is moved off a member, the member ends and starts again, one
- * after the other. Nothing of the updater is in it, so it is what the updater's own share is measured against.
+ * The baseline for the write gap: a rolling restart of etcd without the updater. Each member in turn transfers the Raft
+ * leadership and restarts.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -14,7 +14,7 @@ import { waitFor } from '../test/support/wait.ts';
 
 const settleMs = 60_000;
 
-/** Moves and restarts every member in turn; returns when all of them serve again. */
+/** Restarts every member in turn. Returns when all of them serve again. */
 export async function rollMembers(cluster: DevCluster): Promise<void> {
   const configs = cluster.nodes.map(({ base }) => loadNodeConfig(join(base, 'config.yaml')));
   const [first] = configs;
@@ -34,7 +34,7 @@ export async function rollMembers(cluster: DevCluster): Promise<void> {
   }
 }
 
-/** True when the member is not the Raft leader; asks it to hand over otherwise, and it is to be asked again. */
+/** Returns true if another member is the Raft leader. Requests a transfer if this one is; the caller then retries. */
 async function leadsNoMore(admin: RaftAdmin, nodeId: string): Promise<boolean> {
   const members = await admin.members();
   const own = members.find(({ name }) => name === nodeId);
@@ -42,7 +42,7 @@ async function leadsNoMore(admin: RaftAdmin, nodeId: string): Promise<boolean> {
   if (own === undefined || other === undefined) throw new Error(`${nodeId} has no member, or no other one`);
   const { leaderMemberId } = await admin.status(addressOf(own));
   if (leaderMemberId !== own.memberId) return leaderMemberId !== '';
-  // A member that has just started may not take it yet; etcd then answers after an election's time that it did not.
+  // A transfer to a member that has just started may fail after an election timeout.
   await admin.moveLeader(addressOf(own), other.memberId).catch(() => undefined);
   return false;
 }

@@ -37,7 +37,7 @@ export const crash: Benchmark = {
   },
 };
 
-/** It writes down when each of its processes began (CLOCK_MONOTONIC, ms), and crashes. */
+/** Creates a build that records the start time of each daemon (CLOCK_MONOTONIC, ms) and then crashes. */
 async function crashingBuild(dir: string, starts: string, n: number): Promise<Build> {
   await makeBuild({ to: dir, note: `crash run ${n}`, behaviour: 'crash' });
   const index = join(dir, 'index.js');

@@ -6,7 +6,7 @@ const idleMs = 60_000;
 const crowds = [0, 10, 30];
 const most = Math.max(...crowds);
 
-/** What workers cost their voters when nothing happens. */
+/** Measures the CPU that idle workers cost the voters. */
 export const crowdIdle: Benchmark = {
   name: 'crowd-idle',
   title: `three voters with ${crowds.join(', ')} workers, each cluster idle for a minute`,
@@ -19,7 +19,7 @@ export const crowdIdle: Benchmark = {
       ]),
     ),
     atLeader: { what: 'CPU that one idle worker adds on the leader', unit: '% of one core', target: { atMost: 0.1 } },
-    // Less than that cannot be told from nothing in a minute.
+    // A smaller value is indistinguishable from noise in one minute.
     atEtcd: { what: 'CPU that one idle worker adds on all etcds', unit: '% of one core', target: { atMost: 0.02 } },
   },
   async open(place) {

@@ -6,12 +6,12 @@ import { traceNode } from './trace.ts';
 import { floorsMs, mustUpdate, timesOf } from './updates.ts';
 import { untilSettled } from './voters.ts';
 
-/** The product's default: the floor is made of heartbeats, so the figure is taken with the ones that people run. */
+/** The product's default, because the minimum time depends on the heartbeat interval. */
 const heartbeatMs = 5000;
 const workers = 20;
 const atOnce = 5;
 
-/** Voters go one after the other, workers some at a time: what does the updater add to that? */
+/** Measures the updater's overhead when it updates voters one at a time and workers in waves. */
 export const crowdUpdate: Benchmark = {
   name: 'crowd-update',
   title: `an update of three voters and ${workers} workers, ${atOnce} workers at once`,

@@ -23,7 +23,7 @@ export const delta: Benchmark = {
       unit: '%',
       target: { atMost: 0 },
     },
-    // What a file says it takes; where the file system clones (xfs, btrfs), the blocks themselves are shared.
+    // Counts the blocks that each file reports. File systems that clone (xfs, btrfs) share those blocks.
     disk: { what: 'disk space per additional release, relative to its size, without file cloning', unit: '%' },
   },
   async open(place) {
@@ -64,7 +64,7 @@ function sharedPercent(node: DevNode, before: Build, after: Build): number {
   return (all.filter(({ inode }) => there.has(inode)).length / all.length) * 100;
 }
 
-/** Blocks of files that the release before does not hold as well. */
+/** Returns the disk usage of files not shared with the previous release, as a percentage of the payload. */
 function diskPercent(node: DevNode, before: Build, after: Build): number {
   const there = new Set(payloadOn(node, before).map(({ inode }) => inode));
   const own = payloadOn(node, after).filter(({ inode }) => !there.has(inode));

@@ -1,4 +1,4 @@
-/** Load that comes from a process of its own, so that it disturbs no clock of the benchmark's. */
+/** Runs load generators in separate processes, so that they do not delay the benchmark's timers. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Place } from './harness.ts';
 
-/** Returns when it has said that it is ready. @param main a file of bench/, which gets a file with the options */
+/** Forks `main`, a file in bench/, and passes it the options in a JSON file. Returns when the child is ready. */
 export async function forkMain(place: Place, main: string, options: object): Promise<ChildProcess> {
   const file = join(place.dir, `${main}.json`);
   writeFileSync(file, JSON.stringify(options));
@@ -24,7 +24,7 @@ export async function forkMain(place: Place, main: string, options: object): Pro
 export async function answer(load: ChildProcess): Promise<unknown> {
   const done = new AbortController();
   const ended = once(load, 'exit', { signal: done.signal }).then(([code]) => {
-    throw new Error(`the process of the load ended (exit code ${code})`);
+    throw new Error(`the load generator exited with code ${code}`);
   });
   const said = once(load, 'message', { signal: done.signal }).then(([message]) => message as unknown);
   return Promise.race([said, ended]).finally(() => done.abort());

@@ -8,14 +8,14 @@ import type { Benchmark } from './harness.ts';
 
 const run = promisify(execFile);
 
-/** Of every cluster in sim/growth.ts. */
+/** The number of voters in every cluster of sim/growth.ts. */
 const voters = 3;
 /** Workers of each cluster, and how many of them are updated at once. */
 const sizes = [10, 100, 1_000];
 const atOnce = 5;
 const wave = { workers: 1_000, atOnce: 100 };
 
-/** What an update costs for each node, in the simulation: the real updater with up to 1,000 workers, which no one machine runs. */
+/** Measures the cost of an update per node. Uses the simulation, because one machine cannot run 1,000 workers. */
 export const growth: Benchmark = {
   name: 'growth',
   title: `an update of three voters and ${sizes.join(', ')} simulated workers`,
@@ -35,7 +35,7 @@ export const growth: Benchmark = {
       unit: 'x',
       target: { atMost: 1.1 },
     },
-    // A voter costs more calls than a worker, and is one of four nodes where there are 10 workers, one of 300 where there are 1,000.
+    // A voter costs more calls than a worker, and the share of voters shrinks as the cluster grows.
     workersSpread: {
       what: 'calls per worker, excluding those of a voters-only update: largest over smallest',
       unit: 'x',

@@ -8,10 +8,10 @@ import { bundle, fakeNode } from '../test/cluster/fake-node.ts';
 import { nowMs } from '../test/support/wait.ts';
 import type { Benchmark, Place } from './harness.ts';
 
-/** About as much as a release of this program. */
+/** About the size of a claudecluster release. */
 const releaseBytes = 10_000_000;
 
-/** What every start of the service waits for before the release itself is started: the guard, and Node's own start with it. */
+/** Measures the delay that the guard adds to every start of the service, including the startup of Node.js. */
 export const guard: Benchmark = {
   name: 'guard',
   title: 'the guard on a node on trial: from exec to its answer, and the cost of a rollback',
@@ -57,7 +57,7 @@ function wayBack(place: Pick<Place, 'dir'>, guardFile: string): () => number {
     }
     symlinkSync(`releases/${bad}`, join(base, 'dist'));
     symlinkSync(`releases/${good}`, join(base, 'dist.bak'));
-    // One that cannot be read ends at once, whatever the time.
+    // An unreadable trial is rolled back immediately, regardless of its deadlines.
     writeFileSync(join(base, 'trial.json'), '{');
     const args = ['--require', meter, guardFile, 'check', '--base', base];
     const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });

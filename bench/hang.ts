@@ -9,7 +9,7 @@ import { type Benchmark, benchCluster } from './harness.ts';
 import { traceNode } from './trace.ts';
 import { mustFail } from './updates.ts';
 
-/** A build that starts and then does nothing: its node waits for the health deadline, and not much longer. */
+/** Measures how soon after the health deadline a node recovers from a build that hangs. */
 export const hang: Benchmark = {
   name: 'hang',
   title: 'a build that hangs: from the health deadline to the known-good one healthy again',
@@ -41,7 +41,7 @@ export const hang: Benchmark = {
   },
 };
 
-/** When the node on trial must be healthy, by its own trial file: CLOCK_MONOTONIC, ms. */
+/** Reads the health deadline from the trial file of the node on trial (CLOCK_MONOTONIC, ms). */
 async function healthDeadline(cluster: DevCluster, release: string): Promise<number> {
   return waitFor(
     'a node to go on trial',

@@ -1,11 +1,11 @@
-/** What all benchmarks share: a place to work in that is cleaned up whatever happens, several runs, a summary. */
+/** Runs a benchmark several times in a temporary directory, summarises the results and always cleans up. */
 import { existsSync, mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type DevCluster, startDevCluster, stopDevCluster } from '../test/support/dev-cluster.ts';
 import { removeDir, tempDir } from '../test/support/temp.ts';
 
-/** One number that is measured in every run. Its median is held against the target; without one it is for comparison. */
+/** A number measured in every run. Its median is compared with the target, if there is one. */
 export interface Figure {
   what: string;
   unit: string;
@@ -18,17 +18,19 @@ export interface Benchmark {
   title: string;
   runs: number;
   figures: Record<string, Figure>;
-  /** Prepares once (builds, a cluster), and returns what does run number n (0, 1, …) and gives a value for every figure. */
+  /**
+   * Prepares the benchmark once. Returns a function that performs run `n` (from 0) and returns every figure's value.
+   */
   open(place: Place): Promise<(n: number) => Promise<Record<string, number>>>;
 }
 
-/** Where a benchmark works. */
+/** The resources of a running benchmark. */
 export interface Place {
-  /** A directory of its own. */
+  /** A temporary directory. */
   dir: string;
   /** Aborted when the user interrupts. */
   signal: AbortSignal;
-  /** Done at the end in any case, the last one first. */
+  /** Registers a cleanup. Cleanups always run, in reverse order. */
   defer(cleanUp: () => Promise<void> | void): void;
 }
 
@@ -37,7 +39,7 @@ export interface FigureResult extends Figure {
   median: number;
   min: number;
   max: number;
-  /** null: nothing was wanted of it. */
+  /** Null if the figure has no target. */
   met: boolean | null;
 }
 
@@ -47,10 +49,10 @@ export interface Result {
   figures: FigureResult[];
 }
 
-/** Time that an interrupted benchmark has to end by itself, ms. */
+/** How long an interrupted benchmark may take to stop. */
 const windDownMs = 20_000;
 
-/** Runs one benchmark. Throws when it could not be measured; everything it started has ended then too. */
+/** Runs one benchmark and stops everything that it started. Throws if the measurement fails. */
 export async function runBenchmark(benchmark: Benchmark, runs: number, signal: AbortSignal): Promise<Result> {
   const cleanUps: (() => Promise<void> | void)[] = [];
   const place: Place = { dir: tempDir('bench'), signal, defer: (cleanUp) => void cleanUps.push(cleanUp) };
@@ -63,7 +65,7 @@ export async function runBenchmark(benchmark: Benchmark, runs: number, signal: A
     const values = await Promise.race([work, interrupted]);
     return { name: benchmark.name, title: benchmark.title, figures: summarise(benchmark.figures, values) };
   } finally {
-    // What was interrupted ends what it was starting: cleaned up under its hands, it would leave that behind.
+    // Let interrupted work settle first, or the cleanup would miss processes that are still starting.
     await Promise.race([work.catch(() => undefined), sleep(windDownMs, undefined, { ref: false })]);
     for (const cleanUp of cleanUps.reverse()) await cleanUp();
   }
@@ -105,8 +107,8 @@ export function median(values: number[]): number {
 }
 
 /**
- * A cluster of three voters that ends with the benchmark. `heartbeatMs`: the product's default is 5,000. `inMemory`: on
- * a RAM disk (/dev/shm), where the machine has one. `workers`: as many beside them, default 0.
+ * Starts three voters and `workers` workers (default 0), which stop with the benchmark. The product's default for
+ * `heartbeatMs` is 5,000. `inMemory` puts the data in /dev/shm if that exists.
  */
 export async function benchCluster(
   place: Place,
@@ -120,7 +122,7 @@ export async function benchCluster(
   const dir = join(home, 'cluster');
   place.defer(() => stopDevCluster(dir));
   const { workers = 0 } = options;
-  // All of them start at once, and share what processors there are.
+  // All nodes start at once and share the CPUs.
   const startMs = 60_000 + workers * 10_000;
   return startDevCluster({ nodes: 3, workers, heartbeatMs, dir, startMs, signal: place.signal });
 }

@@ -7,7 +7,7 @@ import { traceNode } from './trace.ts';
 
 const idleMs = 60_000;
 
-/** What a daemon costs when nothing happens, and how soon it is there. Its etcd is a process of its own, and not counted. */
+/** Measures a daemon's idle CPU and memory, excluding its etcd process, and its startup time. */
 export const idle: Benchmark = {
   name: 'idle',
   title: 'a node daemon that is idle for a minute, and one that starts with a member that has data',
@@ -34,7 +34,7 @@ export const idle: Benchmark = {
   },
 };
 
-/** Ends a daemon as a service manager would, and measures the next one from its exec to healthy, in ms. */
+/** Stops a daemon with SIGTERM. Returns the time from exec until its successor is healthy, in ms. */
 async function restart(node: DevNode): Promise<number> {
   const trace = traceNode(node);
   const old = mustFind(node.base);

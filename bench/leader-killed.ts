@@ -9,7 +9,7 @@ import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { nowMs } from '../test/support/wait.ts';
 import { type Benchmark, benchCluster, type Place } from './harness.ts';
 
-/** The leader dies in mid-update, its etcd with it: when does the next one act? */
+/** Measures the failover time when the leader and its etcd die during an update. */
 export const leaderKilled: Benchmark = {
   name: 'leader-killed',
   title: 'the leader killed in mid-update: time until the next leader acts',
@@ -41,7 +41,7 @@ export const leaderKilled: Benchmark = {
   },
 };
 
-/** Seconds from what `kill` does to the leader, when the first node is on trial, to the first event of another leader. */
+/** Kills the leader once the first node is on trial. Returns the seconds until the next leader's first event. */
 async function untilNextActs(
   place: Place,
   cluster: DevCluster,
@@ -60,8 +60,8 @@ async function untilNextActs(
     const atMs = nowMs();
     const { event } = JSON.parse(line) as { event?: UpdateEvent };
     if (event === undefined) continue;
-    // On trial: the node is up again, so that the group has its quorum without the leader. (When both are away, the
-    // leader's lease restarts once there is a quorum to count it.)
+    // A node on trial is up again, so a quorum remains without the leader. If both were down, the leader's lease would
+    // restart when the quorum returned.
     if (fault === undefined && event.phase === 'trial') {
       fault = { atMs, epoch: event.epoch };
       kill(leader);
@@ -71,7 +71,7 @@ async function untilNextActs(
     }
   }
   const code = await ended;
-  // With its leader gone for seconds the update may stop (exit code 4): that it is led on is what is measured.
+  // The update may fail (exit code 4) after seconds without a leader. Only the failover matters here.
   if (next === undefined || (code !== 0 && code !== 4)) {
     const seen = next === undefined ? 'no other leader acted' : 'another leader acted';
     throw new Error(`${seen}; the update ended with exit code ${code}\n${cluster.logs(15)}`);

@@ -1,4 +1,4 @@
-/** What the figures were measured on: they mean nothing without it. */
+/** Describes the hardware and software that the figures were measured on. */
 import { execFileSync } from 'node:child_process';
 import { closeSync, fsyncSync, openSync, writeSync } from 'node:fs';
 import { arch, cpus, release, totalmem } from 'node:os';

@@ -1,4 +1,4 @@
-/** The command line of `npm run bench`. A bench measures: a target that is missed is said clearly, and is no failure. */
+/** The command line of `npm run bench`. A missed target is reported but does not fail the command. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -25,16 +25,16 @@ import { writeGap, writeGapOnDisk } from './write-gap.ts';
 
 const benchmarks: Benchmark[] = [
   ...[writeGap, writeGapOnDisk, overhead, delta, crash, idle, leaderKilled, hang, guard],
-  ...[growth, crowdIdle, crowdUpdate, streams, spread], // of many nodes
+  ...[growth, crowdIdle, crowdUpdate, streams, spread], // large clusters
   ...[siege, page],
 ];
 
 const help = `Usage: npm run bench -- [--only NAME]… [--runs N] [--json] [--write]
 
   --only NAME   one of: ${benchmarks.map(({ name }) => name).join(', ')}; may be given several times
-  --runs N      instead of each benchmark's own number of runs
-  --json        the results as one JSON document on stdout
-  --write       put the results into docs/figures.md; the rows of what was not measured stay
+  --runs N      override each benchmark's number of runs
+  --json        print the results as one JSON document on stdout
+  --write       update the measured rows in docs/figures.md
 Exit codes: 0 measured (also when a target is missed) · 1 a benchmark could not be measured · 2 usage
 `;
 
@@ -95,7 +95,7 @@ interface Options {
   write: boolean;
 }
 
-/** The options, or what is wrong with them ('' when only help was asked for). */
+/** Returns the options, an error message, or '' for --help. */
 function readOptions(args: string[]): Options | string {
   try {
     const { values } = parseArgs({
@@ -111,7 +111,8 @@ function readOptions(args: string[]): Options | string {
     if (values.help) return '';
     const unknown = values.only.find((name) => !benchmarks.some((benchmark) => benchmark.name === name));
     if (unknown !== undefined) return `--only ${unknown}: there is no such benchmark`;
-    if (values.runs !== undefined && !/^[1-9]\d{0,3}$/.test(values.runs)) return `--runs ${values.runs}: not a count`;
+    if (values.runs !== undefined && !/^[1-9]\d{0,3}$/.test(values.runs))
+      return `--runs ${values.runs}: expected an integer from 1 to 9999`;
     const runs = values.runs === undefined ? undefined : Number(values.runs);
     return { only: values.only, runs, json: values.json, write: values.write };
   } catch (wrong) {

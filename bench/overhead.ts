@@ -4,10 +4,10 @@ import { type Benchmark, benchCluster } from './harness.ts';
 import { traceNode } from './trace.ts';
 import { floorsMs, mustUpdate, timesOf } from './updates.ts';
 
-/** The product's default: the floor is made of heartbeats, so the figure is taken with the ones that people run. */
+/** The product's default, because the minimum time depends on the heartbeat interval. */
 const heartbeatMs = 5000;
 
-/** What an update takes beyond what no update can do without: restart to healthy, and three heartbeats, per node. */
+/** Measures how far an update exceeds its minimum time: one restart and three heartbeats per node. */
 export const overhead: Benchmark = {
   name: 'overhead',
   title: `time of an update over its minimum, with a heartbeat of ${heartbeatMs} ms`,

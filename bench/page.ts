@@ -20,11 +20,11 @@ const heartbeatMs = 1_000;
 const measureMs = 60_000;
 const workers = Array.from({ length: 97 }, (_, at) => `s${at + 1}`);
 const viewersCount = 50;
-/** A daemon that has just started answers the first ones more slowly. */
+/** Enough samples to outweigh the slow first responses after a start. */
 const scrapes = 100;
 const paints = 5;
 
-/** What it costs to be looked at, with a hundred nodes. */
+/** Measures the web page and the metrics endpoint with a hundred nodes. */
 export const page: Benchmark = {
   name: 'page',
   title: `three voters and ${workers.length} workers on a page, with ${viewersCount} viewers at one voter`,
@@ -58,7 +58,7 @@ export const page: Benchmark = {
         `http: { listen: "127.0.0.1:${ports[at]}", anonymous: true }\nmetrics: { listen: "127.0.0.1:${ports[at + 3]}" }`,
     );
     await untilSettled(cluster, place.signal);
-    // Before there are workers that no update could reach.
+    // Measure this first, because the synthetic workers cannot be updated.
     const event = await eventDelay(place, cluster, `http://127.0.0.1:${ports[await leaderOf(cluster)]}${livePath}`);
     letIn(cluster, workers);
     const load = await startLoad(place, cluster, workers, { heartbeatMs, leaseMs: 5_000 });
@@ -119,7 +119,7 @@ async function firstPaint(browser: Browser, url: string): Promise<number> {
   return median(took);
 }
 
-/** As a browser does with what `claudecluster ui` prints. Returns its cookie. */
+/** Logs in with the link that `claudecluster ui` prints. Returns the session cookie. */
 async function logIn(cluster: DevCluster, page: string): Promise<string> {
   const said = await cluster.cli(['ui', '--at', page, '--json']);
   const { url } = JSON.parse(said.stdout) as { url: string };
@@ -128,7 +128,7 @@ async function logIn(cluster: DevCluster, page: string): Promise<string> {
   return opened.headers.get('set-cookie')?.split(';')[0] ?? '';
 }
 
-/** A viewer that reads what comes. Returns when each event of the update was on the page first: its number → ms since 1970. */
+/** Reads the live stream as a viewer. Returns the arrival time (Unix ms) of each update event, by event number. */
 async function follow(url: string, signal: AbortSignal, cookie = ''): Promise<Map<number, number>> {
   const seen = new Map<number, number>();
   let last = 0;
@@ -149,7 +149,7 @@ async function follow(url: string, signal: AbortSignal, cookie = ''): Promise<Ma
   return seen;
 }
 
-/** Through a whole update, as long as the node that serves the page is there. */
+/** Returns the median event delay during an update, up to the restart of the node that serves the page. */
 async function eventDelay(place: Place, cluster: DevCluster, url: string): Promise<number> {
   const build = await makeBuild({ to: join(place.dir, 'page'), note: 'page' });
   const stop = new AbortController();

@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Build, makeBuild, stamp } from '../test/support/builds.ts';
 
-/** A build with random files in `payload/`: nothing of it is on any disk, and nothing can be compressed. */
+/** Creates a build with random files in `payload/`, which a transfer can neither reuse nor compress. */
 export async function buildWithPayload(dir: string, size: { files: number; fileBytes: number }): Promise<Build> {
   await makeBuild({ to: dir, note: 'with a large payload' });
   const payload = join(dir, 'payload');

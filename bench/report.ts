@@ -27,8 +27,8 @@ export function asText(result: Result): string {
 const command = (name: string): string => `\`npm run bench -- --only ${name}\``;
 
 /**
- * docs/figures.md. `before` is the page as it is: the rows of benchmarks that were not measured this time are kept from it,
- * if it is of the same machine. Throws when it is not.
+ * Renders docs/figures.md. Rows of benchmarks that did not run are kept from `before`, the current page. Throws if
+ * those rows were measured on another machine.
  */
 export function asMarkdown(machine: string[], results: Result[], all: string[], before: string): string {
   const kept = before.split('\n').filter((line) => line.startsWith('| '));
@@ -40,7 +40,7 @@ export function asMarkdown(machine: string[], results: Result[], all: string[], 
   if (results.length < all.length && isOther) {
     throw new Error('docs/figures.md was measured on another machine: run all benchmarks to use --write');
   }
-  // What follows the table has sources of its own.
+  // Keep the sections after the table.
   const others = before.indexOf('\n## ');
   return `# Figures
 

@@ -1,4 +1,4 @@
-/** The load generator: handshakes that never end, and viewers who ask as fast as they are answered. bench/siege.ts forks it. */
+/** The load generator of bench/siege.ts: handshakes that never complete, and viewers that call without pause. */
 import { readFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -12,7 +12,7 @@ import { type Tls, tlsFromPem } from '../src/grpc/tls.ts';
 export interface SiegeOptions {
   /** Directory of the CA that issues the viewers' certificates. */
   ca: string;
-  /** gRPC addresses. Each gets as many handshakes, and connections of each viewer. */
+  /** gRPC addresses. Each gets `handshakes` pending handshakes and one connection per viewer. */
   voters: string[];
   handshakes: number;
   viewers: number;
@@ -20,9 +20,9 @@ export interface SiegeOptions {
   calls: number;
 }
 
-/** Since it began. */
+/** Totals since the process started. */
 export interface SiegeCounts {
-  /** Handshakes that were begun. */
+  /** Handshakes started. */
   begun: number;
   answered: number;
   refused: number;
@@ -33,7 +33,7 @@ const backMs = 1_000;
 
 const counts: SiegeCounts = { begun: 0, answered: 0, refused: 0 };
 
-/** Holds one handshake open, again and again. */
+/** Holds one handshake open and reconnects when it is dropped. */
 async function holdOpen(address: string): Promise<never> {
   for (;;) {
     counts.begun += 1;

@@ -17,7 +17,7 @@ import { untilSettled } from './voters.ts';
 
 const heartbeatMs = 1_000;
 const measureMs = 30_000;
-/** For the attackers to be at their full strength, ms. */
+/** How long the load takes to ramp up. */
 const riseMs = 5_000;
 const attackers = { handshakes: 1_000, viewers: 4, calls: 16 };
 const workers = ['s1', 's2', 's3'];
@@ -78,11 +78,11 @@ async function countsOf(harm: ChildProcess): Promise<SiegeCounts> {
 }
 
 interface Measured {
-  /** Between two heartbeats of one voter, as the store has them. */
+  /** The longest gap between two stored heartbeats of one voter. */
   longestMs: number;
-  /** For a worker's heartbeat to be answered. */
+  /** The longest response time for a worker's heartbeat. */
   slowestMs: number;
-  /** Changes of the leadership. */
+  /** The number of leader changes. */
   leaders: number;
 }
 

@@ -9,11 +9,11 @@ import { buildWithPayload } from './payload.ts';
 
 const size = { files: 50, fileBytes: 1_000_000 };
 const payloadBytes = size.files * size.fileBytes;
-/** Nodes that get the release, the leader among them, which has it from the start. */
+/** How many nodes stage the release, including the leader, which already has it. */
 const counts = [1, 3, 7, 15];
 const all = Math.max(...counts);
 
-/** How a large release gets onto many nodes: from whom each has it. */
+/** Measures how a large release fans out to many nodes. */
 export const spread: Benchmark = {
   name: 'spread',
   title: `staging of a release of ${payloadBytes / 1e6} MB on ${counts.join(', ')} nodes`,
@@ -52,7 +52,7 @@ export const spread: Benchmark = {
   },
 };
 
-/** One node got the release from another one. `began`, `ended`: numbers of the update's events, so that they have an order. */
+/** One transfer between two nodes. `began` and `ended` are event numbers, which order the transfers. */
 interface Transfer {
   from: string;
   to: string;
@@ -66,7 +66,7 @@ interface Tree {
   tookMs: number;
 }
 
-/** Begins an update of so many nodes, and aborts it as soon as all of them are staged: nothing else is measured. */
+/** Starts an update of `nodes` nodes and aborts it once all are staged. */
 async function stageOn(place: Place, cluster: DevCluster, nodes: number, n: number): Promise<Tree> {
   const leader = (await waitForHealthyCluster(cluster)).cluster.leader ?? '';
   // Fresh random data, or a source would send only what changed.
@@ -109,8 +109,8 @@ async function stageOn(place: Place, cluster: DevCluster, nodes: number, n: numb
 }
 
 /**
- * The longest row of transfers of which each had to wait for the one before: its source got the release by that one, or was
- * serving it. `transfers` in the order in which they began.
+ * Returns the length of the longest chain of dependent transfers. A transfer depends on an earlier one that its source
+ * received or served. `transfers` must be in start order.
  */
 function depthOf(transfers: Transfer[]): number {
   const depths = new Map<Transfer, number>();
@@ -128,7 +128,7 @@ const bySource = (transfers: Transfer[]): Transfer[][] =>
 
 const bytesOf = (transfers: Transfer[]): number => transfers.reduce((sum, { bytes }) => sum + bytes, 0);
 
-/** The most that one source served at the same time. */
+/** Returns the highest number of concurrent transfers from one source. */
 function atOnceOf(transfers: Transfer[]): number {
   const beside = (one: Transfer): number =>
     transfers.filter(({ from, began, ended }) => from === one.from && began <= one.began && ended > one.began).length;

@@ -1,4 +1,7 @@
-/** The process of many workers: each has an identity, a connection and a stream of its own, and reports at every heartbeat. bench/streams.ts forks it. */
+/**
+ * The load generator of bench/streams.ts. Each synthetic worker has its own identity, connection and stream, and
+ * reports at every heartbeat.
+ */
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pMap from 'p-map';
@@ -13,28 +16,28 @@ import type { NodeRecord } from '../src/members/records.ts';
 export interface StreamsOptions {
   /** Directory of the CA that issues their certificates. */
   ca: string;
-  /** gRPC addresses of the voters, which get equally many. */
+  /** gRPC addresses of the voters. The workers are spread evenly over them. */
   voters: string[];
-  /** nodeIds, one a stream. */
+  /** Node IDs, one per stream. */
   workers: string[];
   heartbeatMs: number;
   leaseMs: number;
-  /** What they say that they run. */
+  /** The release that the workers report. */
   release: NonNullable<NodeRecord['release']>;
 }
 
-/** Since it was told 'count'. */
+/** Totals since the last 'count' message. */
 export interface Counts {
   sent: number;
   /** Not answered within one heartbeat, for whatever reason. */
   late: number;
   /** The longest time until one was answered, ms. */
   slowestMs: number;
-  /** Why the last one of these failed; '': it did not fail, or none did. */
+  /** The error of the last failed report, or ''. */
   problem: string;
 }
 
-/** Handshakes under way at once: they come from one process, and not from a thousand hosts. */
+/** Limits concurrent handshakes, because one process performs all of them. */
 const atOnce = 16;
 const patientMs = 30_000;
 const lifeMs = 3_600_000;
@@ -42,7 +45,7 @@ const lifeMs = 3_600_000;
 async function main({ ca: dir, voters, workers, heartbeatMs, leaseMs, release }: StreamsOptions): Promise<void> {
   const counts: Counts = { sent: 0, late: 0, slowestMs: 0, problem: '' };
   const [ca, proto] = [await loadCa(dir), loadProto()];
-  // As a worker's own daemon has it: daemon/compose/worker.ts.
+  // Uses the keepalive of a real worker.
   const settings = { keepaliveMs: leaseMs / 4, connectTimeoutMs: patientMs };
 
   const attach = async (nodeId: string, index: number): Promise<void> => {
@@ -83,7 +86,7 @@ async function main({ ca: dir, voters, workers, heartbeatMs, leaseMs, release }:
       }
     };
     await report();
-    // Spread over the interval, as workers that started at any time are.
+    // Spread the reports over the interval, as with workers that started independently.
     void sleep((index / workers.length) * heartbeatMs).then(() => setInterval(report, heartbeatMs));
   };
 
@@ -96,5 +99,5 @@ async function main({ ca: dir, voters, workers, heartbeatMs, leaseMs, release }:
   process.send?.('attached');
 }
 
-// A thousand names are too long for a command line's one argument to be pleasant to read in a list of processes.
+// The options come in a file, because a thousand node IDs would clutter the process list.
 await main(JSON.parse(readFileSync(process.argv[2] ?? '', 'utf8')) as StreamsOptions);

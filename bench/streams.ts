@@ -16,10 +16,10 @@ import { untilSettled, voterCosts } from './voters.ts';
 const [heartbeatMs, leaseMs] = [5000, 5000];
 const streamsCount = 1_000;
 const idleMs = 60_000;
-/** After all of them are there, ms: their records are written and read once. */
+/** Settling time after all workers have attached, while their records are first written and read. */
 const calmMs = 15_000;
 
-/** More workers than one machine runs: the streams are real, what is behind them is one process. */
+/** Measures voters under more workers than one machine can run. One process opens all the streams. */
 export const streams: Benchmark = {
   name: 'streams',
   title: `three voters that serve ${streamsCount} workers for a minute`,
@@ -64,13 +64,13 @@ export const streams: Benchmark = {
   },
 };
 
-/** Each stream is a connection of its own, and so a file descriptor of the load process. */
+/** Checks the open file limit, because each stream needs a descriptor in the load generator. */
 function checkDescriptors(): void {
   const most = execFileSync('sh', ['-c', 'ulimit -n'], { encoding: 'utf8' }).trim();
   const needed = streamsCount + 200;
   if (most === 'unlimited' || Number(most) >= needed) return;
   throw new Error(
-    `a process may open ${most} files here, and ${needed} are needed: try again after ulimit -n ${needed}`,
+    `the open file limit is ${most}, but ${needed} is required: run \`ulimit -n ${needed}\` and try again`,
   );
 }
 
@@ -83,7 +83,7 @@ export function letIn(cluster: DevCluster, workers: string[]): void {
   }
 }
 
-/** Returns when every stream was taken, and its first report answered. */
+/** Starts the synthetic workers. Returns when the first report of each has been answered. */
 export async function startLoad(
   place: Place,
   cluster: DevCluster,

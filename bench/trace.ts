@@ -1,6 +1,6 @@
 /**
- * Sees from outside, by the changes on a node's disk, when it switched releases and when its daemon became healthy: a
- * measure that does not depend on what the updater says of itself. Times are nowMs().
+ * Watches a node's disk to record when it switches releases and becomes healthy, independently of the updater's own
+ * reports. Times come from nowMs().
  */
 import { type FSWatcher, readFileSync, readlinkSync, watch } from 'node:fs';
 import { basename } from 'node:path';

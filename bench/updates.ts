@@ -1,11 +1,11 @@
-/** Updates that must end in one way, and what their events and the nodes' disks say of their time. */
+/** Runs updates with an expected outcome, and derives their timings from events and node traces. */
 import type { UpdateEvent, UpdateRecord } from '../src/cluster/update/record.ts';
 import type { Build } from '../test/support/builds.ts';
 import { cliOk } from '../test/support/cli.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { type NodeTrace, switchToHealthyMs } from './trace.ts';
 
-/** Heartbeats that the proof of stability takes (UpdateOptions.heartbeats). */
+/** The heartbeats that a node must send before its commit (UpdateOptions.heartbeats). */
 const heartbeats = 3;
 
 /** Updates the cluster to the build, and returns the record. Throws unless it was committed on every node. */
@@ -23,7 +23,7 @@ export async function mustUpdate(
 /** Updates to a build that must fail: throws unless the cluster rolled back (exit code 4). */
 export async function mustFail(cluster: DevCluster, build: Build, signal: AbortSignal): Promise<UpdateRecord> {
   const { code, stdout, stderr } = await update(cluster, build, signal);
-  if (code !== 4) throw new Error(`wanted exit code 4, saw ${code}\n${stdout}${stderr}\n${cluster.logs(15)}`);
+  if (code !== 4) throw new Error(`expected exit code 4, got ${code}\n${stdout}${stderr}\n${cluster.logs(15)}`);
   return cluster.record();
 }
 
@@ -36,7 +36,7 @@ function update(
   return cluster.cli(['update', build.dir, '--yes', '--json', ...flags], { signal, timeoutMs: 600_000 });
 }
 
-/** What no update can do without on each node, in ms: its restart to healthy, and its heartbeats. Throws when a restart was not seen. */
+/** Returns each node's minimum update time: its restart plus its heartbeats. Throws if a trace lacks the restart. */
 export function floorsMs(traces: NodeTrace[], build: Build, heartbeatMs: number): number[] {
   return traces.map((trace) => {
     const restartMs = switchToHealthyMs(trace, build.version.buildHash);
@@ -53,13 +53,13 @@ export async function timesOf(
   const steps = (await eventsOf(cluster, record.id)).filter(({ step }) => step !== undefined);
   const first = steps.findIndex(({ step }) => step?.kind === 'stage');
   const next = steps.slice(first).find(({ step }) => step?.kind !== 'stage');
-  if (first < 0 || next === undefined) throw new Error('the events do not tell when staging began and ended');
+  if (first < 0 || next === undefined) throw new Error('the events do not show when staging began and ended');
   const stagingMs = Date.parse(next.at) - Date.parse(steps[first]?.at ?? '');
   const tookMs = Date.parse(record.endedAt) - Date.parse(record.startedAt); // one machine, one clock
   return { stagingMs, walkMs: tookMs - stagingMs };
 }
 
-/** The story of an update that has ended. */
+/** Returns the events of a finished update. */
 export async function eventsOf(cluster: DevCluster, updateId: string): Promise<UpdateEvent[]> {
   const { json } = await cliOk(['updates', 'watch', updateId, '--json'], { config: cluster.config });
   return (json as { event?: UpdateEvent }[]).flatMap(({ event }) => event ?? []);

@@ -1,4 +1,4 @@
-/** What the voters of a cluster cost: their daemons, and their etcds, which are processes of their own. */
+/** Measures the CPU and memory of the voters' daemons and etcd processes. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createEtcdStore } from '../src/adapters/etcd/store.ts';
 import { systemClock } from '../src/adapters/system-clock.ts';
@@ -12,12 +12,12 @@ import { votersOf } from '../test/support/write-probe.ts';
 
 /** From this protocol on a worker's record is written only when something in it changed. */
 const quietProtocol = 2;
-/** Programs that have just started are busy with themselves, ms. */
+/** Warm-up time after the processes start. */
 const calmMs = 20_000;
 
 /** CPU in % of one core. */
 export interface VoterCosts {
-  /** Of all of them together. */
+  /** The sum over all voters. */
   etcds: number;
   daemons: number;
   /** The leader's daemon. */
@@ -26,7 +26,7 @@ export interface VoterCosts {
   resident: number;
 }
 
-/** Returns when nothing is left to be done that a start brings with it. */
+/** Waits until the cluster has finished its startup work. */
 export async function untilSettled(cluster: DevCluster, signal: AbortSignal): Promise<void> {
   const { endpoints, tls } = votersOf(cluster);
   const store = createEtcdStore({ endpoints, tls: loadTls(tls), clock: systemClock });
@@ -39,7 +39,7 @@ export async function untilSettled(cluster: DevCluster, signal: AbortSignal): Pr
   await sleep(calmMs, undefined, { signal });
 }
 
-/** Over the next `ms`. Throws when the leader changed, or a voter ended: then it was no time to measure in. */
+/** Measures for `ms`. Throws if the leader changes or a voter exits, which invalidates the measurement. */
 export async function voterCosts(cluster: DevCluster, ms: number, signal: AbortSignal): Promise<VoterCosts> {
   const leader = await leaderOf(cluster);
   const voters = cluster.nodes.flatMap(({ nodeId, base }) => {
@@ -58,7 +58,7 @@ export async function voterCosts(cluster: DevCluster, ms: number, signal: AbortS
   }));
   const resident = Math.max(...voters.map(({ daemon }) => residentBytes(daemon))) / 1e6;
   const after = await leaderOf(cluster);
-  if (after !== leader) throw new Error(`${leader} led at first, and ${after} in the end`);
+  if (after !== leader) throw new Error(`the leader changed from ${leader} to ${after} during the measurement`);
   return {
     etcds: each.reduce((sum, { etcd }) => sum + etcd, 0),
     daemons: each.reduce((sum, { daemon }) => sum + daemon, 0),

@@ -12,13 +12,13 @@ const calmMs = 10_000;
 interface Where {
   name: string;
   what: string;
-  /** Of the gap in ms, and of its ratio to that of a bare roll in the same run. */
+  /** Targets for the gap in ms, and for its ratio to the gap of a bare rolling restart in the same run. */
   atMost?: { gap: number; ratio: number };
   inMemory: boolean;
   runs: number;
 }
 
-/** A client writes while every member is moved and restarted with nothing around it, and while the whole cluster is updated. */
+/** Measures a client's write gaps during a bare rolling restart of etcd and during an update. */
 function benchmark(where: Where): Benchmark {
   const target = (which: 'gap' | 'ratio') =>
     where.atMost === undefined ? {} : { target: { atMost: where.atMost[which] } };
@@ -63,7 +63,7 @@ function benchmark(where: Where): Benchmark {
   };
 }
 
-/** Where the three members share one disk, its stalls are those of all three at once, which no hosts of their own have. */
+/** Keeps the data in memory, because a shared disk stalls all three members at once, unlike separate hosts. */
 export const writeGap = benchmark({
   name: 'write-gap',
   what: 'data in memory',
@@ -72,7 +72,7 @@ export const writeGap = benchmark({
   runs: 5,
 });
 
-/** The same with that disk, for comparison: its own stalls are in it. */
+/** The same on the shared disk, for comparison. */
 export const writeGapOnDisk = benchmark({
   name: 'write-gap-disk',
   what: "three members on this machine's one disk",

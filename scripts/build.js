@@ -1,8 +1,7 @@
 #!/usr/bin/env node
 /**
- * Makes a release: two bundles that run with nothing but Node, the page for browsers, and the files that libraries look for
- * at run time.
- * The same source gives the same bytes and modes in any directory, under any umask: a build's hash is its name.
+ * Builds a release: two bundles that need only Node.js, the web page, and the files that libraries load at run time.
+ * The hash names the release, so the same source yields the same bytes and modes in any directory and under any umask.
  */
 import { realpathSync } from 'node:fs';
 import { chmod, cp, lstat, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
@@ -16,14 +15,13 @@ const defaultRepo = dirname(dirname(fileURLToPath(import.meta.url)));
 const help = `Usage: node scripts/build.js [--out DIR] [--repo DIR]
 
 Bundles src/cli/main.ts to DIR/index.js and src/trial/guard-main.ts to DIR/guard.js (default DIR: dist), with the
-wire contracts that they load and what the page needs in a browser (DIR/page), and stamps the result. DIR is
-replaced as a whole when everything worked.
+.proto files and the browser assets (DIR/page), and stamps the result. DIR is replaced only if the build succeeds.
 Exit codes: 0 built, 1 failed, 2 usage.
 `;
 
 /**
- * Libraries that read a file beside their own source. In a bundle `__dirname` is the release, so each look-up is
- * pointed at a copy below proto/. A library that no longer says what is replaced here stops the build.
+ * Libraries that read a file next to their own source. In a bundle `__dirname` is the release directory, so each path
+ * is redirected to a copy under proto/. The build fails if a library no longer contains the text to replace.
  */
 const lookUps = [
   {
@@ -48,7 +46,7 @@ const lookUps = [
   })),
 ];
 
-/** esbuild plugin; adds to `copies` (directory in the release → directory to copy) what the bundle turns out to need. */
+/** An esbuild plugin that adds the directories that the bundle needs to `copies` (path in the release → source). */
 function redirectLookUps(copies) {
   return {
     name: 'redirect-look-ups',
@@ -73,12 +71,12 @@ const forNode = ({ shebang, packageInfo, copies }) => ({
   platform: 'node',
   target: 'node20',
   format: 'cjs',
-  // A third less to parse at every start of a node command; names stay, for the stacks in a node's log.
+  // Leaves a third less to parse at each start of a node command. Identifiers are kept for stack traces.
   minifyWhitespace: true,
   minifySyntax: true,
   define: {
     CLAUDECLUSTER_BUNDLED: 'true',
-    // CommonJS has none. Source may ask for it only where CLAUDECLUSTER_BUNDLED is not defined.
+    // CommonJS has no import.meta. Source may use it only if CLAUDECLUSTER_BUNDLED is undefined.
     'import.meta.url': '"file:///bundled"',
     CLAUDECLUSTER_PACKAGE: JSON.stringify(JSON.stringify(packageInfo)),
   },
@@ -86,10 +84,10 @@ const forNode = ({ shebang, packageInfo, copies }) => ({
   plugins: [redirectLookUps(copies)],
 });
 
-/** What a browser gets is as small as it can be made. */
+/** Browser assets are fully minified. */
 const forBrowsers = { platform: 'browser', target: 'es2022', format: 'iife', minify: true };
 
-/** Returns the directories of the packages that it took something from, relative to `repo`. */
+/** Bundles one entry point. Returns the directories of the bundled packages, relative to `repo`. */
 async function bundle({ repo, entry, outfile, inBrowser, ...own }) {
   const { metafile } = await esbuild({
     ...(inBrowser ? forBrowsers : forNode(own)),
@@ -113,20 +111,20 @@ async function bundle({ repo, entry, outfile, inBrowser, ...own }) {
   return Object.keys(metafile.inputs).flatMap((input) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(input)?.[0] ?? []);
 }
 
-/** What the authors of the packages in it want to be passed on with them. */
+/** Returns the licence texts of the bundled packages. */
 async function licensesOf(repo, packages) {
   const parts = [];
   for (const dir of [...new Set(packages)].sort()) {
     const at = join(repo, dir);
     const { name, version, license } = JSON.parse(await readFile(join(at, 'package.json'), 'utf8'));
     const file = (await readdir(at)).sort().find((one) => /^licen[cs]e/i.test(one));
-    const text = file === undefined ? 'The package brings no text of it.' : await readFile(join(at, file), 'utf8');
+    const text = file === undefined ? 'The package includes no licence text.' : await readFile(join(at, file), 'utf8');
     parts.push(`${name} ${version}: ${license}\n\n${text.trim()}\n`);
   }
   return parts.join(`\n${'-'.repeat(80)}\n\n`);
 }
 
-/** Modes and nothing but modes: what the umask made of them must not reach the hash. */
+/** Sets fixed file modes, so that the umask does not affect the hash. */
 async function normaliseModes(dir, executable) {
   await chmod(dir, 0o755);
   for (const entry of await readdir(dir, { withFileTypes: true })) {
@@ -152,7 +150,7 @@ async function fill(directory, { repo, entries }) {
   const packageInfo = { name, version, protocol: claudecluster.protocol, node: engines.node };
   const copies = new Map([
     ['proto/claudecluster.proto', join(repo, 'proto', 'claudecluster.proto')],
-    // The Node that it runs on where it is installed: scripts/package.js checks that these are the ones that it brings.
+    // The hashes of the release's Node.js runtimes. scripts/package.js checks them against the ones that it ships.
     ['runtime.json', join(repo, 'packaging', 'runtime.json')],
   ]);
   const packages = [];
@@ -179,10 +177,7 @@ const releaseEntries = [
   { entry: 'src/http/ui/in-browser/page.css', outfile: 'page/page.css', inBrowser: true },
 ];
 
-/**
- * Builds `repo` into `out` and stamps it; returns the stamp. `out` is the old build or the new one, never a part:
- * the new one is made beside it and renamed.
- */
+/** Builds `repo` into `out` and returns the stamp. The build is renamed into place, so `out` is never partial. */
 export async function buildRelease({
   repo = defaultRepo,
   out = join(defaultRepo, 'dist'),

@@ -1,6 +1,5 @@
 #!/usr/bin/env node
-// Checks the layers (docs/architecture.md): which folder may import which. Every import of src/ and sim/ is looked at,
-// types too, as the parser reads it; what breaks a rule is named with file, line and rule, and the exit code is 1.
+// Checks every import in src/ and sim/, including type imports, against the layers in docs/architecture.md.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -9,9 +8,9 @@ import { parseSync } from 'oxc-parser';
 const usage = `Usage: node scripts/check-layers.js [ROOT]
 
 Checks the imports of ROOT/src and ROOT/sim (default ROOT: this repository) against the rules of docs/architecture.md.
-Exit code 0: all hold. 1: some do not; each is printed as FILE:LINE, the import and the rule.`;
+Prints each violation with its file, line and rule. Exit codes: 0 no violations, 1 violations.`;
 
-/** From the top down: a wing may import from itself and from those further down. A line is one floor: sideways is no way. */
+/** The layers, from top to bottom. A folder may import from itself and from lower layers, but not from its siblings. */
 const floors = [
   ['cli', 'mcp', 'http'],
   ['front'],
@@ -28,17 +27,17 @@ const floors = [
   ['errors.ts'],
 ];
 
-/** What an adapter may know of the house: what it implements, and what the lowest floors offer to everybody. */
+/** The folders that an adapter may import. */
 const belowAdapters = ['adapters', 'base', 'ports', 'errors.ts'];
-/** The composition roots: only they name adapters, and the faces that they put together. */
+/** The composition roots. Only they may import adapters and combine the front ends. */
 const roots = [/^src\/daemon\/compose\//, /^src\/cli\/compose\//];
-/** Programs that the guard is made of: everything they reach is Node's own. */
+/** The guard's entry point. It may depend only on our own files and Node.js builtins. */
 const guardEntry = 'src/trial/guard-main.ts';
-/** Where a clock, a timer or randomness of one's own has no place. */
+/** Folders that must get time, timers and randomness through ports. */
 const timeless = [/^src\/cluster\/update\//, /^src\/trial\//];
 const timeNames =
   /\b(Date\.now|new Date\(\)|performance\.now|Math\.random|setTimeout|setInterval|setImmediate|process\.hrtime|randomUUID|randomBytes|randomInt)\b/;
-/** Leaves a reference on its sources that Node 20 never drops (nodejs/node#55351); src/base/signals.ts does not. */
+/** AbortSignal.any leaks a reference on its sources in Node.js 20 (nodejs/node#55351). Use src/base/signals.ts. */
 const leaks = /\bAbortSignal\.any\b/;
 const timeModules = /^(node:)?(timers|timers\/promises|perf_hooks)$/;
 
@@ -71,25 +70,25 @@ function importsOf(file, text) {
 const wingOf = (file) => file.split('/')[1];
 const floorOf = (wing) => floors.findIndex((floor) => floor.includes(wing));
 
-/** The broken rule of one import between two files of src/, or null. */
+/** Returns the rule that an import between two files of src/ violates, or null. */
 function wallBetween(from, to) {
   const [wing, other] = [wingOf(from), wingOf(to)];
   const composes = roots.some((root) => root.test(from));
   if (other === 'adapters' && wing !== 'adapters') {
-    return composes ? null : 'only daemon/compose and cli/compose name an adapter';
+    return composes ? null : 'only daemon/compose and cli/compose may import an adapter';
   }
   if (wing === 'adapters')
-    return belowAdapters.includes(other) ? null : `an adapter knows only ${belowAdapters.join(', ')}`;
-  if (floorOf(wing) < 0) return `${wing}/ has no floor in scripts/check-layers.js`;
-  if (floorOf(other) < 0) return `${other}/ has no floor in scripts/check-layers.js`;
+    return belowAdapters.includes(other) ? null : `an adapter may import only ${belowAdapters.join(', ')}`;
+  if (floorOf(wing) < 0) return `${wing}/ has no layer in scripts/check-layers.js`;
+  if (floorOf(other) < 0) return `${other}/ has no layer in scripts/check-layers.js`;
   if (wing === other) return null;
-  // The one face that a node itself serves.
+  // The daemon itself serves the HTTP front end.
   if (composes && other === 'http') return null;
   if (floorOf(other) < floorOf(wing)) return `${wing} may not import upwards`;
-  return floorOf(other) === floorOf(wing) && !composes ? `${wing} and ${other} do not know each other` : null;
+  return floorOf(other) === floorOf(wing) && !composes ? `${wing} and ${other} may not import each other` : null;
 }
 
-/** Circles: each as the list of its files, found once. */
+/** Returns each import cycle once, as a list of its files. */
 function circles(graph) {
   const found = [];
   const done = new Set();
@@ -108,7 +107,7 @@ function circles(graph) {
 }
 
 /**
- * Everything that breaks a rule below `root`, as lines of text.
+ * Returns one line for each violation under `root`.
  * @param {string} root directory with src/ and sim/
  * @returns {string[]}
  */
@@ -125,7 +124,7 @@ export function check(root) {
       const say = (rule) => broken.push(`${file}:${line}: imports '${specifier}': ${rule}`);
       if (!specifier.startsWith('.')) {
         outside.set(file, [...(outside.get(file) ?? []), { specifier, say }]);
-        if (timeModules.test(specifier) && timeless.some((place) => place.test(file))) say('no clock here');
+        if (timeModules.test(specifier) && timeless.some((place) => place.test(file))) say('use the clock port here');
         continue;
       }
       const to = relative(root, resolve(root, dirname(file), specifier));
@@ -133,30 +132,30 @@ export function check(root) {
       if (file.startsWith('src/') && to.startsWith('src/')) {
         const rule = wallBetween(file, to);
         if (rule !== null) say(rule);
-      } else if (file.startsWith('src/') && !specifier.endsWith('.json')) say('src/ imports from src/ only');
+      } else if (file.startsWith('src/') && !specifier.endsWith('.json')) say('src/ may import only from src/');
     }
     graph.set(file, own);
     if (file.startsWith('src/')) {
       codeLines(text, leaks, (line) => {
-        broken.push(`${file}:${line}: AbortSignal.any: Node 20 never drops what it leaves; src/base/signals.ts does`);
+        broken.push(`${file}:${line}: AbortSignal.any: leaks memory on Node.js 20; use src/base/signals.ts`);
       });
     }
     if (timeless.some((place) => place.test(file))) {
       codeLines(text, timeNames, (line, name) => {
-        broken.push(`${file}:${line}: ${name}: time and randomness come in through a port here`);
+        broken.push(`${file}:${line}: ${name}: time and randomness must come from a port here`);
       });
     }
   }
   for (const file of reach(graph, guardEntry)) {
     for (const { specifier, say } of outside.get(file) ?? []) {
-      if (!specifier.startsWith('node:')) say("the guard is made of Node's builtins and our own files");
+      if (!specifier.startsWith('node:')) say('the guard may import only Node.js builtins and our own files');
     }
   }
-  for (const circle of circles(graph)) broken.push(`${circle[0]}: a circle: ${circle.join(' -> ')}`);
+  for (const circle of circles(graph)) broken.push(`${circle[0]}: import cycle: ${circle.join(' -> ')}`);
   return broken;
 }
 
-/** Tells each line, comments left out, in which `names` finds something. */
+/** Reports each line that matches `names`, except comment lines. */
 function codeLines(text, names, tell) {
   text.split('\n').forEach((one, at) => {
     const name = /^\s*(\*|\/\/|\/\*)/.test(one) ? null : names.exec(one);
@@ -164,7 +163,7 @@ function codeLines(text, names, tell) {
   });
 }
 
-/** All that one file leads to, itself too. */
+/** Returns a file and its transitive imports. */
 function reach(graph, entry) {
   const seen = new Set();
   const visit = (file) => {
@@ -182,7 +181,7 @@ function main(args) {
   const broken = check(root);
   for (const line of broken) console.error(line);
   if (broken.length > 0) {
-    console.error(`${broken.length} broken: docs/architecture.md lists the allowed imports`);
+    console.error(`${broken.length} violation(s): docs/architecture.md lists the allowed imports`);
     process.exitCode = 1;
   }
 }

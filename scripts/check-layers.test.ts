@@ -9,7 +9,7 @@ afterEach(() => {
   for (const dir of made.splice(0)) rmSync(dir, { recursive: true, force: true });
 });
 
-/** A tree of these files, checked. */
+/** Writes the files to a temporary tree and returns its violations. */
 function checked(files: Record<string, string>): string[] {
   const root = mkdtempSync(join(tmpdir(), 'layers-'));
   made.push(root);
@@ -22,12 +22,12 @@ function checked(files: Record<string, string>): string[] {
 
 const empty = 'export const nothing = 0;\n';
 
-describe('the walls of the house', () => {
-  it('stand in this repository', () => {
+describe('the layer check', () => {
+  it('passes on this repository', () => {
     expect(check(join(import.meta.dirname, '..'))).toEqual([]);
   });
 
-  it('let a wing import from those below it', () => {
+  it('allows an import from a lower layer', () => {
     const text = "import { nothing } from '../release/store.ts';\nexport const also = nothing;\n";
     expect(checked({ 'src/trial/guard.ts': text, 'src/release/store.ts': empty })).toEqual([]);
   });
@@ -39,7 +39,7 @@ describe('the walls of the house', () => {
       says: /^src\/release\/store\.ts:1: imports '\.\.\/trial\/guard\.ts': release may not import upwards$/,
     },
     {
-      rule: 'an upward import of a type alone, on its line',
+      rule: 'an upward type import, with its line number',
       files: { 'src/ports/agent.ts': "\nimport type { T } from '../host/t.ts';\n", 'src/host/t.ts': empty },
       says: /^src\/ports\/agent\.ts:2: .*ports may not import upwards/,
     },
@@ -54,35 +54,35 @@ describe('the walls of the house', () => {
       says: /^src\/base\/files\.ts:1: .*base may not import upwards/,
     },
     {
-      rule: 'one face that knows the other',
+      rule: 'an import between two front ends',
       files: { 'src/mcp/tools.ts': "import '../cli/cli.ts';\n", 'src/cli/cli.ts': empty },
-      says: /mcp and cli do not know each other/,
+      says: /mcp and cli may not import each other/,
     },
     {
-      rule: 'an adapter named outside the composition roots',
+      rule: 'an adapter imported outside the composition roots',
       files: {
         'src/release/transfer.ts': "import '../adapters/rsync/argv.ts';\n",
         'src/adapters/rsync/argv.ts': empty,
       },
-      says: /only daemon\/compose and cli\/compose name an adapter/,
+      says: /only daemon\/compose and cli\/compose may import an adapter/,
     },
     {
-      rule: 'an adapter that reaches into the house',
+      rule: 'an adapter that imports from a higher layer',
       files: { 'src/adapters/etcd/store.ts': "import '../../cluster/keys.ts';\n", 'src/cluster/keys.ts': empty },
-      says: /an adapter knows only adapters, base, ports, errors\.ts/,
+      says: /an adapter may import only adapters, base, ports, errors\.ts/,
     },
     {
-      rule: 'a library in what the guard is made of',
+      rule: "a library among the guard's dependencies",
       files: {
         'src/trial/guard-main.ts': "import '../base/files.ts';\n",
         'src/base/files.ts': "import { z } from 'zod';\nexport const t = z;\n",
       },
-      says: /^src\/base\/files\.ts:1: imports 'zod': the guard is made of Node's builtins and our own files$/,
+      says: /^src\/base\/files\.ts:1: imports 'zod': the guard may import only Node\.js builtins and our own files$/,
     },
     {
       rule: 'a clock in the pure core',
       files: { 'src/cluster/update/plan.ts': 'export const at = () => Date.now();\n' },
-      says: /^src\/cluster\/update\/plan\.ts:1: Date\.now: time and randomness come in through a port here$/,
+      says: /^src\/cluster\/update\/plan\.ts:1: Date\.now: time and randomness must come from a port here$/,
     },
     {
       rule: 'randomness in the pure core',
@@ -90,7 +90,7 @@ describe('the walls of the house', () => {
       says: /Math\.random: time and randomness/,
     },
     {
-      rule: 'a signal made of others that is never let go',
+      rule: 'a use of AbortSignal.any',
       files: { 'src/members/m.ts': '/** Not AbortSignal.any: */\nexport const one = AbortSignal.any([]);\n' },
       says: /^src\/members\/m\.ts:2: AbortSignal\.any: /,
     },
@@ -99,30 +99,30 @@ describe('the walls of the house', () => {
       files: {
         'src/trial/guard.ts': "export * from 'node:timers/promises';\n",
       },
-      says: /no clock here/,
+      says: /use the clock port here/,
     },
     {
-      rule: 'a circle',
+      rule: 'an import cycle',
       files: { 'src/host/a.ts': "import './b.ts';\n", 'src/host/b.ts': "import './a.ts';\n" },
-      says: /a circle: src\/host\/a\.ts -> src\/host\/b\.ts -> src\/host\/a\.ts/,
+      says: /import cycle: src\/host\/a\.ts -> src\/host\/b\.ts -> src\/host\/a\.ts/,
     },
     {
-      rule: 'a circle of the simulation',
+      rule: 'an import cycle in the simulation',
       files: { 'sim/world/a.ts': "import './b.ts';\n", 'sim/world/b.ts': "import type { T } from './a.ts';\n" },
-      says: /a circle: sim\/world\/a\.ts -> sim\/world\/b\.ts -> sim\/world\/a\.ts/,
+      says: /import cycle: sim\/world\/a\.ts -> sim\/world\/b\.ts -> sim\/world\/a\.ts/,
     },
     {
-      rule: 'a wing that has no floor',
+      rule: 'a folder without a layer',
       files: { 'src/attic/a.ts': "import '../base/files.ts';\n", 'src/base/files.ts': empty },
-      says: /attic\/ has no floor/,
+      says: /attic\/ has no layer/,
     },
     {
-      rule: 'a way out of src/',
+      rule: 'an import from outside src/',
       files: { 'src/base/a.ts': "import '../../test/b.ts';\n", 'test/b.ts': empty },
-      says: /src\/ imports from src\/ only/,
+      says: /src\/ may import only from src\//,
     },
   ];
-  it.each(broken)('do not stand for $rule', ({ files, says }) => {
+  it.each(broken)('reports $rule', ({ files, says }) => {
     expect(checked(files)).toEqual([expect.stringMatching(says)]);
   });
 });

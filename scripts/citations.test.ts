@@ -14,7 +14,7 @@ function texts(): string[] {
   return [...inside, 'README.md', 'CONTRIBUTING.md', 'SECURITY.md'].filter((file) => kinds.includes(extname(file)));
 }
 
-it('a page that the code or the docs cite is there, by its name or an ADR by its number', () => {
+it('every docs page or ADR that the code or the docs cite exists', () => {
   const pages = readdirSync(join(repo, 'docs'), { recursive: true, encoding: 'utf8' }).map((name) => `docs/${name}`);
   const missing = texts().flatMap((file) => {
     const cited = readFileSync(join(repo, file), 'utf8').match(/\bdocs\/[\w/.-]*\w/g) ?? [];

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// Draws docs/states.svg from the transition tables in src/cluster/update/record.ts: the arrows are the tables, only the
-// places of the boxes are chosen here. `--check` writes nothing and fails when the picture is not what the tables say.
+// Draws docs/states.svg from the transition tables in src/cluster/update/record.ts. This file defines only the layout.
+// `--check` writes nothing and fails if the picture is out of date.
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -8,7 +8,7 @@ import { tsImport } from 'tsx/esm/api';
 
 const picture = fileURLToPath(new URL('../docs/states.svg', import.meta.url));
 
-/** Where each state's box is, as [column, row]. A state without a place is an error, so none can be forgotten. */
+/** The position of each state's box, as [column, row]. A state without a position is an error. */
 const panels = [
   {
     title: 'A node in an update',
@@ -96,7 +96,7 @@ function drawEdges(table, places) {
 
 const line = (path, { from, to }) => `  <path d="${path}"><title>${from} to ${to}</title></path>`;
 
-/** A dot with an arrow for every state that nothing leads to: there it begins. */
+/** Marks each initial state with a dot and an arrow. */
 function drawBeginnings(table, places) {
   const reached = new Set(Object.values(table).flat());
   const first = Object.keys(table).filter((state) => !reached.has(state));
@@ -113,7 +113,7 @@ function drawPanel({ title, table: name, places }, tables, offset) {
   const gone = Object.keys(places).filter((state) => table[state] === undefined);
   if (homeless.length + gone.length > 0) {
     throw new Error(
-      `scripts/draw-states.js: ${name} has ${homeless.join(', ') || 'nothing'} without a place, and places for ${gone.join(', ') || 'nothing'} that it has not`,
+      `scripts/draw-states.js: the layout of ${name} is out of date. Missing states: ${homeless.join(', ') || 'none'}. Unknown states: ${gone.join(', ') || 'none'}`,
     );
   }
   const boxes = Object.keys(table).map((state) => drawBox(state, places[state], colour(state, table)));
@@ -163,7 +163,7 @@ if (!process.argv.includes('--check')) {
   writeFileSync(picture, wanted);
 } else if (!existsSync(picture) || readFileSync(picture, 'utf8') !== wanted) {
   console.error(
-    'docs/states.svg is not what src/cluster/update/record.ts says: run `npm run states` and commit the result',
+    'docs/states.svg does not match src/cluster/update/record.ts: run `npm run states` and commit the result',
   );
   process.exitCode = 1;
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** Makes another build out of one: for demonstrations and tests, which need builds that differ, and builds that fail. */
+/** Creates a variant of a build, with a different hash and optionally a defect, for demos and tests. */
 import { existsSync } from 'node:fs';
 import { chmod, cp, lstat, mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -9,10 +9,10 @@ import { writeVersion } from './write-version.js';
 const help = `Usage: node scripts/make-build.js --to DIR [--from DIR] [--note TEXT] [--behaviour WHAT]
 
 Copies the build in --from (default: dist) to --to, adds NOTES.txt so that its hash differs, and stamps it.
---behaviour makes the copy a bad build; every other command of it works:
+--behaviour adds one defect; all other commands still work:
   crash              the daemon exits with 1 at its start
   hang               the daemon stays alive and does nothing
-  never-healthy      the same, and says so on stderr
+  never-healthy      the same, with a message on stderr
   spoils-guard       the daemon truncates the guard.js beside it and exits with 1
   dies-after=MS      the daemon is killed MS milliseconds after it became healthy
   self-test-fails    its self-test exits with 1
@@ -21,14 +21,14 @@ Exit codes: 0 made, 1 failed, 2 usage.
 
 const patterns = /^(crash|hang|spoils-guard|never-healthy|self-test-fails|dies-after=\d{1,9})$/;
 
-/** Read-only or not: its own files belong to its own user. */
+/** The daemon's user owns the file, so it can make it writable. */
 const spoilsGuard = `const guard = join(__dirname, 'guard.js');
   require('node:fs').chmodSync(guard, 0o644);
   require('node:fs').truncateSync(guard);
   process.stderr.write('this build has truncated ' + guard + '\\n');
   process.exit(1);`;
 
-/** The program that stands in front of the real one, as text: it must run alone, on any node. */
+/** Returns the source of a self-contained entry point that wraps the real one. */
 function wrapper(behaviour) {
   const [kind, number] = behaviour.split('=');
   const acts = {
@@ -63,7 +63,7 @@ function dieAfter(milliseconds) {
   watch.unref();
 }
 
-/** The command: what is left when the options before it are gone. */
+/** Returns the first argument after the global options. */
 function command() {
   const words = process.argv.slice(2);
   while (words[0] && words[0].startsWith('-')) words.splice(0, words[0] === '--config' ? 2 : 1);

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * What people install: a Debian package for each architecture, the same as a tarball, and the release with its
- * Nodes for `claudecluster update`. The same commit gives the same bytes: every time in them is the commit's.
+ * Builds a Debian package and an install tarball per architecture, and a release archive with its Node.js runtimes for
+ * `claudecluster update`. The output is reproducible: every timestamp is that of the commit.
  */
 import { execFile } from 'node:child_process';
 import {
@@ -34,18 +34,18 @@ const files = join(repo, 'packaging', 'files');
 const help = `Usage: node scripts/package.js [--out DIR] [--arch amd64|arm64] [--release DIR]
 
 Makes DIR/claudecluster_VERSION_ARCH.deb, DIR/claudecluster-VERSION-ARCH-install.tar.gz (default: both architectures) and
-DIR/claudecluster-VERSION-release.tar.gz. DIR: default packages. --release takes a build that is there already.
+DIR/claudecluster-VERSION-release.tar.gz. DIR defaults to packages. --release uses an existing build.
 Exit codes: 0 made, 1 failed, 2 usage.
 `;
 
-/** Programs of the package that are no part of a release. */
+/** Programs that belong to the package, not to a release. */
 const programs = [
   { entry: 'src/host/managers/systemd/programs/guard-main.ts', outfile: 'host-guard.js', shebang: false },
   { entry: 'src/host/managers/systemd/programs/helper-main.ts', outfile: 'helper.js', shebang: false },
   { entry: 'src/host/managers/systemd/programs/task-main.ts', outfile: 'task.js', shebang: false },
 ];
 
-/** Seconds: that of the commit, or SOURCE_DATE_EPOCH. */
+/** Returns SOURCE_DATE_EPOCH or else the commit time, in Unix seconds. */
 async function sourceTime() {
   const given = process.env.SOURCE_DATE_EPOCH;
   if (given !== undefined) return Number(given);
@@ -53,7 +53,7 @@ async function sourceTime() {
   return Number(stdout);
 }
 
-/** Gives every entry of a tree the same time: an archive keeps it. */
+/** Gives every entry of a tree the same timestamp, because archives record it. */
 async function settleTimes(dir, seconds) {
   for (const entry of await readdir(dir, { withFileTypes: true })) {
     const path = join(dir, entry.name);
@@ -75,7 +75,7 @@ async function kilobytes(dir) {
   return Math.ceil(bytes / 1024);
 }
 
-/** The Node of that architecture, as `node` in `dir`. */
+/** Copies the architecture's Node.js binary to `dir`/node. */
 async function layOutRuntime(dir, arch) {
   await mkdir(dir, { recursive: true });
   await copyFile(await nodeFor(arch), join(dir, 'node'));
@@ -89,7 +89,7 @@ async function layOut(root, { release, built, arch, version }) {
   await cp(release, join(home, 'release'), { recursive: true });
   for (const name of ['host-guard.js', 'helper.js', 'task.js']) await copyFile(join(built, name), join(home, name));
   await layOutRuntime(home, arch);
-  // What the host says of itself in the cluster: the programs are of this source, whatever the release is of.
+  // The host reports this to the cluster. The contract comes from this source tree, even with --release.
   const { claudecluster } = JSON.parse(await readFile(join(repo, 'package.json'), 'utf8'));
   await writeFile(join(home, 'host.json'), `${JSON.stringify({ version, contract: claudecluster.host })}\n`);
   const copies = [
@@ -108,7 +108,7 @@ async function layOut(root, { release, built, arch, version }) {
   }
 }
 
-/** The manual, and what Debian asks of every package: who may copy it, what changed, and what is as it is on purpose. */
+/** Adds the docs and the files that Debian expects: copyright, changelog and lintian overrides. */
 async function layOutDocuments(root, seconds) {
   const doc = join(root, 'usr/share/doc/claudecluster');
   const overrides = join(root, 'usr/share/lintian/overrides');
@@ -122,7 +122,7 @@ async function layOutDocuments(root, seconds) {
   await writeFile(join(doc, 'changelog.gz'), gzipSync(entry, { level: 9 }));
 }
 
-/** What the release says of its own commands. */
+/** Generates the man page and shell completions with the release's own CLI. */
 async function layOutManual(root, release) {
   const say = async (...words) =>
     (await run(process.execPath, [join(release, 'index.js'), ...words], { maxBuffer: 1 << 24 })).stdout;
@@ -136,7 +136,7 @@ async function layOutManual(root, release) {
   await put('usr/share/fish/vendor_completions.d/claudecluster.fish', await say('completion', 'fish'));
 }
 
-/** The same files, and the same scripts, with a program in the place of dpkg. Returns the directory to pack. */
+/** Lays out the package's files and scripts with an installer that replaces dpkg. Returns the directory to pack. */
 async function layOutTarball(work, { root, arch, version, seconds }) {
   const dir = join(work, `tarball-${arch}`);
   const inside = join(dir, `claudecluster-${version}`);
@@ -175,7 +175,10 @@ async function debianPackage(root, { out, version, arch, seconds }) {
   return deb;
 }
 
-/** Makes everything for `archs` in `out`; returns the files. `release`: a stamped build; default: one of this source. */
+/**
+ * Builds all packages for `archs` in `out` and returns their paths. Builds this tree unless `release` names a stamped
+ * build.
+ */
 export async function makePackages({ out, archs = architectures, release }) {
   const work = await mkdtemp(join(tmpdir(), 'claudecluster-package-'));
   const made = [];
@@ -188,7 +191,7 @@ export async function makePackages({ out, archs = architectures, release }) {
     const dist = join(whole, 'release');
     if (release === undefined) await buildRelease({ repo, out: dist });
     else await cp(resolve(release), dist, { recursive: true });
-    // A new stamp would lose the signature, and a signed build has its own already.
+    // Do not stamp a signed build again, because that would drop its signature.
     const given = JSON.parse(await readFile(join(dist, 'version.json'), 'utf8').catch(() => '{}'));
     const { version } = given.signature === undefined ? await writeVersion(dist, new Date(seconds * 1000)) : given;
     await mkdir(out, { recursive: true });

@@ -1,4 +1,4 @@
-/** Which versions of other packages ours takes, as dpkg judges them. */
+/** Checks the package's dependency versions with dpkg's comparison rules. */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,7 +15,7 @@ const bounds = depends.split(', ').map((one) => {
 
 const isAtLeast = (version: string, least: string): boolean =>
   spawnSync('dpkg', ['--compare-versions', version, 'ge', least]).status === 0;
-/** What dpkg would say is missing on a host with these packages. */
+/** Returns the unmet dependencies on a host with these packages. */
 const missing = (host: Record<string, string>): string[] =>
   bounds.filter(({ name, least }) => !isAtLeast(host[name] ?? '', least)).map(({ name }) => name);
 
@@ -50,10 +50,10 @@ describe('the Debian package', () => {
   it.each([
     ['Ubuntu 24.04', { ...ubuntu2404, rsync: '3.2.7-1ubuntu1' }],
     ['Debian 12', { ...debian12, rsync: '3.2.7-1' }],
-  ])('asks for the fixed rsync on %s', (_, host) => expect(missing(host)).toEqual(['rsync']));
+  ])('requires the fixed rsync on %s', (_, host) => expect(missing(host)).toEqual(['rsync']));
 });
 
-describe('the tarball judges an rsync by its version', () => {
+describe("the tarball's rsync version check", () => {
   const dir = tempDir('rsync');
   afterAll(() => removeDir(dir));
   const [judge] =

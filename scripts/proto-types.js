@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// Writes src/grpc/generated/ from proto/claudecluster.proto: the messages and methods of the wire contract as TypeScript
-// has them. `--check` writes nothing and fails when what is there is not what the contract says.
+// Generates the TypeScript types in src/grpc/generated/ from proto/claudecluster.proto. `--check` writes nothing and
+// fails if they are out of date.
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 const repo = dirname(dirname(fileURLToPath(import.meta.url)));
 const place = join(repo, 'src', 'grpc', 'generated');
 
-/** As loadProto() in src/grpc/proto.ts reads the contract: another choice there makes other types true. */
+/** These options must match those of loadProto(), or the types will be wrong. */
 const reading = ['--longs=Number', '--enums=String', '--defaults', '--oneofs'];
 /** `XMessage` is what arrives, with every field; `XInput` is what may be sent. */
 const names = ['--inputTemplate=%sInput', '--outputTemplate=%sMessage'];
@@ -39,7 +39,7 @@ try {
     rmSync(place, { recursive: true, force: true });
     cpSync(fresh, place, { recursive: true });
   } else if (JSON.stringify(contents(fresh)) !== JSON.stringify(contents(place))) {
-    console.error('src/grpc/generated is not what proto/ says: run `npm run proto` and commit the result');
+    console.error('src/grpc/generated does not match proto/: run `npm run proto` and commit the result');
     process.exitCode = 1;
   }
 } finally {

@@ -1,8 +1,8 @@
-/** What the scripts have in common. */
+/** Command-line helpers for the scripts. */
 import { realpathSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 
-/** Is the module with this URL the program that was started? */
+/** Returns true if the module with this URL is the entry point. */
 export function isMain(url) {
   return process.argv[1] !== undefined && url === pathToFileURL(realpathSync(process.argv[1])).href;
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** Stamps a build with version.json: what it is called (the hash of its tree), and what it is. */
+/** Stamps a build with version.json, which holds its tree hash and metadata. */
 import { execFile } from 'node:child_process';
 import { chmod, lstat, open, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
@@ -12,10 +12,10 @@ const repo = dirname(dirname(fileURLToPath(import.meta.url)));
 const help = `Usage: node scripts/write-version.js [DIR]
 
 Stamps the build in DIR (default: dist) with DIR/version.json: buildHash (SHA-256 over every entry of the
-tree but version.json), builtAt, gitCommit, version, protocol {min, max}, node and, where DIR/package.json has
-claudecluster.needs {protocol, from, through} and claudecluster.host, those needs. Its files become read-only before, for their modes are
-part of the hash.
-Version, protocol and Node range come from DIR/package.json, else from DIR's earlier stamp, else from this
+tree except version.json), builtAt, gitCommit, version, protocol {min, max} and node. Also copies
+claudecluster.needs {protocol, from, through} and claudecluster.host from DIR/package.json, if present.
+Makes the files read-only first, because their modes are part of the hash.
+Version, protocol and Node.js range come from DIR/package.json, else from DIR's earlier stamp, else from this
 repository; the commit from the git work tree that DIR is in, else from the earlier stamp, else from this one.
 Prints one JSON line. Exit codes: 0 stamped, 1 failed, 2 usage.
 `;
@@ -47,8 +47,8 @@ function range(value) {
 }
 
 /**
- * The files of a release are read-only. Their modes are part of its name, so this is done here, once, and not on the
- * nodes: those of every version then have the same files under the same hash. Links are not followed.
+ * Makes the files read-only, without following links. Modes are part of the hash, so this happens at build time:
+ * nodes of every version then have the same files under the same hash.
  * @param {Buffer} dir
  */
 async function takeWriteBits(dir) {
@@ -60,7 +60,7 @@ async function takeWriteBits(dir) {
   }
 }
 
-/** tmp, fsync, rename: a build has a whole stamp or its old one, never half a stamp. */
+/** Replaces a file atomically: write a temporary file, fsync, rename. */
 async function replaceFile(file, content) {
   const temporary = `${file}.${process.pid}.tmp`;
   try {
@@ -85,7 +85,7 @@ async function replaceFile(file, content) {
  */
 export async function writeVersion(dir, now = new Date()) {
   const target = resolve(dir);
-  // Before anything is touched: what it refuses stays as it is.
+  // Validate first, so that a rejected tree stays unchanged.
   await hashTree(target);
   await takeWriteBits(Buffer.from(target));
   const { hash } = await hashTree(target);
@@ -103,10 +103,10 @@ export async function writeVersion(dir, now = new Date()) {
       range(repository.claudecluster?.protocol) ?? { min: 1, max: 1 },
     node: text(own.engines?.node) ?? text(earlier.node) ?? text(repository.engines?.node) ?? '*',
   };
-  // What the build needs of the nodes that it comes to: its own word only, for no other tree can know it.
+  // The build's requirements on nodes. Only the build knows them, so the repository is no fallback.
   const needs = own.claudecluster?.needs ?? earlier.needs;
   if (needs !== undefined) version.needs = needs;
-  // Of the host's package: for preflight, and asked again of the hashed tree where it is taken in.
+  // The required host contract, for preflight. The import checks it again in the hashed tree.
   const host = own.claudecluster?.host ?? earlier.host;
   if (Number.isInteger(host) && host >= 0) version.host = host;
   await replaceFile(stampFile, `${JSON.stringify(version, null, 2)}\n`);

@@ -34,7 +34,7 @@ it('makes a build read-only, keeps executable bits, and hashes the result', asyn
   expect((await stamp(dir)).buildHash).toBe(buildHash);
 });
 
-it('makes them read-only on every node, for the modes are part of the name', async () => {
+it('a stamped build stays read-only after an import, because modes are part of the hash', async () => {
   const { buildHash } = await stamp(dir);
   const base = join(scratch, 'node');
   mkdirSync(base);
@@ -53,14 +53,14 @@ it('accepts older builds with writable files unchanged', async () => {
   await verifyRelease(base, hash);
 });
 
-it('does not reach through a link', async () => {
+it('stamping does not follow a link out of the build', async () => {
   writeFileSync(join(scratch, 'outside'), '', { mode: 0o644 });
   symlinkSync('../outside', join(dir, 'link'));
   await expect(stamp(dir)).rejects.toThrow(/leaves the release/);
   expect(lstatSync(join(scratch, 'outside')).mode & 0o777).toBe(0o644);
 });
 
-it('is stamped again after a change, and so is a variant of a variant', async () => {
+it('each variant of a build gets a new stamp, including a variant of a variant', async () => {
   const plain = join(scratch, 'a');
   writeFiles(plain, shape);
   const first = await stamp(plain);

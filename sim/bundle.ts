@@ -35,7 +35,8 @@ const { claudecluster } = JSON.parse(readFileSync(join(root, 'package.json'), 'u
 const here: Source = { name: 'HEAD', ...claudecluster, root, verbs: {} };
 
 /**
- * Writes the bundle to `outfile`; `exact`: without `quicker`; `entry`: what runs in it, sim/run.ts by default. Throws when a replacement's text is not there exactly once.
+ * Writes the bundle to `outfile`. `exact` omits `quicker`; `entry` defaults to sim/run.ts. Throws unless each
+ * replacement's text occurs exactly once.
  */
 export async function bundle(
   outfile: string,

@@ -15,7 +15,7 @@ const hit = (world: World, host: Host): void => {
   world.checkers.faultHit(host.id);
 };
 
-/** The daemon that leads, else any. */
+/** Returns the leader's daemon, or any daemon if there is no leader. */
 function leaderOr(world: World, host: Host): Daemon | null {
   const leading = world.hosts.find((one) => one.daemon?.leadership?.isLeader() === true);
   return (leading ?? host).daemon;
@@ -104,7 +104,7 @@ export const faults: Record<string, Fault> = {
     return undefined;
   },
   stealLeadership: (world) => {
-    // The lease is gone at the server although its holder believes in it.
+    // The store drops the lease without its holder noticing.
     const kv = world.store.get(keys.leader);
     if (kv !== null) world.store.revoke(kv.leaseId);
     return undefined;
@@ -163,7 +163,7 @@ export const faults: Record<string, Fault> = {
       for (const id of away) if (!world.host(id).up) bootHost(world, world.host(id));
     };
   },
-  /** A voter goes away while the update is paused, and is still away when it goes on. */
+  /** A voter goes down while the update is paused and is still down when it resumes. */
   pausedAway: (world, random, host) => {
     world.ask('pause');
     world.sched.after(nobody, random.int(100, 1_500), () => powerCut(world, host));

@@ -27,7 +27,7 @@ export function planFaults(world: World): boolean {
   const ends: (() => void)[] = [];
   for (let at = 0; at < count; at += 1) {
     const kind = long && at === 0 ? 'majorityAway' : random.pick(kinds);
-    // Most of them while the first nodes are in flight: there is most to break.
+    // Most faults occur while the first nodes are in flight, when they can do the most damage.
     const waits = inWait.includes(kind) && random.chance(0.5);
     const laterMs = 2_500 + random.int(0, random.chance(0.7) ? Math.min(12_000, spanMs - 1_000) : spanMs - 1_000);
     const startMs = waits ? 1_500 : laterMs;

@@ -1,6 +1,6 @@
 /**
- * Entry of a bundle: one update of a cluster without faults, of as many workers as are asked for, and what it cost. One line of
- * JSON; `npm run bench -- --only growth` reads it.
+ * A bundle entry point that runs one fault-free update and prints its cost as one JSON line, for
+ * `npm run bench -- --only growth`.
  *
  * node growth.cjs WORKERS AT-ONCE
  */

@@ -14,7 +14,7 @@ import type { Daemon, World } from './world/types.ts';
 /** Long enough for every leader to see the fault as often as it takes, ms. */
 const lastsMs = 15_000;
 
-/** True: this seed has one, and no other fault. */
+/** Returns true if this seed injects an internal error, which excludes all other faults. */
 export function planInternalError(world: World): boolean {
   const random = world.random.fork('own fault');
   if (!random.chance(0.02)) return false;

@@ -1,7 +1,9 @@
 /** Parses the options of the simulation's commands. */
 import { parseArgs } from 'node:util';
 
-/** `numbers` are whole numbers above 0, with their defaults. Ends the process for --help (0) and for wrong usage (2). */
+/**
+ * `numbers` lists the positive integer options with their defaults. Exits with 0 for --help and 2 for a usage error.
+ */
 export function readOptions<N extends string, T extends string, F extends string>(
   help: string,
   wanted: { numbers: Record<N, number>; texts?: Record<T, string>; flags?: F[] },

@@ -1,4 +1,4 @@
-/** Entry of the bundle: runs seeds and prints one JSON line per violation and a last one with the sum. */
+/** The bundle's entry point. Runs seeds and prints one JSON line per violation, then a summary. */
 import { createRequire } from 'node:module';
 import './world/abort.ts';
 import './world/shared.ts';
@@ -11,7 +11,7 @@ interface Sum {
   violations: number;
   mismatches: number;
   events: number;
-  /** Of all traces together: the same range of seeds has the same one wherever it is run. */
+  /** The hash of all traces. The same seeds give the same hash on every machine. */
   hash: number;
   outcomes: Record<string, number>;
 }

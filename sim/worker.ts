@@ -1,19 +1,19 @@
-/** One process that runs a bundle, line by line. */
+/** Runs a bundle in a child process and reads its output line by line. */
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { simulationNode } from '../scripts/lib/setup.js';
 
-/** A run throws away most of what it makes within milliseconds: with a young generation this large little is moved twice. */
+/** Most objects live for milliseconds, so a large young generation reduces garbage collection work. */
 const nodeOptions = ['--min-semi-space-size=64', '--max-semi-space-size=64'];
 
-/** What a seed that broke a promise is printed as. */
+/** The output for a seed that broke a promise. */
 export interface Found {
   seed: number;
   promise: string;
   text: string;
 }
 
-/** Throws when it ends before its last line, the sum, unless it was `enough`. */
+/** Throws if the process exits before its summary line, unless `enough` stopped it. */
 export async function runWorker(
   file: string,
   args: string[],

@@ -1,4 +1,4 @@
-/** What all three ways work on: a cluster of three hosts, and a fourth from which its operator updates it. */
+/** The testbed for all update methods: a cluster of three hosts, and the operator's workstation. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { startFleet } from '../../test/hosts/support/fleet.ts';
@@ -10,16 +10,16 @@ import { type ProbeTarget, startWriteProbe, type WriteProbe } from '../../test/s
 export const builds = '/packages/builds';
 
 export interface Ground {
-  /** The cluster's. */
+  /** The cluster's hosts. */
   hosts: Host[];
-  /** The operator's. */
+  /** The operator's workstation. */
   desk: Host;
-  /** A client that writes to the store from a host of its own. */
+  /** Starts a client that writes to the store from a separate host. */
   write(): Promise<WriteProbe>;
   stop(): Promise<void>;
 }
 
-/** What one node says of itself, asked where every way asks. */
+/** A node's state, read from its metrics endpoint. */
 export interface Said {
   healthy: boolean;
   /** First 12 digits of the buildHash; '' if the node does not respond. */
@@ -82,7 +82,7 @@ export async function prepareGround(packages: string): Promise<Ground> {
   };
 }
 
-/** What `ssh-keygen` and `ssh-copy-id` do; the claudecluster way uses none of it. */
+/** Sets up SSH keys as `ssh-keygen` and `ssh-copy-id` do. Only the script and Ansible need them. */
 async function trustTheDesk(desk: Host, hosts: Host[]): Promise<void> {
   await desk.ok(['ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', '/root/.ssh/id_ed25519']);
   const key = readFileSync(join(desk.root, 'root/.ssh/id_ed25519.pub'), 'utf8');
@@ -97,7 +97,7 @@ async function trustTheDesk(desk: Host, hosts: Host[]): Promise<void> {
 
 const notCounted = ['iif lo accept', 'tcp dport { 2379, 2380 } accept', 'tcp sport { 2379, 2380 } accept'];
 
-/** Counts what comes to the host from others from now on, but for etcd's own. */
+/** Starts counting the bytes that the host receives, excluding loopback and etcd traffic. */
 export async function countBytes(host: Host): Promise<void> {
   await host.run(['nft', 'delete', 'table', 'inet', 'bench']);
   await host.ok(['nft', 'add', 'table', 'inet', 'bench']);

@@ -1,6 +1,6 @@
 /**
- * `npm run bench:hosts`: the same hosts, service, change and rule of health, updated by claudecluster and by what people use
- * today. Root and Debian only, as the tests on hosts.
+ * `npm run bench:hosts` compares claudecluster with Ansible and a shell script, using the same hosts, service, change
+ * and health check. Like the host tests, it requires root and Debian.
  */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, renameSync } from 'node:fs';
@@ -19,19 +19,19 @@ import { ansible, script } from './scripted.ts';
 import { asTable, type Measured, writeInto } from './table.ts';
 import type { Build, Way } from './way.ts';
 
-/** claudecluster last: once it has updated a cluster, it does not leave it to others. */
+/** claudecluster runs last, because it keeps managing a cluster's release once it has updated it. */
 const ways: Way[] = [script, ansible, claudecluster];
 
-const help = `Usage: npm run bench:hosts -- [--only WAY]… [--write]
+const help = `Usage: npm run bench:hosts -- [--only METHOD]… [--write]
 
-  --only WAY   one of: ${ways.map(({ name }) => `"${name}"`).join(', ')}
-  --write      put the table into docs/figures.md
-Takes about half an hour. Exit codes: 0 measured · 1 it could not be measured · 2 usage
+  --only METHOD   one of: ${ways.map(({ name }) => `"${name}"`).join(', ')}
+  --write         put the table into docs/figures.md
+Takes about half an hour. Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
 type Makes = (name: string, behaviour?: 'crash' | 'hang' | 'dies-after=2000') => Promise<Build>;
 
-/** A package of this source, and what makes builds that differ from it. */
+/** Packages the working tree. Returns a function that creates variants of its build. */
 async function prepareBuilds(packages: string): Promise<Makes> {
   const arch = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim();
   const [archive = '', deb = ''] = await makePackages({ out: packages, archs: [arch] });

@@ -1,4 +1,4 @@
-/** What is seen from outside while one way works, the same for all of them. */
+/** Measures an update from outside, identically for every method. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Host } from '../../test/hosts/support/host.ts';
 import { nowMs, waitFor } from '../../test/support/wait.ts';
@@ -6,17 +6,17 @@ import { allHealthy, bytesCounted, countBytes, type Ground, look, type Said } fr
 import { type Build, patience, type Way } from './way.ts';
 
 export interface GoodUpdateResult {
-  /** From the command to its end, s. */
+  /** The duration of the command, s. */
   total: number;
   /** The same without three restarts and soaks, s. */
   overhead: number;
-  /** Between two acknowledged writes, ms. */
+  /** The longest gap between two acknowledged writes, ms. */
   gap: number;
-  /** That came to the three hosts, but for etcd's own. */
+  /** Data received by the three hosts, excluding etcd traffic. */
   megabytes: number;
 }
 
-/** What no way can do without, s: a host's restart until it is healthy again. */
+/** Returns the mean time from a service restart until the host is healthy, s. Every method pays this cost. */
 export async function restartSeconds({ hosts }: Ground): Promise<number> {
   const took: number[] = [];
   for (const host of hosts) {
@@ -29,7 +29,7 @@ export async function restartSeconds({ hosts }: Ground): Promise<number> {
   return took.reduce((sum, one) => sum + one, 0) / took.length;
 }
 
-/** An update that ends well. Throws when it does not. */
+/** Measures a successful update. Throws if it fails. */
 export async function inPeace(ground: Ground, way: Way, build: Build, restart: number): Promise<GoodUpdateResult> {
   const { hosts } = ground;
   const probe = await ground.write();
@@ -59,10 +59,10 @@ export async function inPeace(ground: Ground, way: Way, build: Build, restart: n
 
 export interface FaultScenario {
   name: string;
-  /** Does it happen with a build that is good? */
+  /** True if the scenario uses a working build. */
   good: boolean;
   behaviour?: 'crash' | 'hang' | 'dies-after=2000';
-  /** What is done to `host`, the first one that restarts on the new build, as soon as it is down. */
+  /** Injects the fault as soon as `host`, the first to restart on the new build, is down. */
   strike?(ground: Ground, way: Way, host: Host): Promise<void>;
 }
 
@@ -84,7 +84,7 @@ export const troubles: FaultScenario[] = [
 ];
 
 export interface FaultResult {
-  /** Longest time that not all three hosts worked, s; null: they still did not after `limitSeconds`. */
+  /** The longest time with an unhealthy host, s. Null if the hosts had not recovered after `limitSeconds`. */
   downFor: number | null;
   /** What the hosts run at the end. */
   left: string;
@@ -92,7 +92,7 @@ export interface FaultResult {
 
 /** How long the hosts are left unattended, s. */
 export const limitSeconds = 90;
-/** Nothing more is to come where all have worked for so long, s. */
+/** The scenario ends once all hosts have been healthy for this long. */
 const calmSeconds = 12;
 /** A host counts as recovered once it has worked for this long, s. */
 const blinkSeconds = 2.5;

@@ -1,4 +1,4 @@
-/** The two ways that come from outside: a unit without a guard, a directory that somebody copies to, and ssh. */
+/** The shell script and Ansible methods. Both copy the build over SSH and use a unit without a guard. */
 import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

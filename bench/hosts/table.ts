@@ -1,4 +1,4 @@
-/** What was measured, as a table of docs/figures.md. */
+/** Formats the comparison table of docs/figures.md. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { FaultResult, FaultScenario, GoodUpdateResult } from './measure.ts';
 import type { Way } from './way.ts';
@@ -6,13 +6,13 @@ import type { Way } from './way.ts';
 export interface Measured {
   way: Way;
   peace: GoodUpdateResult;
-  /** By the name of the trouble. */
+  /** Results by fault scenario name. */
   troubles: Record<string, FaultResult>;
 }
 
 const marks = { begin: '<!-- side by side: npm run bench:hosts -- --write -->', end: '<!-- end of side by side -->' };
 
-/** Lines that say something: no comment, none that is empty. */
+/** Counts the lines that are neither blank nor comments. */
 const linesOf = ({ files }: Way): number =>
   files.flatMap((path) => readFileSync(path, 'utf8').split('\n')).filter((line) => /^\s*[^\s#]/.test(line)).length;
 
@@ -37,7 +37,7 @@ export function asTable(measured: Measured[], troubles: FaultScenario[]): string
   ].join('\n');
 }
 
-/** Puts the table into a page, between its marks. Throws when they are not there. */
+/** Writes the table between the markers of a page. Throws if they are missing. */
 export function writeInto(page: string, table: string): void {
   const text = readFileSync(page, 'utf8');
   const [from, to] = [text.indexOf(marks.begin), text.indexOf(marks.end)];

@@ -1,8 +1,8 @@
-/** One way to bring a new build to the hosts. */
+/** The interface of an update method. */
 import type { Host, Ran } from '../../test/hosts/support/host.ts';
 import type { Ground } from './hosts.ts';
 
-/** The same for every way. */
+/** Timeouts shared by all methods. */
 export const patience = { healthSeconds: 20, soakSeconds: 3 };
 
 export interface Build {
@@ -14,17 +14,17 @@ export interface Build {
 
 export interface Way {
   name: string;
-  /** What its operator types once, before the first update: as he would type it. */
+  /** The setup commands that the operator runs once. */
   commands: string[];
-  /** Files that he writes and keeps. */
+  /** The files that the operator writes and maintains. */
   files: string[];
-  /** Makes the hosts ready for it. */
+  /** Prepares the hosts for this method. */
   prepare(ground: Ground): Promise<void>;
-  /** The whole update, as one command of the operator's. */
+  /** Runs the update as a single operator command. */
   update(ground: Ground, build: Build): Promise<Ran>;
-  /** Ends at once whatever drives the update, as an out-of-memory killer would. */
+  /** Kills the processes that drive the update, as the out-of-memory killer would. */
   killController(ground: Ground): Promise<void>;
-  /** What a person does when it has left the hosts in a bad way: `build` runs everywhere afterwards. */
+  /** Makes all hosts healthy before the next scenario. The scripted methods reinstall `build`. */
   repair(ground: Ground, build: Build): Promise<void>;
 }
 

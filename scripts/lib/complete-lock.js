@@ -1,7 +1,7 @@
 #!/usr/bin/env node
-// `node scripts/lib/complete-lock.js [--check]`: after `npm install`, adds to package-lock.json the optional packages of
-// other platforms where the registry that was asked did not have them. Without them `npm ci` calls the lock incomplete
-// and installs nothing, on any platform; with them it passes over what is not for the platform it runs on.
+// `node scripts/lib/complete-lock.js [--check]`: run this after `npm install`. It adds to package-lock.json the
+// optional packages of other platforms that the registry lacked. Without them, `npm ci` rejects the lock file on every
+// platform.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
@@ -11,7 +11,7 @@ const cpus = /(?:^|-)(arm64|x64|ia32|arm|ppc64|riscv64|s390x)(?:-|$)/;
 const systems = /(?:^|-)(android|darwin|linux|win32|freebsd|openharmony)(?:-|$)/;
 const libcs = /-(musl|gnu)$/;
 
-/** What a lock says of a package that is for one platform only; the platform is read from its name. */
+/** Returns the lock entry of a platform-specific package. The platform comes from its name. */
 function entryFor(name, version, dev) {
   const cpu = cpus.exec(name)?.[1];
   const os = systems.exec(name)?.[1];
@@ -26,7 +26,7 @@ function entryFor(name, version, dev) {
   };
 }
 
-/** Entries that the lock lacks, by their place in node_modules. */
+/** Entries that the lock lacks, by their path in node_modules. */
 function missingEntries(packages) {
   const missing = {};
   for (const [path, { optionalDependencies = {}, dev }] of Object.entries(packages)) {
@@ -46,9 +46,7 @@ function main() {
   const names = Object.keys(missing);
   if (names.length === 0) return;
   if (process.argv.includes('--check')) {
-    console.error(
-      `package-lock.json lacks ${names.length} optional packages, so that npm ci refuses it: ${names[0]}, …`,
-    );
+    console.error(`package-lock.json lacks ${names.length} optional packages, so npm ci rejects it: ${names[0]}, …`);
     console.error('run `node scripts/lib/complete-lock.js` and commit the result');
     process.exitCode = 1;
     return;

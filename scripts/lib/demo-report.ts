@@ -17,7 +17,7 @@ export async function keepRecord(record: UpdateRecord): Promise<string> {
   return relative(process.cwd(), file);
 }
 
-/** Where the page about an update goes, beside its record. */
+/** Returns the path of an update's HTML report, next to its record. */
 export const pagePath = ({ id }: UpdateRecord): string => join(repoRoot, '.cache', 'demo', `update-${id}.html`);
 
 /** The closing report of one update. `gapMs`: longest time between two acknowledged writes of the client meanwhile. */

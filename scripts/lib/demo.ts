@@ -118,7 +118,7 @@ async function accountForWrites(probe: WriteProbe): Promise<void> {
   demand(report.lost === 0, `no acknowledged write to be lost, saw ${report.lost}`);
 }
 
-/** Ends everything that was started. Returns what could not be ended, if anything. */
+/** Stops the probe and the cluster. Returns the error if that fails. */
 async function clear(stage: Stage): Promise<unknown> {
   stage.probe?.kill();
   try {
@@ -132,7 +132,7 @@ async function clear(stage: Stage): Promise<unknown> {
 }
 
 function demand(held: boolean, wanted: string): asserts held {
-  if (!held) throw new Error(`wanted ${wanted}`);
+  if (!held) throw new Error(`expected ${wanted}`);
 }
 
 function explain(error: Error): string {

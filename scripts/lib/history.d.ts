@@ -1,2 +1,2 @@
-/** Throws an Error that says what to fetch where the history of the clone at `root` does not have the commit. */
+/** Throws an Error with the git command to run if the clone at `root` lacks the commit. */
 export function requireCommit(root: string, name: string, commit: string): Promise<void>;

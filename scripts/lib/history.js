@@ -1,11 +1,11 @@
-// Extracts earlier versions from this repository's history.
+// Checks that this repository's history contains an earlier version.
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 
 const run = promisify(execFile);
 
 /**
- * Throws an Error that says what to fetch where the history of the clone at `root` does not have the commit.
+ * Throws an Error with the git command to run if the clone at `root` lacks the commit.
  * @param {string} root
  * @param {string} name what the commit is called in reports
  * @param {string} commit all 40 digits
@@ -17,7 +17,7 @@ export async function requireCommit(root, name, commit) {
   );
   if (there) return;
   const shallow = await run('git', ['-C', root, 'rev-parse', '--is-shallow-repository']).catch(() => null);
-  const what = shallow === null ? 'this is no git clone' : 'this clone does not have it';
+  const what = shallow === null ? 'this is not a git clone' : 'this clone does not have it';
   const next = shallow?.stdout.trim() === 'true' ? 'git fetch --unshallow' : 'git fetch --all';
   throw new Error(`${name} is made from commit ${commit}, and ${what}. Run \`${next}\` in ${root}, then try again`);
 }

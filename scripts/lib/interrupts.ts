@@ -1,4 +1,4 @@
-/** Ctrl-C, a terminal that is closed, a CI job that is cancelled: all of them end the work, none of them the cleaning up. */
+/** Lets Ctrl-C, a closed terminal or a cancelled CI job stop the work without stopping the cleanup. */
 
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
@@ -24,7 +24,7 @@ export async function untilInterrupted<T>(work: (signal: AbortSignal) => Promise
   return Promise.race([work(controller.signal), interrupted]);
 }
 
-/** Only under npm, which starts us and waits for us; a shell may well leave a job running behind it. */
+/** Applies only under npm, which always waits for its script. A shell may exit and leave a job running on purpose. */
 function watchParent(onGone: () => void): void {
   if (process.env.npm_lifecycle_event === undefined) return;
   const parent = process.ppid;

@@ -1,4 +1,4 @@
-// The Node that packages bring: from the npm registry, by the hashes in packaging/package-lock.json, for any architecture.
+// Fetches the Node.js runtime for packages from the npm registry, verified against packaging/package-lock.json.
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
@@ -9,12 +9,12 @@ import { promisify } from 'node:util';
 const run = promisify(execFile);
 const root = fileURLToPath(new URL('../..', import.meta.url));
 
-/** As Debian names them, and npm. */
+/** Maps Debian's architecture names to npm's. */
 const npmNames = { amd64: 'x64', arm64: 'arm64' };
 export const architectures = Object.keys(npmNames);
 
 /**
- * The SHA-256 of that `node`, by which the release in `dir` must name it in its runtime.json. Throws an Error when it does not.
+ * Returns the SHA-256 of the `node` binary. Throws if runtime.json of the release in `dir` has a different one.
  * @param {string} arch
  * @param {string} dir
  * @returns {Promise<string>}
@@ -27,13 +27,12 @@ export async function runtimeHash(arch, dir) {
   const named = JSON.parse(readFileSync(join(dir, 'runtime.json'), 'utf8'))[platform];
   if (seen === named) return seen;
   throw new Error(
-    `the Node of packaging/package-lock.json for ${platform} is ${seen}: put that into packaging/runtime.json`,
+    `Node.js for ${platform} in packaging/package-lock.json has the hash ${seen}: put it into packaging/runtime.json`,
   );
 }
 
 /**
- * The `node` for that architecture, fetched once and kept in node_modules/.cache. Throws an Error when what comes is not what
- * the lock says.
+ * Fetches the `node` binary and caches it in node_modules/.cache. Throws if it does not match the lock file.
  * @param {string} arch
  * @returns {Promise<string>} its path
  */
@@ -50,7 +49,8 @@ export async function nodeFor(arch) {
     const { stdout } = await run('npm', ['pack', '--silent', '--pack-destination', fresh, `${name}@${version}`]);
     const packed = join(fresh, stdout.trim().split('\n').at(-1) ?? '');
     const seen = `sha512-${createHash('sha512').update(readFileSync(packed)).digest('base64')}`;
-    if (seen !== integrity) throw new Error(`${name}@${version} is not what packaging/package-lock.json says: ${seen}`);
+    if (seen !== integrity)
+      throw new Error(`${name}@${version} does not match packaging/package-lock.json: got ${seen}`);
     await run('tar', ['-xzf', packed, '-C', fresh, 'package/bin/node', 'package/LICENSE']);
     rmSync(packed);
     if (!existsSync(home)) renameSync(fresh, home);

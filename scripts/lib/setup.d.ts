@@ -12,7 +12,7 @@ interface LockFile {
 export function modulesAreCurrent(lock: LockFile, installed: LockFile): boolean;
 export function findProgram(program: string, path?: string): string | undefined;
 export function commandByHand(packages: string[]): string;
-/** Absolute path of the Node that the simulation's processes run on. */
+/** Returns the absolute path of the Node.js binary for the simulation. */
 export function simulationNode(): string;
 /** Absolute path of the MCP inspector's program, as setup for 'page' and 'ci' installs it. */
 export const inspectorFile: string;

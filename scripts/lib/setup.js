@@ -1,5 +1,4 @@
-// The steps of scripts/setup.js, each of which does nothing when there is nothing to do.
-// Nothing but Node's own modules may be imported here: this runs before node_modules exists.
+// The idempotent steps of scripts/setup.js. Import only Node.js builtins here: this runs before node_modules exists.
 import { spawnSync } from 'node:child_process';
 import { accessSync, constants, existsSync, mkdirSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
@@ -41,8 +40,8 @@ const programs = {
 };
 
 /**
- * Prepares the clone for one purpose: 'test', 'versions', 'hosts', 'page', 'demo', 'bench', 'sim', or 'ci' (which builds by itself, as a
- * stage of its own). Throws SetupProblem when a person has to do something.
+ * Prepares the clone for 'test', 'versions', 'hosts', 'page', 'demo', 'bench', 'sim' or 'ci' (which has its own build
+ * stage). Throws SetupProblem if the user must act.
  */
 export async function setup(purpose) {
   checkNode(process.versions.node);
@@ -57,9 +56,9 @@ export async function setup(purpose) {
     [...programs.required, ...(forTests ? programs.forTests : []), ...(forHistory ? programs.forHistory : [])],
     { optional: false },
   );
-  // Without them no host is booted, which test:hosts says; everything else works.
+  // Only test:hosts needs these, and it reports when they are missing.
   if (forHosts) installPrograms(programs.forHosts, { optional: purpose === 'ci' });
-  // A case that the list for CI leaves out.
+  // The short list that CI runs omits the lintian test.
   if (purpose === 'hosts' && process.env.HOSTS_SHORT !== '1')
     installPrograms(programs.forPackages, { optional: false });
   if (purpose === 'ci') installPrograms([...programs.forAlerts, ...programs.forPage], { optional: true });
@@ -74,7 +73,7 @@ const say = (line) => console.error(`setup: ${line}`);
 
 // ------------------------------------------------------------------------------------------------ Node and its modules
 
-/** Throws SetupProblem unless `version` ("20.19.0") is one that we run on. */
+/** Throws SetupProblem unless `version`, such as "20.19.0", is supported. */
 export function checkNode(version) {
   const [major = 0, minor = 0] = version.split('.').map(Number);
   if (major > 20 || (major === 20 && minor >= 19)) return;
@@ -82,9 +81,9 @@ export function checkNode(version) {
 }
 
 /**
- * Is everything that `lock` (package-lock.json) names installed, by `installed` (node_modules/.package-lock.json)?
- * The content decides, not the time: a checkout that touches the file is no reason to install again.
- * Packages for other platforms are optional in the lock and absent here.
+ * Returns true if `installed` (node_modules/.package-lock.json) has every package of `lock` (package-lock.json). It
+ * compares content, because a checkout changes timestamps. Optional packages, such as those of other platforms, may be
+ * absent.
  */
 export function modulesAreCurrent(lock, installed) {
   return Object.entries(lock.packages ?? {}).every(([path, entry]) => {
@@ -107,13 +106,13 @@ const quickNode = '24.21.0';
 const quickNodePackage = `node-${process.platform}-${process.arch}`;
 const quickNodeRoot = join(root, 'node_modules', '.cache', `simulation-node-${quickNode}`);
 
-/** The Node for the simulation: the quick one if setup could get it, else the one that runs this. */
+/** Returns the preferred Node.js for the simulation if it is installed, otherwise the running one. */
 export function simulationNode() {
   const file = join(quickNodeRoot, 'node_modules', quickNodePackage, 'bin', 'node');
   return isExecutable(file) ? file : process.execPath;
 }
 
-/** Node 24 takes two thirds of the time that Node 20 takes for a seed. Without it everything works, longer. */
+/** Installs Node.js 24, which runs a seed in two thirds of the time of Node.js 20. A failure is not fatal. */
 function installSimulationNode() {
   if (Number(process.versions.node.split('.')[0]) >= 24 || simulationNode() !== process.execPath) return;
   if (installAside(quickNodeRoot, `${quickNodePackage}@${quickNode}`, 'the simulation')) return;
@@ -123,7 +122,7 @@ function installSimulationNode() {
 const inspector = '2.12.0';
 const inspectorRoot = join(root, 'node_modules', '.cache', `mcp-inspector-${inspector}`);
 
-/** The MCP inspector's program, which one test runs as people run it. */
+/** The MCP inspector's executable, which one test runs. */
 export const inspectorFile = join(inspectorRoot, 'node_modules', '.bin', 'mcp-inspector');
 
 /** Installs the inspector separately, because it has a hundred dependencies and only one test needs it. */
@@ -214,7 +213,7 @@ function aptGet() {
   return spawnSync(sudo, ['-n', 'true'], { stdio: 'ignore' }).status === 0 ? [sudo, '-n', ...env] : null;
 }
 
-/** Installs, with a fresh package list when a package is unknown or the list that we have is too old to fetch by. */
+/** Installs the packages. Refreshes the package list if a package is unknown or the first attempt fails. */
 function aptInstall(prefix, packages) {
   const apt = (...args) => tryRun([...prefix, 'apt-get', ...args]);
   const install = () => apt('install', '-y', '-q', '--no-install-recommends', ...packages);

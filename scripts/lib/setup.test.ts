@@ -49,14 +49,14 @@ const everything = {
 };
 
 describe('setup of a fresh clone', () => {
-  it('runs without any package, and explains how it is called', () => {
+  it('prints its usage without any installed package', () => {
     freshClone();
     const { code, said } = runSetup('--for', 'nothing');
     expect(said).toContain('test|versions|hosts|page|demo|bench|sim|ci');
     expect(code).toBe(2);
   });
 
-  it('installs the packages once, and says so', () => {
+  it('installs the packages once and reports it', () => {
     const node = `node-${process.platform}-${process.arch}`;
     const made = [`${node}/bin/node`, '.bin/mcp-inspector'].map((file) => `"$3/node_modules/${file}"`);
     const make = made.map((file) => `/bin/mkdir -p ${file} && /bin/rmdir ${file} && /bin/cp /bin/true ${file}`);
@@ -79,12 +79,12 @@ describe('setup of a fresh clone', () => {
     expect(code).toBe(1);
   });
 
-  it('goes on without the Node that only makes the simulation quicker', () => {
+  it('continues if the faster Node.js for the simulation cannot be installed', () => {
     freshClone({ ...everything, npm: '[ "$1" != install ]' });
     expect(runSetup('--for', 'sim').code).toBe(0);
   });
 
-  it('refuses an etcd that is too old, and names what would do', () => {
+  it('rejects an old etcd and names the minimum version', () => {
     freshClone({ ...everything, etcd: 'echo "etcd Version: 3.3.25"; echo "Git SHA: x"' });
     const { code, said } = runSetup('--for', 'ci');
     expect(said).toContain('etcd 3.3.25 is too old: 3.4 or newer is needed');
@@ -96,7 +96,7 @@ describe('setup of a fresh clone', () => {
     for (const words of ['', 'another thing', null]) expect(() => checkEtcd(words)).not.toThrow();
   });
 
-  it('names the one command to run when apt-get cannot', () => {
+  it('prints the manual command if apt-get fails', () => {
     const { npm, rsync } = everything;
     freshClone({ npm, rsync, 'apt-get': 'echo "E: no network" >&2; exit 100', env: '/usr/bin/env "$@"' });
     const { code, said } = runSetup('--for', 'demo');
@@ -106,13 +106,13 @@ describe('setup of a fresh clone', () => {
   });
 });
 
-describe('what setup looks at', () => {
-  it('takes Node 20.19 and everything newer', () => {
+describe('setup checks', () => {
+  it('accept Node.js 20.19 and newer', () => {
     for (const version of ['20.19.0', '20.20.2', '22.1.0', '24.0.0']) expect(() => checkNode(version)).not.toThrow();
     for (const version of ['18.20.4', '20.18.9']) expect(() => checkNode(version)).toThrow(/20\.19 or newer/);
   });
 
-  it('sees that a package is missing or has another version, and does not mind the ones for other platforms', () => {
+  it('detect a missing or outdated package and ignore those of other platforms', () => {
     const lock = {
       packages: {
         '': {},
@@ -125,13 +125,13 @@ describe('what setup looks at', () => {
     expect(modulesAreCurrent(lock, {})).toBe(false);
   });
 
-  it('finds programs on the path that may be executed, and no others', () => {
+  it('find only executable files in PATH', () => {
     writeFileSync(join(dir, 'plain'), '');
     expect(findProgram('plain', dir)).toBeUndefined();
     expect(findProgram('node', dirname(process.execPath))).toBe(process.execPath);
   });
 
-  it('asks for all packages in one command', () => {
+  it('suggest one install command for all packages', () => {
     expect(commandByHand(['etcd-server', 'rsync'])).toMatch(/install .* etcd-server rsync$/);
   });
 });

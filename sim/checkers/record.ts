@@ -10,7 +10,7 @@ const unseenMs = 2_000;
 
 export function checkRecord(world: World): Checker {
   const ended: { record: UpdateRecord; atMs: number }[] = [];
-  /** An ended record holds nothing open, and its outcome is what its tasks say. */
+  /** An ended record has no open work, and its outcome matches its tasks. */
   const consistent = (record: UpdateRecord): void => {
     const words = `${record.id} ended as ${record.outcome}`;
     const { tasks } = record;
@@ -66,7 +66,7 @@ export function checkRecord(world: World): Checker {
       world.trace.line(`record ${record.id}: ${record.outcome} (${record.state})`);
     },
     atEnd() {
-      /** What the records together say that each node runs. */
+      /** Returns the release that each node should run, according to all records. */
       const said = new Map<string, string>();
       // An unreadable record never ended; it counts as it was when an operator removed it.
       const all = [...ended, ...world.lostUpdates].sort((one, two) => one.atMs - two.atMs);

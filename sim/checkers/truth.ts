@@ -23,7 +23,7 @@ export function createTruth(world: World): Checker {
     const before = installed.get(host.id) ?? null;
     const trusted = proved.get(host.id) ?? new Set(host.furnished);
     proved.set(host.id, trusted);
-    // A power cut may take back a switch whose claim it keeps: the guard's next run finishes that rollback.
+    // A power cut may undo a switch whose claim it keeps: the guard's next run finishes that rollback.
     const goesBack = byPowerCut && isClaimed(host);
     if (dist !== before && now === null && !goesBack && !trusted.has(dist)) {
       world.violate('P3', `${host.id}: dist points to ${dist.slice(0, 6)}, neither committed here nor on trial`);

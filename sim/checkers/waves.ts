@@ -1,4 +1,4 @@
-/** Workers: no more of them out of service at once than the update says, and no further one once too many have failed. */
+/** Checks an update's limits on unavailable workers and on failed workers. */
 import { keys } from '../../src/base/store-keys.ts';
 import { inFlightPhases } from '../../src/cluster/update/record.ts';
 import type { Checker, World } from '../world/types.ts';

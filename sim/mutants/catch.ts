@@ -4,7 +4,7 @@ import type { Made } from './make.ts';
 
 const readFound = (line: string): Found | null => (line.startsWith('{"seed"') ? (JSON.parse(line) as Found) : null);
 
-/** Those of `seeds` that break a promise, in one process; `first`: it ends at the first one. */
+/** Runs `seeds` in one process and returns those that break a promise. `first` stops at the first one. */
 export async function brokenBy(file: string, seeds: number[], { first = false } = {}): Promise<Found[]> {
   const broken: Found[] = [];
   if (seeds.length === 0) return broken;
@@ -16,8 +16,8 @@ export async function brokenBy(file: string, seeds: number[], { first = false } 
 }
 
 /**
- * Goes through the seeds from 1 to `last` in `jobs` processes and adds to `caught` those that catch the mutant, until there are
- * `wanted`. Which ones these are depends on which process was faster.
+ * Searches seeds 1 to `last` in `jobs` processes until `caught` has `wanted` seeds that catch the mutant. The result
+ * depends on process timing.
  */
 export async function search(
   { file, sound }: Made,

@@ -1,6 +1,6 @@
 /**
- * `npm run sim:mutants`: takes away one safeguard at a time and runs seeds until a checker
- * says so. Exit code 1 when one survives: a checker is missing, or the safeguard is dead.
+ * `npm run sim:mutants` removes one safeguard at a time and runs seeds until a checker fails. It exits with 1 if a
+ * mutant survives, which means that a checker is missing or the safeguard is dead code.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { availableParallelism, tmpdir } from 'node:os';

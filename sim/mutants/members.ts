@@ -1,4 +1,4 @@
-/** Safeguards of a change of the members, each taken away by itself. */
+/** Mutants that each remove one safeguard of membership changes. */
 import type { Mutant } from './list.ts';
 
 const change = 'src/cluster/voters/change.ts';

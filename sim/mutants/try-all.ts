@@ -1,4 +1,4 @@
-/** Tries mutants by the seeds that caught them before, and searches for those that none of these catches any more. */
+/** Runs each mutant with its remembered seeds, and searches for new seeds if those no longer catch it. */
 import pMap from 'p-map';
 import type { Found } from '../worker.ts';
 import { brokenBy, search } from './catch.ts';
@@ -10,15 +10,15 @@ export interface Limits {
   jobs: number;
   /** The last seed of a search. */
   last: number;
-  /** So many seeds have to catch each mutant. */
+  /** How many seeds must catch each mutant. */
   wanted: number;
 }
 
 export interface Verdict {
   made: Made;
-  /** None: it survived, or there is an error. */
+  /** Empty if the mutant survived or an error occurred. */
   caught: Found[];
-  /** What is remembered was not enough. */
+  /** True if the remembered seeds were not enough. */
   searched: boolean;
   error: string;
 }

@@ -1,13 +1,10 @@
-/**
- * What the bundle gives src/ instead of AbortController: the part that is used, without the event machinery of
- * Node.js's own, which would be a tenth of a run.
- */
+/** A minimal AbortController for src/. The event machinery of the built-in one would take a tenth of a run. */
 type Listener = () => void;
 
 class Signal {
   aborted = false;
   reason: unknown = undefined;
-  /** Few, and gone soon. */
+  /** Listeners are few and short-lived. */
   listeners: Listener[] = [];
 
   addEventListener(_kind: 'abort', listener: Listener): void {

@@ -69,7 +69,7 @@ function readDisk(world: World, daemon: Daemon): DiskFacts {
     return { ...known.facts, trial: { ...trial, healthyInMs, commitInMs: left(trial.commitInMs) } };
   }
   let problem = '';
-  /** As src/daemon/self-health.ts: what cannot be read is a reason to be unhealthy. */
+  /** As src/daemon/self-health.ts: unreadable state makes the node unhealthy. */
   const epochNow = (): number => {
     try {
       return readEpoch(host.base);
@@ -91,7 +91,7 @@ function readDisk(world: World, daemon: Daemon): DiskFacts {
   return facts;
 }
 
-/** As src/daemon/node-socket.ts does: the store is asked when the epoch is another one than is kept. */
+/** As src/daemon/node-socket.ts does: reads the store if the epoch differs from the saved one. */
 export async function answerDrain(
   world: World,
   daemon: Daemon,

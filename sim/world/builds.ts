@@ -1,4 +1,4 @@
-/** Builds and how they behave: what the update must find out. */
+/** Simulated builds and the defects that an update must detect. */
 import { createHash } from 'node:crypto';
 import type { VersionInfo } from '../../src/ports/releases.ts';
 import { sum } from '../../src/release/tree-hash.js';
@@ -21,7 +21,7 @@ export interface Build {
   files: Record<string, string>;
   version: VersionInfo;
   behaviour: Behaviour;
-  /** Only there it misbehaves; null: everywhere. */
+  /** The nodes on which it misbehaves, or null for all. */
   onlyOn: string | null;
   /** ms after the start, or after becoming healthy. */
   failsAfterMs: number;
@@ -44,13 +44,13 @@ export function makeBuild(
     protocol,
     node: '>=20',
   };
-  // Before three heartbeats are over: a build that fails later than that is for probation to find.
+  // Fail within three heartbeats; probation covers later failures.
   const slow = behaviour === 'healthy-then-crashes' || behaviour === 'healthy-then-ill';
   const failsAfterMs = slow ? random.int(1, 1_300) : random.int(1, 400);
   return { hash, files, version, behaviour, onlyOn: null, failsAfterMs, corruptOn: new Map() };
 }
 
-/** A tree as a disk has it, and its hash by the very code that a guard asks. */
+/** Builds a tree on a simulated disk and hashes it with the guard's code. */
 function makeTree(number: number, salt: string): { hash: string; files: Record<string, string> } {
   const code: Record<string, string> = { 'guard.js': `guard ${number} ${salt}`, 'index.js': `index ${number} ${salt}` };
   const entries = Object.entries(code).map(([name, text]) => ({

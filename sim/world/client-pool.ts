@@ -99,7 +99,7 @@ export function call<T>(
       refuse();
       return;
     }
-    // A process that ends resets its connections; a host without power says nothing.
+    // An exiting process resets its connections; a host without power does not respond.
     const broken = (): void => (host.up ? refuse() : hang());
     daemon.broken.add(broken);
     const alive = (value: () => T): void => {

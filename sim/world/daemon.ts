@@ -224,7 +224,7 @@ async function inspect(world: World, daemon: Daemon, hash: string | undefined) {
   return { version: build.version, sizeBytes: 1_000 };
 }
 
-/** SIGTERM: drains, moves the Raft leader away, gives the leadership up, ends. */
+/** Handles SIGTERM: drains, transfers the Raft leadership, resigns as leader and exits. */
 export function stopGracefully(world: World, daemon: Daemon): void {
   const { host, proc } = daemon;
   const { sched, group, timing, store } = world;

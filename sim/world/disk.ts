@@ -1,6 +1,6 @@
 /**
- * One host's disk. Every change of a name is volatile until a directory that it touches is fsynced, the text of a file
- * until the file is; a power cut keeps what was synced and, of the rest, some beginning of it, as a journalling file
+ * One host's disk. A change of a directory entry is volatile until a directory that it touches is fsynced, and file
+ * content until the file is. A power cut keeps the synced changes and a prefix of the rest, as a journalling file
  * system does.
  */
 import type { Random } from './random.ts';
@@ -18,7 +18,7 @@ export interface LinkNode {
 export interface DirNode {
   kind: 'dir';
   entries: Map<string, DiskNode>;
-  /** What a power cut would leave of the names. */
+  /** The entries that would survive a power cut. */
   durable: Map<string, DiskNode>;
   changedMs: number;
   /** Changes that touch it and may not be durable. */
@@ -47,7 +47,7 @@ function applyTo(view: 'entries' | 'durable', changes: NameChange[]): void {
 
 export interface SimDisk {
   root: DirNode;
-  /** Grows with every change: what was read at a version is still true at it. */
+  /** Increases with every change, so reads can be cached by version. */
   version: number;
   full: boolean;
   readOnly: boolean;
@@ -56,7 +56,7 @@ export interface SimDisk {
   find(path: string): DiskNode | null;
   setNames(changes: NameChange[], nowMs: number): void;
   sync(dir: DirNode): void;
-  /** All that is on the disk is durable: for what was there before the run begins. */
+  /** Makes everything on the disk durable. Used for the initial state. */
   syncAll(): void;
   powerCut(random: Random): void;
 }
@@ -76,7 +76,7 @@ export function errnoError(code: string, _path: string): Error {
   return made;
 }
 
-/** The names of a path, cached: the same few are asked for all the time. */
+/** Caches the components of each path, because few paths are used. */
 const namesOf = new Map<string, string[]>();
 
 function splitPath(path: string): string[] {

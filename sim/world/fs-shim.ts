@@ -1,6 +1,6 @@
 /**
- * What the bundle gives src/ instead of `node:fs`: the disk of the host that the path names (`/n1/…`). Each change
- * is announced first, so that a fault can end the process, or the host, right before it.
+ * Replaces `node:fs` in src/. The path selects the host's disk (`/n1/…`). Each change is announced first, so that a
+ * fault can kill the process or the host just before it.
  */
 import { type DirNode, type DiskNode, errnoError, type FileNode, newDir, type SimDisk } from './disk.ts';
 
@@ -11,7 +11,7 @@ export interface FsTarget {
   /** /proc of the host of the process that acts; null: no such file. */
   proc(path: string): string | null;
   procNames(): string[];
-  /** Before a change; throws what the change is to throw. */
+  /** Called before a change. Throws to make the change fail. */
   before(hostId: string, change: string, path: string): void;
   afterChange(hostId: string, change: string, path: string): void;
 }
@@ -20,12 +20,12 @@ interface Place {
   host: string;
   path: string;
   disk: SimDisk;
-  /** What was found there, at which version of the disk. */
+  /** The cached lookup and the disk version that it belongs to. */
   node: DiskNode | null;
   version: number;
 }
 
-/** Places of this run, cached: the same few are asked for all the time. */
+/** Caches the resolved paths of this run, because few paths are used. */
 const places = new Map<string, Place>();
 
 function place(name: string | Uint8Array): Place {
@@ -41,7 +41,7 @@ function place(name: string | Uint8Array): Place {
   return made;
 }
 
-/** The same until a name changes. */
+/** The result is cached until a directory entry changes. */
 function find(at: Place): DiskNode | null {
   const { disk } = at;
   if (globalThis.simExact) return disk.find(at.path);
@@ -182,7 +182,7 @@ export function readlinkSync(path: string): string {
   return node.target;
 }
 
-/** Of these nothing is different here. */
+/** These need no simulation. */
 export const constants = { O_RDONLY: 0, O_NOFOLLOW: 0, O_NONBLOCK: 0 };
 
 export function readdirSync(path: string | Uint8Array, as: { encoding?: 'buffer' } = {}): (string | Uint8Array)[] {
@@ -258,7 +258,7 @@ interface Open {
 const open = new Map<number, Open>();
 let lastFd = 10;
 
-/** Before each run: what one seed left open is nothing to the next. */
+/** Called before each run, so that open files do not carry over to the next seed. */
 export function closeAll(): void {
   open.clear();
   places.clear();

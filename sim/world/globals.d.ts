@@ -1,4 +1,4 @@
-/** What the bundle puts instead of Node.js's own (sim/bundle.ts): the simulated process and its host. */
+/** The globals that sim/bundle.ts provides for the simulated process and its host. */
 declare global {
   var simPid: number;
   var simHrtime: () => bigint;
@@ -8,7 +8,7 @@ declare global {
   var simAbortSignal: unknown;
   /** Several versions in one world (sim/mixed/): nothing but text passes between them. */
   var simMixed: boolean;
-  /** Of the version that this bundle is of. */
+  /** Describes this bundle's version. */
   var simVersion: { name: string; protocol: { min: number; max: number }; verbs: Record<string, string[]> };
   /** The bundles of the versions that are in this world; none: it has one version. */
   var simSides: string[];
@@ -19,11 +19,11 @@ declare global {
   var simText: (value: object) => string;
   var simValue: (text: string) => unknown;
   var simReadText: (path: string) => string | null;
-  /** What the link leads to; null: no link. */
+  /** Returns the link's target, or null if there is no link. */
   var simReadLink: (path: string) => string | null;
-  /** All that a directory holds, as one text; null: no directory. */
+  /** Serialises a directory's content. Returns null if there is no directory. */
   var simTreeText: (path: string) => string | null;
-  /** What `read` says of the disk of `base`: asked again only when that has changed. `what` is its name. */
+  /** Caches the result of `read` under the key `what` until the disk of `base` changes. */
   var simOfDisk: <T>(base: string, what: string, read: (base: string) => T) => T;
   var simWriteText: (fd: number, text: string) => void;
   var simStat: (pid: number) => { state: string; group: number; session: number; startTime: string } | null;

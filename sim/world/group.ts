@@ -7,9 +7,9 @@ import type { Trace } from './trace.ts';
 
 export interface Member {
   id: string;
-  /** A learner has no vote and leads nothing. */
+  /** A learner neither votes nor leads. */
   kind: 'voter' | 'learner';
-  /** It has told the others its name. */
+  /** True once the member has published its name. */
   started: boolean;
   up: boolean;
   frozenUntil: number;
@@ -24,9 +24,9 @@ export interface Group {
   members: Member[];
   leader: string | null;
   term: number;
-  /** Of the voters that there are now. */
+  /** Based on the current voters. */
   readonly quorum: number;
-  /** As a learner that has everything to catch up. */
+  /** Adds a learner that lags by `behind` entries. */
   add(id: string, behind: number): void;
   promote(id: string): void;
   remove(id: string): void;
@@ -38,9 +38,9 @@ export interface Group {
   start(id: string): void;
   stop(id: string): void;
   freeze(id: string, untilMs: number): void;
-  /** To a member that serves; false otherwise. */
+  /** Transfers the Raft leadership. Returns false unless the target is serving. */
   transfer(to: string): boolean;
-  /** Something changed: does the leader still lead? */
+  /** Re-evaluates the Raft leadership after a change. */
   check(): void;
   onLeader: (() => void) | null;
   /** The voters have changed. */
@@ -80,7 +80,7 @@ export function createGroup(
   };
   const lead = (one: Member): void => {
     const former = group.leader === null ? undefined : group.member(group.leader);
-    // What stands still fell behind nobody as long as it led.
+    // A stalled member does not lag while it is the Raft leader.
     if (former !== undefined) Object.assign(former, { lagAtUp: 0, upSinceMs: sched.now() });
     group.leader = one.id;
     group.term += 1;

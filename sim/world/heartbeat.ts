@@ -1,4 +1,4 @@
-/** Heartbeats on the node's lease, and the truth about its health. */
+/** Sends a node's heartbeats and tracks its actual health. */
 import { keys } from '../../src/base/store-keys.ts';
 import { agreedProtocol } from '../../src/cluster/journal/agreed-protocol.ts';
 import { readTrial, writeHealthyMarker } from '../../src/trial/trial-view.ts';
@@ -117,10 +117,10 @@ function grantLease(world: World): SimLease {
   return lease;
 }
 
-/** Keeps the truth about the health of this incarnation, and the marker that its guard looks for. */
+/** Updates the actual health of this incarnation and the healthy marker that the guard reads. */
 export function noteHealth(world: World, daemon: Daemon): void {
   const healthy = !daemon.proc.dead && reasonsOf(world, daemon).length === 0;
-  // The others read it from the record, and hear of it at once.
+  // Other nodes read the health from the record, so publish it immediately.
   const isNews = healthy === (daemon.healthySinceMs === null);
   if (isNews && globalThis.simVersion.protocol.max >= 2) beatIn(world, daemon, 1);
   if (!healthy) {
@@ -138,6 +138,6 @@ export function noteHealth(world: World, daemon: Daemon): void {
     writeHealthyMarker(daemon.host.base, daemon.incarnation, daemon.release, clockOf(world, daemon.host, daemon.proc));
     daemon.markerWritten = true;
   } catch {
-    // A disk that takes no changes: tried again at the next heartbeat.
+    // The disk is not writable. The next heartbeat retries.
   }
 }

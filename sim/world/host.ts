@@ -165,7 +165,7 @@ function noteSubstitute(host: Host, result: GuardResult): void {
     host.fellTo = result.release;
 }
 
-/** Guard, then daemon; the daemon's end leads back here. */
+/** Runs the guard, then the daemon. Repeats when the daemon exits. */
 function run(world: World, host: Host): void {
   const { supervisor } = host;
   if (host.daemon !== null) return;
@@ -221,7 +221,7 @@ function pause(world: World, host: Host): void {
   host.backoffMs = Math.min(host.backoffMs * 2, backoffMaxMs);
 }
 
-/** Looks at orders often and at the trial's deadlines when they are due, as src/host/managers/supervisor/supervise.ts does. */
+/** Polls for orders and checks the trial's deadlines when they are due, as src/host/managers/supervisor/supervise.ts does. */
 function watch(world: World, host: Host, daemon: Daemon, notBeforeMs: number): void {
   const { supervisor } = host;
   const { sched } = world;
@@ -258,7 +258,7 @@ function watch(world: World, host: Host, daemon: Daemon, notBeforeMs: number): v
   sched.after(supervisor, waitMs, () => watch(world, host, daemon, next));
 }
 
-/** Without a trial, its remains, or another release behind dist the real checks have nothing to say. */
+/** The real checks matter only with a trial, its leftover files, or a change of `dist`. */
 function nothingToWatch(host: Host, daemon: Daemon): boolean {
   const { entries } = host.disk.root;
   const dist = entries.get('dist');
@@ -266,7 +266,7 @@ function nothingToWatch(host: Host, daemon: Daemon): boolean {
   return same && !entries.has('trial.json') && !entries.has('trial.ending.json') && !entries.has('dist.bak');
 }
 
-/** SIGTERM, and SIGKILL to one that does not end. */
+/** Sends SIGTERM, then SIGKILL if the daemon does not exit. */
 function stop(world: World, host: Host, daemon: Daemon, hard: boolean): void {
   host.order = 'restart';
   host.otherSeen = 0;

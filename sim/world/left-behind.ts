@@ -16,7 +16,7 @@ export function updatesOfTheFaults(world: World): Set<string> {
   return new Set(running === null ? ids : [...ids, (readBack(running.value) as UpdateRecord).id]);
 }
 
-/** The first node that is left behind for no reason; '': none. `excused`: updates whose failures say nothing. */
+/** Returns the first unexplained straggler, or ''. Ignores failures of the `excused` updates. */
 export function leftBehind(world: World, excused: Set<string>): string {
   const kv = world.store.get(keys.release);
   // Odd seeds have their leaders leave stragglers alone (daemon.ts); a member that is stuck has every update refused.

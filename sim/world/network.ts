@@ -1,9 +1,9 @@
-/** Who reaches whom, one way at a time, and what happens to a call on its way there and back. */
+/** The simulated network: one-way reachability, and the loss, delay and duplication of calls. */
 import { ClusterError } from '../../src/errors.ts';
 import type { Random } from './random.ts';
 import { heardBy, nobody, type Proc, type Scheduler } from './scheduler.ts';
 
-/** How much later than others a command comes, ms, and how long after that once more. */
+/** The extra delay of a command, and the time until its duplicate arrives, ms. */
 interface Late {
   byMs: number;
   againMs: number | null;
@@ -17,13 +17,13 @@ export interface Network {
   doubling: number;
   delay: number;
   delayMs: number;
-  /** Asked about each command on its way (a drain or a node command) until it has something to say of one; that is the last one. */
+  /** Called for each drain or node command until it returns a result, and then removed. */
   onCommand: ((command: string, to: string) => Late | null) | null;
   reach(from: string, to: string): boolean;
   both(one: string, two: string): boolean;
   latencyMs(): number;
   lost(): boolean;
-  /** Does this hint of a watch arrive? They need not. */
+  /** Decides whether a watch event arrives. Delivery is not guaranteed. */
   hint(): boolean;
   /**
    * Carries a call: `arrive` runs at the other end and calls `answer` once, or never. What is lost becomes
@@ -111,7 +111,7 @@ export function createNetwork(sched: Scheduler, random: Random): Network {
         const late = command === '' ? null : (net.onCommand?.(command, to) ?? null);
         if (late !== null) net.onCommand = null;
         send(late?.byMs ?? 0);
-        // The second one may come when its effect is long undone.
+        // The duplicate may arrive long after the original's effect was undone.
         if (net.doubling > 0 && random.chance(net.doubling)) send(random.int(0, 3_000));
         if (late !== null && late.againMs !== null) send(late.againMs);
       }),

@@ -208,7 +208,7 @@ export function startOperators(world: World, done: () => void): void {
     }
     sched.after(nobody, 1_000, () => rest(dueMs));
   };
-  /** The cluster takes a good build afterwards: nothing that broke before stands in the way. */
+  /** Checks that the cluster still accepts a good build after all faults. */
   const close = (build: Build, refused: { lasting: number; passing: number }): void => {
     start(build, 'zoe', (error) => {
       if (error === '') return rest(sched.now() + boundMs(world));

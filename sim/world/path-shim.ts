@@ -1,7 +1,7 @@
-/** What the bundle gives src/ instead of `node:path`: the same answers, without the cost of the general case. */
+/** Replaces `node:path` in src/ with faster versions for the common cases. */
 import * as path from 'node:path';
 
-/** Two parts, joined before: the same few are asked for all the time, and a text that is the same object is found faster. */
+/** Caches joined paths. Few are used, and reusing the same string speeds up map lookups. */
 const known = new Map<string, Map<string, string>>();
 
 export function join(...parts: string[]): string {

@@ -48,7 +48,7 @@ export function clockOf(world: World, host: Host, proc: Proc): Clock {
 let lastIsoMs = Number.NaN;
 let lastIso = '';
 
-/** Asked for several times in the same moment. */
+/** Cached, because it is read several times at the same virtual time. */
 function isoOf(ms: number): string {
   if (ms !== lastIsoMs) lastIso = new Date(ms).toISOString();
   lastIsoMs = ms;
@@ -57,7 +57,7 @@ function isoOf(ms: number): string {
 
 const quiet = (): void => undefined;
 
-/** Logs go into the trace, warnings and errors only: what a run does shows in the record. */
+/** Writes only warnings and errors to the trace; the update record shows the rest. */
 export function loggerOf(world: World, name: string): Logger {
   const log = (fields: object, message: string): void => {
     const { step, seen, error, err, raftLeader, why } = fields as Record<string, unknown>;
@@ -86,7 +86,7 @@ export type BeatRecord = NodeRecord & { writtenMs: number };
 
 const keyOf = ({ id }: Host): string => keys.node(id);
 
-/** When its last sign of life was written: of a worker that a voter hears, that voter's (as members/membership.ts). */
+/** The time of the last stored heartbeat. An attached worker uses that of its voter, as in the real membership. */
 function lastWrittenMs(record: BeatRecord, records: Map<string, string>): number {
   if (record.via === undefined || globalThis.simVersion.protocol.max < 2) return record.writtenMs;
   const voter = records.get(keys.node(record.via));
@@ -123,7 +123,7 @@ function nodeInfo(world: World, host: Host, records: Map<string, string>): NodeI
   };
 }
 
-/** Records of this run as this version's schema reads them: the same few are asked for all the time. */
+/** Caches the records of this run, parsed with this version's schema. */
 const read = new Map<string, BeatRecord | null>();
 
 /** null: this version cannot use it, as src/members/membership.ts has it. */
@@ -138,7 +138,7 @@ function readRecord(text: string): BeatRecord | null {
   return record;
 }
 
-/** As its entry in the list of members has it, which stays when the node is away: by what it ran when it last started. */
+/** Based on the release at the node's last start, like its member entry, which remains while the node is down. */
 function protocolOf(world: World, host: Host): NodeInfo['protocol'] {
   return world.sideOf(host.ranLast).protocol;
 }

@@ -19,7 +19,7 @@ function releasesDir(host: Host, view: 'entries' | 'durable'): Map<string, DirNo
   return (dir?.kind === 'dir' ? dir[view] : new Map()) as Map<string, DirNode>;
 }
 
-/** Names of what counts as staged: the directories with a whole hash for a name. */
+/** Lists the staged releases: the directories named by a full hash. */
 export function completeNames(host: Host): string[] {
   return [...releasesDir(host, 'entries').keys()].filter((name) => name.length === 64);
 }
@@ -50,7 +50,7 @@ export function damagedFile(host: Host, hash: string, name: (typeof releaseFiles
   return file?.kind !== 'file' || file.text !== filesOf(hash)[name];
 }
 
-/** Puts a whole release on the disk, durably: for what is there before an update begins. */
+/** Writes an intact release durably. Used for the initial state. */
 export function install(host: Host, hash: string): void {
   const dir = `${host.base}/releases/${hash}`;
   fs.mkdirSync(dir);
@@ -78,7 +78,7 @@ function syncDir(path: string): void {
   }
 }
 
-/** As src/release/install.ts: one at a time puts a release together. */
+/** As src/release/install.ts: only one process assembles a release at a time. */
 async function oneAtATime(world: World, host: Host, proc: Proc, hash: string): Promise<() => void> {
   for (let tried = 0; tried < 200; tried += 1) {
     const lock = tryLock(`${host.base}/run/stage-${hash}.lock`, 'stage');
@@ -160,7 +160,7 @@ export function linkedBy(host: Host, name: 'dist' | 'dist.bak'): string | null {
   return node?.kind === 'link' ? node.target.slice('releases/'.length) : null;
 }
 
-/** Hashes that dist and dist.bak lead to. */
+/** Returns the hashes that `dist` and `dist.bak` point to. */
 export function linked(host: Host): string[] {
   return (['dist', 'dist.bak'] as const).flatMap((name) => linkedBy(host, name) ?? []);
 }
@@ -180,7 +180,7 @@ function verifyPartial(dir: string, hash: string): void {
   }
 }
 
-/** Keeps the newest, and whatever a link leads to. */
+/** Keeps the newest releases and all linked ones. */
 export function prune(host: Host): void {
   const used = linked(host);
   const all = completeReleases(host.base);

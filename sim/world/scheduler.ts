@@ -1,6 +1,6 @@
 /**
- * Virtual time. Every process of the simulated cluster acts only inside an event, one event at a time, and all that an
- * event sets going (promises) is drained before the next one: a seed replays exactly.
+ * Virtual time. Processes act only inside events, one event at a time. Pending promises are drained before the next
+ * event, so a seed replays exactly.
  */
 import type { Trace } from './trace.ts';
 
@@ -20,7 +20,7 @@ export interface Proc {
   dieAtCall: number;
   /** Called once when it ends, however it ends. */
   onEnd: (() => void) | null;
-  /** An error of the world as this process's own code has it; null: the world's own is the same. */
+  /** Converts an error to this process's version. Null if no conversion is needed. */
   errorOf: ((thrown: unknown) => Error) | null;
 }
 
@@ -37,9 +37,9 @@ export interface Scheduler {
   /** The process whose event runs. */
   actor(): Proc;
   after(proc: Proc, delayMs: number, act: () => void): Event;
-  /** It never happens. */
+  /** Cancels an event. */
   cancel(event: Event): void;
-  /** Events so far: what is done at the same count is done at once. */
+  /** The number of events so far. Actions with the same count are simultaneous. */
   turn(): number;
   /** A promise that is settled in an event of the process; never, when that has ended by then. */
   later<T>(proc: Proc, delayMs: number, value: () => T): Promise<T>;

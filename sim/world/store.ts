@@ -22,9 +22,9 @@ export interface SimStore {
   kvs: Map<string, KeyValue>;
   /** The port of one process; `onlyOwn`: through the member on its own host only. */
   port(proc: Proc, onlyOwn: boolean): Store;
-  /** Is there a way for this host to have something done now? */
+  /** True if the host can currently use the store. */
   available(hostId: string, onlyOwn: boolean): boolean;
-  /** At once, as the store itself. */
+  /** Direct access, without the network. */
   put(key: string, value: string, leaseId?: string): void;
   remove(key: string): void;
   get(key: string): KeyValue | null;
@@ -32,7 +32,7 @@ export interface SimStore {
   below(dir: string): KeyValue[];
   revision(): number;
   grant(ttlMs: number): string;
-  /** False: it is gone. */
+  /** Returns false if the lease no longer exists. */
   renew(leaseId: string): boolean;
   revoke(leaseId: string): void;
   /** A new Raft leader gives every lease its full time again. */
@@ -55,7 +55,7 @@ export function createStore(deps: {
   /** By the directory of their key: a list is always of one whole directory. */
   const dirs = new Map<string, Map<string, KeyValue>>();
   const watches = new Map<string, { proc: Proc; onChange: () => void }[]>();
-  /** No lease can be over before. */
+  /** No lease expires before this time. */
   let soonestMs = 0;
   let revision = 1;
   /** The revision of the running transaction, or 0. */

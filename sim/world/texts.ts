@@ -4,7 +4,7 @@
  */
 
 let byName = new Map<string, object>();
-/** What was read of late where the text is JSON: checkers ask for the same record again and again. */
+/** Caches recently parsed JSON, because the checkers read the same record repeatedly. */
 const parsed = new Map<string, unknown>();
 let lastName = 0;
 
@@ -23,12 +23,12 @@ export function textOf(value: object): string {
   return name;
 }
 
-/** The value of a text, whichever way it was made: also what a spoiled one was. */
+/** Returns the value behind a short name or JSON text, even a corrupted one. */
 export function readBack(text: string): unknown {
   return readWhole(text.startsWith(spoiled) ? text.slice(spoiled.length) : text);
 }
 
-/** What src/ makes of it: a spoiled one it cannot read. */
+/** Parses a text for src/, which cannot read a corrupted one. */
 function readWhole(text: string): unknown {
   const known = byName.get(text) ?? parsed.get(text);
   if (known !== undefined) return known;
@@ -43,7 +43,7 @@ const spoiled = '\u0000';
 /** Corrupts a text so that src/ cannot read it but the checkers still can. */
 export const spoilText = (text: string): string => `${spoiled}${text}`;
 
-/** Do two texts say the same? */
+/** True if two texts represent the same value. */
 export function sameText(one: string, two: string): boolean {
   return one === two || JSON.stringify(readBack(one)) === JSON.stringify(readBack(two));
 }

@@ -28,7 +28,7 @@ import type { Trace } from './trace.ts';
 export interface Side {
   /** Version and abbreviated commit, or HEAD. */
   name: string;
-  /** What its builds speak. */
+  /** The protocol range of its builds. */
   protocol: { min: number; max: number };
   /** Node commands that its command has, each with the flags that it takes. */
   verbs: Record<string, string[]>;
@@ -51,9 +51,9 @@ export interface Side {
   ): Promise<() => { runningTasks: number }>;
   answerTask(world: World, daemon: Daemon, task: Task, answer: (value: () => TaskResult) => void): void;
   runVerb(world: World, host: Host, run: CommandRun): Promise<object>;
-  /** Which release's guard its supervisor asks; null: its own copy. */
+  /** Returns the release whose guard the supervisor runs, or null for its own copy. */
   guardOf(host: Host): string | null;
-  /** Its supervisor goes on with the code of what was committed. */
+  /** True if its supervisor switches to the code of a committed release. */
   takesOver: boolean;
   runGuard: typeof runGuard;
   checkDueInMs: typeof checkDueInMs;
@@ -118,11 +118,11 @@ export interface Daemon {
   ending: AbortController;
   verbs: Set<CommandRun>;
   look: ReleaseVerifier;
-  /** Of a voter: the workers that it hears; null: none. */
+  /** A voter's worker streams, or null. */
   hearing: WorkerStreams | null;
-  /** Of a worker: to the voter that hears it; null: none does. */
+  /** A worker's stream to its voter, or null. */
   stream: Stream | null;
-  /** Of callers that wait for an answer: told when the process ends. */
+  /** Callbacks of pending calls, invoked when the process exits. */
   broken: Set<() => void>;
 }
 
@@ -151,9 +151,9 @@ export interface Host {
   acted: { verb: Side | null; guard: Side | null; needlessRestart: Side | null };
   /** The versions whose daemons have run on it. */
   ran: Set<string>;
-  /** What was committed on it before the run begins; the last one is what it runs. */
+  /** The releases committed before the run. The host runs the last one. */
   furnished: string[];
-  /** The disk took no switch at the last start: dist follows at the next one. */
+  /** The disk rejected the switch at the last start, so `dist` changes at the next one. */
   switchRefused: boolean;
   /** The release whose daemon joined last. */
   ranLast: string;
@@ -216,7 +216,7 @@ export interface World {
   trace: Trace;
   sched: Scheduler;
   random: Random;
-  /** Of latencies and durations. */
+  /** The random source for latencies and durations. */
   timing: Random;
   /** The cluster's current hosts, voters first. sim/members.ts adds and removes them. */
   hosts: Host[];
@@ -224,7 +224,7 @@ export interface World {
   voters: string[];
   /** Machines that belong to no cluster yet. */
   spares: Host[];
-  /** What an operator wants changed about the members; '': nothing. */
+  /** The pending membership change, or ''. */
   changing: string;
   builds: Map<string, Build>;
   net: Network;
@@ -244,9 +244,9 @@ export interface World {
   /** Every fault has ended by then. */
   faultsEndMs: number;
   violate(promise: string, text: string): void;
-  /** Has an operator ask for it, if an update runs. */
+  /** Makes an operator request the action if an update is running. */
   ask(action: ControlAction): void;
-  /** Of which version a build is. */
+  /** Returns the version that a build belongs to. */
   sideOf(hash: string): Side;
   /** Creates a build. By default the seed decides its version. */
   newBuild(behaviour: Behaviour, random: Random, side?: Side): Build;

@@ -51,7 +51,7 @@ export function acceptWorkerStreams(world: World, daemon: Daemon): WorkerStreams
           seen = nodes;
           for (const listener of listeners) listener();
         },
-        () => undefined, // Looked at again with the next heartbeat.
+        () => undefined, // The next heartbeat retries.
       ),
   };
 }
@@ -99,7 +99,7 @@ function attach(world: World, daemon: Daemon): Stream | null {
   }
 }
 
-/** The stream is over; its voter hears of it a moment later, if it lives. */
+/** Closes the stream. A running voter notices shortly afterwards. */
 export function leave(world: World, nodeId: string, { voter, attachment }: Stream, goodbye: boolean): void {
   world.sched.after(voter.proc, world.net.latencyMs(), () => {
     world.trace.line(`${voter.host.id}: the stream of ${nodeId} is over`);

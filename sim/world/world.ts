@@ -66,7 +66,7 @@ export function runSeed(seed: number, keepLines: boolean, sides: Side[]): RunRes
   };
 }
 
-/** How large it is, and what operators ask for; otherwise the seed says. */
+/** Overrides the cluster size and update options that the seed would choose. */
 export interface Shape {
   voters: number;
   workers: number;
@@ -86,7 +86,7 @@ export function openWorld(seed: number, keepLines: boolean, sides: Side[], shape
   return world;
 }
 
-/** Checkers that watch the time look once a second. */
+/** Time-based checkers run once a second. */
 function tick(world: World): void {
   world.checkers.tick();
   world.sched.after(nobody, 1_000, () => tick(world));
@@ -126,7 +126,7 @@ function createWorld(seed: number, keepLines: boolean, versions: VersionPlan, gi
   const heartbeatMs = given?.heartbeatMs ?? 500;
   const sides = new Map<string, Side>();
   let lastPid = 100;
-  /** What the operators ask for; the rest is as the leader's version has it. */
+  /** The update options that operators set. The leader's version supplies the defaults. */
   const asked: Partial<UpdateOptions> = {
     healthTimeoutMs: 6_000,
     stabilizeTimeoutMs: 5_000,
@@ -139,7 +139,7 @@ function createWorld(seed: number, keepLines: boolean, versions: VersionPlan, gi
     maxLagEntries: shape.pick([100, 1_000]),
     onFailure: shape.pick(['abort', 'revert']),
     maxUnavailableWorkers: shape.pick([1, 1, 2, 3, 5]),
-    // Not where a released version may have to lead: it is refused there.
+    // Omitted if a released version may lead, because the update would then be refused.
     ...(versions.first === versions.older && !globalThis.simMixed
       ? { maxFailedWorkers: shape.pick([0, 0, 1, 2]) }
       : {}),
@@ -163,7 +163,7 @@ function createWorld(seed: number, keepLines: boolean, versions: VersionPlan, gi
     leaseMs: given?.leaseMs ?? 3_000,
     asked,
     options: { ...defaultOptions, ...asked },
-    checkers: null as never, // below: they look at the world
+    checkers: null as never, // Set below, because they need the world.
     violations: [],
     ownFault: '',
     lostUpdates: [],

@@ -1,6 +1,5 @@
 #!/bin/bash
-# A rolling update in the way of the design that claudecluster began with, over ssh: put the release aside, copy, restart, ask
-# for health, and take the old one back where that fails.
+# A rolling update over SSH: back up the release, copy the new one, restart, check health, and roll back on failure.
 # Usage: update.sh RELEASE BUILD HEALTH_SECONDS SOAK_SECONDS HOST...
 set -u
 release=$1 build=$2 health=$3 soak=$4
@@ -8,8 +7,8 @@ shift 4
 dist=/opt/claudecluster/dist
 
 healthy() {
-  ssh "root@$1" curl -sf http://127.0.0.1:7424/metrics > /tmp/said &&
-    grep -q '^claudecluster_node_healthy 1' /tmp/said && grep -q "$2" /tmp/said
+  ssh "root@$1" curl -sf http://127.0.0.1:7424/metrics > /tmp/metrics &&
+    grep -q '^claudecluster_node_healthy 1' /tmp/metrics && grep -q "$2" /tmp/metrics
 }
 
 wait_healthy() {
@@ -37,7 +36,7 @@ for host in "$@"; do
     wait_healthy "$host" "$build" && stable "$host"; then
     ssh "root@$host" rm -rf "$dist.bak"
   else
-    echo "$host failed, going back"
+    echo "$host failed, rolling back"
     ssh "root@$host" "rm -rf $dist && mv $dist.bak $dist && systemctl restart claudecluster"
     wait_healthy "$host" claudecluster
     exit 1

@@ -1,5 +1,4 @@
-# A rolling update as an experienced operator writes it: one host at a time, the release that runs kept beside the new one,
-# health asked of the service itself, and a rollback.
+# A conventional rolling update: one host at a time, with a backup, a health check and a rollback.
 - hosts: cluster
   serial: 1
   any_errors_fatal: true
@@ -10,9 +9,9 @@
   tasks:
     - name: Update this host
       block:
-        - name: Keep what runs
+        - name: Back up the current release
           ansible.builtin.command: rsync -a --delete {{ dist }}/ {{ dist }}.bak/
-        - name: Bring the release
+        - name: Copy the new release
           ansible.builtin.command: rsync -az --delete {{ release }}/ root@{{ inventory_hostname }}:{{ dist }}/
           delegate_to: localhost
         - name: Restart
@@ -28,11 +27,11 @@
           ansible.builtin.uri: &health
             url: "{{ metrics }}"
             return_content: true
-          register: said
-          until: said.content is defined and 'claudecluster_node_healthy 1' in said.content and build in said.content
+          register: response
+          until: response.content is defined and 'claudecluster_node_healthy 1' in response.content and build in response.content
           retries: "{{ health_seconds }}"
           delay: 1
-        - name: See that it stays so
+        - name: Check that it stays healthy
           ansible.builtin.uri: *health
           register: later
           failed_when: later.status != 200 or 'claudecluster_node_healthy 1' not in later.content
@@ -40,18 +39,18 @@
           loop_control:
             pause: 1
       rescue:
-        - name: Bring back what ran
+        - name: Restore the backup
           ansible.builtin.command: rsync -a --delete {{ dist }}.bak/ {{ dist }}/
-        - name: Restart on it
+        - name: Restart on the previous release
           ansible.builtin.systemd:
             name: claudecluster
             state: restarted
         - name: Wait until it is healthy again
           ansible.builtin.uri: *health
-          register: said
-          until: said.content is defined and 'claudecluster_node_healthy 1' in said.content
+          register: response
+          until: response.content is defined and 'claudecluster_node_healthy 1' in response.content
           retries: "{{ health_seconds }}"
           delay: 1
-        - name: Go no further
+        - name: Stop the update
           ansible.builtin.fail:
             msg: "{{ inventory_hostname }} rolled back to the previous release"
