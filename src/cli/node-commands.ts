@@ -28,7 +28,7 @@ export interface NodeCommandOptions extends GlobalOptions {
   via?: string;
 }
 
-/** @param given the command's argument (a hash, a hash prefix or a node name), or '' if it takes none */
+/** @param given the command's argument (a hash, a hash prefix, a node name or an address), or '' if it takes none */
 export type NodeCommandHandler = (ctx: Context, options: NodeCommandOptions, given: string) => Promise<object>;
 
 export async function stage(ctx: Context, options: NodeCommandOptions, given: string): Promise<object> {
@@ -114,13 +114,13 @@ export async function rollback(ctx: Context, options: NodeCommandOptions): Promi
 }
 
 export async function clearHold(ctx: Context, options: NodeCommandOptions, holder: string): Promise<object> {
-  const [{ loadNodeConfig }, { withStore }, { forceReleaseVoterHold: takeBackByHand }] = await Promise.all([
+  const [{ loadNodeConfig }, { withStore }, { forceReleaseVoterHold }] = await Promise.all([
     import('../daemon/config.ts'),
     import('./compose/cluster-queries.ts'),
     import('../cluster/voter-hold.ts'),
   ]);
   const config = loadNodeConfig(configFile(ctx, options, 'node'));
-  const changed = await withStore(config, ctx.clock, (store) => takeBackByHand(store, holder));
+  const changed = await withStore(config, ctx.clock, (store) => forceReleaseVoterHold(store, holder));
   // `verb` is machine-readable, so it keeps the released name of `clear-hold`.
   return { verb: 'release-hold', nodeId: config.nodeId, holder, changed };
 }
@@ -131,12 +131,12 @@ export async function status(ctx: Context, options: NodeCommandOptions): Promise
 }
 
 export async function renew(ctx: Context, options: NodeCommandOptions): Promise<object> {
-  const [{ loadNodeConfig }, { requestRenewal: askRenewal }] = await Promise.all([
+  const [{ loadNodeConfig }, { requestRenewal }] = await Promise.all([
     import('../daemon/config.ts'),
     import('../host/cluster-queries.ts'),
   ]);
   const { own, nodeId } = loadNodeConfig(configFile(ctx, options, 'node'));
-  return { verb: 'renew', nodeId, until: await askRenewal(own) };
+  return { verb: 'renew', nodeId, until: await requestRenewal(own) };
 }
 
 export async function readvertise(ctx: Context, { via }: NodeCommandOptions, advertise: string): Promise<object> {

@@ -18,7 +18,7 @@ import type { NodeEndpoint, Session } from './session.ts';
 /** Long enough for a complete release over a slow connection. */
 const pushTimeoutMs = 3_600_000;
 
-/** What a session needs of the host that it runs on. */
+/** The local dependencies of a session. */
 export interface SessionDeps {
   /** The argv prefix that starts this program again. */
   program: string[];

@@ -32,7 +32,7 @@ function terminal(columns = 20) {
   };
   const write = async (chunk: string | Uint8Array): Promise<void> => {
     writes += 1;
-    // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what a terminal obeys
+    // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern matches terminal escape sequences
     for (const [, argument, command, letter] of String(chunk).matchAll(/\u001b\[([?\d;]*)([A-Za-z])|([^\u001b])/g)) {
       if (letter !== undefined) put(letter);
       else obey(argument ?? '', command ?? '');
@@ -72,7 +72,7 @@ describe('redrawing in place', () => {
     expect(writes()).toBe(1);
   });
 
-  it('cuts lines to the width, so that each is one row, also where letters are two columns wide', async () => {
+  it('cuts lines to the width, so that each is one row, even with double-width characters', async () => {
     const { live, shown } = terminal(10);
     await live.draw([line('0123456789abc')]);
     expect(shown()).toBe('01234567…');

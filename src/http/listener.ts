@@ -15,7 +15,7 @@ export interface ListenerDeps {
   listen: string;
   tls: Tls;
   revoked: Pick<Revoked, 'refusal'>;
-  /** By path. */
+  /** Handlers for GET requests, by path. */
   routes: Readonly<Record<string, Route>>;
   /** Handles all other paths, with any method. Default: none. */
   others?: (request: IncomingMessage, response: ServerResponse) => Promise<void>;

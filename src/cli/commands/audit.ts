@@ -48,14 +48,14 @@ async function nodeConfig(ctx: Context, options: GlobalOptions) {
 async function verify(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const config = await nodeConfig(ctx, options);
   const { nodeId, own } = config;
-  const [{ checkAudit }, { createNodeCommandQueries: clusterQuestions }] = await Promise.all([
+  const [{ checkAudit }, { createNodeCommandQueries }] = await Promise.all([
     import('../../host/audit/check.ts'),
     import('../compose/cluster-queries.ts'),
   ]);
   const dir = nodePaths(own).audit;
   const read = <T>(work: Promise<T>): Promise<T> => work.catch(unreadable(dir));
   // Report local damage even if the cluster does not respond. Query the cluster first, because the log keeps growing.
-  const seen = await clusterQuestions(config, ctx.clock)
+  const seen = await createNodeCommandQueries(config, ctx.clock)
     .auditHeads(null)
     .catch((thrown: unknown) => thrown);
   const checked = await read(checkAudit(dir, Array.isArray(seen) ? seen : []));

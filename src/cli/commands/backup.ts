@@ -31,7 +31,7 @@ export const register: Register = ({ program, ctx, run }) => {
     .addHelpText('after', examples('claudecluster backup verify', 'claudecluster backup verify /mnt/copies/ID.db'))
     .addHelpText('after', exitCodesHelp)
     .action((given: string | undefined, _: unknown, self) => run(verify(ctx, optionsOf(self), given)));
-  // `decrypt` is the former name. It was released and keeps working (P11).
+  // `open` is the former name. It was released and keeps working (P11).
   for (const name of ['decrypt', 'open']) {
     withGlobals(backup.command(name, { hidden: name === 'open' }))
       .description('decrypt a sealed backup into an etcd snapshot; needs only the key, not a node')

@@ -162,7 +162,7 @@ async function startRotation(
     { seal },
     { loadClientConfig },
     { loadTls },
-    { findIssuingCa: caThatCertified },
+    { findIssuingCa },
     { rmSync, writeFileSync },
     { resolve },
   ] = await Promise.all([
@@ -176,7 +176,7 @@ async function startRotation(
   ]);
   // Encrypt for the CA that issued our certificate. Only the voters have its key.
   const { ca, cert } = loadTls(loadClientConfig(file).tls);
-  const sealFor = caThatCertified(String(cert), String(ca));
+  const sealFor = findIssuingCa(String(cert), String(ca));
   const made = await createAuthorities(cluster.id);
   const rootKey = resolve(ctx.cwd, options.rootKey ?? 'ca-root.key');
   try {
@@ -287,7 +287,8 @@ export async function runRotationSteps(
 }
 
 /**
- * Returns false when the step must be retried: voters learn of a heartbeat at different times. Throws permanent errors.
+ * Returns false when the step must be retried: voters learn of a heartbeat at different times. Throws permanent errors,
+ * and any error on the last attempt.
  */
 async function requestStep({ control }: Session, step: CaStep, by: string, isLast = false): Promise<boolean> {
   try {

@@ -107,11 +107,11 @@ export async function up(ctx: Context, options: UpOptions): Promise<ExitCode> {
 
 /** The daemons validate the content, as they do for any configuration. */
 async function readSection(file: string): Promise<object> {
-  const [{ readUserText: readWritten }, { parseSettings }] = await Promise.all([
+  const [{ readUserText }, { parseSettings }] = await Promise.all([
     import('../../base/user-text.ts'),
     import('../../base/yaml-file.ts'),
   ]);
-  return parseSettings(readWritten(file), file);
+  return parseSettings(readUserText(file), file);
 }
 
 async function inForeground(ctx: Context, dir: string, signal: AbortSignal): Promise<ExitCode> {

@@ -27,47 +27,38 @@ export const register: Register = ({ program, ctx, run }) => {
 async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
   const [
     { addressesOf, checkEtcd, checkHost },
-    { createClusterFiles: foundCluster },
+    { createClusterFiles },
     { certificateLifeSet, writeNodeFiles },
-    { waitUntilReady: untilPart },
+    { waitUntilReady },
   ] = await Promise.all([
     import('../host/host-check.ts'),
     import('../host/new-cluster.ts'),
     import('../host/node-files.ts'),
     import('../host/wait-until-ready.ts'),
   ]);
-  const [
-    { undoInit: unmake },
-    { markInitRunning: markFounding, undoInterruptedInit: undoHalfFounded },
-    { checkOwnAddress },
-  ] = await Promise.all([
+  const [{ undoInit }, { markInitRunning, undoInterruptedInit }, { checkOwnAddress }] = await Promise.all([
     import('../host/archive-node.ts'),
     import('../host/interrupted-init.ts'),
     import('../host/own-address.ts'),
   ]);
-  const [
-    { daemonUnit, daemonUser, hostPaths: hostPlaces },
-    { systemctl },
-    { lookUpUser: ownerNamed },
-    { writeFileSync },
-    { dirname, join },
-  ] = await Promise.all([
-    import('../../host/managers/systemd/host-paths.ts'),
-    import('../../host/managers/systemd/systemctl.ts'),
-    import('../../host/managers/systemd/as-owner.ts'),
-    import('node:fs'),
-    import('node:path'),
-  ]);
-  const places = hostPlaces();
+  const [{ daemonUnit, daemonUser, hostPaths }, { systemctl }, { lookUpUser }, { writeFileSync }, { dirname, join }] =
+    await Promise.all([
+      import('../../host/managers/systemd/host-paths.ts'),
+      import('../../host/managers/systemd/systemctl.ts'),
+      import('../../host/managers/systemd/as-owner.ts'),
+      import('node:fs'),
+      import('node:path'),
+    ]);
+  const places = hostPaths();
   const addresses = addressesOf(options);
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   await checkOwnAddress(options.advertise, report);
-  await undoHalfFounded(ctx, { places, systemctl, unmake });
+  await undoInterruptedInit(ctx, { places, systemctl, unmake: undoInit });
   await checkHost(places, systemctl);
   await checkEtcd();
   const clusterId = options.cluster ?? `cluster-${ctx.clock.randomId(4)}`;
   await report(`creating certificates for ${clusterId}`);
-  const { files, sealedRoot, recoveryKey } = await foundCluster(clusterId, addresses, {
+  const { files, sealedRoot, recoveryKey } = await createClusterFiles(clusterId, addresses, {
     lifeMs: certificateLifeSet(places),
   });
   const { nodeId } = addresses;
@@ -75,21 +66,21 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
   let token: string;
   // From the first file on, an interrupt undoes the setup. A second interrupt must not stop that cleanup.
   ctx.interrupts('ignore');
-  const markComplete = markFounding(places);
+  const markComplete = markInitRunning(places);
   try {
-    writeNodeFiles(places, ownerNamed(daemonUser), files);
+    writeNodeFiles(places, lookUpUser(daemonUser), files);
     writeFileSync(rootKey, sealedRoot, { mode: 0o600 });
     await report(`starting ${daemonUnit}`);
     await systemctl(['enable', '--quiet', daemonUnit]);
     // The first start may take longer than the timeout for systemctl.
     await systemctl(['restart', '--no-block', daemonUnit]);
-    await untilPart(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs });
+    await waitUntilReady(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs });
     const session = await ctx.connect(places.operatorConfig);
     const request = { do: 'create-token', role: 'voter', uses: 2, ttlMs: 3_600_000 } as const;
     ({ token = '' } = await session.control.changeMembers(request, ctx.user).finally(() => session.close()));
   } catch (thrown) {
     // No host has joined and the keys were never shown. A partial cluster would only block the next attempt.
-    const isUndone = await unmake(places, ctx.clock).then(
+    const isUndone = await undoInit(places, ctx.clock).then(
       () => true,
       () => false,
     );
@@ -118,7 +109,7 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
   await deliver(ctx.stdout, `${options.json ? JSON.stringify(document) : text}\n`, {
     what: `the recovery key of ${clusterId}`,
     undone: 'no cluster was created, and all changes to this host were undone',
-    undo: () => unmake(places, ctx.clock),
+    undo: () => undoInit(places, ctx.clock),
     next: () => 'run `apt purge claudecluster` and reinstall the package',
   });
   return exit.done;

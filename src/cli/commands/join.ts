@@ -49,10 +49,10 @@ export const register: Register = ({ program, ctx, run }) => {
 
 async function join(ctx: Context, host: string, options: JoinOptions): Promise<ExitCode> {
   const [
-    { addressesOf, checkEtcd, checkHost, joinAddress, requireRoot: needRoot },
-    { requestJoin: askToJoin },
+    { addressesOf, checkEtcd, checkHost, joinAddress, requireRoot },
+    { requestJoin },
     { writeNodeFiles },
-    { waitUntilReady: untilPart },
+    { waitUntilReady },
     { checkOwnAddress, ownAddress },
   ] = await Promise.all([
     import('../host/host-check.ts'),
@@ -61,28 +61,26 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
     import('../host/wait-until-ready.ts'),
     import('../host/own-address.ts'),
   ]);
-  const [{ lockedOutWorker: endedWorker }, { undoInit: unmake }, { undoInterruptedInit: undoHalfFounded }] =
-    await Promise.all([
-      import('../host/rejoin.ts'),
-      import('../host/archive-node.ts'),
-      import('../host/interrupted-init.ts'),
-    ]);
-  const [{ daemonUnit, daemonUser, hostPaths: hostPlaces }, { systemctl }, { lookUpUser: ownerNamed }, { ownVersion }] =
-    await Promise.all([
-      import('../../host/managers/systemd/host-paths.ts'),
-      import('../../host/managers/systemd/systemctl.ts'),
-      import('../../host/managers/systemd/as-owner.ts'),
-      import('../../front/own-version.ts'),
-    ]);
-  const places = hostPlaces();
+  const [{ lockedOutWorker }, { undoInit }, { undoInterruptedInit }] = await Promise.all([
+    import('../host/rejoin.ts'),
+    import('../host/archive-node.ts'),
+    import('../host/interrupted-init.ts'),
+  ]);
+  const [{ daemonUnit, daemonUser, hostPaths }, { systemctl }, { lookUpUser }, { ownVersion }] = await Promise.all([
+    import('../../host/managers/systemd/host-paths.ts'),
+    import('../../host/managers/systemd/systemctl.ts'),
+    import('../../host/managers/systemd/as-owner.ts'),
+    import('../../front/own-version.ts'),
+  ]);
+  const places = hostPaths();
   const at = joinAddress(host);
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   const isNode = options.rejoin === true && existsSync(places.nodeConfig);
-  needRoot();
+  requireRoot();
   if (options.advertise !== undefined) await checkOwnAddress(options.advertise, report);
   const token = await readSecretInput(ctx, { what: 'token', flag: '--token-file', file: options.tokenFile });
-  await undoHalfFounded(ctx, { places, systemctl, unmake });
-  const ended = isNode ? null : await endedWorker(places, ctx.clock, { at, token });
+  await undoInterruptedInit(ctx, { places, systemctl, unmake: undoInit });
+  const ended = isNode ? null : await lockedOutWorker(places, ctx.clock, { at, token });
   const again = ended !== null;
   if (!isNode) await checkHost(places, systemctl, again);
   const version = await ownVersion(ctx.bundle);
@@ -97,14 +95,14 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
   const addresses = addressesOf(ended ?? { advertise, node });
   const { nodeId } = addresses;
   const untilNextTry = waitForApproval(ctx, nodeId, report);
-  const files = await askToJoin({ at, token, addresses, version, isWorker: again, etcd, untilNextTry });
+  const files = await requestJoin({ at, token, addresses, version, isWorker: again, etcd, untilNextTry });
   await report(`${nodeId} was admitted as a ${files.role}`);
-  writeNodeFiles(places, ownerNamed(daemonUser), files, again);
+  writeNodeFiles(places, lookUpUser(daemonUser), files, again);
   await report(`starting ${daemonUnit}`);
   await systemctl(['enable', '--quiet', daemonUnit]);
   // Restart, because a running daemon still uses the expired certificate.
   await systemctl(['restart', '--no-block', daemonUnit]);
-  await untilPart(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs });
+  await waitUntilReady(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs });
   const { clusterId } = files.trust;
   if (options.json) await jsonLine(ctx, { clusterId, nodeId, role: files.role, address: addresses.node });
   else await ctx.stdout.write(`${nodeId} is a healthy ${files.role} of ${clusterId}.\n`);

@@ -213,11 +213,11 @@ export async function trust(ctx: Context, options: KeyOptions): Promise<ExitCode
   const { base, isNode } = await findNodeBase(ctx, options);
   const keys = trustKeys(base, readRing(ctx, options));
   if (isNode) {
-    const { withAuditEntries: byHand } = await import('../compose/audit-manual-command.ts');
+    const { withAuditEntries } = await import('../compose/audit-manual-command.ts');
     const what = `version ${keys.version}: ${keys.keys.map(({ name }) => name).join(', ')}`;
     // The audit entry comes last because it drops root: only root may write the trusted keys, and only the daemon's
     // user the audit log.
-    await byHand(ctx, options, { verb: 'trust-keys', what }, async () => undefined);
+    await withAuditEntries(ctx, options, { verb: 'trust-keys', what }, async () => undefined);
   }
   await printKeys(ctx, options, keys);
   return exit.done;

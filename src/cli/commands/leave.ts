@@ -26,23 +26,22 @@ export const register: Register = ({ program, ctx, run }) => {
 };
 
 async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
-  const [{ hostPaths: hostPlaces }, { archiveNode: putAside, stampOf, startDaemon, stopDaemon }, { loadNodeConfig }] =
-    await Promise.all([
-      import('../../host/managers/systemd/host-paths.ts'),
-      import('../host/archive-node.ts'),
-      import('../../daemon/config.ts'),
-    ]);
-  const places = hostPlaces();
+  const [{ hostPaths }, { archiveNode, stampOf, startDaemon, stopDaemon }, { loadNodeConfig }] = await Promise.all([
+    import('../../host/managers/systemd/host-paths.ts'),
+    import('../host/archive-node.ts'),
+    import('../../daemon/config.ts'),
+  ]);
+  const places = hostPaths();
   if (!existsSync(places.nodeConfig)) {
     throw new ClusterError('refused', 'this host is not a node', { seen: `no ${places.nodeConfig}` });
   }
   const config = loadNodeConfig(places.nodeConfig);
   const { nodeId, base } = config;
-  const [{ leaveCluster: giveBack, statusUnlessRemoved: statusHere }, { issuingKeysFile }] = await Promise.all([
+  const [{ leaveCluster, statusUnlessRemoved }, { issuingKeysFile }] = await Promise.all([
     import('../host/leave-cluster.ts'),
     import('../../grpc/trust.ts'),
   ]);
-  const status = await statusHere(ctx, places, config);
+  const status = await statusUnlessRemoved(ctx, places, config);
   refuseDuringUpdate(status, nodeId, existsSync(nodePaths(base).trial));
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   if (!(await confirmLeave(ctx, status === null ? null : faultToleranceWarning(status, nodeId), options))) {
@@ -56,13 +55,13 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
       await report(`draining and stopping ${nodeId}`);
       await stopDaemon(ctx.clock);
     }
-    if (status !== null) isKnown = await giveBack(ctx, places, config, status);
+    if (status !== null) isKnown = await leaveCluster(ctx, places, config, status);
   } catch (thrown) {
     if (drains) await startDaemon();
     throw thrown;
   }
   await report(`${nodeId} was ${isKnown ? '' : 'already '}removed from the cluster`);
-  const aside = await putAside(places, ctx.clock, 'left');
+  const aside = await archiveNode(places, ctx.clock, 'left');
   // A former voter must not be able to issue certificates.
   rmSync(issuingKeysFile(nodePaths(aside).data), { force: true });
   const rootKey = keepRootKey(dirname(places.operatorConfig), stampOf(ctx.clock));

@@ -10,7 +10,7 @@ vi.mock(import('../compose/cluster-queries.ts'), async (original) => ({
   withStore: vi.fn().mockResolvedValue(true),
 }));
 
-const base = mkdtempSync(join(tmpdir(), 'claudecluster-verbs-'));
+const base = mkdtempSync(join(tmpdir(), 'claudecluster-node-commands-'));
 afterAll(() => rmSync(base, { recursive: true, force: true }));
 mkdirSync(join(base, 'releases', oldRelease.buildHash), { recursive: true });
 mkdirSync(join(base, 'data'));

@@ -66,8 +66,8 @@ function addNodeCommand(node: Command, { ctx, run }: Registration, spec: NodeCom
         runAndPrintResult(ctx, optionsOf<NodeCommandOptions>(self), async (options) => {
           const work = () => spec.work(ctx, options, argument);
           if (!auditedCommands.includes(auditName)) return work();
-          const { withAuditEntries: byHand } = await import('../compose/audit-manual-command.ts');
-          return byHand(ctx, options, { verb: auditName, what: argument || (options.why ?? '') }, work);
+          const { withAuditEntries } = await import('../compose/audit-manual-command.ts');
+          return withAuditEntries(ctx, options, { verb: auditName, what: argument || (options.why ?? '') }, work);
         }),
       );
     });

@@ -81,13 +81,12 @@ async function recoverHere(ctx: Context, options: RecoverOptions): Promise<ExitC
 
 /** Throws ClusterError 'operator-needed' or 'refused' if this host cannot run a recovery. */
 async function depsHere(): Promise<RecoverDeps> {
-  const [{ loadNodeConfig, isInstalled }, { daemonUser, hostPaths: hostPlaces }, { lookUpUser: ownerNamed }] =
-    await Promise.all([
-      import('../../daemon/config.ts'),
-      import('../../host/managers/systemd/host-paths.ts'),
-      import('../../host/managers/systemd/as-owner.ts'),
-    ]);
-  const places = hostPlaces();
+  const [{ loadNodeConfig, isInstalled }, { daemonUser, hostPaths }, { lookUpUser }] = await Promise.all([
+    import('../../daemon/config.ts'),
+    import('../../host/managers/systemd/host-paths.ts'),
+    import('../../host/managers/systemd/as-owner.ts'),
+  ]);
+  const places = hostPaths();
   if (process.getuid?.() !== 0) {
     throw new ClusterError('operator-needed', 'only root can recover a cluster', { next: 'run the command with sudo' });
   }
@@ -102,16 +101,16 @@ async function depsHere(): Promise<RecoverDeps> {
   if (!isInstalled(config) || role !== 'voter' || etcd === undefined || 'endpoints' in etcd) {
     throw new ClusterError('refused', `${nodeId} does not run an etcd member`, { nodeId, seen: role, next });
   }
-  return { config, etcd, places, owner: ownerNamed(daemonUser), tool: () => toolFor(etcd.binary) };
+  return { config, etcd, places, owner: lookUpUser(daemonUser), tool: () => toolFor(etcd.binary) };
 }
 
 async function toolFor(binary: string): Promise<SnapshotTool> {
-  const [{ findPrograms }, { requireSnapshotTool: needSnapshotTool }] = await Promise.all([
+  const [{ findPrograms }, { requireSnapshotTool }] = await Promise.all([
     import('../../daemon/etcd/find.ts'),
     import('../../host/recover/restore.ts'),
   ]);
   const [etcd] = await findPrograms([{ name: 'etcd', binary }], { path: process.env.PATH, cwd: '/' });
-  return needSnapshotTool(etcd ?? { path: binary, version: null });
+  return requireSnapshotTool(etcd ?? { path: binary, version: null });
 }
 
 function sourceOf(ctx: Context, { config }: RecoverDeps, options: RecoverOptions): RecoverySource {
@@ -139,8 +138,8 @@ function sourceOf(ctx: Context, { config }: RecoverDeps, options: RecoverOptions
 }
 
 async function isStoreServing({ config, etcd }: RecoverDeps): Promise<boolean> {
-  const { probeVoters: lookAtVoters } = await import('../compose/probe-voters.ts');
-  return (await lookAtVoters(config, etcd)).serving.length > 0;
+  const { probeVoters } = await import('../compose/probe-voters.ts');
+  return (await probeVoters(config, etcd)).serving.length > 0;
 }
 
 async function checkRecoveryAllowed(
@@ -148,12 +147,12 @@ async function checkRecoveryAllowed(
   source: RecoverySource,
   options: RecoverOptions,
 ): Promise<void> {
-  const [{ probeVoters: lookAtVoters }, { refuseRecovery }] = await Promise.all([
+  const [{ probeVoters }, { refuseRecovery }] = await Promise.all([
     import('../compose/probe-voters.ts'),
     import('../../members/may-recover.ts'),
   ]);
   const onTrial = existsSync(nodePaths(config.base).trial);
-  const seen = await lookAtVoters(config, etcd);
+  const seen = await probeVoters(config, etcd);
   const { nodeId } = config;
   refuseRecovery({ ...seen, nodeId, onTrial, despiteTrial: options.despiteTrial === true, from: source.kind });
 }

@@ -91,7 +91,7 @@ describe('update', () => {
     expect(started).toHaveLength(1);
   });
 
-  it('pushes a directory to the leader first, and updates to what it holds', async () => {
+  it('pushes a directory to the leader first, and updates to that build', async () => {
     const { session, started, pushed } = watched();
     const { code } = await run(['update', '/tmp', '--yes', '--trial', '3m', '--plan', planHash], fakeWorld(session));
     expect(code).toBe(0);
@@ -149,7 +149,11 @@ describe('update', () => {
 
   it.each<[what: string, code: 'verify-failed' | 'transfer-failed', after: () => unknown]>([
     ['other content', 'verify-failed', () => Promise.reject(new ClusterError('release-invalid', 'another tree'))],
-    ['a file less', 'transfer-failed', () => Promise.reject(new ClusterError('release-invalid', 'another tree'))],
+    [
+      'one with a missing file',
+      'transfer-failed',
+      () => Promise.reject(new ClusterError('release-invalid', 'another tree')),
+    ],
     ['a newer build', 'transfer-failed', () => ({ version: { ...newVersion, buildHash: 'e'.repeat(64) } })],
     ['what it was before', 'verify-failed', () => ({ version: newVersion })],
   ])('exits with 3 and asks for another push if the build changes to %s during the push', async (_, code, after) => {
@@ -305,7 +309,7 @@ describe('the result of an update', () => {
     ['reverted', null, 4],
     ['failed', null, 4],
     ['failed', 'look at n2', 5],
-  ] as const)('%s, an operator must: %s → exit code %d', async (outcome, operatorMust, wanted) => {
+  ] as const)('%s, required action: %s → exit code %d', async (outcome, operatorMust, wanted) => {
     const getUpdate = async () => fakeRecord({ outcome, operatorMust });
     expect((await run(['update', '--yes'], fakeWorld(watched({ getUpdate }).session))).code).toBe(wanted);
   });

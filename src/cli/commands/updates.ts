@@ -112,14 +112,7 @@ export async function show(ctx: Context, id: string, options: GlobalOptions): Pr
 }
 
 export async function report(ctx: Context, id: string, options: ReportOptions): Promise<ExitCode> {
-  const [
-    { readUpdateEvents: eventsOf },
-    { timelineOf },
-    { renderMarkup: textOf },
-    { timelineChart: pictureOf },
-    { reportPage },
-  ] = await Promise.all([
-    import('../../front/timeline/timeline.ts'),
+  const [{ readUpdateEvents, timelineOf }, { renderMarkup }, { timelineChart }, { reportPage }] = await Promise.all([
     import('../../front/timeline/timeline.ts'),
     import('../../front/render/html.ts'),
     import('../../front/timeline/chart.ts'),
@@ -129,12 +122,13 @@ export async function report(ctx: Context, id: string, options: ReportOptions): 
     const next = 'start one with: claudecluster update DIST';
     const updateId = id === '' ? await updateToShow(session, 'there is no update to report on', next) : id;
     const record = await session.control.getUpdate(updateId);
-    const events = await eventsOf(session, record);
+    const events = await readUpdateEvents(session, record);
     const timeline = timelineOf(record, events);
     const closing = reportOf(record, 0, timeline.totalMs);
     if (options.json) await jsonLine(ctx, { ...closing, timeline });
     const files: [string, string][] = [];
-    if (options.svg !== undefined) files.push([options.svg, textOf(pictureOf(timeline, `Update ${updateId}`))]);
+    if (options.svg !== undefined)
+      files.push([options.svg, renderMarkup(timelineChart(timeline, `Update ${updateId}`))]);
     if (options.html !== undefined || (files.length === 0 && !options.json)) {
       const page = reportPage({ record, events, timeline, report: closing });
       files.push([options.html ?? `update-${updateId}.html`, page]);

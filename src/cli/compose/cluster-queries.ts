@@ -30,12 +30,12 @@ export function createNodeCommandQueries(config: NodeConfig, clock: Clock): Clus
 function queriesViaStore(config: NodeConfig, clock: Clock): ClusterQueries {
   const answered = <T>(ask: (queries: ClusterQueries) => Promise<T>): Promise<T> =>
     withCluster(config, clock, async (deps) => {
-      const [{ answerClusterQueries: ownAnswers }, { createJournal }] = await Promise.all([
+      const [{ answerClusterQueries }, { createJournal }] = await Promise.all([
         import('../../cluster/answer-queries.ts'),
         import('../../cluster/journal/journal.ts'),
       ]);
       const journal = createJournal(deps.store, clock, config.nodeId, quiet);
-      return ask(ownAnswers({ ...deps, journal }, config.nodeId));
+      return ask(answerClusterQueries({ ...deps, journal }, config.nodeId));
     });
   return {
     quorumCheck: (asked) => answered((queries) => queries.quorumCheck(asked)),
@@ -49,16 +49,14 @@ function queriesViaStore(config: NodeConfig, clock: Clock): ClusterQueries {
 
 function queriesViaVoters(config: NodeConfig, clock: Clock, inStore: ClusterQueries): ClusterQueries {
   const asked = async (): Promise<ClusterQueries> => {
-    const [{ askVoters }, { createVoterList: createVoterBook }, { connectVoter }, { loadProto }, { loadTls }] =
-      await Promise.all([
-        import('../../members/ask-voters.ts'),
-        import('../../members/ask-voters.ts'),
-        import('../../grpc/voter-client.ts'),
-        import('../../grpc/proto.ts'),
-        import('../../grpc/tls.ts'),
-      ]);
+    const [{ askVoters, createVoterList }, { connectVoter }, { loadProto }, { loadTls }] = await Promise.all([
+      import('../../members/ask-voters.ts'),
+      import('../../grpc/voter-client.ts'),
+      import('../../grpc/proto.ts'),
+      import('../../grpc/tls.ts'),
+    ]);
     const { own: base, etcd } = config;
-    const book = createVoterBook({ base, configured: config, clock, logger: quiet });
+    const book = createVoterList({ base, configured: config, clock, logger: quiet });
     const proto = loadProto();
     const tls = loadTls(config.tls);
     return askVoters({
@@ -86,20 +84,19 @@ export function withStore<T>(config: NodeConfig, clock: Clock, work: (store: Sto
 
 async function withCluster<T>(config: NodeConfig, clock: Clock, work: (deps: QuorumDeps) => Promise<T>): Promise<T> {
   const { etcd } = withEtcd(config);
-  const [{ createEtcdStore }, { createEtcdMaintenance }, { createRaftObserver: createRaftLook }, { loadPems }] =
-    await Promise.all([
-      import('../../adapters/etcd/store.ts'),
-      import('../../adapters/etcd/maintenance.ts'),
-      import('../../cluster/raft.ts'),
-      import('../../grpc/tls.ts'),
-    ]);
+  const [{ createEtcdStore }, { createEtcdMaintenance }, { createRaftObserver }, { loadPems }] = await Promise.all([
+    import('../../adapters/etcd/store.ts'),
+    import('../../adapters/etcd/maintenance.ts'),
+    import('../../cluster/raft.ts'),
+    import('../../grpc/tls.ts'),
+  ]);
   const endpoints = storeEndpoints({ etcd });
   const tls = loadPems(etcdTlsPaths(config));
   const store = createEtcdStore({ endpoints, tls, clock, ...storePrefix(config) });
   const asked = createEtcdMaintenance({ endpoints, tls, clock });
   const admin = 'endpoints' in etcd ? externalEtcdAdmin(asked, etcd.endpoints) : asked;
   try {
-    return await work({ store, raft: createRaftLook(admin, clock), clock });
+    return await work({ store, raft: createRaftObserver(admin, clock), clock });
   } finally {
     await Promise.all([store.close(), admin.close()]);
   }

@@ -20,15 +20,12 @@ export async function loadNodeCommandDeps(
 ): Promise<HostTools> {
   const config = loadNodeConfig(configFile);
   const { base, own, nodeId } = config;
-  const [
-    { createSupervisorServiceManager, createSupervisorClient },
-    { createHooks },
-    { notifyLoggedInUsers: tellPeople },
-  ] = await Promise.all([
-    import('../../host/managers/supervisor/control-socket.ts'),
-    import('../../host/hooks.ts'),
-    import('../../base/wall.ts'),
-  ]);
+  const [{ createSupervisorServiceManager, createSupervisorClient }, { createHooks }, { notifyLoggedInUsers }] =
+    await Promise.all([
+      import('../../host/managers/supervisor/control-socket.ts'),
+      import('../../host/hooks.ts'),
+      import('../../base/wall.ts'),
+    ]);
   const hooked = Object.keys(config.hooks).length > 0;
   const deps: NodeCommandDeps = {
     base: config.base,
@@ -44,18 +41,17 @@ export async function loadNodeCommandDeps(
     ...(hooked
       ? { hooks: createHooks({ base: own, nodeId, config: config.hooks, clock, signal: () => interrupts() }) }
       : {}),
-    notifyUsers: tellPeople,
+    notifyUsers: notifyLoggedInUsers,
   };
   if (isInstalled(config)) {
     await becomeDaemonUser();
-    const [{ createHostNodeCommands: createHostVerbs }, { hostPaths: hostPlaces }, { probeSystemd: systemdAnswers }] =
-      await Promise.all([
-        import('../../host/managers/systemd/host-commands.ts'),
-        import('../../host/managers/systemd/host-paths.ts'),
-        import('../../host/managers/systemd/systemctl.ts'),
-      ]);
-    const host = createHostVerbs({ ...deps, own, run: hostPlaces().run });
-    return { config, deps, host, serviceManagerAnswers: () => systemdAnswers() };
+    const [{ createHostNodeCommands }, { hostPaths }, { probeSystemd }] = await Promise.all([
+      import('../../host/managers/systemd/host-commands.ts'),
+      import('../../host/managers/systemd/host-paths.ts'),
+      import('../../host/managers/systemd/systemctl.ts'),
+    ]);
+    const host = createHostNodeCommands({ ...deps, own, run: hostPaths().run });
+    return { config, deps, host, serviceManagerAnswers: () => probeSystemd() };
   }
   const serviceManagerAnswers = async (): Promise<string> => {
     const { pid, state } = await createSupervisorClient(base).status();
@@ -70,11 +66,11 @@ export async function loadNodeCommandDeps(
  */
 export async function becomeDaemonUser(): Promise<void> {
   if (process.geteuid?.() !== 0) return;
-  const [{ lookUpUser: ownerNamed }, { daemonUser }] = await Promise.all([
+  const [{ lookUpUser }, { daemonUser }] = await Promise.all([
     import('../../host/managers/systemd/as-owner.ts'),
     import('../../host/managers/systemd/host-paths.ts'),
   ]);
-  const { uid, gid } = ownerNamed(daemonUser);
+  const { uid, gid } = lookUpUser(daemonUser);
   process.setgroups?.([gid]);
   process.setgid?.(gid);
   process.setuid?.(uid);

@@ -7,7 +7,7 @@ import { loadProto } from '../../grpc/proto.ts';
 import { loadTls } from '../../grpc/tls.ts';
 import { connectVoter } from '../../grpc/voter-client.ts';
 
-/** A voter may move the Raft leader before it answers, ms. */
+/** Allows time for the voter to transfer Raft leadership before it responds. */
 const answerMs = 30_000;
 
 export interface VoterRequest<T> {

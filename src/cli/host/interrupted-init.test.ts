@@ -8,7 +8,7 @@ import { type HostPaths, hostPaths } from '../../host/managers/systemd/host-path
 import { fakeSession, fakeWorld } from '../testing/fakes.ts';
 import { markInitRunning, undoInterruptedInit } from './interrupted-init.ts';
 
-const root = tempDir('half-founded');
+const root = tempDir('interrupted-init');
 afterAll(() => removeDir(root));
 
 let hosts = 0;

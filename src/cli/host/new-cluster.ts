@@ -37,7 +37,7 @@ export interface Authorities extends Pick<NewCluster, 'sealedRoot' | 'recoveryKe
   cas: Record<Issuer, Ca>;
 }
 
-/** Creates a root CA and an issuing CA for each purpose. Writes nothing. @param known as in `createClusterFiles` */
+/** Creates a root CA and an issuing CA for each purpose. Writes nothing. @param known as in `NewClusterOptions` */
 export async function createAuthorities(clusterId: string, known?: Ca): Promise<Authorities> {
   const root = await createCa(clusterId);
   const made = await Promise.all(

@@ -33,7 +33,7 @@ beforeAll(async () => {
   writeFileSync(config, stringify({ addresses: ['127.0.0.1:1'], tls }));
 });
 
-/** Returns its address. */
+/** Starts an HTTP server and returns its URL. */
 async function listen(serve: RequestListener): Promise<string> {
   const server = createServer(serve);
   open.push({ close: () => void server.close(() => undefined).closeAllConnections() });
@@ -64,7 +64,7 @@ async function proxyTo(page: string): Promise<{ at: string; posted: string[] }> 
   return { at, posted };
 }
 
-/** As ann. n1 to n3 are voters, and w1 is a worker. */
+/** Logs in as ann. The fake cluster has the voters n1 to n3. */
 const logIn = async (at: string): Promise<string> => {
   const openSession = async ({ csr }: { csr: string }) => {
     const { certPem: certificate } = await issueCert(ca, { role: 'deployer', name: 'ann', days: 1, csr });

@@ -17,7 +17,7 @@ import { freePorts } from '../dev/create.ts';
 import { addressesOf } from './host-check.ts';
 import { fetchTrust, type JoinOptions, requestJoin } from './request-join.ts';
 
-const data = tempDir('ask-to-join');
+const data = tempDir('request-join');
 const over = new AbortController();
 let at = '';
 let token = '';

@@ -9,7 +9,7 @@ import { fit, type Line, line, paint, paintAll, span, table } from './text.ts';
 const text = (rows: Line[]): string => paintAll(rows, false);
 
 describe('status', () => {
-  it('of a healthy cluster', () => {
+  it('of a healthy cluster shows quorum, leader, release and nodes', () => {
     expect(text(statusLines(fakeStatus()))).toBe(
       `quorum 3 of 3 voters healthy, 2 needed   leader n1 (epoch 3)   raft leader n1 (term 4)
 release 09ab09ab09
@@ -99,8 +99,8 @@ n3    voter  healthy  0.1.0 09ab09ab09  -      400ms  127.0.0.1:21003
   });
 });
 
-describe('plan', () => {
-  it('shows order, versions, moves and durations', () => {
+describe('the rendered update plan', () => {
+  it('shows order, versions, leader changes and durations', () => {
     const plan = fakePlan({ notes: ['n3 has the release already'] });
     const [first, , third] = plan.order;
     if (first) first.skip = true;
@@ -155,7 +155,7 @@ Preflight passed.
   });
 });
 
-describe('report', () => {
+describe('the update report', () => {
   it('of a committed update shows the duration of the update, not of the command', () => {
     expect(text(reportLines(reportOf(fakeRecord(), 5000, 99_000)))).toBe(
       `update u-1 committed: every node runs the new release
@@ -221,13 +221,13 @@ details: claudecluster updates show u-1
   });
 });
 
-describe('lists', () => {
+describe('the update and release lists', () => {
   it('print a message if they are empty', () => {
     expect(text(updatesTable([]))).toBe('No updates recorded.\n');
     expect(text(releasesTable([]))).toBe('No releases found.\n');
   });
 
-  it('of updates', () => {
+  it('show the outcome, target, user and times of an update', () => {
     const { id, state, outcome, target, startedAt, endedAt, startedBy } = fakeRecord();
     const kind = 'straggler' as const;
     expect(text(updatesTable([{ id, kind, state, outcome, target, startedAt, endedAt, startedBy, nodes: 3 }]))).toBe(
@@ -237,7 +237,7 @@ u-1     committed (straggler)  0.2.0 1f3c1f3c1f  3      op@host  2026-02-17 15:0
     );
   });
 
-  it('of releases name the quarantine and its reason', () => {
+  it('show the quarantine of a release and its reason', () => {
     const quarantine = { why: 'start failed', at: 'noon', by: 'u-1', evidence: null };
     const row = { ...newRelease, builtAt: '', onNodes: ['n1', 'n2'], runningOn: [], committed: false, quarantine };
     const shown = text(releasesTable([row]));
@@ -259,7 +259,7 @@ out of service for this update: n2
   });
 });
 
-describe('the width of a common terminal', () => {
+describe('a terminal of 100 columns', () => {
   const columnsMost = 100;
   const widest = (rows: Line[]): number =>
     Math.max(
@@ -269,7 +269,7 @@ describe('the width of a common terminal', () => {
     );
   const seven = ['vienna-1', 'vienna-2', 'vienna-3', 'graz-1', 'graz-2', 'linz-1', 'linz-2'];
 
-  it('holds the status of seven hosts with one on trial', () => {
+  it('fits the status of seven hosts with one on trial', () => {
     const status = fakeStatus();
     const [some] = status.nodes;
     if (some === undefined) throw new Error('a status without nodes');
@@ -289,13 +289,13 @@ describe('the width of a common terminal', () => {
     expect(widest(statusLines(status))).toBeLessThanOrEqual(columnsMost);
   });
 
-  it('holds a report with every step', () => {
+  it('fits a report with every step', () => {
     const durations = { stage: 4800, drain: 73, activate: 829, health: 61_000, commit: 717, stability: 3700 };
     const tasks = seven.map((nodeId) => fakeTask(nodeId, { durations }));
     expect(widest(reportLines(reportOf(fakeRecord({ tasks }), 5000, 30_000)))).toBeLessThanOrEqual(columnsMost);
   });
 
-  it('holds the lists of updates and releases', () => {
+  it('fits the lists of updates and releases', () => {
     const { state, target, startedAt, endedAt } = fakeRecord();
     const update = { id: 'u-20260217150000-9871fc', kind: 'update' as const, state, outcome: 'rolled-back' as const };
     const of = { target, startedAt, endedAt, startedBy: 'operator/margarethe.lang@home (as root@vienna-1)', nodes: 7 };
@@ -311,7 +311,7 @@ describe('the width of a common terminal', () => {
   });
 });
 
-describe('text', () => {
+describe('terminal text', () => {
   it('a line is cut to the width with an ellipsis, whatever its colours', () => {
     const row = [span('abc', 'bold'), span('defg', 'bad')];
     expect(paint(fit(row, 7), false)).toBe('abcdefg');

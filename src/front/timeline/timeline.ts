@@ -24,7 +24,7 @@ export type SegmentKind = (typeof segmentKinds)[number];
 
 export interface Segment {
   part: SegmentKind;
-  /** Since the update began, ms. */
+  /** Time since the start of the update. */
   fromMs: number;
   toMs: number;
   /** The waits during this segment, each with its last observation. */
