@@ -90,7 +90,7 @@ describe('the hook after a restart', () => {
     expect(said('out')).toBe('before\nafter\n');
   });
 
-  it('runs once for each restart that was announced, by whichever process is healthy then', async () => {
+  it('runs once for each recorded restart, in the next healthy process', async () => {
     await hooks({ afterRestart }).afterRestart();
     expect(said('out')).toBeNull();
     await hooks({ afterRestart }).beforeRestart(subject);

@@ -71,7 +71,7 @@ const lastHookFile = (base: string): string => join(nodePaths(base).data, 'last-
 /** Exists between the two hooks, and names the restart for which afterRestart is pending. */
 const pendingHookFile = (base: string): string => join(nodePaths(base).data, 'hook-due.json');
 
-/** The hooks of one node. */
+/** Creates the restart hooks of one node. */
 export function createHooks(deps: HooksDeps): Hooks {
   const { base, config } = deps;
   return {

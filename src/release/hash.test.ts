@@ -270,7 +270,7 @@ describe('forbidden entries in a release', () => {
 });
 
 describe('names and differences', () => {
-  it('takes 64 lower-case hex digits for a hash, and nothing else', () => {
+  it('accepts only 64 lower-case hex digits as a hash', () => {
     expect(isBuildHash('a'.repeat(64))).toBe(true);
     for (const bad of ['A'.repeat(64), 'a'.repeat(63), `${'a'.repeat(64)}\n`, '../x', '', 7, null])
       expect(isBuildHash(bad)).toBe(false);
@@ -283,7 +283,7 @@ describe('names and differences', () => {
     expect(printable(Buffer.from([0x66, 0xff]))).toBe('f\\xff');
   });
 
-  it('says which entry differs and how', async () => {
+  it('reports which entry differs and how', async () => {
     const one = fresh();
     const other = fresh();
     writeFiles(one, { same: '1', changed: '1', mode: '', gone: '' });

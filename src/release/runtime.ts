@@ -2,8 +2,8 @@
  * The Node.js runtime of a release on an installed host (docs/adr/0025). `runtime.json`, which the release hash covers,
  * has its SHA-256 for each architecture. The executable is `<base>/runtimes/<sha256>/node`.
  *
- * stage.ts fetches a runtime, and root imports it in host/managers/systemd/import-release.ts. Daemons of `dev
- * up` run on the Node.js that started them.
+ * stage.ts fetches a runtime, and root imports it in host/managers/systemd/import-release.ts. Daemons of `dev up` run
+ * on the Node.js that started them.
  */
 import { createHash } from 'node:crypto';
 import { constants } from 'node:fs';

@@ -14,7 +14,7 @@ beforeEach(() => {
 });
 afterEach(() => removeDir(base));
 
-/** A tree as a transfer leaves it. */
+/** Creates a partial, as a completed transfer would. */
 async function arrive(files: Files = {}): Promise<string> {
   const dir = join(base, 'releases', 'arriving');
   const hash = await makeRelease(dir, files);
@@ -66,7 +66,7 @@ describe('installing a release', () => {
     });
   });
 
-  it('has nothing to install when nothing arrived', async () => {
+  it('fails if the release has not been received', async () => {
     await expect(installPartial(base, 'a'.repeat(64))).rejects.toMatchObject({ code: 'not-found' });
     await expect(installPartial(base, '../..')).rejects.toMatchObject({ code: 'usage' });
   });
@@ -94,7 +94,7 @@ describe('installing a release', () => {
 });
 
 describe('listing and verifying releases', () => {
-  it('lists the releases on disk, the last installed first, without damaged, half-made and foreign ones', async () => {
+  it('lists releases newest first, and skips damaged releases, partials and unrelated entries', async () => {
     const first = await install({ n: '1' });
     const second = await install({ n: '2' });
     const third = await install({ n: '3' });
@@ -129,7 +129,7 @@ describe('listing and verifying releases', () => {
 });
 
 describe('pruning releases', () => {
-  it('keeps the newest beside those in use: dist, dist.bak, and whatever a trial names, readable or not', async () => {
+  it('keeps the newest releases and those named by dist, dist.bak or a trial file, even a corrupt one', async () => {
     const hashes: string[] = [];
     for (const n of ['1', '2', '3', '4', '5', '6', '7']) hashes.push(await install({ n }));
     const [dist, bak, trial, ending, old, newer, newest] = hashes;

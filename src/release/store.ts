@@ -2,8 +2,8 @@
  * Lists and verifies the releases on a node's disk: the immutable trees `<base>/releases/<buildHash>` (P2). A directory
  * gets that name only after it is verified and durable. Until then it is a partial, `<buildHash>.partial`.
  *
- * stage.ts and transfer.ts fetch releases, install.ts installs them, and prune.ts removes them. disk-space.ts protects the
- * disk reserve, and cleanup.ts cleans up after crashes.
+ * stage.ts and transfer.ts fetch releases, install.ts installs them, and prune.ts removes them. disk-space.ts protects
+ * the disk reserve, and cleanup.ts cleans up after crashes.
  */
 import { lstat, readdir } from 'node:fs/promises';
 import { join } from 'node:path';

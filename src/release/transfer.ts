@@ -117,13 +117,13 @@ export async function pullItemized({
 export interface CopyOptions extends TransferLimits, PartialOptions {
   transfer: Transfer;
   from: string;
-  /** How large the tree is. */
+  /** The size of the tree, in bytes. */
   bytes?: number;
   /** How many files, links and directories it has. */
   inodes?: number;
 }
 
-/** Fills the partial from a directory of this host. Throws as `pullRelease`. */
+/** Fills the partial from a directory of this host. Throws like `pullRelease`. */
 export async function copyIntoPartial({ transfer, from, ...options }: CopyOptions): Promise<TransferStats> {
   return fill(options, (tree) => transfer.copy({ from, ...options, ...tree }));
 }

@@ -1,8 +1,8 @@
-/** Operations on whole trees whose names are bytes. Nothing here follows a link. */
+/** Removes, syncs and sets the modes of directory trees. File names are bytes, and symlinks are never followed. */
 import { constants } from 'node:fs';
 import { chmod, lstat, open, readdir, rmdir, unlink } from 'node:fs/promises';
 
-/** A path below a root, both as bytes. */
+/** Joins a root and a relative path as bytes. */
 export function below(root: string | Buffer, path: Buffer): Buffer {
   const start = Buffer.from(root as string);
   return path.length === 0 ? start : Buffer.concat([start, Buffer.from('/'), path]);

@@ -10,7 +10,7 @@ import type { ReleaseNeeds, ReleaseRef, VersionInfo } from '../ports/releases.ts
 
 const protocolNumber = z.int().min(0).max(1_000_000);
 
-/** Unknown needs are kept, so that preflight can refuse a release whose needs it cannot check. */
+/** Unknown fields of `needs` are kept, so that preflight can refuse a release with requirements it cannot check. */
 const needsSchema = z
   .looseObject({
     protocol: protocolNumber.optional(),

@@ -138,7 +138,7 @@ describe('a tick on trial', () => {
     expect(decide(onTrial({ reason: 'tick', nowMs: 60_999 }))).toMatchObject({ kind: 'watch', effects: [], run: bad });
   });
 
-  it('rolls back at the healthy deadline, to the millisecond', () => {
+  it('rolls back at the health deadline, to the millisecond', () => {
     expect(decide(onTrial({ reason: 'tick', nowMs: 61_000 })).rollback?.cause).toBe('healthy-deadline');
   });
 
@@ -288,7 +288,7 @@ describe('a node without a trial', () => {
     expect(decision.effects).toEqual([{ do: 'rename', from: 'dist.converting', to: 'dist' }]);
   });
 
-  it('with nothing on disk says that it is stuck', () => {
+  it('reports that it is stuck if no release is on disk', () => {
     expect(decide(settled({ dist: { kind: 'missing' }, complete: [] }))).toMatchObject({ kind: 'stuck', run: null });
   });
 });
@@ -306,7 +306,7 @@ describe('a release on probation', () => {
       ...changes,
     });
 
-  it('has each start counted that follows a run which never became healthy', () => {
+  it('counts each start that follows a run that never became healthy', () => {
     const decision = decide(committed());
     expect(decision).toMatchObject({ kind: 'probation', run: bad, fallback: bad, again: false, needsLock: false });
     expect(written(decision)).toEqual({ v: 1, probation: 't1', starts: 2, runs: 2 });

@@ -28,7 +28,10 @@ export function startLine(release: string, atIso: string): string {
 
 /** Matches the marker as a line of its own, or as the message of a JSON line from the guard of an installed host. */
 const startOf = /^(?:\{.*"msg":")?== start of releases\/([0-9a-f]{64}) at /;
-/** The guard shares the log with the release. Its JSON lines begin with the time as a string (systemd/root-ports.ts). */
+/**
+ * The guard shares the log with the release. Its JSON lines begin with the time as a string
+ * (host/managers/systemd/root-ports.ts).
+ */
 const isGuardLine = (line: string): boolean => startOf.test(line) || line.startsWith('{"time":"');
 
 /**

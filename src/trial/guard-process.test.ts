@@ -43,7 +43,7 @@ describe('the guard of a release', () => {
     [0, false],
     [1, false],
     [10, true],
-  ])('ends with %d: restart %s', async (code, restart) => {
+  ])('exits with code %d: restart %s', async (code, restart) => {
     expect(await ask(`${answer('started')} process.exitCode = ${code};`)).toMatchObject({ restart });
   });
 
@@ -58,7 +58,7 @@ describe('the guard of a release', () => {
       'Error.stackTraceLimit = 50; (function dig(n) { if (n > 0) return dig(n - 1) + 1; throw new Error("boom"); })(40)',
       /^exit 1: .*boom/s,
     ],
-  ])('gave no answer: %s', async (_, script, words) => {
+  ])('counts as not responding: %s', async (_, script, words) => {
     expect(await ask(script)).toMatch(words);
   });
 

@@ -1,7 +1,7 @@
 /**
  * The guard reads the disk, decides, applies the effects, and repeats until nothing is left to do. It needs no network,
  * no leader, nothing from the release on trial, and only Node.js builtins (P2, P3).
- * The decisions are pure: decide.ts makes them, with rollback.ts and on-probation.ts. decision.ts has their types.
+ * The decisions are pure: decide.ts makes them with rollback.ts and on-probation.ts. decision.ts has their types.
  */
 import { existsSync, lstatSync, mkdirSync, readlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';

@@ -78,7 +78,7 @@ export function runsOf(probation: Probation, text: string | null): number {
   return f.runs;
 }
 
-/** See ProbationCount. */
+/** The time of the last external stop that excused a start, if any. */
 export function exitSeenOf(probation: Probation, text: string | null): string | undefined {
   const f = text === null ? null : fieldsOf(text);
   return f?.probation === probation.id && isText(f.exitSeen) ? f.exitSeen : undefined;

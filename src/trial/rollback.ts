@@ -36,7 +36,7 @@ export function isComplete(input: TrialInput, hash: string | null | undefined): 
  * 1. The known-good release, if it is intact.
  * 2. The most recently committed intact release. The one that was last rolled back comes last.
  * 3. The known-good release, marked as damaged, because damaged code is better than none (P2).
- * 4. Any other complete release, intact ones first. The log says that it was never committed here.
+ * 4. Any other complete release, intact ones first. The log notes that it was never committed here.
  *
  * @param preferred candidates, most trusted first
  * @param never the releases to roll back from

@@ -19,10 +19,10 @@ import {
 } from './files.ts';
 
 export interface SaveDeps {
-  /** Where the daemon writes. */
+  /** The directory that the daemon writes to. */
   own: string;
   nodeId: string;
-  /** The build that makes it. */
+  /** The release that creates the backup. */
   release: ReleaseRef;
   /** Uses the same etcd member as `source`, so a linearizable read proves that the member has all earlier writes. */
   store: Pick<Store, 'get'>;

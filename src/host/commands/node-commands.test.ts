@@ -255,7 +255,7 @@ describe('node activate', () => {
     expect(readTrialView(base, clock)).toMatchObject({ release: other, knownGood: next });
   });
 
-  it('is not cleared away by a guard that starts the daemon right before the switch', async () => {
+  it('keeps its trial if a guard starts the daemon right before the switch', async () => {
     const seen: string[] = [];
     const armTrial = async (): Promise<void> => {
       seen.push(guard('start').action, guard('tick').action);
@@ -388,7 +388,7 @@ describe('node commit', () => {
     expect(await commit(deps, update)).toMatchObject({ changed: true });
   });
 
-  it('of an update that was rolled back is refused and says why it was', async () => {
+  it('of a rolled-back update is refused with the reason for the rollback', async () => {
     await onTrial();
     nowMs += 120_000;
     guard('tick');
@@ -399,7 +399,7 @@ describe('node commit', () => {
     expect(installed()).toBe(good);
   });
 
-  it('and a rollback at the same instant: exactly one gets the trial', async () => {
+  it('racing with a rollback lets exactly one of them end the trial', async () => {
     await onTrial();
     nowMs += 120_000;
     // The guard claims the trial between the command's last check and its unlink.
@@ -411,7 +411,7 @@ describe('node commit', () => {
     expect(readLastRollback(base)).toMatchObject({ updateId: 'u1', cause: 'commit-deadline' });
   });
 
-  it('and a start at the same instant: the count does not bring the trial back', async () => {
+  it('racing with a start is not undone by the start count', async () => {
     await onTrial();
     const disk = createDisk((change, path) => {
       if (change === 'create' && path.includes('trial.progress')) void removeTrial();

@@ -2,8 +2,8 @@
  * The node commands (docs/architecture.md). They run one at a time, and repeating one for the same update has no
  * further effect. This file implements `status`, which is read-only, and `stage`, which does not affect the running
  * release.
- * - commands/activate.ts, commands/commit.ts, commands/rollback.ts, commands/rehearse.ts, commands/verify.ts: one command each
- * - commands/context.ts: their shared parts
+ * - activate.ts, commit.ts, rollback.ts, rehearse.ts, verify.ts: one command each
+ * - context.ts: their shared parts
  * - trial/arm.ts: the disk changes of an activation
  * - trial/guard.ts: the rollback
  * - cli/node-commands.ts: the command-line options
@@ -38,7 +38,7 @@ export interface NodeCommandStatus {
   /** Complete releases on this disk, newest first. */
   staged: string[];
   trial: TrialView | null;
-  /** A committed build whose starts still count. */
+  /** The probation of the committed release, or null if there is none. */
   probation: ProbationView | null;
   incarnation: string | null;
   lastRollback: RollbackView | null;

@@ -30,7 +30,7 @@ export interface RegistryDeps extends TaskDeps {
 
 const defaultMaxTasks = 32;
 
-/** The tasks of one node. */
+/** Creates the task registry of one node. */
 export function createTaskRegistry(deps: RegistryDeps): TaskRegistry {
   const tasks = new Map<AbortController, { nodeCommand: boolean; program: string; done: Promise<unknown> }>();
   let draining = false;

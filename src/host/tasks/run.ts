@@ -30,7 +30,7 @@ export interface TaskIo {
 export interface TaskDeps {
   /** Default working directory. */
   base: string;
-  /** What 'claudecluster' stands for: executable and first arguments, as [process.execPath, '<base>/dist/index.js']. */
+  /** The executable and arguments that replace 'claudecluster', such as [process.execPath, '<base>/dist/index.js']. */
   ownArgv: readonly string[];
   /** Added to the minimal environment of every task: CLAUDECLUSTER_CONFIG and the like. */
   env?: Readonly<Record<string, string>>;
@@ -175,7 +175,7 @@ export function pump(stream: Readable | null, consume: Consume, onConsumerGone: 
   return state;
 }
 
-/** Waits for `done`, at most `ms`. */
+/** Waits at most `ms` for `done`. Returns false on timeout. */
 export async function within(done: Promise<unknown>, ms: number): Promise<boolean> {
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise<boolean>((resolve) => {

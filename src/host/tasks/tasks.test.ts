@@ -40,7 +40,7 @@ const exists = (name: string): boolean => {
 };
 
 describe('runTask', () => {
-  it('reports the exit code and keeps stdout and stderr apart', async () => {
+  it('reports the exit code and keeps stdout and stderr separate', async () => {
     const result = await collect({ argv: ['sh', '-c', 'echo out; echo err >&2; exit 7'] });
     expect(result).toMatchObject({ exitCode: 7, signal: null, timedOut: false, spawnError: '', err: 'err\n' });
     expect(result.out.toString()).toBe('out\n');
@@ -60,12 +60,12 @@ describe('runTask', () => {
     expect(await collect({ argv: ['true'], stdin: Buffer.alloc(4 << 20) })).toMatchObject({ exitCode: 0 });
   });
 
-  it('runs argv as it is, with no shell between', async () => {
+  it('runs argv verbatim, without a shell', async () => {
     const result = await collect({ argv: ['printf', '%s|', '$(id)', '; rm -rf /', '-n', 'a b\nc', ''] });
     expect(result.out.toString()).toBe('$(id)|; rm -rf /|-n|a b\nc||');
   });
 
-  it('runs in the base directory with a small environment, unless told otherwise', async () => {
+  it('runs in the base directory with a minimal environment by default', async () => {
     process.env.TASKS_TEST_SECRET = 'x';
     try {
       const plain = (await collect({ argv: ['env'] })).out.toString();
@@ -84,7 +84,7 @@ describe('runTask', () => {
     expect(result.out.toString()).toBe('own node status\n');
   });
 
-  it('says why a program or a directory cannot be used', async () => {
+  it('reports why a program or a directory cannot be used', async () => {
     const searched = { PATH: '/usr/bin:/bin' }; // An inaccessible directory would give EACCES.
     expect(await collect({ argv: ['no-such-program-here'], env: searched })).toMatchObject({
       spawnError: expect.stringContaining('ENOENT'),
@@ -115,7 +115,7 @@ describe('runTask', () => {
     await until(() => !alive(readPid('leader')) && !alive(readPid('grandchild')));
   });
 
-  it('asks with SIGTERM first, so that a task may clean up', async () => {
+  it('sends SIGTERM first, so that a task can clean up', async () => {
     const result = await collect({
       argv: ['sh', '-c', "trap 'echo clean; exit 5' TERM; sleep 60 & wait"],
       timeoutMs: 200,
@@ -124,7 +124,7 @@ describe('runTask', () => {
     expect(result.out.toString()).toBe('clean\n');
   });
 
-  it('ends the whole group when the caller goes away', async () => {
+  it('stops the whole process group when the caller aborts', async () => {
     const caller = new AbortController();
     const running = collect({ argv: ['sh', '-c', 'sleep 60 & echo $! > child; wait'] }, caller.signal);
     await until(() => exists('child'));
@@ -149,7 +149,7 @@ describe('runTask', () => {
     process.kill(readPid('away'), 'SIGKILL');
   });
 
-  it('holds the task back while the consumer is slow, and loses nothing', async () => {
+  it('pauses the task while the consumer is slow, and loses no output', async () => {
     let release = (): void => {};
     const gate = new Promise<void>((open) => {
       release = open;
@@ -169,7 +169,7 @@ describe('runTask', () => {
       },
     );
     await until(() => chunks === 1);
-    // The writer is stuck in the pipe: it cannot have come to its next command.
+    // The writer is blocked on the pipe, so it cannot have reached its next command.
     expect(exists('wrote')).toBe(false);
     release();
     expect(await running).toMatchObject({ exitCode: 0 });

@@ -25,7 +25,7 @@ const signed = (who = [ann, bob], more: Partial<SignRequest> = {}): string =>
   signRelease({ stamp: unsigned, hash, ring, signers: who.map(({ secret }) => secret), nowMs, serial: 7, ...more });
 const judge = (stamp: string, more: Partial<SignatureCheck> = {}): number =>
   requireSignature({ stamp, hash, keys, nowMs, serial: 7, ...more });
-/** The signature as JSON, changed. */
+/** Returns a signed version.json whose signature was modified. */
 const altered = (change: (signature: ReturnType<typeof signatureOf>) => object): string => {
   const before = signatureOf(signed(), hash);
   return withSignature(unsigned, { ...before, ...change(before) });

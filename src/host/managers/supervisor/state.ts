@@ -14,7 +14,7 @@ export interface SupervisorOptions {
   backoffMaxMs: number;
   /** The backoff resets after the daemon has run this long. Default 10,000. */
   backoffResetMs: number;
-  /** From SIGTERM to SIGKILL of the group; the daemon has 10 s. Default 12,000. */
+  /** The delay between SIGTERM and SIGKILL. It exceeds the daemon's own 10 s shutdown limit. Default 12,000. */
   stopTimeoutMs: number;
   /** The same for a build that was rolled back. Default 2,000. */
   rollbackGraceMs: number;
@@ -46,7 +46,7 @@ export const defaultOptions: SupervisorOptions = {
 };
 
 export interface SupervisorDeps {
-  /** Handed to the daemon as --config. */
+  /** Passed to the daemon as --config. */
   configFile: string;
   base: string;
   clock: Clock;
@@ -72,7 +72,7 @@ export interface Order {
   why: string;
 }
 
-/** Everything that one supervisor knows. */
+/** The mutable state of one supervisor. */
 export interface SupervisorState extends SupervisorDeps {
   settings: SupervisorOptions;
   bootId: string;

@@ -1,7 +1,7 @@
 /**
  * Upgrades the supervisor itself, which would otherwise be the oldest code on its node. When a release is committed,
  * past probation and healthy, its supervisor takes over the running daemon. The original supervisor stays as the
- * parent: it forwards a stop, and resumes control if the successor exits, hangs or returns it (ADR 18). A node
+ * parent: it forwards a stop, and resumes control if the successor exits, hangs or returns control (ADR 18). A node
  * therefore always has a supervisor (P3).
  */
 import { existsSync, lstatSync } from 'node:fs';

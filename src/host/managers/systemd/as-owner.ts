@@ -44,8 +44,8 @@ export async function asOwnerAsync<T>({ uid, gid }: Owner, work: () => Promise<T
 const safeOpenFlags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
 /**
- * Opens a regular file that belongs to `owner` or to the user `otherUid`. Throws errno errors, or an Error that describes
- * what is there instead.
+ * Opens a regular file that belongs to `owner` or to the user `otherUid`. Throws errno errors, or an Error for any
+ * other file type or owner.
  */
 export function openRegularFile(path: string, owner: Owner, otherUid = owner.uid): number {
   const fd = asOwner(owner, () => openSync(path, safeOpenFlags));

@@ -20,7 +20,8 @@ import { callRootHelper, type RootHelperClientDeps } from './helper-client.ts';
 
 export interface HostNodeCommands {
   /**
-   * Throws like `activate` (commands/activate.ts). All methods throw 'service-manager' if the root helper does not respond.
+   * Throws like `activate` (host/commands/activate.ts). All methods throw 'service-manager' if the root helper does not
+   * respond.
    */
   activate(request: ActivateRequest): Promise<NodeCommandResult>;
   commit(request: CommitRequest): Promise<NodeCommandResult>;

@@ -115,7 +115,10 @@ function copyTree(copy: Copy, depth: number): void {
   }
 }
 
-/** Copies a regular file of the owner or the receiver, until the `left` bytes are used up. Throws like `openRegularFile`. */
+/**
+ * Copies a regular file of the owner or the receiver, until the `left` bytes are used up. Throws like
+ * `openRegularFile`.
+ */
 export function copyFile({ from, to, owner, receiver, left }: Copy): void {
   const source = openRegularFile(from, owner, receiver);
   try {

@@ -45,7 +45,7 @@ export function createSystemdManager(run: Systemctl = systemctl): ServiceManager
   };
 }
 
-/** Throws ClusterError 'service-manager' unless each of these path units waits, or its service runs. */
+/** Throws ClusterError 'service-manager' unless each of these path units is active. */
 async function requireActiveUnits(run: Systemctl, units: readonly string[]): Promise<void> {
   for (const unit of units) {
     const { ActiveState: state } = await showUnit(run, unit, ['ActiveState']);

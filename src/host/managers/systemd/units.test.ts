@@ -8,14 +8,14 @@ import { removeDir, tempDir } from '../../../../test/support/temp.ts';
 const files = join(import.meta.dirname, '../../../../packaging/files');
 const units = readdirSync(join(files, 'systemd'));
 const textOf = (unit: string): string => readFileSync(join(files, 'systemd', unit), 'utf8');
-/** What a unit sets, without its comments and descriptions. */
+/** Returns a unit's settings, without its comments and descriptions. */
 const settings = (unit: string): string[] =>
   textOf(unit)
     .split('\n')
     .filter((line) => /^[A-Z]/.test(line) && !line.startsWith('Description='));
 
 describe('a unit of the package', () => {
-  it('watches for as long as the host runs: no path unit gives up at a limit', () => {
+  it('never stops watching a path because of a rate limit', () => {
     for (const unit of units.filter((name) => name.endsWith('.path'))) {
       expect(settings(unit), unit).toContain('TriggerLimitIntervalSec=0');
       expect(settings(unit.replace('.path', '.service')), unit).toContain('StartLimitIntervalSec=0');
@@ -31,7 +31,7 @@ describe('a unit of the package', () => {
     expect(Number(most)).toBeGreaterThanOrEqual(2 * 32);
   });
 
-  it('gives a self-test the sandbox of a command', () => {
+  it('sandboxes a self-test like any other command', () => {
     const sandbox = (unit: string): string[] => settings(unit).filter((line) => !line.startsWith('RuntimeMaxSec='));
     expect(sandbox('claudecluster-self-test@.service')).toEqual(sandbox('claudecluster-task@.service'));
   });
