@@ -12,7 +12,7 @@ import type { Store } from '../ports/store.ts';
 export interface BackupStatus {
   /** The last successful backup; null if there is none. */
   last: { id: string; nodeId: string; at: string; revision: number } | null;
-  /** Why the next backup failed. */
+  /** Why the latest attempt failed; null if it succeeded. */
   problem: { nodeId: string; at: string; seen: string; next: string } | null;
   /** Earlier backups, newest first, even if their files were deleted. Absent if an older release wrote this. */
   earlier?: NonNullable<BackupStatus['last']>[];

@@ -32,12 +32,12 @@ const catchUpTimeoutMs = 120_000;
  * 'operator-needed' if the current keys fill the store
  */
 export async function compactStore(deps: CompactDeps): Promise<Compacted> {
-  const { admin, report: say } = deps;
+  const { admin, report } = deps;
   const alarms = await admin.alarms();
   const full = alarms.filter(({ alarm }) => alarm.toLowerCase() === 'nospace');
   const answers = await askAll(deps);
   if (full.length === 0) await refuseIfUnsafe(deps, answers);
-  await say('compacting the key history of the store');
+  await report('compacting the key history of the store');
   await admin.compact();
   const leader = leaderOf(answers);
   const responding = answers.filter(({ status }) => status !== null);
@@ -46,7 +46,7 @@ export async function compactStore(deps: CompactDeps): Promise<Compacted> {
     (a, b) => +isMember(a, leader) - +isMember(b, leader),
   )) {
     const nodeId = nameOf(member);
-    await say(`${nodeId}: defragmenting its database; it does not respond meanwhile`);
+    await report(`${nodeId}: defragmenting its database; it does not respond meanwhile`);
     await admin.defragment(address);
     members.push({ nodeId, beforeBytes: status?.dbSizeBytes ?? 0, afterBytes: await waitForCatchUp(deps, member) });
   }

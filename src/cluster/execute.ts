@@ -82,7 +82,7 @@ const executors: { [K in StepKind]: Executor<K> } = {
       );
       return { kind: 'refused', ms: outcome.ms, failure };
     }
-    // The restart breaks the connection, so the next call must reconnect. Without a restart, the retry reuses it.
+    // The restart breaks the connection, so the next call must reconnect. A retry keeps the connection.
     if (outcome.kind === 'ok') deps.clientPool.closeConnection(step.address);
     return outcome;
   },
@@ -180,7 +180,7 @@ export async function stageNode(
   }
 }
 
-/** The kind of failure for each error of a node command. It decides whether the release is to blame. */
+/** The kind of failure for each error code of a node command. The kind decides whether the release is to blame. */
 const kindOfCode: Partial<Record<ErrorCode, FailureKind>> = {
   'verify-failed': 'verify',
   'release-invalid': 'verify',

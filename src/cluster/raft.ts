@@ -16,7 +16,7 @@ export interface RaftOptions {
 }
 
 export interface RaftView extends Raft {
-  /** nodeId of the Raft leader as most members see it; null: none known. */
+  /** nodeId of the Raft leader according to the members with the highest term; null if unknown. */
   raftLeader(): Promise<string | null>;
 }
 

@@ -210,7 +210,7 @@ describe('a concurrent step that finishes during a poll', () => {
       endedMs = clock.nowMs();
     };
     lead();
-    await until(() => nextMs > 0, 'the next look');
+    await until(() => nextMs > 0, 'the next poll');
     stop.abort();
     expect(nextMs).toBe(endedMs);
   });

@@ -14,7 +14,10 @@ import { type ClusterQueries, queriesThrough } from '../host/cluster-queries.ts'
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 
-/** Longer than a voter tries to find an answer. A node that orders a stop waits slightly longer than this. */
+/**
+ * Timeout of a query, ms. It exceeds the time for which a voter retries a quorum check. The caller that requested the
+ * stop waits slightly longer.
+ */
 const answerMs = 12_000;
 
 /** A connection to one voter. The caller must close it. */

@@ -144,7 +144,7 @@ it("a worker's newest stream wins: its previous voter overwrites nothing and clo
   await now.report(reportOf('w1', 2));
   await expect(before.report(reportOf('w1', 1, { healthy: false }))).rejects.toMatchObject({ code: 'conflict' });
   expect(all.record('w1')).toMatchObject({ via: 'n2', seq: 2 });
-  // The same where the old voter was frozen before its first write.
+  // The same applies if the old voter was frozen before its first write.
   await expect(n1.attach('w1').report(reportOf('w1', 1))).rejects.toMatchObject({ code: 'conflict' });
   const again = n2.attach('w1');
   expect(now.ended.aborted).toBe(true);

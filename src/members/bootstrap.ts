@@ -1,7 +1,7 @@
 /**
  * Decides from the files on disk whether and how this node may start its etcd member. Creating a cluster is explicit
  * and happens once, never because a join failed or data is missing (docs/field.md: three clusters of one).
- * bootstrap-files.ts reads the two files.
+ * bootstrap-files.ts reads data/bootstrap.json and data/cluster.json.
  */
 import { z } from 'zod';
 import { hostAndPort } from '../base/address.ts';
@@ -24,7 +24,7 @@ import {
 } from './bootstrap-files.ts';
 import { readExclusion, type VoterExclusion } from './generation.ts';
 
-/** Reads the facts. A missing file is null; anything else that is wrong with one is 'unreadable'. */
+/** Reads the state on disk. A missing file is null, and a file with any other problem is 'unreadable'. */
 export function readStartFacts(paths: BootstrapPaths, nodeId: string, peer: string): StartFacts {
   return {
     nodeId,
@@ -112,7 +112,7 @@ export interface StartFacts {
 export type EtcdStart =
   | { kind: 'existing'; clusterId: string }
   | { kind: 'new' | 'join'; clusterId: string; initialCluster: { name: string; peer: string }[] }
-  /** Do not start etcd: unhealthy, with the reason and what an operator can do. */
+  /** etcd must not start. The node reports itself unhealthy, with the reason and what an operator can do. */
   | { kind: 'wait'; reason: string; next: string };
 
 export const wait = (reason: string, next: string): EtcdStart => ({ kind: 'wait', reason, next });
@@ -125,7 +125,7 @@ export function rejoinInstructions({ address }: VoterExclusion): string {
   return `on ${host}, run: claudecluster token create --role voter; then on this host, with that token: claudecluster join ${host} --rejoin --token-file -`;
 }
 
-/** Decides from what is on the disk. Pure. */
+/** Decides from the state on disk whether and how etcd starts. Pure. */
 export function planEtcdStart(facts: StartFacts): EtcdStart {
   const { nodeId, bootstrap, cluster, hasData, stoodDown } = facts;
   if (facts.recovering) {

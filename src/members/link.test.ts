@@ -23,7 +23,7 @@ afterEach(() => {
 const record = (seq: number) => ({ nodeId: 'w1', seq }) as NodeRecord;
 const unavailable = (why: string) => new ClusterError('unavailable', why);
 
-/** Fake voters by address. `told` lists what they received, in order. */
+/** Fake voters by address. Records what they receive, in order. */
 type Voter = 'hears' | 'refuses' | 'hangs';
 
 function setup(voters: Record<string, Voter>, options: { direct?: boolean; configured?: string[] } = {}) {
@@ -201,7 +201,7 @@ it('a worker saves the addresses that voters send, and ignores an unreadable vot
   expect(JSON.parse(readFileSync(file, 'utf8'))).toEqual({ v: 1, voters: ['n1:1', 'n3:1'], voterIds: ['n1', 'n3'] });
   const book = () => createVoterList({ base, configured: { voters: ['n2:1'], voterIds: ['n2'] }, clock, logger });
   expect(book().dialOrder('n1:1')).toEqual(['n3:1', 'n2:1', 'n1:1']);
-  expect(book().voterIds(), 'nobody else may answer there').toEqual(['n1', 'n3']);
+  expect(book().voterIds(), 'no other node may answer there').toEqual(['n1', 'n3']);
   writeFileSync(file, '{"voters":[');
   expect([book().dialOrder(), book().voterIds()]).toEqual([['n2:1'], ['n2']]);
 });

@@ -25,7 +25,9 @@ export interface MembershipOptions {
 }
 
 export interface LiveMembership extends Membership {
-  /** Begins to follow the records. Without it `getAllNodes` works, but knows freshness only from its own calls. */
+  /**
+   * Starts watching the records. `getAllNodes` also works without it, but then sees heartbeats only when it is called.
+   */
   start(): void;
   /** Returns the cached view, for when the store cannot be read. `ageMs` is null before the first read. */
   lastView(): { nodes: NodeInfo[]; ageMs: number | null };

@@ -61,7 +61,7 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
   const contentOf = (record: NodeRecord): string => JSON.stringify({ ...record, seq: 0 });
   const put = (record: NodeRecord): Op => ({ put: key, value: JSON.stringify(record), leaseId: record.leaseId });
 
-  /** The revision to replace. Throws 'conflict' for a newer report than ours. */
+  /** Returns the revision to replace. Throws 'conflict' if the store has a newer report. */
   const replaceable = async (record: NodeRecord): Promise<number> => {
     const kv = await store.get(key);
     const there = readRecord(kv);
@@ -105,7 +105,7 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
         compare: { key, modRevision: present },
         op: put(record),
         done: (revision) => {
-          if (written !== null && written.revision > revision) return; // A report came after it.
+          if (written !== null && written.revision > revision) return; // A later report was written.
           written = { record, said: contentOf(record), revision };
         },
       };

@@ -35,7 +35,9 @@ export interface RollbackView {
   updateId: string;
   release: string;
   knownGood: string;
-  /** Which limit ended it: boots | healthy-deadline | commit-deadline | leader | operator | trial-unreadable | probation. */
+  /**
+   * The cause: boots | healthy-deadline | commit-deadline | leader | operator | trial-unreadable | probation | damaged.
+   */
   cause: string;
   why: string;
   /** How the last run of the failed release ended. */

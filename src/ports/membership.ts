@@ -34,7 +34,7 @@ export interface NodeInfo {
   lastSeen: number | null;
   /** `now - lastSeen` in ms at the time of the call; null as above. */
   lastSeenMsAgo: number | null;
-  /** Random id of the present start of its daemon; '' when the node is offline. */
+  /** Random id of the running daemon process; '' when the node is offline. */
   incarnation: string;
   /** Grows by one with every heartbeat of one incarnation. */
   heartbeatSeq: number;

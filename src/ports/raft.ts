@@ -41,8 +41,8 @@ export interface Raft {
   /** Moves the Raft leader to the voter on that node and waits until its group agrees. */
   moveRaftLeader(toNodeId: string): Promise<void>;
   /**
-   * Hands the leadership to another node in one transaction: its epoch is ours plus one.
-   * False when it could not be done (the target has no lease, we lost ours): then nothing changed.
+   * Hands the leadership to another node and raises the epoch by one, in one transaction. Returns false if the
+   * hand-over failed, for example because either node has no lease, or could not be confirmed.
    */
   handOver(toNodeId: string): Promise<boolean>;
 }

@@ -118,7 +118,7 @@ function viewOf(info: NodeInfo, nowMs: number): NodeStatusView {
   return { ...known, ...more, trial: null, healthy: info.healthy === true, reasons: [] };
 }
 
-/** The expiry of the certificate, rounded down to a tenth of a day. */
+/** The expiry date of the certificate, and the days left, rounded down to a tenth. */
 function expiryOf({ certificate }: NodeInfo, nowMs: number): Pick<NodeStatusView, 'certificate'> {
   if (certificate === undefined) return {};
   const { until, cas } = certificate;

@@ -17,9 +17,9 @@ export interface LeaderKeys {
   epochRevision: number;
 }
 
-/** Linearizable, one key after the other. Throws ClusterError 'unavailable'. */
+/** Reads both keys linearizably, one after the other. Throws ClusterError 'unavailable'. */
 export async function readLeader(store: Store): Promise<LeaderKeys> {
-  // The epoch first: if it changed in between, the transaction that compares both fails, and we read again.
+  // Read the epoch first. If it changes before the second read, a transaction that compares both keys fails.
   const epochKv = await store.get(keys.epoch);
   const leaderKv = await store.get(keys.leader);
   const leader = parseLeader(leaderKv);
@@ -70,7 +70,7 @@ export interface LeadershipView extends Leadership {
   isLeader: boolean;
 }
 
-/** What makes this node the leader: a key of that revision on that lease. */
+/** This node's term as the leader (not a Raft term): its epoch, the revision of the leader key, and the key's lease. */
 export interface Term {
   epoch: number;
   modRevision: number;

@@ -34,7 +34,7 @@ export interface LeadershipOptions extends CampaignOptions {
   logger: Logger;
   /** Subscribes to changes of the lease. */
   onLease(listener: () => void): () => void;
-  /** The leader key is read again at least this often, ms; a watch makes it sooner. Default 2,000. */
+  /** Maximum interval between reads of the leader key, ms. A watch triggers earlier reads. Default 2,000. */
   pollMs?: number;
 }
 
@@ -259,7 +259,7 @@ async function resolveHandOver(deps: HandOverDeps, held: Term, toNodeId: string,
     state.note(seen);
     return seen.leader?.node === toNodeId && seen.leader.epoch === epoch;
   } catch {
-    deps.readAgain(); // As soon as it can be read.
+    deps.readAgain(); // The election loop retries the read.
     return false;
   }
 }

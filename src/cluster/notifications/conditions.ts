@@ -17,7 +17,8 @@ export interface Condition {
 
 const minuteMs = 60_000;
 /**
- * A wait is reported after these many minutes. Each receiver gets its own threshold and the later ones of this list.
+ * The standard thresholds for reporting a wait, in minutes. A receiver is notified at its own threshold and at the
+ * later ones in this list.
  */
 export const usualWaits = [1, 5, 10, 30, 60, 180, 720, 1_440];
 /** A certificate with fewer days left should have been renewed long ago. */

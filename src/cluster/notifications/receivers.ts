@@ -29,7 +29,7 @@ const positionSchema = z.object({
   after: z.int(),
   /** Time of the last delivery, ISO 8601; '' if there was none. */
   heardAt: z.string().default(''),
-  /** Why the next delivery failed. */
+  /** Why the latest delivery attempt failed; null if it succeeded. */
   problem: z.object({ at: z.string(), seen: z.string(), tries: z.int() }).nullable().default(null),
   /** How many notifications were dropped. */
   missed: z.int().default(0),

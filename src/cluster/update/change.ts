@@ -304,7 +304,7 @@ function describeRecovery({ nodeId, phase }: NodeTask): string {
  * Ends the update after an internal error. The next step is unknown, so no node is touched, and the guards roll back
  * the nodes in flight. The release is not blamed for the error (P8), only for a rollback that had begun (P10).
  * @param seen the error message
- * @param evidence the top of the stack trace
+ * @param evidence the first lines of the stack trace
  */
 export function recordInternalError(record: UpdateRecord, seen: string, evidence: string[]): Change {
   const nodeId = (record.intent === null ? null : nodeOf(record.intent)) ?? record.waiting?.nodeId ?? record.leader;

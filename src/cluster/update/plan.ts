@@ -199,7 +199,7 @@ function stopHere(observation: Observation, record: UpdateRecord, why: string): 
 const servedAtOnce = 2;
 /** Delay between two attempts to stage a node, ms. */
 const tryAgainMs = 1_000;
-/** Number of sources that are tried before staging a node fails. */
+/** Number of attempts before staging a node fails. Each attempt uses another source if there is one. */
 export const stageAttempts = 3;
 
 /**

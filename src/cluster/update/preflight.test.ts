@@ -53,7 +53,7 @@ describe('preflight', () => {
     expect(plan.order.map((one) => one.nodeId)).toEqual(['n-1', 'n10', 'n2', 'n3', 'w1', 'n1']);
   });
 
-  it('refuses a voter whose next start would use an etcd that its data is not ready for, and no worker', () => {
+  it('refuses a voter whose next start would use an etcd that its data is not ready for, but not a worker', () => {
     const seen = input().observation;
     const peers = seen.peers.map((one) => ({ ...one, version: '3.5.16' }));
     const nodes = seen.nodes.map((one) =>

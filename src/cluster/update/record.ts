@@ -36,9 +36,9 @@ export interface UpdateRecord {
   intent: Step | null;
   /** What the update is waiting for. */
   waiting: Waiting | null;
-  /** Times that the leadership of the cluster was handed over or taken over. */
+  /** How many times the leadership of the cluster was handed over or taken over. */
   leaderMoves: number;
-  /** Times that another Raft leader was seen, and the last one seen. */
+  /** How many changes of the Raft leader were observed. `raftLeader` is the latest one. */
   raftLeaderChanges: number;
   raftLeader: string | null;
   failure: Failure | null;
@@ -109,7 +109,7 @@ export type TaskPhase =
   | 'committed'
   | 'rolling-back'
   | 'rolled-back'
-  | 'failed' // failed before anything was switched
+  | 'failed' // failed before the switch, or did not complete its rollback
   | 'skipped'; // already runs the target
 
 export type UpdateState =

@@ -311,7 +311,7 @@ export function noteCertificates(nodes: readonly NodeObservation[]): string[] {
   });
 }
 
-/** Certificates are backdated by an hour. With more clock skew than this, a node rejects valid certificates, ms. */
+/** Certificates are backdated by an hour, so a node with this much clock skew (ms) rejects valid certificates. */
 const maxClockSkewMs = 3_660_000;
 
 /** Returns text such as "3 h 0 min behind the other nodes". */

@@ -38,14 +38,14 @@ describe('a version of etcd', () => {
 });
 
 describe('the next start of a voter', () => {
-  it('is refused with 3.6 where its data was served by 3.5.16, and names both', () => {
+  it('is refused with 3.6 if it runs 3.5.16 now, and the refusal names both versions', () => {
     expect(refuseNextStart('n1', { version: '3.6.4' }, voters('3.5.16', '3.5.16'))).toMatchObject({
       seen: 'its next start would use etcd 3.6.4, and n1 runs 3.5.16',
       next: expect.stringContaining('3.5.26'),
     });
   });
 
-  it('is fine where 3.6 served its data already', () => {
+  it('is allowed if it already runs 3.6', () => {
     expect(refuseNextStart('n1', { version: '3.6.4' }, voters('3.6.4', '3.5.16'))).toBeNull();
   });
 

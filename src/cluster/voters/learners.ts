@@ -10,7 +10,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Raft, RaftAdmin, RaftMember } from '../../ports/raft.ts';
 import type { Store } from '../../ports/store.ts';
-import { changeVoters, removeUnderHold as takeOutNode } from './change.ts';
+import { changeVoters, removeUnderHold } from './change.ts';
 
 export interface LearnerWatchDeps {
   admin: RaftAdmin;
@@ -96,7 +96,7 @@ async function removeLearner(deps: LearnerWatchDeps, { memberId, name, peerUrls 
   await changeVoters(deps, nodeId, 'voter-remove', async () => {
     const now = (await admin.members()).find((one) => one.memberId === memberId);
     if (now?.kind === 'voter') return; // It was promoted meanwhile.
-    await takeOutNode(deps, nodeId);
+    await removeUnderHold(deps, nodeId);
     logger.error({ member: nodeId }, 'learner did not catch up and was removed; it can join again');
   });
 }

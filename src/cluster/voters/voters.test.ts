@@ -145,7 +145,7 @@ describe('a voter that never started', () => {
     expect(told).toEqual(['learner removed']);
   });
 
-  it('stays while its node is known, while an update runs, and while a change of the voters is under way', async () => {
+  it('stays while its node is known, while an update runs, and while a voter change is in progress', async () => {
     const known = group({ learner: true });
     known.held[keys.member('n4')] = record;
     await known.finishFor(300_000);
