@@ -117,8 +117,8 @@ export function tmpName(path: string): string {
 }
 
 /**
- * Makes `linkPath` a symlink to `target`, whatever symlink was there, in one rename: a reader finds the old or the new
- * one, never none (P2). Durable when it returns. Throws EISDIR or the like when a real directory is in the way.
+ * Points the symlink `linkPath` at `target` with one rename, so a reader always finds the old or the new link (P2). The
+ * change is durable on return. Throws an errno error such as EISDIR if `linkPath` is a directory.
  */
 export function switchLink(linkPath: string, target: string, disk: Disk = createDisk()): void {
   const tmp = tmpName(linkPath);

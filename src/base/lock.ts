@@ -15,7 +15,8 @@ export interface LockHolder extends ProcessIdentity {
 }
 
 /**
- * `release` returns false if the file could not be removed. The lock then stays held while this process runs (`unlockWithRetry`).
+ * `release` returns false if the file could not be removed. The lock then stays held while this process runs (see
+ * `unlockWithRetry`).
  */
 export type LockAttempt = { held: true; release(): boolean } | { held: false; by: LockHolder | null };
 
@@ -122,7 +123,10 @@ export async function unlockWithRetry(
   while (!lock.release() && signal?.aborted !== true) await clock.sleep(unlockRetryMs, signal);
 }
 
-/** Like `unlockWithRetry`, but in the background. The timer does not keep the process alive, and exiting frees the lock too. */
+/**
+ * Like `unlockWithRetry`, but in the background. The timer does not keep the process alive, and exiting frees the lock
+ * too.
+ */
 export function unlockInBackground(lock: { release(): boolean }): void {
   if (!lock.release()) setTimeout(unlockInBackground, unlockRetryMs, lock).unref();
 }

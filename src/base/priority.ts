@@ -14,7 +14,7 @@ export const idleNice = 19;
 /** For node commands, transfers and self-tests, which must not slow down etcd and the daemon. */
 export const nodeCommandNice = 10;
 
-/** Gives every thread of the process this nice value, and its session too when it leads one. Later threads inherit it. */
+/** Sets the nice value of all threads of a process, and of its session if it leads one. Later threads inherit it. */
 export function setNice(pid: number, nice: number): void {
   try {
     for (const thread of readdirSync(`/proc/${pid}/task`)) setPriority(Number(thread), nice);

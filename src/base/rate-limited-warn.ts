@@ -4,8 +4,8 @@ import type { Logger } from '../ports/logger.ts';
 const minuteMs = 60_000;
 
 /**
- * Wraps `logger.warn` to write at most `maxPerMinute` lines per minute. The first warning after that minute also logs how many
- * were suppressed.
+ * Wraps `logger.warn` to write at most `maxPerMinute` lines per minute. The first warning after that minute also logs
+ * how many were suppressed.
  * @param nowMs monotonic
  */
 export function rateLimitedWarn(

@@ -58,7 +58,7 @@ export const keys = {
   release: `${root}/release`,
   /** The result of the last backup (cluster/backups.ts). */
   backup: `${root}/backup`,
-  /** Notifications, their receivers and each receiver's position (cluster/notices/). */
+  /** Notifications, their receivers and each receiver's position (cluster/notifications/). */
   notices: {
     state: `${root}/notices/state`,
     letters: `${root}/notices/letters/`,

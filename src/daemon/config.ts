@@ -39,7 +39,7 @@ const managedEtcd = z.strictObject({
    * node's.
    */
   tls: tlsSchema.optional(),
-  /** Certificates for traffic between members, from a separate CA. Default: `tlsSchema`. */
+  /** Certificates for traffic between members, from a separate CA. Default: `etcd.tls`. */
   peerTls: tlsSchema.optional(),
   /** The etcd binary. */
   binary: z.string().default('etcd'),
@@ -120,7 +120,7 @@ const nodeConfigSchema = z.strictObject({
    * and only the root helper changes it. Default: base.
    */
   own: z.string().optional(),
-  /** gRPC: where to listen, and what the others dial (default: the same). */
+  /** The gRPC address to listen on. Other nodes connect to `advertise`, which defaults to it. */
   listen: hostPort,
   advertise: hostPort.optional(),
   /** Address of the join listener, which is open while a token exists. Default: none. */

@@ -1,4 +1,6 @@
-/** The Control API of workers and excluded voters: every call redirects the client to a voter (grpc/failover-client.ts). */
+/**
+ * The Control API of workers and excluded voters. Every call redirects the client to a voter (grpc/failover-client.ts).
+ */
 import type { Control } from '../cluster/control/control-api.ts';
 import { ClusterError } from '../errors.ts';
 import type { VoterList } from '../members/ask-voters.ts';

@@ -1,6 +1,6 @@
 /**
- * Verifies the node's known-good release soon after the start and then hourly, with jitter. A node with a damaged
- * release is unhealthy and does not lead (P7). The leader stages the release again (cluster/reconcilers/damaged-releases.ts) and
+ * Verifies the node's known-good release soon after the start and then about hourly. A node with a damaged release is
+ * unhealthy and does not lead (P7). The leader stages the release again (cluster/reconcilers/damaged-releases.ts) and
  * requests a verification at once.
  */
 import type { VerificationReport } from '../host/background-verify.ts';

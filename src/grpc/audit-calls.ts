@@ -191,7 +191,7 @@ function describeNotificationChange({ json }: DocumentMessage): Change | null {
 }
 
 /** Most requests from nodes are queries, which change nothing. */
-function asked({ json }: DocumentMessage): Change | null {
+function describeNodeRequest({ json }: DocumentMessage): Change | null {
   const moves = parseAs(json, readvertiseRequestSchema);
   if ('value' in moves) return { what: `change address to ${moves.value.address}` };
   if ('value' in parseAs(json, leaveRequestSchema)) return { what: 'leave the cluster' };
@@ -241,7 +241,7 @@ export const changes: ReadonlyMap<string, Describe> = new Map<string, Describe>(
       return { what: renews ? 'renew own certificate' : 'open a page session for eight hours' };
     },
   ],
-  [`/${workerServiceName}/Ask`, asked],
+  [`/${workerServiceName}/Ask`, describeNodeRequest],
 ]);
 
 /** Describes the change that a call's first message requests, or returns null. */

@@ -37,7 +37,7 @@ export interface NodeConnection extends AgentClient {
 }
 
 const defaultCallTimeoutMs = 10_000;
-/** Of each of stdout and stderr, executeTask keeps this many bytes: the last ones, where errors are. */
+/** How much of stdout and of stderr executeTask keeps. It keeps the end, where errors are. */
 const maxCollectedBytes = 4 * 1024 * 1024;
 
 function resultOf(

@@ -63,7 +63,7 @@ interface StatusLike {
   metadata?: Metadata | undefined;
 }
 
-/** At most `bytes` of UTF-8, well-formed (a lone surrogate would make grpc-js throw while it sends), marked when cut. */
+/** Truncates to `bytes` of well-formed UTF-8 and marks the cut. A lone surrogate would make grpc-js throw. */
 function clip(text: string, bytes: number): string {
   const encoded = Buffer.from(text, 'utf8');
   if (encoded.length <= bytes) return encoded.toString('utf8');

@@ -83,8 +83,8 @@ function transferError(error: unknown, address: string): ClusterError {
 }
 
 /**
- * Opens a pipe to the node's rsync. The connection is its own and is closed with the transfer.
- * Throws ClusterError 'transfer-failed' when the node cannot be reached; refusals of the node reject `end`.
+ * Opens a pipe to the node's rsync, on a dedicated connection that closes with the transfer. Throws ClusterError
+ * 'transfer-failed' if the node is unreachable. If the node refuses the transfer, `end` rejects.
  */
 export async function openTransferPipe(address: string, tls: Tls, request: TransferRequest): Promise<TransferPipe> {
   const proto = request.proto ?? loadProto();
@@ -123,8 +123,8 @@ function pipeOf(call: Call, input: Writable, address: string, close: () => void)
     }
   }
   const output = Readable.from(data(), { objectMode: false, highWaterMark: maxChunkBytes });
-  output.on('error', () => {}); // `end` tells why
-  output.once('close', () => call.cancel()); // a reader that stops early; after the end it does nothing
+  output.on('error', () => {}); // `end` reports the failure.
+  output.once('close', () => call.cancel()); // Ends the call if the reader stops early.
   const end = new Promise<TransferEndMessage>((resolve, reject) => {
     // The status comes when every message has been taken.
     call.once('status', (status: StatusObject) => {

@@ -93,7 +93,7 @@ export function isUnanswered(error: unknown): boolean {
   }
   // This status covers rate limits, a full store and oversized messages. A retry helps only with rate limits.
   if (error instanceof GRPCResourceExhastedError) return !isFull(error) && !/larger than max/.test(messageOf(error));
-  // A member that is killed during a call causes these generic statuses. That is no refusal and no internal error.
+  // A member that is killed during a call causes these generic statuses. They do not mean a refusal.
   const transport = error instanceof GRPCInternalError || error instanceof GRPCUnknownError;
   if (transport && isBrokenConnectionMessage(messageOf(error))) return true;
   // A member that times out on its Raft group reports it only as text, sometimes before our own deadline.

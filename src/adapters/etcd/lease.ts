@@ -1,5 +1,5 @@
 /**
- * A lease that tracks its guaranteed lifetime on the monotonic clock. The one of etcd3 detects a loss only after 2
+ * A lease that tracks its guaranteed lifetime on the monotonic clock. etcd3's own lease detects a loss only after two
  * TTLs.
  */
 import type { Clock } from '../../ports/clock.ts';

@@ -1,4 +1,4 @@
-/** The `SnapshotSource` port on etcd: its maintenance API sends the member's own database, and a SHA-256 of it at the end. */
+/** Implements the `SnapshotSource` port on etcd, which streams the member's database followed by its SHA-256. */
 import type { SnapshotSource } from '../../ports/store.ts';
 import { callDeadline, connectEndpoint, type Endpoint, type EtcdTls } from './connect.ts';
 import { storeError } from './failover.ts';

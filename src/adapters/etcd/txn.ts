@@ -20,7 +20,10 @@ export interface TxnOptions {
   read(key: string): Promise<KeyValue | null>;
 }
 
-/** Applies the transaction at most once. Returns its revision, or 0 if a compare failed. Throws as `Asker.ask` does. */
+/**
+ * Applies the transaction at most once. Returns its revision, or 0 if a compare failed. Throws as
+ * `EtcdFailover.request` does.
+ */
 export function runTxn(options: TxnOptions, compares: Compare[], then: Op[]): Promise<number> {
   const request = { compare: compares.map(toCompare), success: then.map(toRequest), failure: [] };
   if (isSafeToResend(compares, then)) return sendCopies(options, request, compares, then);

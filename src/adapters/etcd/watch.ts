@@ -1,4 +1,4 @@
-/** A watch that reconnects whenever it ends. The one of etcd3 can die silently (its issues #31, #72, #110). */
+/** A watch that reconnects whenever it ends. etcd3's own watch can die silently (its issues #31, #72, #110). */
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Watch } from '../../ports/store.ts';

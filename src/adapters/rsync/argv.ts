@@ -39,7 +39,7 @@ const content = (dir: string): string => (dir.endsWith('/') ? dir : `${dir}/`);
 const remote = (hash: string): string => `release:${hash}/`;
 
 /**
- * rsync splits its `-e` at spaces, and knows quotes: a doubled quote inside quotes is the quote itself.
+ * Quotes a command for `--rsh`. rsync splits it at spaces, and reads a doubled quote inside quotes as a literal one.
  * Throws ClusterError 'usage' for an empty command.
  */
 export function rshOption(command: string[]): string {

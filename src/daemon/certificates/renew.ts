@@ -71,8 +71,8 @@ export function createRenewal(deps: RenewalDeps): Renewal {
       // remains.
       const isLate = life.endsMs - wallMs(clock) < (life.endsMs - life.issuedMs) / 4;
       if (message !== lastError || isLate) {
-        const said = { error: message, seen: detail.seen, until: new Date(life.endsMs).toISOString() };
-        logger[isLate ? 'warn' : 'info'](said, 'the certificates of this node are not renewed yet');
+        const fields = { error: message, seen: detail.seen, until: new Date(life.endsMs).toISOString() };
+        logger[isLate ? 'warn' : 'info'](fields, 'the certificates of this node are not renewed yet');
       }
       lastError = message;
     });
@@ -144,8 +144,8 @@ export async function renewAtStart({
 export function issueByVoter(nodeId: string, voters: VoterExchange): RenewalDeps['issue'] {
   return async ({ node: request }) => {
     const asked = JSON.stringify({ ask: 'certify', request } satisfies RenewRequest);
-    const said = parseAs((await voters.ask(asked, isAnswer)) ?? '', renewAnswerSchema);
-    if ('value' in said) return { node: said.value.certificate };
+    const reply = parseAs((await voters.ask(asked, isAnswer)) ?? '', renewAnswerSchema);
+    if ('value' in reply) return { node: reply.value.certificate };
     throw new ClusterError('unavailable', `no voter can renew the certificate of ${nodeId} now`, {
       nodeId,
       seen: voters.silent() || 'no voter is known',

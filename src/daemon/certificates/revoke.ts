@@ -47,11 +47,10 @@ export async function putUntil(
 }
 
 /**
- * Records a user's certificate, so that it can be revoked later.
- * Throws ClusterError 'unavailable', or 'denied' if the parent was revoked meanwhile; do not hand the certificate out
- * then.
+ * Records a user's certificate, so that it can be revoked later. Throws ClusterError 'unavailable', or 'denied' if the
+ * parent was revoked meanwhile. The certificate must not be handed out after an error.
  * @param from fingerprint of the parent certificate, whose revocation includes this one: `of` for a page session,
- * `renews` for a renewal. Default: no parent
+ *   `renews` for a renewal. Default: no parent
  */
 export async function recordIssued(
   store: Pick<Store, 'get' | 'grantLease' | 'put'>,

@@ -59,7 +59,7 @@ export function storeContext(context: NodeContext): StoreContext {
   return { ...context, config, etcdTls: loadPems(etcdTlsPaths(config)), managed };
 }
 
-/** Throws ClusterError 'config' for certificates that cannot be used, 'release-invalid' for a bundle without a stamp. */
+/** Throws ClusterError 'config' for unusable certificates, or 'release-invalid' without a valid version.json. */
 export async function nodeContext(config: NodeConfig, bundle: string, logger: Logger): Promise<NodeContext> {
   const paths = nodePaths(config.own);
   const real = realpathSync(bundle);

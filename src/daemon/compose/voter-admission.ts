@@ -1,4 +1,4 @@
-/** Assembles a voter's part in membership changes: it admits hosts, promotes learners and completes interrupted changes. */
+/** Runs a voter's part in membership changes: it admits hosts, promotes learners and completes interrupted changes. */
 
 import { finishVoterChanges } from '../../cluster/voters/finish.ts';
 import { watchLearners } from '../../cluster/voters/learners.ts';

@@ -33,7 +33,7 @@ export interface EtcdProgram {
   comparesData?: () => boolean;
   /** log/etcd.log. */
   logFile: string;
-  /** Bytes of log kept, twice (etcd.log and etcd.log.1). Default 8 MiB. */
+  /** The size at which the log is rotated to etcd.log.1. Default 8 MiB. */
   logMaxBytes?: number;
   logger: Logger;
 }
@@ -70,7 +70,7 @@ export function etcdExitReason(child: ChildProcess, logFile: string): Promise<st
 
 const fatalLineSchema = z.looseObject({ level: z.enum(['fatal', 'panic']), error: z.string() });
 
-/** Returns '' if the last line of the log is unreadable or is no fatal error. */
+/** Returns '' if the last line of the log is unreadable or is not a fatal error. */
 function lastFatalError(logFile: string): string {
   let last = '';
   quietly(() => {

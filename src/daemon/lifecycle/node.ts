@@ -1,7 +1,7 @@
 /**
  * Runs a node of either role: starts it, and reports its health to the cluster and to its guard (P3). The role's own
- * steps are in lifecycle/voter.ts and lifecycle/worker.ts. lifecycle/cleanup.ts removes stale releases, and
- * lifecycle/shutdown.ts stops the node. compose/ assembles the parts that lifecycle/parts.ts describes.
+ * steps are in voter.ts and worker.ts. cleanup.ts removes incomplete releases, and shutdown.ts stops the node.
+ * ../compose/ assembles the parts that parts.ts describes.
  */
 import { asClusterError } from '../../errors.ts';
 import type { GrpcServer } from '../../grpc/server.ts';

@@ -120,6 +120,6 @@ export interface VoterParts extends LifecycleParts {
 export interface NodeLifecycle {
   /** Returns when asked to stop. */
   run(signal: AbortSignal): Promise<void>;
-  /** Drain, move the Raft leader away if it is here, resign, stop etcd cleanly. */
+  /** Drains the node, moves the Raft leader away if it is here, resigns, and stops etcd cleanly. */
   shutDown(): Promise<void>;
 }
