@@ -38,7 +38,7 @@ const exitOf = (argv: string[], cwd = repoRoot): Promise<Exit> =>
     (error: Exit) => error,
   );
 
-/** A repository with a program that loads what a release needs at run time: every library that reads files of its own. */
+/** A repository whose program loads every runtime library that reads its own files. */
 const program = `
 import { Client, Server, ServerCredentials, credentials } from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
@@ -102,7 +102,7 @@ beforeAll(async () => {
 afterAll(() => removeDir(scratch));
 
 describe('a build', () => {
-  it('runs from a directory with nothing but itself', async () => {
+  it('runs without any files outside its directory', async () => {
     const alone = join(scratch, 'alone', 'deep');
     cpSync(join(repo, 'dist'), alone, { recursive: true });
     const { stdout } = await run(join(alone, 'index.js'), { cwd: '/', env: { PATH: process.env.PATH } });
@@ -255,7 +255,7 @@ describe('a variant', () => {
     });
   });
 
-  it('that fails its self-test does nothing else wrong', async () => {
+  it('that fails its self-test works otherwise', async () => {
     const dir = await make('unfit', '--behaviour', 'self-test-fails');
     expect(await exitOf([join(dir, 'index.js'), 'self-test'])).toMatchObject({ code: 1 });
     expect(await exitOf([join(dir, 'index.js'), 'version'])).toMatchObject({ code: 0 });

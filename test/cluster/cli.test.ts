@@ -50,7 +50,7 @@ async function settledOn(buildHash: string): Promise<ClusterStatus> {
 }
 
 describe('a cluster before its first update', () => {
-  it('status --json has what machines need', async () => {
+  it('status --json contains the fields that scripts need', async () => {
     const status = await cluster.status();
     expect(status.cluster).toMatchObject({ voters: 3, healthyVoters: 3, quorum: 2 });
     expect(cluster.nodes.map(({ nodeId }) => nodeId)).toContain(status.cluster.leader);
@@ -219,7 +219,7 @@ describe('update', () => {
       operatorMust: null,
     });
     expect(report.raftLeaderChanges).toBeGreaterThanOrEqual(hasOwnEtcd ? 1 : 0);
-    // The second build differs by a few bytes: what moved is a small part of it.
+    // The second build differs by a few bytes, so only a small part of it is transferred.
     expect(report.bytesTransferred).toBeGreaterThan(0);
     expect(report.bytesTransferred).toBeLessThan(1_000_000);
     for (const node of report.nodes) {
@@ -327,7 +327,7 @@ describe('dev', () => {
     expect((await cluster.status()).cluster.healthyVoters).toBe(3);
   });
 
-  it('up that cannot become healthy says why, and leaves nothing behind', async () => {
+  it('up that cannot become healthy reports why, and leaves nothing behind', async () => {
     const dir = join(work, 'hopeless');
     const hopeless = await makeBuild({ to: join(work, 'crash'), note: 'crash', behaviour: 'crash' });
     const argv = [

@@ -117,7 +117,7 @@ export interface FakeNode {
   addRelease(hash: string, behaviour: Behaviour): void;
   /** The code of this release's supervisor. */
   addSupervisor(hash: string, source: string): void;
-  /** As after `activate`, with these limits. */
+  /** Sets up the state after `activate`, with these limits. */
   putOnTrial(limits?: {
     healthTimeoutMs?: number;
     trialMs?: number;
@@ -126,12 +126,12 @@ export interface FakeNode {
     startedAtMs?: number;
   }): Trial;
   markHealthy(hash: string): void;
-  /** Hash that dist leads to, if the release is complete; throws otherwise (P2). */
+  /** The hash of the release that `dist` points to. Throws if the release is incomplete (P2). */
   runs(): string;
   read(name: string): string | null;
   json(name: string): Record<string, unknown>;
   has(name: string): boolean;
-  /** Names in the base that begin like this. */
+  /** Lists the names in the base directory that have this prefix. */
   files(prefix: string): string[];
   guard(verb: 'start' | 'check', from?: string): { code: number | null; result: Record<string, unknown>; ms: number };
   remove(): void;
@@ -210,7 +210,7 @@ function relink(path: string, hash: string): void {
   symlinkSync(`releases/${hash}`, path);
 }
 
-/** A small tmpfs below `dir`, or null where we may not mount. */
+/** Mounts a small tmpfs below `dir`. Returns null if mounting is not permitted. */
 export function mountSmall(dir: string, size: string): { unmount(): void; remountReadOnly(): void } | null {
   mkdirSync(dir, { recursive: true });
   const mount = (options: string): void => {

@@ -65,7 +65,7 @@ const pidIn = (name: string): number => {
 };
 
 describe('mutual TLS (P9)', () => {
-  it('serves not one byte to a caller without a certificate', async () => {
+  it('serves no data to a caller without a certificate', async () => {
     const { address } = await fixture.serve();
     const [host, port] = address.split(':');
     const bytes = await new Promise<number>((resolve) => {
@@ -76,7 +76,7 @@ describe('mutual TLS (P9)', () => {
         ca: fixture.ca.certPem,
         ALPNProtocols: ['h2'],
       });
-      // With TLS 1.3 our side of the handshake is done before the server has missed the certificate: ask at once.
+      // With TLS 1.3 the client finishes its handshake before the server checks the certificate, so send immediately.
       socket.on('secureConnect', () => {
         socket.write('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
         socket.write(Buffer.from('000000040000000000', 'hex'));
@@ -116,7 +116,7 @@ describe('mutual TLS (P9)', () => {
     );
   });
 
-  it('dials nothing that is not a node', async () => {
+  it('rejects a server without a node certificate', async () => {
     const { address } = await fixture.serve({ tls: await tlsFor(fixture.ca, 'operator', 'mallory') });
     await expect(poolFor(fixture.operator).getConnection(address).healthCheck(3000)).rejects.toThrow(
       /operator mallory/,
@@ -137,7 +137,7 @@ describe('mutual TLS (P9)', () => {
     expect(fixture.tasks.draining()).toBe(false);
   });
 
-  it('lets an operator run tasks but not drain, which takes an epoch', async () => {
+  it('lets an operator run tasks but not drain, which requires an epoch', async () => {
     const { address } = await fixture.serve();
     const operator = poolFor(await tlsFor(fixture.ca, 'operator', 'ann')).getConnection(address);
     await expect(operator.executeTask(task(['true']))).resolves.toMatchObject({ exitCode: 0 });
@@ -218,7 +218,7 @@ describe('ExecuteTask', () => {
     expect(mostUnderWay).toBeLessThan(6_000_000);
   });
 
-  it('keeps the last 4 MiB of what is collected', async () => {
+  it('keeps the last 4 MiB of collected output', async () => {
     const { address } = await fixture.serve();
     const agent = poolFor(fixture.operator).getConnection(address);
     const { stdout } = await agent.executeTask(
@@ -228,7 +228,7 @@ describe('ExecuteTask', () => {
     expect(stdout.endsWith('x\nlast words\n')).toBe(true);
   });
 
-  it('kills the whole group when the caller cancels, and when the connection is closed under it', async () => {
+  it('kills the process group when the caller cancels or the connection closes', async () => {
     const { address } = await fixture.serve();
     const pool = poolFor(fixture.operator);
     const script = (name: string) => ['sh', '-c', `sleep 60 & echo $! > ${name}; wait`];
@@ -248,7 +248,7 @@ describe('ExecuteTask', () => {
     await until(() => fixture.tasks.running() === 0);
   });
 
-  it('is refused while the node drains, with its state, and only for tasks that are not the cluster’s own', async () => {
+  it("is refused with the node's state while it drains, except for the cluster's own tasks", async () => {
     const { address } = await fixture.serve();
     const agent = poolFor(fixture.operator).getConnection(address);
     const leader = poolFor(fixture.node).getConnection(address);
@@ -344,7 +344,7 @@ describe('connections', () => {
     await expect(agent.healthCheck(3000)).resolves.toMatchObject({ nodeId: 'n1' });
   });
 
-  it('dial often while the server is away, and come back after it restarted on its port', async () => {
+  it('are retried frequently while the server is down, and recover after it restarts', async () => {
     const [port] = await freePorts(1, systemClock);
     const first = await fixture.serve({ listen: `127.0.0.1:${port}` });
     const agent = poolFor(fixture.operator).getConnection(first.address);
@@ -356,7 +356,7 @@ describe('connections', () => {
       socket.destroy();
     });
     await new Promise<void>((listening) => awayServer.listen(port, '127.0.0.1', listening));
-    // With the back-off that gRPC has by default (1 s, then 1.6 times as long each time) so many take nearly two minutes.
+    // With gRPC's default backoff (1 s, multiplier 1.6), this many attempts would take nearly two minutes.
     const ask = () =>
       agent.healthCheck(5000).then(
         () => 'healthy',
@@ -369,7 +369,7 @@ describe('connections', () => {
     await expect.poll(ask, { timeout: 20_000, interval: 20 }).toBe('healthy');
   });
 
-  it('fail at their deadline when a host takes them and never answers', async () => {
+  it('fail at their deadline when a host accepts them and never responds', async () => {
     const sockets: Socket[] = [];
     const silent = createTcpServer((socket) => sockets.push(socket));
     await new Promise<void>((listening) => silent.listen(0, '127.0.0.1', listening));
@@ -394,7 +394,7 @@ describe('connections', () => {
     },
   );
 
-  /** A proxy whose present connections can be made to pass nothing on, without closing: what a pulled cable looks like. */
+  /** A proxy that can stall its current connections without closing them, like an unplugged cable. */
   async function proxyTo(address: string): Promise<{ address: string; cut: () => void; open: () => number }> {
     const [host, port] = address.split(':');
     const sockets = new Set<Socket>();
@@ -447,7 +447,7 @@ describe('connections', () => {
     await until(() => proxy.open() === 1);
   });
 
-  it('end a call when the node hangs for good (keepalive)', async () => {
+  it('fail a call when the node hangs permanently (keepalive)', async () => {
     const proxy = await proxyTo((await fixture.serve()).address);
     const agent = poolFor(fixture.operator).getConnection(proxy.address);
     const running = agent.executeTask(task(['sleep', '60'], 60_000)).catch((error: unknown) => error);
@@ -460,7 +460,7 @@ describe('connections', () => {
     await expect.poll(() => fixture.tasks.running(), { timeout: 25_000, interval: 100 }).toBe(0);
   });
 
-  it('listening on a port that is taken says so', async () => {
+  it('listening reports a port that is in use', async () => {
     const { address } = await fixture.serve();
     await expect(fixture.serve({ listen: address })).rejects.toMatchObject({
       code: 'unavailable',
@@ -470,7 +470,7 @@ describe('connections', () => {
 });
 
 describe('standard services', () => {
-  it('health follows the setter, for one question and for a watch, and the watch does not keep a server from stopping', async () => {
+  it('health reports the current status to a check and a watch, and a watch does not block shutdown', async () => {
     const server = await fixture.serve();
     const health = loadStandardProtos().health['grpc.health.v1.Health'] as unknown as Record<string, never>;
     const channel = createChannel(server.address, await tlsFor(fixture.ca, 'viewer', 'probe'));
@@ -525,7 +525,7 @@ describe('standard services', () => {
     }
   });
 
-  it('a server stops in its time although a task still runs', async () => {
+  it('a server stops within its timeout although a task is still running', async () => {
     const server = await fixture.serve();
     const running = poolFor(fixture.operator)
       .getConnection(server.address)
@@ -576,7 +576,7 @@ describe('the transfer pipe', () => {
     expect(asked).toEqual([{ direction: 'pull', base: fixture.base, hash, capabilities: 'LsfxCIvu' }]);
   });
 
-  it('holds the sender back, whichever side is slow', async () => {
+  it('applies back-pressure in both directions', async () => {
     let written = 0;
     let taken: Readable | undefined;
     const { address } = await fixture.serve({
@@ -607,7 +607,7 @@ describe('the transfer pipe', () => {
       pipe.input.end();
     };
     const fed = feed();
-    // Both stand still well before the end: wait until neither has moved for a while.
+    // Both directions stall long before the end. Wait until neither makes progress.
     await until(standsStill(() => written + accepted));
     expect(written).toBeLessThan(8_000_000);
     expect(accepted).toBeLessThan(8_000_000);
@@ -648,7 +648,7 @@ describe('the transfer pipe', () => {
     }
   });
 
-  it('says that a transfer failed, and not that the build is bad, when the node goes away', async () => {
+  it('reports a failed transfer, not a bad build, when the node disconnects', async () => {
     const server = await fixture.serve({
       agent: { serveRsync: ({ signal }) => aborted(signal).then(() => ({ exitCode: 1, stderr: '' })) },
     });
@@ -670,7 +670,7 @@ describe('the transfer pipe', () => {
     ).rejects.toMatchObject({ code: 'transfer-failed' });
   });
 
-  it('after a push has the tree verified, and reports what the verification found', async () => {
+  it('verifies the tree after a push, and reports the result', async () => {
     const finished: string[] = [];
     const { address } = await fixture.serve({
       agent: {
@@ -733,7 +733,7 @@ describe('control and watch', () => {
     text: `event ${number}`,
   });
 
-  it('asks the next node when one does not answer, and stays with the one that did', async () => {
+  it('fails over to the next node when one does not respond, and keeps using it', async () => {
     let asked = 0;
     const summary = { id: 'u1', state: 'done', outcome: 'committed', target: health.release, later: 'kept' };
     const { address } = await fixture.serve({
@@ -803,7 +803,7 @@ describe('control and watch', () => {
     expect(opened).toBe(1);
   });
 
-  it('ends the source when the watcher leaves, holds it back while it is slow, and breaks when the server stops', async () => {
+  it('closes the source when the watcher leaves, applies back-pressure, and fails when the server stops', async () => {
     let made = 0;
     let ended = 0;
     const server = await fixture.serve({

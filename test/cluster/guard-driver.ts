@@ -1,6 +1,6 @@
 /**
- * Bundled and run by guard.test.ts in a process of its own: one operation on a base, killed (SIGKILL) right before its
- * k-th change of the disk. `driver.js BASE OPERATION K`; K = 0: not at all. Without a kill it prints what it did.
+ * Runs one operation on a base directory and dies (SIGKILL) just before its K-th disk change. guard.test.ts bundles
+ * this file and runs `driver.js BASE OPERATION K`. K = 0 disables the kill. A completed operation prints its result.
  */
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { monotonicMs, readBootId } from '../../src/base/boot.ts';

@@ -40,7 +40,7 @@ const noProbationLeft = (): void => {
   }
 };
 
-/** As after the commit of `bad`. */
+/** Sets up the state after the commit of `bad`. */
 function onProbation(on: FakeNode): void {
   const trial = on.putOnTrial();
   beginProbation(on.base, trial, 'x');
@@ -320,7 +320,7 @@ describe('the guard on a failing disk', () => {
 });
 
 describe('a power cut at every change of the disk', () => {
-  /** Runs an operation that dies (SIGKILL) right before its k-th change; 0: it does not. */
+  /** Runs an operation and kills it (SIGKILL) just before its k-th disk change. With k = 0 it completes. */
   function run(operation: string, k: number): { died: boolean; out: string } {
     const done = spawnSync(process.execPath, [driver, node.base, operation, String(k)], { encoding: 'utf8' });
     return { died: done.signal === 'SIGKILL', out: done.stdout };
@@ -344,7 +344,7 @@ describe('a power cut at every change of the disk', () => {
     guard('start');
   };
 
-  /** Every k until the operation gets through; each on a node of its own. Returns how many changes there are. */
+  /** Tries each k on a new node until the operation completes. Returns the number of disk changes. */
   function atEvery(operation: string, prepare: () => void, afterwards: (k: number) => void): number {
     for (let k = 1; ; k += 1) {
       node.remove();
@@ -511,7 +511,7 @@ describe('a power cut at every change of the disk', () => {
     expect(cases).toBeGreaterThan(50);
   });
 
-  it('of a start on trial: it counts once or not at all, and the trial stands', () => {
+  it('of a start on trial: it counts once or not at all, and the trial continues', () => {
     const changes = atEvery(
       'start',
       () => node.putOnTrial(),
@@ -524,7 +524,7 @@ describe('a power cut at every change of the disk', () => {
     expect(changes).toBeGreaterThan(2);
   });
 
-  it('leaves no temporary names behind', () => {
+  it('leaves no temporary files behind', () => {
     for (const k of [3, 4, 6, 7, 9, 10, 11, 12]) run('activate', k);
     guard('start');
     expect(readdirSync(node.base).filter((name) => name.includes('.tmp-'))).toEqual([]);

@@ -80,13 +80,13 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
     expect((await from.any.get(keys.leader))?.leaseId).toBe(to.heartbeat.lease()?.id);
     expect(Number((await from.any.get(keys.epoch))?.value)).toBe(epoch + 1);
     process.stderr.write(`handover seen by the target after ${tookMs} ms\n`);
-    // P6: what the former leader still writes under its fence is refused.
+    // The store refuses the former leader's fenced writes (P6).
     if (!fence) throw new Error('the leader had no fence');
     expect(await from.any.txn([fence], [{ put: '/claudecluster/update', value: 'late' }])).toBe(0);
     expect(await from.leadership.handOver(to.nodeId)).toBe(false);
   });
 
-  it('is not handed to a node that is away or draining, and then stays', async () => {
+  it('is not handed over to an offline or draining node', async () => {
     await start(0, 1);
     const from = leaderOf();
     const to = otherThan(from);
@@ -97,7 +97,7 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
     expect(from.leadership.isLeader()).toBe(true);
   });
 
-  it('is not handed onto a lease that is gone, and then stays', async () => {
+  it('is not handed over to a node whose lease is gone', async () => {
     await start(0);
     const from = leaderOf();
     const lease = await from.any.grantLease(2);
@@ -113,7 +113,7 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
     await from.any.txn([], [{ remove: keys.node('n3') }]);
   });
 
-  it('passes on within the lease when the leader dies, and at once when it resigns', async () => {
+  it('moves within the lease when the leader dies, and immediately when it resigns', async () => {
     await start(0, 1, 2);
     const dead = leaderOf();
     const epoch = dead.leadership.epoch();
@@ -131,7 +131,7 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
     await until('the third to lead', () => otherThan(second).leadership.isLeader());
   });
 
-  it('ends locally before it can end at the server when the leader reaches no store', async () => {
+  it('expires locally before it can expire on the server when the leader cannot reach the store', async () => {
     await start(0, 1);
     const cut = leaderOf();
     const other = otherThan(cut);
@@ -152,7 +152,7 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
     await until('the former leader to have a lease again', () => cut.heartbeat.lease() !== null);
   });
 
-  it('an earlier run of the same node is no obstacle', async () => {
+  it('is taken over from an earlier process of the same node', async () => {
     // The lease outlives the test, so the node can take over only because the key has its name.
     await startAll([0], { leaseMs: 120_000 });
     const epoch = leaderOf().leadership.epoch();
@@ -162,7 +162,7 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
     expect(leaderOf().leadership.epoch()).toBe(epoch + 1);
   });
 
-  it('moves the Raft leader, and keeps it where the leadership is', async () => {
+  it('keeps the Raft leader on the same node as the leader', async () => {
     await start(0, 1);
     const { raft } = leaderOf();
     for (const to of ['n3', 'n1', 'n1']) {

@@ -10,13 +10,13 @@ import { patience } from '../support/patience.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 
 const run = promisify(execFile);
-/** npm fetches and unpacks everything that a build needs, ms. */
+/** The time for npm to fetch and unpack all build dependencies, in ms. */
 const installMs = 600_000 * patience;
 const dir = tempDir('npm');
 const cluster = join(dir, 'cluster');
 afterAll(() => removeDir(dir));
 
-/** `npm pack` in a copy of the sources that is no git work tree; returns the archive. */
+/** Runs `npm pack` in a copy of the sources without git metadata. Returns the archive. */
 async function pack(): Promise<string> {
   const sources = join(dir, 'sources');
   mkdirSync(sources);
@@ -33,7 +33,7 @@ async function pack(): Promise<string> {
   return archive;
 }
 
-/** What `npm install SOURCE` in a new directory gives. */
+/** Runs `npm install SOURCE` in a new directory. */
 async function install(name: string, source: string): Promise<{ dist: string; options: CliOptions }> {
   const app = join(dir, name);
   mkdirSync(app);

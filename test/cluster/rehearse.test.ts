@@ -37,7 +37,7 @@ function depsOf(of: FakeNode): RehearseDeps {
   };
 }
 
-/** Every name below the base with what it holds or points to. */
+/** Lists every path below the base directory with its content or link target. */
 function picture(base: string): string {
   const list = execFileSync('find', ['.', '-printf', '%p %y %m %s %l\n'], { cwd: base, encoding: 'utf8' });
   const sizes = list.split('\n').filter((line) => !/ d /.test(line));
@@ -48,7 +48,7 @@ const failed = (result: Awaited<ReturnType<typeof rehearse>>): string[] =>
   result.checks.filter((one) => !one.ok).map((one) => one.name);
 
 describe('a rehearsal', () => {
-  it('runs the guard for real on a copy, finds all in order, and leaves the node as it was', async () => {
+  it('runs the real guard on a copy, passes, and leaves the node unchanged', async () => {
     const before = picture(node.base);
     const result = await rehearse(deps, { release: bad });
     expect(result.checks.map((one) => [one.name, one.ok])).toEqual(
@@ -59,7 +59,7 @@ describe('a rehearsal', () => {
     expect(picture(node.base)).toBe(before);
   });
 
-  it('is the same for a release that is not here yet, for the one that runs, and during a probation', async () => {
+  it('also passes for an unstaged release, for the running release, and during probation', async () => {
     expect(await rehearse(deps, { release: 'd'.repeat(64) })).toMatchObject({ ok: true });
     expect(await rehearse(deps, { release: good })).toMatchObject({ ok: true });
     unlinkSync(join(node.base, 'dist'));
@@ -93,7 +93,7 @@ describe('a rehearsal', () => {
     writeFileSync(join(node.base, name), '');
   };
 
-  it.each(broken)('where %s says which check failed, and leaves nothing behind', async (_, names, breakIt) => {
+  it.each(broken)('where %s reports which check failed, and leaves nothing behind', async (_, names, breakIt) => {
     breakIt();
     const before = picture(node.base);
     const result = await rehearse({ ...deps, guardTimeoutMs: 1_500 }, { release: bad });

@@ -52,7 +52,7 @@ async function leadWithBuild(note: string): Promise<{ leader: ActingLeader; buil
   return { leader: acting, buildHash };
 }
 
-/** Preflight wants heartbeats that this leader has seen. */
+/** Preflight requires heartbeats that this leader has observed. */
 const whenReady = (leader: ActingLeader, buildHash: string) =>
   waitFor(
     'a plan without refusals',
@@ -75,7 +75,7 @@ const ended = (updateId: string) =>
   );
 
 describe('RollingUpdater on real ports', () => {
-  it('preflight and a dry run plan; one node after another is upgraded, is stable, and the leader hands over for its own turn', async () => {
+  it('plans in preflight and a dry run, upgrades nodes one at a time until stable, and hands over before updating the leader', async () => {
     const { leader, buildHash } = await leadWithBuild('first');
     const { updater, journal } = leader;
     const plan = await whenReady(leader, buildHash);

@@ -55,6 +55,6 @@ it('every node accepts a build with enough signatures', { timeout: 320_000 * pat
   expect(updated.code, updated.stderr).toBe(0);
   const { nodes } = await cluster.status();
   expect(nodes.map(({ release }) => release?.buildHash)).toEqual(nodes.map(() => build.version.buildHash));
-  // For its own turn the leader hands over.
+  // The leader hands over before its own update.
   expect((await cluster.record()).leaderMoves).toBeGreaterThan(0);
 });

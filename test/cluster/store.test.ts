@@ -60,13 +60,13 @@ describe('the store on three real etcd members', { timeout: 40_000 }, () => {
     expect((await store.list('/l/', { keysOnly: true })).map((kv) => kv.value)).toEqual(['', '', '']);
   });
 
-  it('takes a value of a megabyte', async () => {
+  it('stores a value of one megabyte', async () => {
     const value = 'x'.repeat(1_000_000);
     await store.put('/big', value);
     expect((await store.get('/big'))?.value).toHaveLength(1_000_000);
   });
 
-  it('changes all or nothing: a compare with an old revision loses', async () => {
+  it('applies a transaction atomically, and rejects one that compares an old revision', async () => {
     expect(await store.txn([{ key: '/c', modRevision: 0 }], [{ put: '/c', value: '1' }])).toBeGreaterThan(0);
     expect(await store.txn([{ key: '/c', modRevision: 0 }], [{ put: '/c', value: '2' }])).toBe(0);
     const kv = await store.get('/c');
@@ -111,7 +111,7 @@ describe('the store on three real etcd members', { timeout: 40_000 }, () => {
     expect(await store.get('/da')).not.toBeNull();
   });
 
-  it('removes what is on a lease when it is revoked, and refuses a lease that is gone', async () => {
+  it('deletes the keys of a revoked lease, and refuses a lease that no longer exists', async () => {
     const lease = await store.grantLease(2);
     await store.put('/leased', 'x', lease.id);
     expect((await store.get('/leased'))?.leaseId).toBe(lease.id);
@@ -139,7 +139,7 @@ describe('the store on three real etcd members', { timeout: 40_000 }, () => {
     other.client.close();
   });
 
-  it('counts a lease as lost before the server can have ended it when its member is frozen', async () => {
+  it('treats a lease as lost before it can expire on the server when its member is frozen', async () => {
     const frozen = at(etcd.members, 2);
     const own = createEtcdStore({ endpoints: [frozen.client], tls: etcd.tls, clock });
     // The server's TTL is 10 % longer. That gives a busy machine one second for the read below.
@@ -177,7 +177,7 @@ describe('the store on three real etcd members', { timeout: 40_000 }, () => {
     await nobody.close();
   });
 
-  it('gets no byte without a certificate of the cluster (P9)', async () => {
+  it('serves no data without a certificate of the cluster (P9)', async () => {
     const other = writeTestTls(join(etcd.dir, 'other-ca'));
     const stranger = createEtcdStore({
       endpoints: etcd.endpoints,
@@ -189,7 +189,7 @@ describe('the store on three real etcd members', { timeout: 40_000 }, () => {
     await stranger.close();
   });
 
-  it('goes on watching after the member behind the watch was killed, and hints at the gap', async () => {
+  it('resumes a watch after its member is killed, and signals the gap', async () => {
     let hints = 0;
     const first = at(etcd.members, 1);
     const watching = createEtcdStore({ endpoints: [first.client], tls: etcd.tls, clock });

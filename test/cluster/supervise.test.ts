@@ -118,7 +118,7 @@ describe('a trial under the supervisor', () => {
     expect(node.json('run/last-exit.json')).toMatchObject({ release: bad, signal: 'SIGKILL' });
   });
 
-  it('of a build that does not start ends at the healthy deadline, however long the next start would be put off', async () => {
+  it('of a build that does not start ends at the healthy deadline, regardless of the restart backoff', async () => {
     const { node, deps } = await start('crash', { backoffMinMs: 600_000, backoffMaxMs: 600_000 });
     await activate(deps, { ...update, healthTimeoutMs: 4000, trialMs: 60_000 });
     await waitFor('the rollback', () => starts(node) === 'aba', { timeoutMs: 30_000, everyMs: 10 });
@@ -183,7 +183,7 @@ describe('a trial under the supervisor', () => {
     expect(output()).toContain('skipped the guard of a damaged release');
   });
 
-  it('whose known-good release is changed meanwhile ends on the one committed before it, and the evidence says so (P7)', async () => {
+  it('whose known-good release is damaged rolls back to the release committed before it, and records that (P7)', async () => {
     const { node, deps, output } = await start('crash');
     for (const hash of [old, good]) noteCommitted(node.base, hash, 'x');
     appendFileSync(join(node.base, `releases/${good}/letter.txt`), ' ');
@@ -196,7 +196,7 @@ describe('a trial under the supervisor', () => {
     expect(node.json('data/damaged.json')).toMatchObject({ releases: [{ release: good }] });
   });
 
-  it('whose known-good release is changed, and no other one is intact, ends on it marked damaged (P7)', async () => {
+  it('whose known-good release is damaged rolls back to it and marks it as damaged if no other release is intact (P7)', async () => {
     const { node, deps } = await start('crash');
     appendFileSync(join(node.base, `releases/${good}/guard.js`), ' ');
     await activate(deps, update);
@@ -231,7 +231,7 @@ describe('the supervisor', () => {
     expect(node.has('run/supervisor.sock') || node.has('run/daemon.json')).toBe(false);
   });
 
-  it('stops its daemon at SIGTERM, hung or not, and ends with 0', async () => {
+  it('stops even a hung daemon on SIGTERM, and exits with 0', async () => {
     const node = fakeNode(guardFile);
     node.addRelease(good, 'hang');
     const { child } = supervise(node, { stopTimeoutMs: 300 });

@@ -24,9 +24,9 @@ export interface SupervisorLab {
   supervise(node: FakeNode, options?: object, from?: { script?: string; env?: Record<string, string> }): Supervised;
   /** A supervised node, healthy on its good release, with this bad one beside it. */
   start(behaviour: Parameters<FakeNode['addRelease']>[1], options?: object): Promise<Supervised>;
-  /** After each test: ends everything that the nodes still have, and removes them. */
+  /** Call after each test. Stops the nodes' remaining processes and removes the nodes. */
   clean(): Promise<void>;
-  /** After all of them. */
+  /** Call after the last test. */
   remove(): void;
 }
 
@@ -61,7 +61,7 @@ export function supervisorLab(): SupervisorLab {
     },
     async clean() {
       const all = running.splice(0);
-      // Every supervisor first: two of them may have had the same node.
+      // Stop all supervisors first, because two of them may share a node.
       for (const { child } of all) {
         child.kill('SIGTERM');
         await ended(child);
@@ -100,7 +100,7 @@ function kill(pid: number): void {
   try {
     process.kill(pid, 'SIGKILL');
   } catch {
-    // It ended meanwhile.
+    // The process has already exited.
   }
 }
 
@@ -119,7 +119,7 @@ export const healthyOn = (node: FakeNode, hash: string): Promise<true> =>
     { timeoutMs: 30_000, everyMs: 20 },
   ) as Promise<true>;
 
-/** One letter for each start of a daemon: that of its release. */
+/** The release letter of each daemon start, in order. */
 export const starts = (node: FakeNode): string => node.read('starts.txt') ?? '';
 
 export const update = { release: bad, updateId: 'u1', epoch: 5 };

@@ -55,7 +55,7 @@ async function updateTo({ node, deps }: Supervised, release = bad, updateId = 'u
   await commit(deps, { updateId, epoch: update.epoch });
 }
 
-/** As the daemon does some time after the whole update has ended. */
+/** Ends the probation, as the daemon does some time after the update. */
 const endProbation = (node: FakeNode): void => rmSync(nodePaths(node.base).probation);
 
 const status = (node: FakeNode): Promise<SupervisorStatus> => createSupervisorClient(node.base).status();
@@ -204,7 +204,7 @@ describe('a faulty new supervisor', () => {
     expect([starts(node), existsSync(nodePaths(node.base).supervisorSocket)]).toEqual(['ab', true]);
     killHard(daemon);
     await waitFor('another start', () => starts(node) === 'abb', { timeoutMs: 20_000 });
-    // Once is enough: it is not tried again.
+    // A failed handover is not retried.
     expect(output().split(refusal)).toHaveLength(2);
     child.kill('SIGTERM');
     expect(await ended(child)).toBe(0);

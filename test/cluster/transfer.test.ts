@@ -42,7 +42,7 @@ let runs = 0;
 
 beforeAll(async () => {
   scratch = tempDir('transfer');
-  // A directory with a space and a quote: rsync must start the front from there all the same.
+  // rsync must be able to start the remote shell from a path with a space and a quote.
   front = join(scratch, "it's here", 'front.cjs');
   await build({
     entryPoints: ['test/support/transfer-rsh.ts'],
@@ -79,7 +79,7 @@ describe('staging from another node', () => {
     expect(await stage(hash)).toMatchObject({ alreadyThere: true, bytesTransferred: 0 });
   });
 
-  it('carries names that are bytes, links inside the tree, empty directories and modes', async () => {
+  it('preserves non-UTF-8 names, internal links, empty directories and modes', async () => {
     const dir = join(scratch, `build ${runs}`);
     await makeRelease(dir, awkward);
     mkdirSync(join(dir, 'empty'));
@@ -93,7 +93,7 @@ describe('staging from another node', () => {
     expect((await verifyRelease(target, hash)).tree.entries).toEqual((await hashRelease(dir)).entries);
   });
 
-  it('moves less than 1 % for one changed file of 2,000, and has every file of the two in an inode of its own', async () => {
+  it('transfers less than 1 % for one changed file of 2,000, and shares no inode between the releases', async () => {
     const dir = join(scratch, `build ${runs}`);
     const old = await storeRelease(source, dir, manyFiles(2000, 10_000));
     await stage(old);
@@ -101,7 +101,8 @@ describe('staging from another node', () => {
     const hash = await storeRelease(source, dir);
     const { bytesTransferred } = await stage(hash);
     const size = (await verifyRelease(target, hash)).totalBytes;
-    // Of the 20 MB here the list of 2,000 names is the greatest part; in 200 MB it is a tenth of that share.
+    // The list of 2,000 names is most of the traffic. Its share would be ten times smaller for 200 MB than for these 20
+    // MB.
     expect(bytesTransferred / size).toBeLessThan(0.01);
     expect(sharedInodes(releasePath(target, hash), releasePath(target, old))).toEqual([]);
     await verifyRelease(target, old);
@@ -118,7 +119,7 @@ describe('staging from another node', () => {
     expect(bytesTransferred).toBeLessThan(large.length / 20);
   });
 
-  it('says that the source does not have the release', async () => {
+  it('reports that the source does not have the release', async () => {
     const hash = await makeRelease(join(scratch, `build ${runs}`));
     await expect(stage(hash)).rejects.toMatchObject({ code: 'not-found', detail: { wanted: hash } });
   });
@@ -134,7 +135,7 @@ describe('staging from another node', () => {
     await verifyRelease(target, hash);
   });
 
-  it('does not share files with another release while it is a partial, and does not reach into it when it resumes', async () => {
+  it('shares no files between a partial release and another release, and does not modify that release on resume', async () => {
     const dir = join(scratch, `build ${runs}`);
     const old = await storeRelease(source, dir, { 'shared.txt': 'the same' });
     await stage(old);
@@ -212,7 +213,7 @@ describe('staging from another node', () => {
   });
 });
 
-/** A disk of 2 MB at the path, where this process may make one. */
+/** Mounts a 2 MB disk at the path, if this process may mount. */
 function smallDisk(at: string): boolean {
   mkdirSync(at, { recursive: true });
   return spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', at]).status === 0;
@@ -278,7 +279,7 @@ describe('the reserve of a disk', () => {
   });
 });
 
-describe('a node that is killed while a release comes in', () => {
+describe('a node that is killed while it imports a release', () => {
   it('never has an incomplete release, and completes the import later', async () => {
     const dir = join(scratch, `build ${runs}`);
     const first = await makeRelease(dir, manyFiles(120, 5_000));
@@ -314,7 +315,7 @@ describe('a node that is killed while a release comes in', () => {
 });
 
 describe('pushing a build', () => {
-  it('arrives as a verified release, and a second time moves next to nothing', async () => {
+  it('creates a verified release, and a second push transfers almost nothing', async () => {
     const dir = join(scratch, `build ${runs}`);
     const hash = await makeRelease(dir, { ...awkward, ...manyFiles(20, 10_000) });
     const first = await pushRelease({ transfer: rsync, dir, hash, rshCommand: rsh(target) });
@@ -410,7 +411,7 @@ describe('the serving end', () => {
     }
   });
 
-  it('ends its rsync when the caller goes away', async () => {
+  it('stops its rsync when the caller disconnects', async () => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`));
     const gone = new AbortController();
     const serving = serveRelease({ ...request(hash), signal: gone.signal });
@@ -428,7 +429,7 @@ describe('the serving end', () => {
     expect((await serving).exitCode).not.toBe(0);
   });
 
-  it('ends its rsync when the stream breaks off', async () => {
+  it('stops its rsync when the stream breaks', async () => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`));
     const broken = request(hash);
     const serving = serveRelease(broken);
@@ -436,14 +437,14 @@ describe('the serving end', () => {
     expect((await serving).exitCode).not.toBe(0);
   });
 
-  it('keeps a push apart from the releases until it was verified', async () => {
+  it('keeps a pushed build separate from the releases until it is verified', async () => {
     const hash = await makeRelease(join(scratch, `build ${runs}`));
     await expect(finishPush(target, hash)).rejects.toMatchObject({ code: 'not-found' });
   });
 });
 
 describe('the remote shell for rsync', () => {
-  it('refuses arguments that are not of rsync for one release', async () => {
+  it('refuses arguments other than an rsync command for one release', async () => {
     const child = spawn(process.execPath, [
       front,
       source,
@@ -464,7 +465,7 @@ describe('the remote shell for rsync', () => {
     expect(JSON.parse(said)).toMatchObject({ code: 'usage' });
   });
 
-  it('ends by itself when its rsync is killed in the middle', async () => {
+  it('exits when its rsync is killed during a transfer', async () => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), manyFiles(60, 50_000));
     const { into, have } = await preparePartial(target, hash);
     const pidFile = join(scratch, `pid ${runs}`);

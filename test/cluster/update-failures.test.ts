@@ -89,7 +89,7 @@ async function recordOf(result: CliResult): Promise<UpdateRecord> {
   return cluster.record(outcomeOf(result).updateId);
 }
 
-describe('a transfer that goes wrong', () => {
+describe('a failed transfer', () => {
   const isNotBlamed = async (fault: 'fails' | 'cut' | 'corrupt', kind: string): Promise<void> => {
     const { dir } = await build();
     // New, incompressible data ensures that the cut happens in the middle of the transfer.
@@ -115,7 +115,7 @@ describe('a transfer that goes wrong', () => {
   longer(`the tree that arrives is corrupt: ${why}`, () => isNotBlamed('corrupt', 'verify'));
 });
 
-describe('a build that is bad', () => {
+describe('a bad build', () => {
   it('fails its own self-test: refused where it was staged, no node touched, quarantined', async () => {
     const { dir, version } = await build({ behaviour: 'self-test-fails' });
     const result = await update(dir);
@@ -161,7 +161,7 @@ describe('a build that is bad', () => {
     await expectHealthy(allGood());
   });
 
-  it("fails on the leader's own turn: the leader rolls back automatically, the others stay on what they committed", async () => {
+  it('fails on the leader: the leader rolls back automatically, and the other nodes keep the new release', async () => {
     const { leader } = (await cluster.status()).cluster;
     const { dir } = await build();
     failOnlyOn(dir, `/${leader}/`);

@@ -77,7 +77,7 @@ describe('a worker', () => {
     await waitFor(`${via} to be back`, async () => (await seen(via))?.healthy, long);
   });
 
-  it('whose voter stops is handed over first: its record is never gone in between', async () => {
+  it('is handed over before its voter stops, and keeps its record throughout', async () => {
     const via = await waitForVoter('w1', () => true);
     let missingReads = 0;
     process.kill(pidOf(via), 'SIGTERM');
@@ -109,7 +109,7 @@ describe('a worker', () => {
     await waitFor('w2 to be back', async () => (await seen('w2'))?.status === 'active', long);
   });
 
-  it('costs the store nothing while it is idle, once all speak protocol 2', async () => {
+  it('causes no store writes while idle, once all nodes use protocol 2', async () => {
     await store.put(keys.protocol, JSON.stringify({ protocol: 2 }));
     const beats = async () => {
       const { changed, revision } = await store.changes(keys.nodes, 0);
@@ -160,7 +160,7 @@ describe('a worker', () => {
     expect(await cli(['exec', 'n2', '--', 'echo', 'there'], { config })).toMatchObject({ code: 0, stdout: 'there\n' });
   });
 
-  it('is updated with the others, on proof that a voter has recorded', async () => {
+  it('is updated with the other nodes, based on heartbeats that a voter records', async () => {
     const build = await makeBuild({ to: join(scratch, 'next'), note: 'next' });
     const { code, stderr } = await cluster.cli(['update', build.dir, '--yes', '--json']);
     expect(code, `${stderr}\n${cluster.logs()}`).toBe(0);

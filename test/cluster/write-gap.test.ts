@@ -35,14 +35,14 @@ function startWriter(etcd: TestEtcd, endpoints: string[]) {
   };
 }
 
-describe('writes while a voter is taken out of three', { timeout: 60_000 }, () => {
+describe('writes while one of three voters is out of service', { timeout: 60_000 }, () => {
   let etcd: TestEtcd;
   beforeAll(async () => {
     etcd = await startTestEtcd(3);
   }, 40_000);
   afterAll(() => etcd?.stop());
 
-  it('go on when the Raft leader moves first, and none that was acknowledged is lost', async () => {
+  it('continue if the Raft leader moves first, and no acknowledged write is lost', async () => {
     const admin = createEtcdMaintenance({ endpoints: etcd.endpoints, tls: etcd.tls, clock });
     const leadership = {
       isLeader: () => true,
@@ -53,7 +53,7 @@ describe('writes while a voter is taken out of three', { timeout: 60_000 }, () =
     const gaps: number[] = [];
     for (let round = 0; round < 5; round += 1) {
       await raft.moveRaftLeader('n1');
-      // Through a follower all the time: the one whose forwarded writes are dropped in a move.
+      // Always write through a follower, because a Raft leader transfer drops forwarded writes.
       const writer = startWriter(etcd, etcd.endpoints.slice(1).reverse());
       await until('writes', () => writer.count() > 20);
       await raft.moveRaftLeader('n2');
@@ -66,7 +66,7 @@ describe('writes while a voter is taken out of three', { timeout: 60_000 }, () =
       gaps.push(result.gapMs);
     }
     process.stderr.write(`longest write gap of each round: ${gaps.join(', ')} ms\n`);
-    // Without the copies a round takes the whole request timeout of 15 s. How long it takes is the benchmark's to say.
+    // Without hedged writes a round takes the full request timeout of 15 s. The benchmark measures the exact time.
     expect(Math.max(...gaps)).toBeLessThan(10_000);
     await admin.close();
   });

@@ -5,7 +5,7 @@ import { nowMs, waitFor } from '../support/wait.ts';
 import { startWriteProbe, type WriteProbe } from '../support/write-probe.ts';
 import { startTestEtcd, type TestEtcd } from './support/etcd.ts';
 
-/** A tool that measures safety must be seen to find what it is there for. */
+/** Other tests rely on the probe, so these check that it detects gaps and lost writes. */
 let etcd: TestEtcd;
 let probe: WriteProbe | undefined;
 beforeEach(async () => {
@@ -28,7 +28,7 @@ async function hasWritten(more: number): Promise<void> {
   });
 }
 
-it('goes on at another member when the one that it writes to ends, and finds every acknowledged write again', async () => {
+it('fails over when its etcd member stops, and reads back every acknowledged write', async () => {
   probe = await startWriteProbe(target());
   await hasWritten(50);
   const { endpoint } = await probe.report();
@@ -46,7 +46,7 @@ it('measures a time without a quorum as one gap', async () => {
   const [, second, third] = etcd.members;
   await Promise.all([second?.member.stop(), third?.member.stop()]);
   const withoutQuorumMs = nowMs();
-  // Long enough to be told from the hiccups of a busy machine.
+  // The outage must be longer than the normal delays of a busy machine.
   const failed = async () => nowMs() - withoutQuorumMs > 2_000 && ((await probe?.report())?.errors.length ?? 0) > 20;
   await waitFor('the failed tries', failed, { timeoutMs: 20_000 });
   const lastedMs = nowMs() - withoutQuorumMs;

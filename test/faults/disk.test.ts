@@ -37,7 +37,7 @@ async function cutHalfWay(c: Case, nodeId: string, build: Build): Promise<void> 
     everyMs: 2,
   });
   c.noteFault();
-  expect(killRsync(partial), 'rsync was through already').toBeGreaterThan(0);
+  expect(killRsync(partial), 'rsync had already finished').toBeGreaterThan(0);
 }
 
 fault('rsync killed at 50 %, once', 'P2 P7', async (c) => {

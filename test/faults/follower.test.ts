@@ -1,4 +1,4 @@
-/** A follower dies, or hangs, at every moment of its own turn and between the turns of others (P1 to P4). */
+/** A follower dies or hangs at each point of its own update, and between the updates of other nodes (P1 to P4). */
 import { expect } from 'vitest';
 import { faultSuite } from './support/case.ts';
 

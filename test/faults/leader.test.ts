@@ -1,4 +1,4 @@
-/** The leader dies, or hangs, at every moment of an update. The record goes on without it (P5, P6). */
+/** The leader dies or hangs at each point of an update. The next leader resumes from the record (P5, P6). */
 import { expect } from 'vitest';
 import { faultSuite } from './support/case.ts';
 
@@ -31,7 +31,7 @@ variant('leader without power while a follower is activated', 'P1 P5', async (c)
   const update = await c.update({ only: [c.follower] });
   await update.reaches('drain');
   c.powerOff(c.leader);
-  // Two of three are left: the follower may not stop as well, whether the next leader sees it or the node itself.
+  // Only two of three voters are left, so the follower must not stop.
   const record = await update.ends('failed');
   // Either the gate's health check fails, or the node's final check is refused or times out.
   expect(record.failure).toMatchObject({ nodeId: c.follower, kind: expect.stringMatching(/^(quorum|activate)$/) });

@@ -6,7 +6,7 @@ import { hasEtcdctl, type LoadSize, startLoad } from './support/load.ts';
 const room = faultSuite({ section: 'A busy store' });
 const variant: FaultTest = hasEtcdctl()
   ? room.variant
-  : (title) => void it(title, (context) => context.skip('it takes etcdctl, of the package etcd-client'));
+  : (title) => void it(title, (context) => context.skip('needs etcdctl from the package etcd-client'));
 
 /** Node.js and etcd start slowly on busy cores, and these cases do not test the timeouts. */
 const patient = [

@@ -26,7 +26,7 @@ variant('power cut right before the switch of a follower', 'P2 P5', async (c) =>
   const update = await c.update({ only: [c.follower] });
   await update.reaches('activate');
   await powerCut(c);
-  // A new process of the old release, and nothing was switched: it is asked again.
+  // The node restarts on the old release without having switched, so the leader repeats the activation.
   await update.ends('committed');
 });
 

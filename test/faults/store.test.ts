@@ -30,7 +30,7 @@ fault('etcd of the leader killed while a follower is on trial', 'P4 P5', async (
   await update.ends('committed');
 });
 
-/** The node goes down, and comes back without its member's data; returns what gives them back. */
+/** Restarts the node without its etcd data. Returns a function that restores the data. */
 function loseData(c: Case, nodeId: string): () => void {
   const data = join(c.base(nodeId), 'data', 'etcd');
   c.powerOff(nodeId);
@@ -66,7 +66,7 @@ variant('data directory of etcd removed during the trial of another node', 'P1 P
   const update = await c.update({ only: [c.follower, c.other], flags: ['--gate-timeout', '5s'] });
   await update.reaches('trial', c.follower);
   const restore = loseData(c, c.other);
-  // The node on trial proves itself; the next one is never taken out of service.
+  // The node on trial is committed. The next node is never taken out of service.
   const record = await update.ends('failed');
   expect(record.failure).toMatchObject({ nodeId: c.other, kind: 'quorum' });
   expect(record.tasks.map(({ nodeId, phase }) => [nodeId, phase])).toEqual([

@@ -2,8 +2,9 @@ import { defineConfig } from 'vitest/config';
 import { patience } from '../support/patience.ts';
 
 /**
- * Faults with real processes: one file after the other, for each has a cluster of its own and the machine's two cores.
- * Nothing is retried: a case that fails once is a finding. `FAULTS_WRITE=1` writes the figures into docs/safeguards.md.
+ * Fault tests with real processes. Files run in sequence, because each has its own cluster and needs two cores. There
+ * are no retries, because a single failure may be a real defect. `FAULTS_WRITE=1` writes the results into
+ * docs/safeguards.md.
  */
 export default defineConfig({
   test: {

@@ -63,7 +63,7 @@ function lookAtProcesses(): void {
       try {
         told.add(readFileSync(`/proc/${pid}/${file}`, 'utf8'));
       } catch {
-        // It has ended.
+        // The process has exited.
       }
     }
   }

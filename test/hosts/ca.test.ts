@@ -195,7 +195,7 @@ describe('a CA rotation', () => {
     const isUpToDate = async (): Promise<boolean> =>
       installedOn(at(3)) === installedOn(at(0)) && (await statusOf(at(0))).update === null;
     await waitFor('the worker to be updated', isUpToDate, { timeoutMs: 90_000, everyMs: 300 });
-    // With a file that still names the old CAs beside the new ones.
+    // This client configuration still lists both the old and the new CAs.
     const again = await at(1).run(['claudecluster', 'ca', 'rotate', '--root-key', '/root/ca.key'], {
       timeoutMs: 200_000,
     });

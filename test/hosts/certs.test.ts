@@ -41,7 +41,7 @@ describe('certificates', () => {
     await Promise.all(hosts.map((host) => host.ok(['systemctl', 'start', unit])));
     const voters = async (): Promise<boolean> => (await statusOf(at(0))).cluster.healthyVoters === 2;
     await waitFor('both voters', voters, { timeoutMs: 60_000, everyMs: 500 });
-    // Its last record is on a lease that a new Raft leader makes longer.
+    // The worker's last record lingers, because a new Raft leader extends its lease.
     const isMissed = async (): Promise<boolean> =>
       (await statusOf(at(0))).nodes.some(({ nodeId, status }) => nodeId === 'host3' && status === 'offline');
     await waitFor('the worker to be offline', isMissed, { timeoutMs: 60_000, everyMs: 500 });

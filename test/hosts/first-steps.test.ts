@@ -35,12 +35,12 @@ describe('a cluster of hosts', () => {
     expect(await etcdMembers(two)).toEqual(
       expect.arrayContaining(hosts.map(({ name }) => expect.objectContaining({ name, isLearner: false }))),
     );
-    // The token was for two.
+    // The token allowed two uses.
     const used = await joinCluster(two, one, token);
     expect(used.code).not.toBe(0);
   });
 
-  it('runs with the rights that its units say, and no more', async () => {
+  it('runs the daemon as an unprivileged user and has hardened units', async () => {
     for (const unit of ['claudecluster', 'claudecluster-helper', 'claudecluster-guard']) {
       const said = await at(0).ok(['systemd-analyze', 'security', '--no-pager', `${unit}.service`]);
       const exposure = Number(/Overall exposure level for \S+: ([\d.]+)/.exec(said)?.[1]);
@@ -138,7 +138,7 @@ describe('a cluster of hosts', () => {
     expect(hosts.map(installedOn)).toEqual(before);
   });
 
-  longer('a later package starts and switches nothing; its release is an update like any other', async () => {
+  longer('a package upgrade restarts and switches nothing, and its release installs as a normal update', async () => {
     const before = hosts.map(installedOn);
     const pids = await Promise.all(hosts.map((each) => property(each, 'claudecluster.service', 'MainPID')));
     await Promise.all(hosts.map((each) => each.ok(['apt-get', 'install', '-qq', '-y', '/packages/next.deb'])));

@@ -47,7 +47,7 @@ function contentOf(path: string): string {
   try {
     return stats.isFile() ? createHash('sha256').update(readFileSync(path)).digest('hex') : '';
   } catch {
-    return 'not a file that can be read'; // Of the kernel, say.
+    return 'not a file that can be read'; // For example, a kernel file.
   }
 }
 /** The files that were added, removed or modified. */
@@ -111,7 +111,7 @@ describe.each(ways.map((way, at) => ({ ...way, at })))(
       await install(host());
       expect(readlinkSync(state(host(), 'dist'))).toContain('releases/');
       expect(await property(host(), 'claudecluster.service', 'ActiveState')).toBe('inactive');
-      await install(host()); // Once more: nothing to do.
+      await install(host()); // Installation is idempotent.
       expect(await host().ok(['claudecluster', 'version'])).toContain('0.');
     });
 
@@ -183,7 +183,7 @@ describe.each(ways.map((way, at) => ({ ...way, at })))(
       expect(await install(host())).toContain('systemctl enable --now claudecluster');
       await host().ok(['systemctl', 'enable', '--now', 'claudecluster']);
       expect(await install(host())).not.toContain('systemctl enable');
-      // It runs, and is the last voter.
+      // The node is running, but the last voter may be purged.
       expect(await purge(host())).toContain('removing /var/lib/claudecluster');
       expect(changedOn(host(), before)).toEqual([]);
     });
@@ -198,7 +198,7 @@ it('a new guard becomes active only after its rehearsal, even if the upgrade is 
   expect(existsSync(former)).toBe(true);
   await host.ok(['dpkg', '--configure', 'claudecluster']);
   expect(existsSync(former)).toBe(false);
-  // dpkg removes what only the former package had: /lib is /usr/lib, and there the units must stay.
+  // dpkg removes the old package's files below /lib, which links to /usr/lib. The new units must survive that.
   expect(await property(host, 'claudecluster.service', 'FragmentPath')).toBe(
     '/usr/lib/systemd/system/claudecluster.service',
   );
@@ -228,7 +228,7 @@ it('installing etcd with the package silently masks etcd.service until a purge',
   const unit = (): Promise<string> =>
     host.run(['systemctl', 'is-enabled', 'etcd.service']).then(({ stdout }) => stdout.trim());
   await host.ok(['dpkg', '--force-depends', '--purge', 'etcd-server']);
-  // The tree of our hosts has it masked from the start.
+  // The base tree of the test hosts already masks the unit.
   await host.ok(['rm', '-f', '/etc/systemd/system/etcd.service']);
   const { code, stdout, stderr } = await host.run(['dpkg', '--install', '/packages/this.deb', etcdPackage]);
   expect([code, stderr + stdout]).toEqual([0, expect.not.stringMatching(/mask|fail|error|could not|disabled/i)]);

@@ -76,7 +76,7 @@ describe('a token', () => {
     expect([code, stdout], stderr + (await journal(at(3)))).toEqual([0, expect.stringContaining('a healthy worker')]);
     await waitUntilHealthy(at(0), 4);
     expect((await etcdMembers(at(0))).map(({ name }) => name).sort()).toEqual(['host1', 'host2', 'host3']);
-    // A worker has no way into the store, and no key that opens one.
+    // A worker has no etcd certificate and no CA key to issue one.
     const keys = await at(3).run([
       'ls',
       '/var/lib/claudecluster/node/data/tls/etcd',
@@ -97,7 +97,7 @@ describe('a token', () => {
   });
 });
 
-/** By the worker's certificate and key, copied from its disk. */
+/** Runs the CLI with a copy of the worker's certificate and key. */
 const stolen = (...argv: string[]) => at(3).run(['claudecluster', '--config', '/root/stolen.yaml', ...argv]);
 
 describe('permissions', () => {
@@ -227,7 +227,7 @@ describe('a node', () => {
     expect(outcome, ran.stderr).toBe('committed');
   });
 
-  it('with an older package is seen, and named before an update begins that needs a later one', async () => {
+  it('with an older package shows in status, and blocks an update that needs a newer package', async () => {
     const says = join(at(3).root, 'usr/lib/claudecluster/host.json');
     const before = readFileSync(says);
     writeFileSync(says, JSON.stringify({ version: '0.3.9', contract: 0 }));
@@ -249,13 +249,13 @@ describe('a node', () => {
     expect([code, stderr]).toEqual([3, expect.stringContaining('host3 is alive')]);
   });
 
-  it('that votes is not purged before it has left', async () => {
+  it('that is a voter cannot be purged before it leaves', async () => {
     const { code, stdout, stderr } = await at(2).run(['apt-get', 'purge', '-y', 'claudecluster']);
     expect([code === 0, stdout + stderr]).toEqual([false, expect.stringContaining('Run "claudecluster leave" first')]);
     expect(await property(at(2), 'claudecluster.service', 'ActiveState')).toBe('active');
   });
 
-  it('leaves: its vote and its name are gone, and it may join again', async () => {
+  it('that leaves is removed from etcd and the node list, and can join again', async () => {
     await at(2).ok(['claudecluster', 'leave']);
     expect((await etcdMembers(at(0))).map(({ name }) => name).sort()).toEqual(['host1', 'host2']);
     expect((await statusOf(at(0))).nodes.map(({ nodeId }) => nodeId)).not.toContain('host3');
@@ -265,7 +265,7 @@ describe('a node', () => {
     await waitUntilHealthy(at(0), 4);
   });
 
-  it('that died is removed, and another host takes its place', async () => {
+  it('that died is replaced by another host', async () => {
     await at(1).cutPower();
     await waitFor(
       'it to be offline',

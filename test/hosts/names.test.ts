@@ -1,4 +1,4 @@
-/** Hosts that know each other by name only: no address is in a certificate, or written down. None of it in CI's short run. */
+/** Hosts that use only host names, with no IP address in any certificate or file. These tests need `HOSTS_ALL=1`. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect } from 'vitest';

@@ -1,4 +1,4 @@
-/** Hosts that do not reach each other, an rsync that fails, and a disk that is full: on one cluster of three. */
+/** Network partitions, a failing rsync and a full disk. The tests share one cluster of three. */
 import { chmodSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect } from 'vitest';

@@ -13,7 +13,7 @@ const { hosts, fleet, roles, logs } = useHosts(3);
 /** A phase that has begun, or a step that is being done. */
 type Point = 'staged' | 'activate' | 'trial' | 'committed';
 
-/** Has the update that `by` watches come to that point with `host`? */
+/** True if the update that `by` watches has reached `point` on `host`. */
 function has(by: Host, host: Host, point: Point): boolean {
   if (!existsSync(eventLogOf(by))) return false;
   const lines = readFileSync(eventLogOf(by), 'utf8').split('\n').slice(0, -1);

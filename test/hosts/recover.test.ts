@@ -117,7 +117,7 @@ longest('recovery from a backup works on a new host with the name of a lost node
   expect(JSON.parse(ran.stdout)).toMatchObject({ newHost: true, others: ['host2'] });
   await fresh.ok(['claudecluster', 'nodes', 'remove', 'host2', '--dead']);
   await waitUntilHealthy(fresh, 1);
-  // The lost host's audit is not this one's.
+  // The new host's audit log must not be compared with that of the lost host.
   const audit = await fresh.run(['claudecluster', 'audit', 'verify']);
   expect(audit.code, audit.stdout + audit.stderr).toBe(0);
 });

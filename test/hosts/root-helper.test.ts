@@ -72,13 +72,13 @@ describe('the request directory', () => {
     expect(readdirSync(join(host.root, 'etc')).length).toBe(before);
   });
 
-  it('answers every request that came while it worked', async () => {
+  it('answers every request that arrives while the root helper is busy', async () => {
     const ids = Array.from({ length: 20 }, (_, at) => name(at + 100));
     await asDaemon('for id in "$@"; do echo \'{"verb":"verify"}\' > .t; mv .t "$id"; sleep 0.02; done', ...ids);
     for (const id of ids) expect(await answerTo(id)).toContain('"whole":true');
   });
 
-  it('is still watched after many bad ones', async () => {
+  it('is still watched after many invalid requests', async () => {
     await asDaemon('for n in $(seq 1 60); do mkfifo "bad$n"; sleep 0.01; done');
     await emptied();
     expect(await property(host, 'claudecluster-helper.path', 'ActiveState')).toBe('active');
@@ -104,7 +104,7 @@ it('a root helper request from before a reboot is discarded', async () => {
   expect((await host.run(['test', '-e', `${answers}/${name(160)}`])).code).not.toBe(0);
 });
 
-describe('a release that the daemon hands over', () => {
+describe('a release that the root helper imports', () => {
   const hash = 'a'.repeat(64);
   const take = async (id: string, release: string): Promise<string> => {
     await asDaemon(`echo '{"verb":"take-in","release":"${release}"}' > .t && mv .t "$1"`, id);
@@ -128,7 +128,7 @@ describe('a release that the daemon hands over', () => {
   });
 
   it('cannot be modified later through an open descriptor', async () => {
-    // A copy of what runs, under a name of its own: with one file more its hash is another one.
+    // Copy the running release and add a file, which changes its hash.
     const release = installedOn(host);
     const script = `
       set -e
@@ -159,7 +159,7 @@ managerContract('systemd', () => {
     async daemon() {
       const pid = await property(host, 'claudecluster.service', 'MainPID');
       const { stdout: argv } = await host.run(['cat', `/proc/${pid}/cmdline`]);
-      // Before that it is the launcher.
+      // Until then the main process is the launcher.
       return argv.includes('index.js') ? { pid, argv } : null;
     },
     hangs: () =>

@@ -43,17 +43,17 @@ const nodes = (): Promise<string[]> =>
   );
 const program = (hash: string): string => `/var/lib/claudecluster/runtimes/${hash}/node`;
 const packagesNode = (): Buffer => readFileSync(join(at(0).root, 'usr/lib/claudecluster/node'));
-/** Everything but the daemon works with it. */
+/** A runtime that works for every command except the daemon. */
 const badFor = (what: string): Buffer =>
   Buffer.from(`#!/bin/sh\n[ "$2" != daemon ] || ${what}\nexec /usr/lib/claudecluster/node "$@"\n`);
 
 describe('the Node.js runtime of a release', () => {
-  longer('is what the daemon runs on, from the first release on', async () => {
+  longer('runs the daemon, starting with the first release', async () => {
     expect(new Set(await nodes())).toEqual(new Set([program(sha256(packagesNode()))]));
   });
 
-  longer('comes with its archive to every host', async () => {
-    // The same program, and another file.
+  longer('is distributed from the archive to every host', async () => {
+    // The same program with a different hash.
     const hash = await archiveWith('other-node', Buffer.concat([packagesNode(), Buffer.from('\n')]));
     const { outcome, ran } = await update(at(0), 'other-node');
     expect(outcome, ran.stdout + ran.stderr + (await logs())).toBe('committed');

@@ -16,7 +16,7 @@ beforeAll(async () => {
   await waitUntilHealthy(at(0), 2);
 });
 
-/** By an operator, from the other host. */
+/** Runs a remote command on host2 as an operator on host1. */
 const exec = (argv: string[], ...flags: string[]): Promise<Ran> =>
   at(0).run(['claudecluster', 'exec', 'host2', ...flags, '--', ...argv]);
 const units = async (): Promise<string> =>
@@ -24,8 +24,8 @@ const units = async (): Promise<string> =>
 const left = async (what: string): Promise<string> => (await at(1).run(['pgrep', '-f', what])).stdout;
 const daemonPid = (): Promise<string> => property(at(1), 'claudecluster.service', 'MainPID');
 
-describe('a command of an operator', () => {
-  it('runs as a user without rights, with its outputs and its exit code', async () => {
+describe('a remote command', () => {
+  it('runs as an unprivileged user, and returns its output and exit code', async () => {
     const { code, stdout, stderr } = await exec([
       'sh',
       '-c',
@@ -59,12 +59,12 @@ describe('a command of an operator', () => {
     ]) {
       expect((await exec(['sh', '-c', 'echo spoiled >> "$1"', 'sh', path])).code, path).not.toBe(0);
     }
-    // Nor by way of the daemon's own process.
+    // It cannot access the daemon's process either.
     const pid = await daemonPid();
     expect((await exec(['sh', '-c', `kill -0 ${pid} || cat /proc/${pid}/environ`])).code).not.toBe(0);
   });
 
-  it('leaves nothing behind: no process, whatever it calls itself, and no file', async () => {
+  it('leaves no files or processes behind, even detached ones', async () => {
     const script =
       'touch /tmp/left /var/tmp/left /dev/shm/left; setsid sleep 414141 & setsid setsid sleep 414141 & sleep 0.2';
     expect((await exec(['sh', '-c', script])).code).toBe(0);
@@ -101,7 +101,7 @@ describe('a command of an operator', () => {
   });
 
   // The test machine's cgroups do not enforce a unit's memory limit, so this tests the per-process limits.
-  longer('that forks without end, or eats memory, does not disturb the daemon', async () => {
+  longer('that forks endlessly or exhausts memory does not affect the daemon', async () => {
     const pid = await daemonPid();
     const bomb = exec(['sh', '-c', 'f() { f | f & }; f; sleep 5'], '--timeout', '5s');
     const eater = await exec(['perl', '-e', '$x = "x" x 3_000_000_000; print length $x']);
@@ -151,7 +151,7 @@ describe('an update', () => {
   });
 });
 
-describe('the rsync that writes what a peer sends', () => {
+describe('the receiving rsync', () => {
   const waiting = '/var/lib/claudecluster/node/releases';
   const partial = `${waiting}/${'a'.repeat(64)}.partial`;
   const asDaemon = ['setpriv', '--reuid=claudecluster', '--regid=claudecluster', '--clear-groups'];
@@ -165,7 +165,7 @@ describe('the rsync that writes what a peer sends', () => {
     return at(1).ok([...asDaemon, 'perl', '-e', ask, request]);
   };
 
-  it('is no user of the daemon, and can write into nothing but the tree that it fills', async () => {
+  it('runs as a separate user and can write only to the partial release', async () => {
     await at(1).ok([...asDaemon, 'mkdir', '-m', '770', partial]);
     const pid = await daemonPid();
     const uid = (await at(1).ok(['id', '-u', 'claudecluster-receive'])).trim();
@@ -178,7 +178,7 @@ describe('the rsync that writes what a peer sends', () => {
       `cat /var/lib/claudecluster/node/data/tls/node.key /etc/claudecluster/config.yaml`,
     ].map((line) => `{ ${line}; } 2>/dev/null`);
     expect(await instead(tries.join('; '))).toBe(`${uid}\nin\nreleases\n`);
-    // As that user outside of its unit, too: it is the user that has no rights, not only its view of the host.
+    // The user has no access outside the unit's sandbox either.
     const outside = ['setpriv', '--reuid=claudecluster-receive', '--regid=claudecluster', '--clear-groups'];
     for (const argv of [
       ['kill', '-0', pid],

@@ -19,13 +19,13 @@ const dayMs = 86_400_000;
 const packages = inject('packages');
 
 interface Signed {
-  /** Whose keys.json: a directory. Default: the one that the hosts trust. */
+  /** The directory that contains keys.json. Default: the one that the hosts trust. */
   ring?: string;
   by?: string[];
-  /** When it was signed, ms before now; it is good for a day. */
+  /** The age of the signature in ms. A signature is valid for a day. */
   agoMs?: number;
   serial?: number;
-  /** What somebody does to version.json afterwards. */
+  /** Modifies version.json after signing. */
   alter?: (stamp: string) => string;
   behaviour?: BuildOptions['behaviour'];
 }
@@ -136,13 +136,13 @@ describe('an unsigned release that root imported on the leader', () => {
   });
 
   longer('cannot be staged on a new node, which inherits the policy and the keys', async () => {
-    // A worker would not be served it at all.
+    // Join as a voter, because a worker may not fetch this release at all.
     const token = (await at(0).ok(['claudecluster', 'token', 'create', '--role', 'voter'])).trim();
     const joined = await joinCluster(at(3), at(0), token);
     expect(joined.code, joined.stderr + (await logs())).toBe(0);
     const { code, stdout } = await at(3).run(['claudecluster', 'node', 'stage', hash, '--from', there.name]);
     expect([code, stdout]).toEqual([3, expect.stringContaining('is not signed')]);
-    // And the signed one that the others run is brought to it by the leader.
+    // The leader updates the new node to the signed release that the others run.
     const isBrought = async (): Promise<boolean> =>
       installedOn(at(3)) === runs()[0] && (await statusOf(at(0))).update === null;
     await waitFor('it to run what the others run', isBrought, { timeoutMs: 120_000, everyMs: 1_000 });

@@ -10,7 +10,7 @@ import { longer } from './support/longer.ts';
 
 const { hosts, fleet, roles, logs } = useHosts(3);
 
-/** Returns when that release is what the host starts; the update goes on. */
+/** Starts an update and returns once the host has switched to the release. The update continues. */
 async function putOnTrial(victim: Host, by: Host, name: string, options: ArchiveOptions = {}) {
   const before = installedOn(victim);
   const running = update(by, await makeArchive(name, options), '--only', victim.name);
@@ -90,7 +90,7 @@ longer('a guard that is killed after a rollback still restarts the daemon', asyn
   const { leads, victim } = await roles();
   const real = join(victim.root, 'usr/bin/systemctl');
   renameSync(real, `${real}.real`);
-  // The restart that begins the trial is taken at once; the one that ends it never gets to systemd.
+  // The restart that begins the trial passes through. The restart that ends it never reaches systemd.
   const slow = '[ -e /var/lib/claudecluster/trial.json ] || [ "$1" != try-restart ] || sleep 300';
   writeFileSync(real, `#!/bin/sh\n${slow}\nexec /usr/bin/systemctl.real "$@"\n`);
   chmodSync(real, 0o755);
@@ -121,7 +121,7 @@ longer('a host whose clock jumps by an hour in a trial keeps its deadlines', asy
   await victim.ok(['systemctl', 'set-environment', `LD_PRELOAD=${library}`, ...jumping]);
   await victim.ok(['systemctl', 'restart', 'claudecluster']);
   await waitUntilHealthy(leads, 3);
-  /** What the daemon takes for the time, seconds ahead of it. */
+  /** How far the daemon's clock is ahead of the real time, in seconds. */
   const ahead = async (): Promise<number> => {
     const times = `journalctl -o cat -n 50 -u claudecluster | sed -n 's/.*"time":\\([0-9]*\\).*/\\1/p' | tail -n 1`;
     return (Number(await victim.ok(['sh', '-c', times])) - Date.now()) / 1_000;

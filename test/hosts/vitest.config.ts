@@ -2,8 +2,8 @@ import { defineConfig } from 'vitest/config';
 import { patience } from '../support/patience.ts';
 
 /**
- * Real hosts: each file has a fleet of its own, booted from a small Debian by systemd-nspawn. Nothing is retried. Root and
- * Debian only; HOSTS_SHORT=1 takes the list for CI.
+ * Tests on real hosts. Each file boots its own fleet from a minimal Debian with systemd-nspawn. There are no retries.
+ * The suite needs root and Debian. HOSTS_SHORT=1 selects the tests for CI.
  */
 export default defineConfig({
   test: {

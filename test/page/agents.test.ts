@@ -36,7 +36,7 @@ let url: URL;
 let proxy: Server;
 let plain: string;
 
-/** A file for `--config`, and what is in it. */
+/** A configuration file for `--config`, and its content. */
 async function certified(name: string): Promise<{ file: string; tls: Certificate }> {
   const { stdout, stderr } = await cluster.cli(['operator', 'create', name, '--role', 'deployer']);
   const file = join(work, `${name}.yaml`);
@@ -73,7 +73,7 @@ afterAll(async () => {
   removeDir(work);
 }, 60_000);
 
-/** The status of an answer; null: the connection was refused. */
+/** Returns the HTTP status, or null if the connection was refused. */
 const knock = (tls: Partial<Certificate>): Promise<number | null> =>
   new Promise((done) => {
     const call = httpsRequest(url, { ca: readFileSync(join(cluster.dir, 'ca/ca.pem')), ...tls, method: 'POST' });

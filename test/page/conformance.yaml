@@ -1,7 +1,7 @@
-# What `@modelcontextprotocol/conformance` wants of a server made for it, and ours has not. Whatever else fails is a defect, and
-# so is one of these that passes.
+# Expected failures: tests of `@modelcontextprotocol/conformance` that need features this server does not have. Any
+# other failure is a defect, and so is a listed test that passes.
 server:
-  # Tools, resources and prompts of its own (`test_simple_text`, `test://static-text` and so on).
+  # Tools, resources and prompts specific to the suite (`test_simple_text`, `test://static-text` and so on).
   - tools-call-simple-text
   - tools-call-image
   - tools-call-audio
@@ -23,7 +23,8 @@ server:
   - prompts-get-with-image
   # Completion of arguments: we have none.
   - completion-complete
-  # Sessions of the era before 2026-07-28. Over HTTP each request stands alone here; changes are told by `subscriptions/listen`.
+  # Sessions of protocol versions before 2026-07-28. HTTP requests are stateless here; `subscriptions/listen` reports
+  # changes.
   - resources-subscribe
   - resources-unsubscribe
   - server-sse-multiple-streams

@@ -1,4 +1,4 @@
-/** An audit that keeps what it gets in memory, or nothing of it. */
+/** An audit log for tests that keeps its entries in memory, or discards them. */
 import type { Audit } from '../../src/host/audit/audit.ts';
 import type { AuditEvent } from '../../src/host/audit/line.ts';
 

@@ -1,4 +1,4 @@
-/** Builds that differ from the clone's own, made by scripts/make-build.js. */
+/** Creates variants of this checkout's build with scripts/make-build.js. */
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,11 +9,11 @@ import { dist, repoRoot } from './cli.ts';
 const run = promisify(execFile);
 
 export interface BuildOptions {
-  /** Directory to make it in; must not exist. */
+  /** The output directory. It must not exist. */
   to: string;
-  /** What it is made from: default the clone's own dist. */
+  /** The build to copy. Default: dist of this checkout. */
   from?: string;
-  /** Makes it differ from every build with another note. */
+  /** Builds with different notes have different hashes. */
   note?: string;
   /** `dies-after=MS`: it gets healthy and is killed so many milliseconds later. */
   behaviour?: 'crash' | 'spoils-guard' | 'hang' | 'never-healthy' | 'self-test-fails' | `dies-after=${number}`;
@@ -24,7 +24,7 @@ export interface Build {
   version: VersionInfo;
 }
 
-/** Makes a stamped build. Throws with the script's own words when it cannot. */
+/** Creates a stamped build. Throws with the script's output on failure. */
 export async function makeBuild(options: BuildOptions): Promise<Build> {
   const args = ['--from', options.from ?? dist, '--to', options.to];
   if (options.note !== undefined) args.push('--note', options.note);
@@ -33,7 +33,7 @@ export async function makeBuild(options: BuildOptions): Promise<Build> {
   return { dir: options.to, version: readVersion(options.to) };
 }
 
-/** Stamps a build that was changed by hand. */
+/** Stamps a build that a test has modified. */
 export async function stamp(dir: string): Promise<VersionInfo> {
   await run(process.execPath, [join(repoRoot, 'scripts/write-version.js'), dir], { cwd: repoRoot });
   return readVersion(dir);

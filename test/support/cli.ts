@@ -1,4 +1,4 @@
-/** The real binary, dist/index.js, as a person would run it. */
+/** Runs the real CLI, dist/index.js, as a user would. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -16,7 +16,7 @@ export interface CliOptions {
   stdin?: string;
   /** After this many ms the process is killed (code null). Default 220,000; times `patience`. */
   timeoutMs?: number;
-  /** Another build than the clone's own: its index.js. */
+  /** The index.js of the build to run. Default: the build of this checkout. */
   bundle?: string;
   /** Ends the process (SIGTERM). */
   signal?: AbortSignal;
@@ -34,7 +34,7 @@ export interface CliResult {
   json: unknown[];
 }
 
-/** Starts the CLI with pipes, and returns the process: for what has to be watched or killed while it runs. */
+/** Starts the CLI with pipes and returns the process, so that a test can watch or kill it. */
 export function spawnCli(args: string[], options: CliOptions = {}): ChildProcess {
   return spawn(process.execPath, [options.bundle ?? join(dist, 'index.js'), ...args], {
     cwd: options.cwd ?? repoRoot,
@@ -44,7 +44,7 @@ export function spawnCli(args: string[], options: CliOptions = {}): ChildProcess
   });
 }
 
-/** Runs the CLI to its end. Never throws for an exit code: look at `code`. */
+/** Runs the CLI until it exits. A non-zero exit code does not throw, so check `code`. */
 export async function cli(args: string[], options: CliOptions = {}): Promise<CliResult> {
   const child = spawnCli(args, options);
   const timer = setTimeout(() => child.kill('SIGKILL'), (options.timeoutMs ?? 220_000) * patience);

@@ -19,17 +19,17 @@ export interface DevNode {
 
 export interface DevCluster {
   dir: string;
-  /** Of a client with the operator's certificate: what --config takes. */
+  /** The client configuration with the operator's certificate, for --config. */
   config: string;
   nodes: DevNode[];
   /** Runs the CLI against this cluster. */
   cli(args: string[], options?: CliOptions): Promise<CliResult>;
   status(): Promise<ClusterStatus>;
-  /** The whole record of an update; without an id, of the newest. */
+  /** The full record of an update. Default: the newest update. */
   record(updateId?: string): Promise<UpdateRecord>;
   /** Last lines of every node's log, for a failure's message. */
   logs(lines?: number): string;
-  /** The same cluster, asked with another build's CLI (its index.js); undefined: the clone's own. */
+  /** The same cluster through the CLI of another build (its index.js). `undefined` selects this checkout's CLI. */
   through(bundle: string | undefined): DevCluster;
   /** Ends every process of the cluster, removes its directory, and throws if anything was left running. */
   stop(): Promise<void>;
@@ -38,21 +38,21 @@ export interface DevCluster {
 export interface DevClusterOptions {
   /** Default 3. */
   nodes?: number;
-  /** Nodes beside them that do not vote. Default 0. */
+  /** The number of additional workers. Default 0. */
   workers?: number;
   /** Membership heartbeat in ms. Default 1,000. */
   heartbeatMs?: number;
-  /** Of the nodes' certificates, as a duration. Default: they outlive the cluster. */
+  /** The lifetime of node certificates, as a duration. Default: they outlive the cluster. */
   certificateLife?: string;
-  /** Where; default: a new temporary directory. */
+  /** The cluster's directory. Default: a new temporary directory. */
   dir?: string;
   /** Directory of the build that the nodes begin with; default: that of the CLI that makes it. */
   release?: string;
-  /** Which build runs in it (its index.js); default the clone's own. */
+  /** The index.js of the build that creates the cluster. Default: the build of this checkout. */
   bundle?: string;
-  /** For all nodes to be healthy, ms. Default 60,000. */
+  /** How long to wait until all nodes are healthy, in ms. Default 60,000. */
   startMs?: number;
-  /** Gives up starting. */
+  /** Cancels the start. */
   signal?: AbortSignal;
 }
 
@@ -67,7 +67,7 @@ export async function startDevCluster(options: DevClusterOptions = {}): Promise<
   if (options.certificateLife !== undefined) args.push('--certificate-life', options.certificateLife);
   if (options.workers !== undefined) args.push('--workers', String(options.workers));
   if (options.startMs !== undefined) args.push('--timeout', `${options.startMs}ms`);
-  // The same suites, with an etcd that runs already and is somebody else's as well.
+  // The same suites can run against an external, shared etcd.
   const apart = process.env.CLUSTER_ETCD === 'external' ? await startTestEtcd(3) : undefined;
   if (apart !== undefined) {
     await restrictToPrefix(apart, sharedPrefix);
@@ -88,8 +88,8 @@ export async function startDevCluster(options: DevClusterOptions = {}): Promise<
 }
 
 /**
- * Ends whatever cluster is in `dir`, also one that never became healthy, and removes the directory. Nothing may outlive a
- * test run: what `dev down` leaves behind is killed, and is an error all the same.
+ * Stops the cluster in `dir`, even if it never became healthy, and removes the directory. Processes that `dev down`
+ * leaves behind are killed and reported as an error.
  */
 export async function stopDevCluster(dir: string, options: CliOptions = {}): Promise<void> {
   const down = await cli(['dev', 'down', '--dir', dir], { ...options, timeoutMs: 60_000 });
@@ -103,7 +103,7 @@ export async function stopDevCluster(dir: string, options: CliOptions = {}): Pro
   throw new Error(`dev down (exit code ${down.code}) left processes behind:\n${names}\n${down.stderr}`);
 }
 
-/** What still uses the directory after waiting for up to `ms` for nothing to. */
+/** Waits up to `ms` for the processes that use the directory to exit. Returns those that remain. */
 async function remaining(dir: string, ms: number): Promise<ProcessInfo[]> {
   const none = waitFor('no process to be left', () => processesUsing(dir).length === 0, { timeoutMs: ms });
   return none.then(
@@ -114,7 +114,7 @@ async function remaining(dir: string, ms: number): Promise<ProcessInfo[]> {
 
 const sharedPrefix = '/others/and/we';
 
-/** Names of its members are those of nodes, and mean nothing. */
+/** The external etcd's members have the same names as the nodes, but are unrelated to them. */
 function sectionOf({ dir, endpoints, tlsFiles: tls }: TestEtcd): string {
   const file = join(dir, 'etcd.yaml');
   writeFileSync(file, JSON.stringify({ endpoints, tls, prefix: sharedPrefix }));
@@ -152,7 +152,7 @@ async function newest(document: <T>(args: string[]) => Promise<T>): Promise<stri
   return last.id;
 }
 
-/** The tails of all logs of the nodes below `dir`; etcd's own is long-winded and rarely the one to look at. */
+/** The last log lines of the nodes below `dir`. etcd's log is verbose and rarely relevant. */
 function logsBelow(dir: string, lines: number): string {
   const nodes = list(dir).filter((entry) => entry.isDirectory());
   return nodes
@@ -169,7 +169,7 @@ function kill(pid: number): void {
   try {
     process.kill(pid, 'SIGKILL');
   } catch {
-    // It ended by itself meanwhile.
+    // The process has already exited.
   }
 }
 

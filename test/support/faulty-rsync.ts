@@ -1,11 +1,11 @@
 /**
- * An rsync that fails on request. It stands first in PATH and calls the real one; what it does to a receiving run (the
- * only one that a staging node starts itself) is read from a file, so that a test can change it while a cluster runs.
+ * An rsync wrapper that fails on request. It comes first in PATH and affects only the receiving rsync, which a staging
+ * node starts. It reads the fault from a file, so that a test can change it while a cluster runs.
  */
 import { chmodSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-/** fails: at once. cut: killed half-way. corrupt: what arrived is changed behind its back. */
+/** `fails` exits immediately, `cut` is killed half-way, and `corrupt` modifies the received files. */
 export type RsyncFault = 'fails' | 'cut' | 'corrupt';
 
 export interface FaultyRsync {

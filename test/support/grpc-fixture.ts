@@ -1,4 +1,4 @@
-/** A server on a free port with everything behind it faked, and a CA to make friends and strangers with. */
+/** A gRPC server on a free port with fake dependencies, and a CA that issues test certificates. */
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -74,7 +74,7 @@ function fakeControl(parts: Partial<Control> = {}): Control {
   };
 }
 
-/** Every node that calls is a voter of the cluster, and leads it. */
+/** Treats every calling node as a voter and as the leader. */
 export const leading: NodeRights = {
   callers: {
     member: async () => ({ role: 'voter', approved: true }),

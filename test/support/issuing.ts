@@ -1,8 +1,8 @@
-/** A voter's right to certify, as files on its disk. */
+/** Writes the files that a voter needs to issue certificates. */
 import { createCa, crossSignCa } from '../../src/grpc/ca.ts';
 import { writeIssuingKeys, writeTrust } from '../../src/grpc/trust.ts';
 
-/** @param data data/ of that voter, whose cluster is called c from now on */
+/** @param data the voter's data directory; the cluster id is `c` */
 export async function letIssue(data: string): Promise<void> {
   const [root, nodes, etcd, peers] = await Promise.all([createCa('c'), createCa('c'), createCa('c'), createCa('c')]);
   const certified = await Promise.all([nodes, etcd, peers].map((ca) => crossSignCa(root, ca)));

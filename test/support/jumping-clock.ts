@@ -1,6 +1,6 @@
 import type { Clock } from '../../src/ports/clock.ts';
 
-/** A clock whose sleeps take no time and move it; others get their turn in between. */
+/** A clock whose sleeps advance the time immediately and yield to other tasks. */
 export function jumpingClock(): Clock {
   let nowMs = 1_000;
   let ids = 0;

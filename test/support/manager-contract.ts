@@ -1,4 +1,4 @@
-/** What every service manager owes a node, whatever stands behind the port: one list of cases, for our supervisor and for systemd. */
+/** Contract tests for service managers. They run against both the supervisor and systemd. */
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
@@ -12,14 +12,14 @@ import type { Build } from './builds.ts';
 import { waitFor } from './wait.ts';
 
 export interface ManagedNode {
-  /** Its releases, dist and trial, seen from here. */
+  /** The node's base directory, as seen from the test. */
   base: string;
   manager: ServiceManager;
-  /** The daemon's process and its command line, as the system has them; null: none runs. */
+  /** The daemon's pid and command line, or null if it is not running. */
   daemon(): Promise<{ pid: string; argv: string } | null>;
   /** A build whose daemon does nothing. */
   hangs(): Promise<Build>;
-  /** Runs `work` with a manager that is not there, or does not watch. */
+  /** Runs `work` with a service manager that is unavailable or does not watch trials. */
   without(work: (manager: ServiceManager) => Promise<void>): Promise<void>;
 }
 
@@ -28,9 +28,9 @@ export function managerContract(kind: ServiceManager['kind'], node: () => Manage
     waitFor('a daemon', () => node().daemon(), { timeoutMs: 60_000 });
 
   describe(`the service manager ${kind}`, () => {
-    it('is what it says', () => expect(node().manager.kind).toBe(kind));
+    it('reports its kind', () => expect(node().manager.kind).toBe(kind));
 
-    it('has a new process after a restart that was asked for, of the same release', async () => {
+    it('starts a new process of the same release when a restart is requested', async () => {
       const before = await running();
       await node().manager.requestRestart('a test');
       await waitFor('another process', async () => ![undefined, before.pid].includes((await node().daemon())?.pid), {
@@ -39,7 +39,7 @@ export function managerContract(kind: ServiceManager['kind'], node: () => Manage
       expect((await running()).argv).toBe(before.argv);
     });
 
-    it('that is told twice of the end of a trial leaves what runs alone', async () => {
+    it('keeps the daemon running when the end of a trial is reported twice', async () => {
       const before = await running();
       for (const _ of [1, 2]) await node().manager.disarmTrial();
       expect((await running()).pid).toBe(before.pid);
@@ -66,13 +66,13 @@ export function managerContract(kind: ServiceManager['kind'], node: () => Manage
       await manager.requestRestart('a trial');
       const runs = async (hash: string): Promise<boolean> => (await node().daemon())?.argv.includes(hash) === true;
       await waitFor('the release on trial', () => runs(release), { timeoutMs: 60_000 });
-      // Its time ends only now that it runs: on a busy machine any other might be over before the release has begun.
+      // Expire the deadline only once the release runs. On a busy machine a fixed deadline could pass before it starts.
       arm(monotonicMs() - since.startedAtMs + 2_000);
       await waitFor('the one before', () => runs(knownGood), { timeoutMs: 60_000 });
       expect([readLinkHash(dist), readTextOrNull(trial)]).toEqual([knownGood, null]);
     });
 
-    it('that watches nothing says so before anything is switched', async () => {
+    it('reports before the switch that it cannot watch a trial', async () => {
       await node().without(async (manager) => {
         await expect(manager.armTrial()).rejects.toMatchObject({ code: 'service-manager' });
         await manager.disarmTrial();

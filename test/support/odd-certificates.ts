@@ -1,9 +1,9 @@
 import { webcrypto } from 'node:crypto';
 import { type Ca, issueCert } from '../../src/grpc/ca.ts';
 
-/** A certificate that the CA signed and our code never makes: with these URIs, none or several. */
+/** Issues a certificate with any number of URIs, which the product never does. */
 export async function certificateWith(ca: Ca, uris: string[]): Promise<{ certPem: string; keyPem: string }> {
-  // Our own way to load the library gives it what it needs.
+  // The product's loader also sets up the library's prerequisites.
   const { certPem, keyPem } = await issueCert(ca, { role: 'viewer', name: 'x', days: 1 });
   const x509 = await import('@peculiar/x509');
   const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };

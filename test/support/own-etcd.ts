@@ -1,7 +1,7 @@
 import { it } from 'vitest';
 
-/** Does each voter run a member of its own, whose Raft leader moves with it? */
+/** True if each voter runs its own etcd member. */
 export const hasOwnEtcd = process.env.CLUSTER_ETCD !== 'external';
 
-/** A case about the etcd that a voter runs itself: with `CLUSTER_ETCD=external` there is none. */
+/** A test that needs managed etcd. `CLUSTER_ETCD=external` skips it. */
 export const itWithOwnEtcd = it.skipIf(!hasOwnEtcd);

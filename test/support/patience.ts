@@ -1,5 +1,5 @@
 /**
- * How many times longer than usual a test waits until it gives something up. CI's machine may be slower than the one that the
- * limits were tried on, and does several things at once; what comes in time costs nothing by it.
+ * The multiplier for test timeouts. CI machines may be slower and run several jobs at once. A longer timeout does not
+ * slow down a passing test.
  */
 export const patience = process.env.CI === 'true' ? 2 : 1;

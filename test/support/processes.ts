@@ -1,4 +1,4 @@
-/** What runs on this machine, from /proc: who uses a directory, how much memory, how much CPU. */
+/** Reads from /proc which processes use a directory, and their memory and CPU usage. */
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { identify, readStat, statFields } from '../../src/base/boot.ts';
 
@@ -7,7 +7,7 @@ export interface ProcessInfo {
   argv: string[];
 }
 
-/** CPU time and starting time in /proc are counted in ticks of 10 ms on every Linux that Node runs on. */
+/** CPU time and starting time in /proc are counted in ticks of 10 ms on every Linux that Node.js runs on. */
 const tickMs = 10;
 
 /** Every process, but this one, whose arguments or working directory lie in `dir`, or whose environment names it. */
@@ -61,8 +61,7 @@ function pids(): number[] {
     .map(Number);
 }
 
-/** Does it run? One of which only the remains are there does not. */
-/** Throws where there is no such process: pid 0 would be this test and all that it has started. */
+/** Throws if there is no such process, because a signal to pid 0 would reach the test's own process group. */
 export function killHard(pid: number | null | undefined): void {
   if (typeof pid !== 'number') throw new Error('no process to kill');
   process.kill(pid, 'SIGKILL');
@@ -82,7 +81,7 @@ function workingDirectory(pid: number): string {
   }
 }
 
-/** '' when the process is gone, or not ours to look at. */
+/** Returns '' if the process has exited or access is denied. */
 function read(pid: number, file: string): string {
   try {
     return readFileSync(`/proc/${pid}/${file}`, 'utf8');

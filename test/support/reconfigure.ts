@@ -1,4 +1,4 @@
-/** A running cluster of this machine with other settings. */
+/** Changes the configuration of a running local cluster. */
 import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DevCluster } from './dev-cluster.ts';

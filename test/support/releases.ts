@@ -1,4 +1,4 @@
-/** Small trees that are releases in shape: for tests of the store and the transfer, which do not care what runs. */
+/** Minimal releases for tests of the release store and of transfers. */
 import { randomBytes } from 'node:crypto';
 import { chmodSync, lstatSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -41,14 +41,14 @@ export async function stampTree(dir: string, version = '1.0.0'): Promise<string>
   return hash;
 }
 
-/** A stamped build in `dir`: the shape of a release and `files`. Returns its hash. */
+/** Writes a minimal stamped build with `files` into `dir`. Returns its hash. */
 export async function makeRelease(dir: string, files: Files = {}): Promise<string> {
   mkdirSync(dir, { recursive: true });
   writeFiles(dir, { ...shape, ...files });
   return stampTree(dir);
 }
 
-/** The same, put into the store of `base`. */
+/** Writes a minimal release into the release store of `base`. */
 export async function storeRelease(base: string, scratch: string, files: Files = {}): Promise<string> {
   const hash = await makeRelease(scratch, files);
   await importDirectory({ transfer: rsync, base, dir: scratch });
@@ -84,7 +84,7 @@ function inodes(dir: Buffer): Map<number, string> {
   return new Map(found);
 }
 
-/** Files below `one` that are files below `other`, too. */
+/** Lists the files below `one` that share an inode with a file below `other`. */
 export function sharedInodes(one: string, other: string): string[] {
   const there = inodes(Buffer.from(other));
   return [...inodes(Buffer.from(one))].filter(([ino]) => there.has(ino)).map(([, name]) => name);

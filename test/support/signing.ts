@@ -1,4 +1,4 @@
-/** Keys and signatures for tests of what refuses them. */
+/** Keys and signatures for tests of signature verification. */
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

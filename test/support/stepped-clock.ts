@@ -5,7 +5,7 @@ export interface SteppedClock extends Clock {
   pass(ms: number): Promise<void>;
 }
 
-/** Until all that can go on without time has done so, the disk included. */
+/** Waits for pending work that does not depend on the clock, including disk I/O. */
 export async function settled(): Promise<void> {
   for (let turn = 0; turn < 20; turn += 1) {
     await new Promise((resolve) => setImmediate(resolve));
@@ -13,7 +13,7 @@ export async function settled(): Promise<void> {
   }
 }
 
-/** A clock that stands still until it is told. */
+/** A clock that advances only when the test advances it. */
 export function steppedClock(): SteppedClock {
   let nowMs = 1_000;
   let ids = 0;

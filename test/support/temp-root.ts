@@ -1,6 +1,6 @@
 /**
- * A temporary directory of its own for each run of the tests, and its end: workers are killed when they are done, and what they
- * would have removed at their exit stays otherwise. The name is short, for sockets lie below it.
+ * Creates a temporary directory for each test run and removes it afterwards. Vitest kills its workers, so their exit
+ * handlers cannot clean up. The name is short because socket paths have a length limit.
  */
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';

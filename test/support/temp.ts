@@ -2,14 +2,14 @@ import { chmodSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** A new directory of our own below the system's temporary one. Removed when the process ends, if not before. */
+/** Creates a temporary directory, which is removed at the latest when the process exits. */
 export function tempDir(name: string): string {
   const dir = mkdtempSync(join(tmpdir(), `claudecluster-${name}-`));
   process.once('exit', () => removeDir(dir));
   return dir;
 }
 
-/** Removes a directory with everything in it, releases too: read-only trees, which only root can remove as they are. */
+/** Removes a directory recursively, including read-only releases. */
 export function removeDir(dir: string): void {
   if (process.getuid?.() !== 0) makeRemovable(Buffer.from(dir));
   rmSync(dir, { recursive: true, force: true, maxRetries: 3 });
@@ -22,6 +22,6 @@ function makeRemovable(dir: Buffer): void {
       if (entry.isDirectory()) makeRemovable(Buffer.concat([dir, Buffer.from('/'), entry.name]));
     }
   } catch {
-    // Gone meanwhile, or not ours: the removal says which.
+    // The path is gone or belongs to another user. The removal reports any real error.
   }
 }

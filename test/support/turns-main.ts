@@ -1,6 +1,6 @@
 /**
- * Bundled and run by src/base/signals.test.ts in a process of its own, with --expose-gc: one of the daemon's loops takes
- * turns, and the heap is measured after a full collection. `turns.js LOOP TURN…` prints `[heapUsed at each TURN]`.
+ * Runs one of the daemon's loops and measures the heap after a full garbage collection. src/base/signals.test.ts
+ * bundles this file and runs it with --expose-gc. `turns.js LOOP TURN…` prints `heapUsed` at each given iteration.
  */
 import { createLeadership } from '../../src/cluster/leadership/leadership.ts';
 import { createHeartbeat } from '../../src/members/heartbeat.ts';
@@ -15,7 +15,7 @@ const heap: number[] = [];
 let turn = 0;
 let nowMs = 0;
 
-/** Listens to its signal as the machine's own clock does, and takes no time. */
+/** Registers an abort listener as the real clock does, but does not wait. */
 const clock: Clock = {
   nowMs: () => nowMs,
   wallIso: () => '',

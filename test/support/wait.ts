@@ -5,8 +5,8 @@ import { patience } from './patience.ts';
 export const nowMs = (): number => Number(process.hrtime.bigint()) / 1e6;
 
 /**
- * Asks `look` again and again until it returns something other than undefined, null or false, and returns that.
- * Throws after `timeoutMs` (times `patience`) with `what`, and with what `look` threw last. Asks every `everyMs` (default 50).
+ * Polls `condition` every `everyMs` (default 50) and returns its first result other than undefined, null or false.
+ * Throws after `timeoutMs` (times `patience`) with `what` and the last error of `condition`.
  */
 export async function waitFor<T>(
   what: string,

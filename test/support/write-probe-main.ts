@@ -1,10 +1,9 @@
 /**
- * The write probe's own process (see write-probe.ts): it writes until it is told to stop, and then reads everything back.
+ * The write probe's process (see write-probe.ts). It writes until it is stopped, then reads everything back.
  *
- * One write after the other: number 1, 2, 3, … each under a key of its own. A write that fails is sent at once to the next
- * endpoint, one that is not answered within `hedgeMs` as well, under the same number and until it is acknowledged: a Raft
- * leader that moves drops what followers forwarded to it, and nobody says so. The gap is the time from one
- * acknowledgement to the next, by this process's monotonic clock, whatever lay in between.
+ * It writes the numbers 1, 2, 3, … in sequence, each under its own key. A write that fails or gets no response within
+ * `hedgeMs` is sent to the next endpoint until it is acknowledged, because a Raft leader transfer silently drops
+ * forwarded writes. A gap is the time between two acknowledgements on this process's monotonic clock.
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -29,7 +28,7 @@ interface KvClient extends grpc.Client {
   >;
 }
 
-/** Between two looks at the connections, ms. */
+/** The interval between connection checks, in ms. */
 const keepWarmMs = 100;
 
 const keyOf = (prefix: string, number: number): string => `${prefix}${String(number).padStart(10, '0')}`;
@@ -68,8 +67,8 @@ interface Writing {
 }
 
 /**
- * Sends one number until it is acknowledged by somebody, or the probe is told to stop. A try that fails goes to the next
- * endpoint at once; one that is merely not answered is joined by a second one there, for the same key and value.
+ * Sends one number until it is acknowledged or the probe stops. A failed attempt is retried on the next endpoint
+ * immediately. An unanswered attempt stays open while the same key and value go to the next endpoint.
  */
 function write(
   number: number,
@@ -118,7 +117,7 @@ function write(
           const { code = -1, details = String(error) } = error as Partial<grpc.ServiceError>;
           report.errors.push({ atMs: nowMs(), number, endpoint: options.endpoints[at] ?? '', code, details });
           failures += 1;
-          // Once around without success: a loop without a pause would take the CPU from those who could answer.
+          // All endpoints failed. Pause, so that the loop does not take CPU time from the etcd members.
           if (failures % clients.length !== 0) tryNext();
           else setTimeout(tryNext, 2);
         },
@@ -163,7 +162,7 @@ async function countLost(clients: KvClient[], options: ProbeOptions, acknowledge
   return acknowledged - found.size;
 }
 
-/** It stands for a client on another host: what runs on this one should not keep it from a processor. As root only. */
+/** Raises the probe's priority, because it simulates a client on another host. This works only as root. */
 function goFirst(): void {
   spawnSync('chrt', ['--all-tasks', '--rr', '--pid', '10', String(process.pid)], { stdio: 'ignore' });
 }
@@ -204,7 +203,7 @@ async function main(options: ProbeOptions): Promise<void> {
   report.elapsedMs = nowMs() - beganMs;
   report.lost = await countLost(clients, options, report.acknowledged);
   for (const client of clients) client.close();
-  // After a long outage the report is long: whoever disconnects before it is out takes it along.
+  // The report is large after a long outage, and disconnecting before it is sent would lose it.
   const ended: ProbeToParent = { kind: 'ended', report };
   process.send?.(ended, undefined, undefined, () => process.disconnect());
 }

@@ -1,6 +1,6 @@
 /**
- * A client that writes to the cluster's store all the time, in a process of its own, so that nothing that the test or the
- * bench does disturbs its clock. What it does and how a gap is measured: write-probe-main.ts.
+ * A client that writes to the store continuously. It runs in a separate process, so that the test or benchmark does not
+ * affect its timing. write-probe-main.ts explains how gaps are measured.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { join } from 'node:path';
@@ -13,7 +13,7 @@ export interface ProbeOptions {
   endpoints: string[];
   /** PEM files. */
   tls: { ca: string; cert: string; key: string };
-  /** Of its keys. */
+  /** The prefix of the probe's keys. */
   prefix: string;
   /** Pause between an acknowledgement and the next write, ms: it counts as part of the gap. */
   everyMs: number;
@@ -45,24 +45,24 @@ export type ProbeToParent =
   | { kind: 'ended'; report: ProbeReport };
 
 export interface WriteProbe {
-  /** How it went so far. */
+  /** Returns the results so far. */
   report(): Promise<ProbeReport>;
-  /** Forgets the longest gap seen so far: what follows is measured by itself. */
+  /** Resets the longest gap. */
   resetGap(): void;
-  /** Stops writing, reads everything back, and tells how it went. */
+  /** Stops writing, reads everything back, and returns the results. */
   stop(): Promise<ProbeReport>;
-  /** Ends the process at once, whatever it does. */
+  /** Kills the process immediately. */
   kill(): void;
 }
 
-/** What it writes to. */
+/** The store that the probe writes to. */
 export type ProbeTarget = Pick<ProbeOptions, 'endpoints' | 'tls'>;
 
 /** Starts the probe and returns once its first write was acknowledged. */
 export async function startWriteProbe(
   target: DevCluster | ProbeTarget,
   options: Partial<ProbeOptions> = {},
-  /** What runs it in the place of Node: for one that has to be in another network. */
+  /** A wrapper to run instead of Node.js, for a probe in another network namespace. */
   execPath?: string,
 ): Promise<WriteProbe> {
   const where = 'endpoints' in target ? target : votersOf(target);
@@ -78,7 +78,7 @@ export async function startWriteProbe(
   const main = fileURLToPath(new URL('./write-probe-main.ts', import.meta.url));
   const child = fork(main, [JSON.stringify(all)], {
     ...(execPath === undefined ? {} : { execPath }),
-    // Addresses are IPs, on purpose. Room for young objects, or its own garbage collection is a part of what it measures.
+    // Addresses are IPs on purpose. A large young generation keeps garbage collection out of the measurements.
     execArgv: ['--disable-warning=DEP0123', '--max-semi-space-size=128', '--import', 'tsx'],
     detached: true, // Ctrl-C reaches only the parent; the child exits with it
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],

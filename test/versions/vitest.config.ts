@@ -2,8 +2,8 @@ import { defineConfig } from 'vitest/config';
 import { patience } from '../support/patience.ts';
 
 /**
- * This build and those of before in one cluster, with real processes. One cluster for each release, cases one after the
- * other. Nothing is retried: a case that fails once is a finding.
+ * Runs this build and earlier releases in one cluster, with real processes. Each release has one cluster, and its cases
+ * run in sequence. There are no retries, because a single failure may be a real defect.
  */
 export default defineConfig({
   test: {

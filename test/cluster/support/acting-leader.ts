@@ -1,6 +1,6 @@
 /**
- * A RollingUpdater in this process, on real ports, that leads a running cluster: it holds the leadership for a worker of it,
- * whose own daemon never asks for that. Everything else is the cluster's: daemons, etcd, rsync, certificates.
+ * Runs a RollingUpdater in the test process as the leader of a real cluster. It holds the leadership in the name of a
+ * worker, whose own daemon never campaigns. It uses the cluster's daemons, etcd, rsync and certificates.
  */
 import { join } from 'node:path';
 import { createEtcdStore } from '../../../src/adapters/etcd/store.ts';

@@ -24,7 +24,7 @@ export interface TestNode {
   stop(options?: { revoke?: boolean }): Promise<void>;
 }
 
-/** Node on member number `index` of the group; it registers, beats and campaigns. */
+/** Starts a node on member `index` of the group. It registers, sends heartbeats and campaigns. */
 export async function startTestNode(
   etcd: TestEtcd,
   index: number,

@@ -41,7 +41,10 @@ export interface TestEtcd {
   stop(): Promise<void>;
 }
 
-/** Starts `count` members n1, n2, … and resolves when all of them serve. @param flags of etcd, beside ours or instead of them */
+/**
+ * Starts `count` members n1, n2, … and resolves when all of them serve.
+ * @param flags etcd flags that add to or override the defaults
+ */
 export async function startTestEtcd(count: number, flags: string[] = []): Promise<TestEtcd> {
   const dir = mkdtempSync(join(tmpdir(), 'claudecluster-etcd-'));
   const tlsFiles = writeTestTls(join(dir, 'tls'));

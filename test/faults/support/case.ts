@@ -23,16 +23,16 @@ export interface Case extends FaultInjector {
   leader: string;
   follower: string;
   other: string;
-  /** Of this file: gone afterwards. */
+  /** A temporary directory that is removed after this test file. */
   scratch: string;
   probe: WriteProbe;
   build(options?: Pick<BuildOptions, 'behaviour'>): Promise<Build>;
   /** Begins an update to a new build, or to the one given. */
   update(options?: { build?: Build; only?: string[]; flags?: string[] }): Promise<WatchedUpdate>;
   base(nodeId: string): string;
-  /** The fault lasts for so long. */
+  /** Waits, to let the fault last for the given time. */
   pause(ms: number): Promise<void>;
-  /** What the table says beside the outcome. */
+  /** Adds a note to the outcome in the table. */
   note(text: string): void;
 }
 
@@ -48,8 +48,8 @@ export interface FaultSuiteOptions {
 export type FaultTest = (title: string, promises: string, body: (c: Case) => Promise<void>) => void;
 
 /**
- * Sets up a file's cluster and returns what declares its cases. A `variant` is close to another case, which stands for
- * it where time is short (`FAULTS_SHORT=1`, as in CI).
+ * Sets up a test file's cluster and returns the functions that declare its cases. A `variant` resembles another case,
+ * so `FAULTS_SHORT=1` skips it, as in CI.
  */
 export function faultSuite(suite: FaultSuiteOptions): { fault: FaultTest; rootFault: FaultTest; variant: FaultTest } {
   const start = suite.start ?? (() => startDevCluster());
@@ -75,7 +75,7 @@ export function faultSuite(suite: FaultSuiteOptions): { fault: FaultTest; rootFa
   const run = async (title: string, promises: string, body: (c: Case) => Promise<void>): Promise<void> => {
     cluster ??= await start();
     const held = cluster;
-    cluster = null; // Only a case that ends well hands it on.
+    cluster = null; // The cluster is reused only if the case passes.
     const injector = createFaultInjector(held.nodes);
     const probes: WriteProbe[] = [];
     try {

@@ -16,11 +16,11 @@ import { cli } from '../../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../../support/dev-cluster.ts';
 import { tempDir } from '../../support/temp.ts';
 
-/** A cluster in which every node has a disk of so many MiB. */
+/** Starts a cluster in which every node has a disk of the given size in MiB. */
 export function smallDisks(sizeMiB: number): () => Promise<DevCluster> {
   return async () => {
     const dir = tempDir('small-disk');
-    // A directory that `dev up` has begun is its own to go on with.
+    // `dev up` accepts an existing directory that it has started to set up.
     writeFileSync(join(dir, 'dev.making'), '');
     const bases = ['n1', 'n2', 'n3'].map((nodeId) => join(dir, nodeId));
     const unmount = (): void => {
@@ -48,7 +48,7 @@ export function smallDisks(sizeMiB: number): () => Promise<DevCluster> {
   };
 }
 
-/** Fills the disk up to `leaveBytes`; as an ordinary file, so that taking it away is all that it needs to mend it. */
+/** Fills the disk with one file until `leaveBytes` remain. Removing the file frees the space. */
 export function fill(base: string, leaveBytes: number): { empty(): void } {
   const file = join(base, 'somebody-elses.bin');
   const { bavail, bsize } = statfsSync(base);
@@ -59,7 +59,7 @@ export function fill(base: string, leaveBytes: number): { empty(): void } {
       left -= writeSync(out, chunk, 0, Math.min(left, chunk.length));
     }
   } catch {
-    // Full is full.
+    // The disk is full.
   } finally {
     closeSync(out);
   }

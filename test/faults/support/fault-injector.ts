@@ -15,15 +15,15 @@ export interface FaultInjector {
   /** SIGSTOP of daemon and etcd together: a host that hangs. */
   freeze(nodeId: string): void;
   thaw(nodeId: string): void;
-  /** kill -9 of everything of the node, its service manager too: a host without power. */
+  /** Simulates a power loss: kill -9 of all the node's processes, including its service manager. */
   powerOff(...nodeIds: string[]): void;
   /** Its service manager starts again, as at boot. */
   powerOn(...nodeIds: string[]): void;
   /** Restores all nodes that are still frozen or powered off. */
   mend(): void;
-  /** When the first fault of this case was made, nowMs(); null: none yet. */
+  /** The `nowMs()` of this case's first fault, or null if there was none yet. */
   firstFaultMs(): number | null;
-  /** A fault that is made elsewhere (network, disk) is counted from here. */
+  /** Records the time of a fault that is injected elsewhere (network, disk). */
   noteFault(): void;
 }
 
@@ -70,7 +70,7 @@ export function createFaultInjector(nodes: DevNode[]): FaultInjector {
     powerOff(...nodeIds) {
       noteFault();
       for (const nodeId of nodeIds) off.add(nodeId);
-      // Service managers first, so that none of them restarts anything; rounds, for what was being started meanwhile.
+      // Kill service managers first, so that they restart nothing. Repeat to catch processes that were just starting.
       for (let round = 0; round < 20; round += 1) {
         const left = nodeIds.flatMap((nodeId) => processesOf(nodeOf(nodeId).base));
         if (left.length === 0) return;
@@ -101,7 +101,7 @@ function processesOf(base: string): ReturnType<typeof processesUsing> {
   return processesUsing(base).filter(({ argv }) => !argv.some((word) => word.endsWith('write-probe-main.ts')));
 }
 
-/** kill -9 of every rsync that receives into `dir`; how many there were. */
+/** Kills every rsync that receives into `dir`, and returns their number. */
 export function killRsync(dir: string): number {
   const real = realpathSync(dir);
   const found = processesUsing(dir).filter(
@@ -115,6 +115,6 @@ function signal(pid: number, name: NodeJS.Signals): void {
   try {
     process.kill(pid, name);
   } catch {
-    // It ended by itself meanwhile.
+    // The process has already exited.
   }
 }

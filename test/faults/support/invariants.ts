@@ -9,7 +9,7 @@ import { verifyRelease } from '../../../src/release/store.ts';
 import type { DevCluster } from '../../support/dev-cluster.ts';
 import { waitFor } from '../../support/wait.ts';
 
-/** Waits until every node is healthy and active, the quorum is whole, and no update runs. */
+/** Waits until every node is healthy and active, all voters are available, and no update runs. */
 export function waitForHealthyCluster(cluster: DevCluster, timeoutMs = 120_000): Promise<ClusterStatus> {
   let seen = '';
   return waitFor(
@@ -37,7 +37,10 @@ function describe({ cluster, nodes, update }: ClusterStatus): string {
   return `leader ${cluster.leader}, ${cluster.healthyVoters} of ${cluster.voters} voters, ${each.join(', ')}${running}`;
 }
 
-/** The disk of every node: `dist` leads to what runs, the tree behind it is whole (P2), and no trial is left (P3). */
+/**
+ * Checks on every node that `dist` points to the running release, that it is intact (P2), and that no trial is left
+ * (P3).
+ */
 export async function expectIntactReleases(cluster: DevCluster, status: ClusterStatus): Promise<void> {
   for (const { nodeId, base } of cluster.nodes) {
     const runs = status.nodes.find((node) => node.nodeId === nodeId)?.release?.buildHash ?? '';
@@ -49,7 +52,7 @@ export async function expectIntactReleases(cluster: DevCluster, status: ClusterS
   }
 }
 
-/** The record of an ended update against what the nodes run (P5). */
+/** Checks that the record of a finished update matches the releases that the nodes run (P5). */
 export function expectRecordMatchesNodes(
   record: UpdateRecord,
   status: ClusterStatus,

@@ -1,4 +1,4 @@
-/** A busy store: etcd's own `etcdctl check perf` against all members of a cluster, again and again until it is stopped. */
+/** Puts the store under load by running `etcdctl check perf` against all members repeatedly. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
@@ -9,11 +9,11 @@ import type { DevCluster } from '../../support/dev-cluster.ts';
 export type LoadSize = 's' | 'm';
 
 export interface Load {
-  /** Throws with what etcdctl said when it could not put the cluster under load. */
+  /** Throws with etcdctl's output if it could not generate the load. */
   stop(): Promise<void>;
 }
 
-/** Returns at once; what it writes goes to the same disks, cores and members as everything else. */
+/** Starts the load and returns immediately. The load shares disks, cores and etcd members with the cluster. */
 export function startLoad(cluster: DevCluster, size: LoadSize): Load {
   const ctl = etcdctl(cluster);
   let stopping = false;
@@ -21,7 +21,7 @@ export function startLoad(cluster: DevCluster, size: LoadSize): Load {
   let said = '';
   const run = async (): Promise<void> => {
     while (!stopping) {
-      // A prefix of its own: a run refuses one that holds keys, and one that was ended leaves its keys behind.
+      // Each run needs a new prefix: etcdctl refuses one that has keys, and an interrupted run leaves its keys behind.
       const prefix = `/check-perf-${randomBytes(4).toString('hex')}/`;
       child = spawn('etcdctl', [...ctl.args, 'check', 'perf', `--load=${size}`, '--prefix', prefix], {
         env: ctl.env,
@@ -47,7 +47,7 @@ export function startLoad(cluster: DevCluster, size: LoadSize): Load {
       stopping = true;
       child?.kill('SIGKILL');
       await running;
-      // A "no" to its own question (too slow, by its measure) is no concern of ours; not having run at all is.
+      // Ignore etcdctl's verdict that the store is too slow. Only a failure to run is an error.
       const wordless = performance.now() - beganMs > 5_000 && /Error|refused to|unknown/.test(said);
       if (wordless) throw new Error(`etcdctl check perf --load=${size}: ${said}`);
     },
@@ -63,7 +63,7 @@ function etcdctl(cluster: DevCluster): { args: string[]; env: NodeJS.ProcessEnv 
   return { args, env: { ...process.env, ETCDCTL_API: '3' } };
 }
 
-/** Is there an etcdctl? Debian has it in a package of its own (etcd-client). */
+/** True if etcdctl is installed (Debian package etcd-client). */
 export function hasEtcdctl(): boolean {
   try {
     execFileSync('etcdctl', ['version'], { env: { ...process.env, ETCDCTL_API: '3' }, stdio: 'ignore' });

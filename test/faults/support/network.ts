@@ -1,6 +1,6 @@
 /**
- * A network of the cluster's own: a namespace with nothing but a loopback, in which packets to a port can be dropped.
- * Nobody is told that they are: a cut looks as it does between hosts, and no connection is refused. Needs root.
+ * A network namespace for the cluster, with only a loopback interface. Packets to a port can be dropped silently, as in
+ * a partition between hosts, so no connection is refused. Needs root.
  */
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -13,9 +13,9 @@ import { removeDir, tempDir } from '../../support/temp.ts';
 export type Port = 'grpc' | 'etcd-client' | 'etcd-peer';
 
 export interface Network {
-  /** Drops whatever is sent to this port of the node; what the node itself sends to others still goes. */
+  /** Drops packets to this port of the node. The node's outgoing traffic is unaffected. */
   cut(node: DevNode, ...ports: Port[]): void;
-  /** Nothing is dropped any more. */
+  /** Stops dropping packets. */
   mend(): void;
   close(): void;
 }
@@ -24,8 +24,8 @@ export interface Network {
 export const isRoot = process.getuid?.() === 0 && process.env.FAULTS_AS_USER !== '1';
 
 /**
- * Makes the network, and has every program that this process starts with `process.execPath` from now on (the CLI, and
- * through it the whole cluster, and the write probe) run in it.
+ * Creates the namespace. From now on, every program started with `process.execPath` runs in it: the CLI, the cluster
+ * that it starts, and the write probe.
  */
 export function createNetwork(): Network {
   const name = `faults-${process.pid}-${randomBytes(3).toString('hex')}`;
@@ -62,7 +62,7 @@ function numberOf({ base }: DevNode, port: Port): number {
   return Number(address.slice(address.lastIndexOf(':') + 1));
 }
 
-/** The cluster takes its network with it when it is stopped. */
+/** Wraps the cluster so that stopping it also closes the network. */
 export function inNetwork(cluster: DevCluster, network: Network): DevCluster {
   return {
     ...cluster,

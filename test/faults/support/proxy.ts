@@ -1,6 +1,6 @@
 /**
- * The same cuts without root, for the gRPC ports: every node is dialled through a proxy of this process, which can hold
- * back what it should pass on. As with dropped packets nobody is told: connections stay open, and nothing comes.
+ * Partitions gRPC ports without root. Every node is dialled through a proxy in this process that can hold back traffic.
+ * As with dropped packets, connections stay open and no data arrives.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
@@ -27,7 +27,7 @@ export async function startProxied(): Promise<{ cluster: DevCluster; network: Ne
     proxies.set(nodeId, proxy);
     const file = join(base, 'config.yaml');
     writeFileSync(file, `${readFileSync(file, 'utf8')}advertise: 127.0.0.1:${proxy.port}\n`);
-    loadNodeConfig(file); // Says at once if that is no configuration any more.
+    loadNodeConfig(file); // Throws if the edit made the configuration invalid.
   }
   await cliOk(['dev', 'up', '--dir', cluster.dir, '--detach', '--json']);
   const network: Network = {

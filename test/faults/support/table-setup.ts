@@ -1,4 +1,4 @@
-/** Before and after a whole run: where the rows go, and what becomes of them. */
+/** Global setup and teardown: collects the result rows of a run and outputs the table. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { repoRoot } from '../../support/cli.ts';

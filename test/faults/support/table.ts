@@ -6,7 +6,7 @@ export interface Row {
   happened: string;
   /** From the fault to the moment when no update runs and every node is healthy, ms. */
   healthyMs: number;
-  /** Between two acknowledged writes, ms. */
+  /** The longest time between two acknowledged writes, in ms. */
   gapMs: number;
   writes: number;
   promises: string;
@@ -54,7 +54,7 @@ export function sectionText(section: string, rows: Row[]): string {
 
 const gapText = (ms: number): string => (ms < 1000 ? `${Math.round(ms)} ms` : `${(ms / 1000).toFixed(1)} s`);
 
-/** Puts the sections of this run in the place of the old ones; those that did not run stay as they are. */
+/** Replaces the sections that ran, and keeps the others. */
 export function withSections(page: string, sections: Map<string, Row[]>): string {
   const from = page.indexOf(begin);
   const to = page.indexOf(end);

@@ -16,7 +16,7 @@ import { patience } from '../../support/patience.ts';
 import { nowMs, waitFor } from '../../support/wait.ts';
 
 const within = (seconds: number): string => `${seconds * patience}s`;
-/** Short, and still in proportion: preflight checks the sums. A node that is only slow is not to be taken for a bad build. */
+/** Short timeouts that pass the timing check of preflight, and do not mistake a slow node for a bad build. */
 export const quick = {
   '--health-timeout': within(12),
   '--stabilize-timeout': within(15),
@@ -26,7 +26,7 @@ export const quick = {
   '--drain-timeout': '10s',
 };
 
-/** Exit code of the CLI by how the update ended. */
+/** The CLI's exit code for each outcome. */
 const codes: Record<Outcome, number> = { committed: 0, refused: 3, 'rolled-back': 4, reverted: 4, failed: 4 };
 
 export interface WatchedUpdate {
@@ -35,21 +35,21 @@ export interface WatchedUpdate {
   /** The update's id, once it has begun. */
   id(): Promise<string>;
   /**
-   * Waits for a step that begins or a phase that is entered, of one node or of any. What is both is the phase: when the
-   * step of a trial begins the incarnation is not on record yet, and who restarts then is only a little late.
+   * Waits until a step or phase begins on the given node, or on any node. A name that is both means the phase: when the
+   * trial step begins, the incarnation is not recorded yet, so a restart would only delay the node.
    */
   reaches(what: StepKind | TaskPhase, nodeId?: string): Promise<UpdateEvent>;
-  /** Waits for an event of one kind whose text holds `words`. */
+  /** Waits for an event of one kind whose text contains `words`. */
   hears(kind: UpdateEvent['kind'], words: string): Promise<UpdateEvent>;
-  /** Waits until a leader goes on with the update that is not the one that began it. */
+  /** Waits until another leader resumes the update. */
   nextLeader(): Promise<string>;
-  /** What was heard so far. */
+  /** The events received so far. */
   events(): UpdateEvent[];
   /** Waits for the end; the outcome, the record and the CLI's exit code must agree. */
   ends(outcome: Outcome | Outcome[], options?: { code?: number; withinMs?: number }): Promise<UpdateRecord>;
-  /** Waits for an update that may not begin; returns all output. */
+  /** Waits until the update is refused, and returns all output. */
   isRefused(): Promise<string>;
-  /** The view ends; the update goes on. */
+  /** Stops watching. The update continues. */
   stopWatching(): void;
 }
 
@@ -90,7 +90,7 @@ export function startWatchedUpdate(
 
   const hear = async <T extends object | string>(what: string, look: () => T | undefined): Promise<T> => {
     const timeoutMs = 120_000;
-    // The CLI may have lost sight of the update; then nothing more is heard, and waiting is no use.
+    // If the CLI has lost contact with the update, no more events arrive.
     const over = (): 'over' | undefined => (code === undefined ? undefined : 'over');
     const found = await waitFor(what, () => look() ?? over(), { timeoutMs, everyMs: 5 }).catch(() => 'over');
     if (found !== 'over') return found as T;
@@ -123,7 +123,7 @@ export function startWatchedUpdate(
       const updateId = await id();
       const untilMs = nowMs() + withinMs;
       await waitFor(`the CLI to end\n${said()}`, () => code !== undefined, { timeoutMs: withinMs });
-      // Exit code 6: it lost sight of the update, which goes on. The record has the last word in any case.
+      // Exit code 6 means that the CLI lost contact while the update continued. The record is authoritative.
       const record = await waitFor(
         `the update to end; heard:\n${formatEvents(heard)}`,
         async () => {

@@ -1,4 +1,4 @@
-/** Builds that one test needs: made when it asks for them, and seen by its hosts as /packages/NAME.tar.gz. */
+/** Creates builds on demand for a single test. Hosts see them as /packages/NAME.tar.gz. */
 import { execFileSync } from 'node:child_process';
 import { chmodSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ export interface ArchiveOptions extends Pick<BuildOptions, 'behaviour'> {
   daemon?: string;
 }
 
-/** Makes a build of this source that differs, and returns its name for `update`. */
+/** Creates a variant of this build and returns its name for `update`. */
 export async function makeArchive(
   name: string,
   { behaviour, files = {}, daemon }: ArchiveOptions = {},

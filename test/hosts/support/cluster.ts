@@ -10,10 +10,10 @@ import type { Host, Ran } from './host.ts';
 
 export const state = (host: Host, path = ''): string => join(host.root, 'var/lib/claudecluster', path);
 
-/** buildHash that the host runs, by its own file system. */
+/** The buildHash of the host's installed release, read from its file system. */
 export const installedOn = (host: Host): string => basename(readlinkSync(state(host, 'dist')));
 
-/** Hosts with the package on them, and no node yet. */
+/** Starts hosts that have the package installed but run no node yet. */
 export async function installedHosts(
   count: number,
   { defaults = '', ...options }: Omit<FleetOptions, 'packages'> & { defaults?: string } = {},
@@ -34,7 +34,7 @@ export async function installedHosts(
   }
 }
 
-/** `init` on the first one. Returns the token for two more voters. */
+/** Runs `init` on the host. Returns the token for two more voters. */
 export async function initCluster(host: Host): Promise<string> {
   const said = await host.ok(['claudecluster', 'init', '--advertise', host.address, '--json']);
   return (JSON.parse(said) as { token: string }).token;
@@ -121,7 +121,7 @@ export async function statusOf(host: Host): Promise<Status> {
   return JSON.parse(await host.ok(['claudecluster', 'status', '--json'])) as Status;
 }
 
-/** Every node of the cluster healthy, and on no trial. */
+/** Waits until every node is healthy and none is on trial. */
 export async function waitUntilHealthy(host: Host, count: number): Promise<void> {
   await waitFor(
     `${count} healthy nodes`,
@@ -205,7 +205,7 @@ export async function storeValue(host: Host, key: string): Promise<string | null
   return kvs[0] === undefined ? null : Buffer.from(kvs[0].value, 'base64').toString();
 }
 
-/** The end of what its units wrote, for a test that failed. */
+/** The last journal lines of the host's units, for failure messages. */
 export async function journal(host: Host): Promise<string> {
   const { stdout } = await host.run(['journalctl', '--no-pager', '-o', 'cat', '-n', '60', '-u', 'claudecluster*']);
   return `--- ${host.name}\n${stdout}\n${readFileSync(join(host.root, '..', 'console.log'), 'utf8').slice(-500)}`;

@@ -1,4 +1,7 @@
-/** Hosts on one bridge, in namespaces that are theirs alone: fleets run beside each other, and nothing of one is left. */
+/**
+ * A fleet of hosts on one bridge. Each fleet has its own namespaces, so fleets can run concurrently and leave nothing
+ * behind.
+ */
 import { execFileSync, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -27,9 +30,9 @@ export interface FleetOptions {
   packages: string;
   /** See HostOptions. */
   diskMiB?: number | undefined;
-  /** What they know each other by: 10.77.0.1 (default), [fd77::1], or host1.example. */
+  /** How hosts address each other: 10.77.0.1 (default), [fd77::1], or host1.example. */
   by?: keyof typeof addressBy | undefined;
-  /** Debian packages that they have beside those of the tests. */
+  /** Additional Debian packages to install. */
   also?: string[] | undefined;
 }
 
@@ -39,7 +42,7 @@ const addressBy = {
   name: (number: number) => `host${number}.example`,
 };
 
-/** /etc/hosts as Debian's installer leaves it, with a line for each of the others; `own` 0: of a client that is none of them. */
+/** /etc/hosts as Debian's installer writes it, plus the other hosts. `own` is 0 for a client outside the fleet. */
 function hostsFile(count: number, own: number): string {
   const line = (number: number): string =>
     `${number === own ? '127.0.1.1' : addressBy.ipv4(number)} ${addressBy.name(number)} host${number}\n`;

@@ -1,4 +1,4 @@
-/** One host: an own systemd, network and file system, booted from the tree by systemd-nspawn. */
+/** A test host with its own systemd, network and file system, booted by systemd-nspawn. */
 import { type ChildProcess, execFile, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ export interface Ran {
 }
 
 export interface HostOptions {
-  /** Of the fleet: in the names of everything. */
+  /** The fleet's id, which is part of every resource name. */
   fleet: string;
   name: string;
   /** The host's address as written in a URL. */
@@ -24,7 +24,7 @@ export interface HostOptions {
   tree: string;
   /** Seen in the host as /packages. */
   packages: string;
-  /** MiB: the state of claudecluster has a disk of its own, of that size, which outlives a power cut. Absent: it has not. */
+  /** If set, claudecluster's state is on a separate disk of this size in MiB, which survives a power cut. */
   diskMiB?: number | undefined;
 }
 
@@ -33,11 +33,11 @@ export interface Host {
   address: string;
   /** The host's file system, seen from outside. */
   root: string;
-  /** In the host, as its root. Never rejects for an exit code. */
+  /** Runs a command as root on the host. A non-zero exit code does not reject. */
   run(argv: string[], options?: { input?: string; timeoutMs?: number }): Promise<Ran>;
   /** Like `run`, but returns stdout and throws on a non-zero exit code. */
   ok(argv: string[], options?: { input?: string; timeoutMs?: number }): Promise<string>;
-  /** Ends everything on it at once, as a power cut does. */
+  /** Kills all processes of the host at once, as a power cut does. */
   cutPower(): Promise<void>;
   boot(): Promise<void>;
   /** Reboots cleanly with systemctl. */
@@ -48,14 +48,14 @@ export interface Host {
 }
 
 const path = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
-/** Kept from a command in a host: it could set the clock of the real machine. */
+/** Commands on a host run without this capability, because it could set the real machine's clock. */
 const withoutClock = ['setpriv', '--bounding-set=-sys_time', '--inh-caps=-sys_time'];
 
 export function createHost({ fleet, name, address, dir, tree, packages, names, diskMiB }: HostOptions): Host {
   const at = join(dir, name);
   const root = join(at, 'root');
   const machine = `${fleet}-${name}`;
-  // Each in groups of its own: two hosts in one would end each other's services, and have each other's memory.
+  // Each host has its own cgroups. Otherwise hosts would stop each other's services and share a memory limit.
   const groups = ['unified', 'memory'].map((kind) => `/sys/fs/cgroup/${kind}/${machine}`);
   let nspawn: ChildProcess | null = null;
   let init = 0;
@@ -127,7 +127,7 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
       const ending = nspawn;
       if (ending === null) return;
       const gone = new Promise((resolve) => ending.once('exit', resolve));
-      // The host's own init: nspawn's death alone would leave it alive.
+      // Kill the host's init, which would survive the death of systemd-nspawn.
       if (init > 1) process.kill(init, 'SIGKILL');
       await gone;
       nspawn = null;
@@ -145,7 +145,7 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
     async stop() {
       await host.cutPower().catch(() => undefined);
       execFileSync('umount', ['--lazy', root], { stdio: 'ignore' });
-      // Of a cgroup only the directories can be removed, and those when its last process is gone.
+      // A cgroup is removed through its directories, and only after its last process has exited.
       const removed = (): boolean => {
         spawnSync('find', [...groups, '-depth', '-type', 'd', '-delete'], { stdio: 'ignore' });
         return !groups.some((group) => existsSync(group));

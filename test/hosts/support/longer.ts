@@ -1,6 +1,6 @@
 import { it } from 'vitest';
 
-/** A case that `HOSTS_SHORT=1` leaves out: CI has ten minutes for its hosts. */
+/** A test that `HOSTS_SHORT=1` skips, because CI allows ten minutes for the host tests. */
 export const longer = it.skipIf(process.env.HOSTS_SHORT === '1');
 
 /** A test that runs only with `HOSTS_ALL=1`, to keep the default run within forty minutes. See CONTRIBUTING.md. */

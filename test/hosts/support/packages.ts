@@ -78,7 +78,7 @@ export async function setup({ provide }: TestProject): Promise<() => void> {
   for (const [name, behaviour] of Object.entries(bad)) {
     pack(name, (await makeBuild({ from: release, to: join(scratch, name), note: name, behaviour })).dir);
   }
-  /** A bad build that does something else in the place of `does`. */
+  /** Creates a bad build in which other code replaces `does`. */
   const worse = async (
     name: string,
     behaviour: 'hang' | 'self-test-fails',
@@ -111,19 +111,19 @@ export async function setup({ provide }: TestProject): Promise<() => void> {
   });
   pack('knows-no-hosts', await variant('knows-no-hosts', needing(undefined)));
   pack('needs-newer-package', await variant('needs-newer-package', needing(2)));
-  // What a later package brings.
+  // The release of a newer package.
   const next = await variant('next', (manifest) => ({ ...manifest, version: nextVersion }));
   const [, nextDeb = ''] = await makePackages({ out: join(scratch, 'out'), archs: [arch], release: next });
   renameSync(nextDeb, join(out, 'next.deb'));
-  // One more gzip of a Node: for a case that CI leaves out.
+  // This compresses Node.js once more, and only a test that CI skips needs it.
   if (process.env.HOSTS_SHORT !== '1') packBrokenGuard(out, scratch);
-  // Here and not by the first file of tests: it takes a minute where there is none, and files may begin two at a time.
+  // Create the tree during setup, because it takes a minute and two test files may start at once.
   await hostTree();
   provide('packages', out);
   return () => removeDir(out);
 }
 
-/** A still later package, whose guard cannot do its work. */
+/** An even newer package with a broken guard. */
 function packBrokenGuard(out: string, scratch: string): void {
   const broken = join(scratch, 'broken');
   execFileSync('dpkg-deb', ['--raw-extract', join(out, 'next.deb'), broken]);

@@ -1,9 +1,9 @@
-// Somebody who means harm, in the hosts' network: attacker.test.ts runs this there, on its own, for it has the network of no host.
+// A hostile client. attacker.test.ts runs it as a separate process in the network namespace of the test hosts.
 //
-//   node stranger.js frames HOST PORT COUNT      sends so many frames that are none, ten on a connection; says what was heard, as JSON
-//   node stranger.js half-open HOST PORT COUNT   begins so many handshakes and ends none, until its own input ends
-//   node stranger.js status HOST PORT FILE       asks for the cluster's status with the certificate in the file ({cert, key}, PEM)
-//                                                and minds not who answers; says how it ended (gRPC's number, or none) and the bytes that came
+//   node stranger.js frames HOST PORT COUNT      sends COUNT malformed frames, ten per connection; prints the result as JSON
+//   node stranger.js half-open HOST PORT COUNT   keeps COUNT handshakes unfinished until standard input closes
+//   node stranger.js status HOST PORT FILE       requests the cluster's status with the certificate in FILE ({cert, key}, PEM)
+//                                                without verifying the server; prints the gRPC status (or none) and the byte count
 import { randomBytes, randomInt } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { connect as connectHttp2 } from 'node:http2';
@@ -12,7 +12,7 @@ import { connect } from 'node:net';
 const [what, host, port, count] = process.argv.slice(2);
 const framesEach = 10;
 const atOnce = 40;
-/** The first byte of a TLS alert: all that a stranger may hear. */
+/** The first byte of a TLS alert, the only response that an unauthenticated client may get. */
 const alert = 21;
 
 const record = (type, length, body) => Buffer.concat([Buffer.from([type, 3, 1, length >> 8, length & 0xff]), body]);
@@ -25,7 +25,7 @@ const frames = [
   () => Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0'),
 ];
 
-/** The first byte of what came back; null: nothing did. Undefined: it was not let in. */
+/** Returns the first byte of the response, null if there was none, or undefined if the connection failed. */
 function sendTo() {
   return new Promise((resolve) => {
     let heard;

@@ -1,11 +1,11 @@
 #!/bin/sh
-# sweep.sh ID DIRECTORY: waits until standard input ends, which is when the tests that began this fleet are gone, however they
-# went; then ends whatever is left of it: its hosts, mounts, namespaces, groups and files.
+# sweep.sh ID DIRECTORY: waits until standard input closes, which happens when the test process exits for any reason.
+# Then removes the fleet's remaining hosts, mounts, namespaces, cgroups and files.
 cat > /dev/null
 id=$1 dir=$2
 [ -d "$dir" ] || exit 0
 for nspawn in $(pgrep -f -- "^systemd-nspawn .*--machine=$id-"); do
-  # The host's own init: nspawn's death alone would leave it alive.
+  # Kill the host's init, which would survive the death of systemd-nspawn.
   init=$(cut -d ' ' -f 1 "/proc/$nspawn/task/$nspawn/children")
   [ "${init:-0}" -gt 1 ] && kill -KILL "$init"
 done

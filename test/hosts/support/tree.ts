@@ -1,4 +1,4 @@
-/** A small Debian, made once by debootstrap and kept: every host is an overlay on it. */
+/** A minimal Debian tree, created by debootstrap and cached. Every host is an overlay on it. */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {
@@ -16,7 +16,7 @@ import { promisify } from 'node:util';
 
 const run = promisify(execFile);
 
-/** What the package depends on, and what the tests look with. */
+/** The package's dependencies, and the tools that the tests use. */
 const packages = [
   'systemd',
   'systemd-sysv',
@@ -35,7 +35,7 @@ const packages = [
   'libatomic1',
 ];
 
-/** In the tree: for a host that gets etcd-server together with the package. */
+/** The path of the etcd-server package in the tree, for a test that installs it together with claudecluster. */
 export const etcdPackage = '/opt/etcd-server.deb';
 
 const suites = { '12': 'bookworm', '13': 'trixie' };
@@ -50,7 +50,9 @@ function suiteOfHosts(): string {
 
 const cache = process.env.CLAUDECLUSTER_HOST_CACHE ?? '/var/cache/claudecluster-test-hosts';
 
-/** The path of the tree; makes it where there is none for this list of packages. `more`: Debian packages beside those of the tests. */
+/**
+ * Returns the path of the tree, and creates it if this package list has none. `more` names additional Debian packages.
+ */
 export async function hostTree(more: string[] = []): Promise<string> {
   const suite = suiteOfHosts();
   const all = [...packages, ...more];
@@ -66,7 +68,7 @@ export async function hostTree(more: string[] = []): Promise<string> {
     const include = `--include=${packages.join(',')}`;
     await run('debootstrap', ['--variant=minbase', include, suite, fresh, await mirror()], { maxBuffer: 1 << 26 });
     if (more.length > 0) await install(fresh, more);
-    // As an operator has it: a node runs an etcd of its own.
+    // As on a production host, the node runs its own etcd.
     symlinkSync('/dev/null', join(fresh, 'etc/systemd/system/etcd.service'));
     rmSync(join(fresh, 'etc/machine-id'), { force: true });
     writeFileSync(join(fresh, 'etc/machine-id'), '');
@@ -82,7 +84,7 @@ export async function hostTree(more: string[] = []): Promise<string> {
   }
 }
 
-/** By apt in the tree, which knows an order for packages that debootstrap cannot unpack. */
+/** Installs with apt inside the tree, because debootstrap cannot unpack some packages in the right order. */
 async function install(tree: string, names: string[]): Promise<void> {
   const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive' };
   const apt = (...words: string[]) => run('chroot', [tree, 'apt-get', '-qq', ...words], { maxBuffer: 1 << 26, env });
@@ -92,7 +94,7 @@ async function install(tree: string, names: string[]): Promise<void> {
   rmSync(join(tree, 'var/lib/apt/lists'), { recursive: true, force: true });
 }
 
-/** The one that this machine's own apt uses. */
+/** The Debian mirror that this machine's apt uses. */
 async function mirror(): Promise<string> {
   const { stdout } = await run('apt-get', ['indextargets', '--format', '$(REPO_URI)', 'Created-By: Packages']);
   const [first] = stdout.split('\n').filter((uri) => /\/debian\/?$/.test(uri));

@@ -1,4 +1,4 @@
-/** An AI agent at a cluster: the MCP server of one build, over stdio, asked by the SDK's own client. */
+/** Calls the MCP server of one build over stdio with the SDK's client, as an AI agent would. */
 import { Client } from '@modelcontextprotocol/client';
 import { StdioClientTransport } from '@modelcontextprotocol/client/stdio';
 import { expect } from 'vitest';
@@ -10,12 +10,12 @@ export interface Agent {
   status(): Promise<ClusterStatus>;
   record(updateId: string): Promise<UpdateRecord>;
   plan(release: string): Promise<UpdatePlan>;
-  /** Runs a plan to its end; must come to `committed`. Returns the update's id. */
+  /** Runs a plan and expects the outcome `committed`. Returns the update's id. */
   update(release: string): Promise<string>;
   close(): Promise<void>;
 }
 
-/** `bundle`: index.js of the build whose server is asked. */
+/** @param bundle the index.js of the build that provides the server */
 export async function startAgent(bundle: string, config: string): Promise<Agent> {
   const client = new Client({ name: 'versions', version: '1' });
   const env = { PATH: process.env.PATH ?? '', CLAUDECLUSTER_CONFIG: config };

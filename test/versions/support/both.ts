@@ -1,4 +1,4 @@
-/** What both builds' CLIs and MCP servers say about one cluster must be the same, and readable to people too. */
+/** Checks that the CLIs and MCP servers of both builds agree about a cluster, and that text output works. */
 import { expect } from 'vitest';
 import type { UpdateEvent, UpdateRecord } from '../../../src/cluster/update/record.ts';
 import type { DevCluster } from '../../support/dev-cluster.ts';
@@ -6,7 +6,7 @@ import type { VersionCase, Whose } from './suite.ts';
 
 const sides: readonly Whose[] = ['old', 'new'];
 
-/** Runs a command on both CLIs; both must end with 0. Returns the JSON lines of each. */
+/** Runs a command on both CLIs; both must exit with 0. Returns the JSON lines of each. */
 async function ask(c: VersionCase, args: string[]): Promise<unknown[][]> {
   const answers: unknown[][] = [];
   for (const whose of sides) {
@@ -17,7 +17,7 @@ async function ask(c: VersionCase, args: string[]): Promise<unknown[][]> {
   return answers;
 }
 
-/** An ended update: listed and shown with every event by either CLI and either MCP server, and the same by all of them. */
+/** Expects both CLIs and both MCP servers to list and show a finished update identically, with all events. */
 export async function expectShownByBoth(c: VersionCase, updateId: string): Promise<void> {
   for (const [rows] of (await ask(c, ['updates', 'list', '--json'])) as { id: string }[][][]) {
     expect(rows?.map(({ id }) => id)).toContain(updateId);
@@ -47,7 +47,7 @@ async function eventsOf(cluster: DevCluster, updateId: string): Promise<UpdateEv
   return events;
 }
 
-/** The cluster as it is at this moment, whatever runs in it: either CLI and either MCP server see it. */
+/** Expects both CLIs and both MCP servers to report the cluster's current state. */
 export async function expectSeenByBoth(c: VersionCase): Promise<void> {
   const nodes = Object.keys(await c.runs()).toSorted();
   for (const whose of sides) {

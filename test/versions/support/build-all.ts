@@ -1,4 +1,4 @@
-/** Before any test: the releases that it is about are built, one after the other, or the run ends with what is missing. */
+/** Global setup: builds the selected earlier releases in sequence, and fails the run if one cannot be built. */
 import { buildOf } from './build.ts';
 import { chosenReleases } from './releases.ts';
 

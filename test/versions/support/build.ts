@@ -16,20 +16,20 @@ const run = promisify(execFile);
 const cache = join(repoRoot, '.cache', 'versions');
 
 export interface Release {
-  /** What reports call it: version and abbreviated commit. */
+  /** The name in reports: version and abbreviated commit. */
   name: string;
   /** All 40 digits. */
   commit: string;
-  /** Keys that this build refuses to start with, where a later one only warns. Default false. */
+  /** True if this build refuses to start with unknown configuration keys. Later builds only warn. Default false. */
   strictConfig?: boolean;
 }
 
-/** Where `buildOf` keeps a release; there once it was built. */
+/** The cache directory of a built release. */
 export function buildDir(release: Pick<Release, 'commit'>): string {
   return join(cache, 'builds', release.commit);
 }
 
-/** Builds a release unless it is there already. Throws an Error that says what to do where the history lacks it. */
+/** Builds a release unless it is cached. Throws an Error with instructions if the git history lacks its commit. */
 export async function buildOf(release: Release): Promise<Build> {
   const dir = buildDir(release);
   if (!existsSync(join(dir, 'version.json'))) await make(release, dir);

@@ -1,4 +1,4 @@
-/** The releases that this run is about: all of `releases.json`, the newest one in CI, or one by name. */
+/** Selects the releases to test: all of `releases.json`, the newest one in CI, or one by name. */
 import { readFileSync } from 'node:fs';
 import { z } from 'zod';
 import type { Release } from './build.ts';

@@ -1,7 +1,7 @@
 /**
- * The suite for one earlier release: a cluster that its own CLI made and started, three voters and a worker, and what
- * holds for every case in it: a client writes throughout and loses nothing, and the cluster ends healthy. A case says which
- * build the cluster is to run when it begins; what the one before it left is used where it is that.
+ * Sets up the suite for one earlier release, whose CLI creates a cluster of three voters and a worker. In every case a
+ * client writes throughout and must lose no write, and the cluster must end healthy. Each case names the build that it
+ * starts from, and reuses the previous case's state if that matches.
  */
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
@@ -22,11 +22,11 @@ import { startWriteProbe, type WriteProbe } from '../../support/write-probe.ts';
 import { type Agent, startAgent } from './agent.ts';
 import { buildDir, type Release } from './build.ts';
 
-/** Whose CLI or MCP server: that of the earlier release, or this clone's. */
+/** Selects the CLI or MCP server of the earlier release or of this checkout. */
 export type Whose = 'old' | 'new';
 
 export interface VersionCase extends FaultInjector {
-  /** The cluster, asked with the CLI of either. */
+  /** The cluster, accessed through either CLI. */
   cluster: Record<Whose, DevCluster>;
   /** The leader at the start of the case, and the two other voters. */
   leader: string;
@@ -34,9 +34,9 @@ export interface VersionCase extends FaultInjector {
   other: string;
   worker: string;
   old: Build;
-  /** Another build of this clone each time: the same program under a hash of its own. */
+  /** Creates a copy of this checkout's build with a new hash. */
   build(options?: Pick<BuildOptions, 'behaviour'>): Promise<Build>;
-  /** Begins an update with the CLI of either. */
+  /** Starts an update with either CLI. */
   update(whose: Whose, build: Build, flags?: string[]): Promise<WatchedUpdate>;
   agent(whose: Whose): Promise<Agent>;
   base(nodeId: string): string;
@@ -72,7 +72,7 @@ export function versionSuite(release: Release): VersionTest {
     void it(title, async () => {
       cluster ??= await start();
       const held = cluster;
-      cluster = null; // Only a case that ends well hands it on.
+      cluster = null; // The cluster is reused only if the case passes.
       const running = createRun(held, { old, oldBundle, build });
       try {
         await running.begin(begins);
@@ -122,7 +122,7 @@ function createRun(held: DevCluster, { old, oldBundle, build }: Rooms): Run {
 
   return {
     hands,
-    /** Brings the cluster to the build that the case begins with, where it is not there. */
+    /** Updates the cluster to the build that the case starts from, if necessary. */
     async begin(begins) {
       const status = await waitForHealthyCluster(cluster.new);
       const isOld = (hash: string): boolean => hash === oldBuild.version.buildHash;
@@ -162,7 +162,7 @@ function createRun(held: DevCluster, { old, oldBundle, build }: Rooms): Run {
       hands.mend();
       const status = await waitForHealthyCluster(cluster.new);
       await expectIntactReleases(held, status);
-      // With one update, its record must be what the nodes run; with several, the last one's.
+      // The record of the last update must match the releases that the nodes run.
       const record = walks.length === 1 ? await cluster.new.record() : null;
       if (record !== null && record.kind === 'update') expectRecordMatchesNodes(record, status, ran);
       const report = await probe.stop();
