@@ -23,7 +23,9 @@ export async function rollMembers(cluster: DevCluster): Promise<void> {
   const admin = createEtcdMaintenance({ endpoints, tls: loadTls(etcdTlsPaths(first)), clock: systemClock });
   try {
     for (const { base, nodeId } of cluster.nodes) {
-      await waitFor(`another Raft leader than ${nodeId}`, () => leadsNoMore(admin, nodeId), { timeoutMs: settleMs });
+      await waitFor(`another Raft leader than ${nodeId}`, () => ensureNotRaftLeader(admin, nodeId), {
+        timeoutMs: settleMs,
+      });
       const before = memberPid(base);
       process.kill(before, 'SIGTERM');
       await waitFor(`another etcd on ${nodeId}`, () => memberPid(base) !== before, { timeoutMs: settleMs });
@@ -35,7 +37,7 @@ export async function rollMembers(cluster: DevCluster): Promise<void> {
 }
 
 /** Returns true if another member is the Raft leader. Requests a transfer if this one is; the caller then retries. */
-async function leadsNoMore(admin: RaftAdmin, nodeId: string): Promise<boolean> {
+async function ensureNotRaftLeader(admin: RaftAdmin, nodeId: string): Promise<boolean> {
   const members = await admin.members();
   const own = members.find(({ name }) => name === nodeId);
   const other = members.find(({ name }) => name !== nodeId);

@@ -14,13 +14,13 @@ export const crash: Benchmark = {
   figures: {
     back: { what: 'crashing build: first start to known-good healthy', unit: 's', target: { atMost: 5 } },
   },
-  async open(place) {
-    const cluster = await benchCluster(place, 1000);
+  async open(bench) {
+    const cluster = await benchCluster(bench, 1000);
     return async (n) => {
-      const starts = join(place.dir, `starts-${n}`);
-      const build = await crashingBuild(join(place.dir, `build-${n}`), starts, n);
+      const starts = join(bench.dir, `starts-${n}`);
+      const build = await crashingBuild(join(bench.dir, `build-${n}`), starts, n);
       const traces = cluster.nodes.map(traceNode);
-      await mustFail(cluster, build, place.signal);
+      await mustFail(cluster, build, bench.signal);
       const firstStartMs = Number(readFileSync(starts, 'utf8').split('\n')[0]);
       const healthy = await waitFor(
         'the known-good release to be healthy',

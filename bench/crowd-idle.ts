@@ -22,13 +22,13 @@ export const crowdIdle: Benchmark = {
     // A smaller value is indistinguishable from noise in one minute.
     atEtcd: { what: 'CPU that one idle worker adds on all etcds', unit: '% of one core', target: { atMost: 0.02 } },
   },
-  async open(place) {
+  async open(bench) {
     return async () => {
       const costs = new Map<number, VoterCosts>();
       for (const workers of crowds) {
-        const cluster = await benchCluster(place, 5000, { workers });
-        await untilSettled(cluster, place.signal);
-        costs.set(workers, await voterCosts(cluster, idleMs, place.signal));
+        const cluster = await benchCluster(bench, 5000, { workers });
+        await untilSettled(cluster, bench.signal);
+        costs.set(workers, await voterCosts(cluster, idleMs, bench.signal));
         await cluster.stop();
       }
       const perWorker = (of: 'leader' | 'etcds'): number =>

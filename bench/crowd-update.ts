@@ -25,14 +25,14 @@ export const crowdUpdate: Benchmark = {
     took: { what: 'the time of that update without staging', unit: 's' },
     staging: { what: 'staging on all of these nodes', unit: 's' },
   },
-  async open(place) {
-    const cluster = await benchCluster(place, heartbeatMs, { workers });
-    await untilSettled(cluster, place.signal);
+  async open(bench) {
+    const cluster = await benchCluster(bench, heartbeatMs, { workers });
+    await untilSettled(cluster, bench.signal);
     return async (n) => {
-      const build = await makeBuild({ to: join(place.dir, `build-${n}`), note: `crowd-update run ${n}` });
+      const build = await makeBuild({ to: join(bench.dir, `build-${n}`), note: `crowd-update run ${n}` });
       const atOnceOf = cluster.nodes.map(({ base }) => (etcdOf(base) === undefined ? atOnce : 1));
       const traces = cluster.nodes.map(traceNode);
-      const record = await mustUpdate(cluster, build, place.signal, ['--max-unavailable-workers', String(atOnce)]);
+      const record = await mustUpdate(cluster, build, bench.signal, ['--max-unavailable-workers', String(atOnce)]);
       const floors = floorsMs(traces, build, heartbeatMs);
       for (const trace of traces) trace.close();
       const floorMs = floors.reduce((sum, ms, i) => sum + ms / (atOnceOf[i] ?? 1), 0);

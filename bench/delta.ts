@@ -26,13 +26,13 @@ export const delta: Benchmark = {
     // Counts the blocks that each file reports. File systems that clone (xfs, btrfs) share those blocks.
     disk: { what: 'disk space per additional release, relative to its size, without file cloning', unit: '%' },
   },
-  async open(place) {
-    const cluster = await benchCluster(place, 1000);
-    let before = await buildWithPayload(join(place.dir, 'big'), { files, fileBytes });
-    await mustUpdate(cluster, before, place.signal);
+  async open(bench) {
+    const cluster = await benchCluster(bench, 1000);
+    let before = await buildWithPayload(join(bench.dir, 'big'), { files, fileBytes });
+    await mustUpdate(cluster, before, bench.signal);
     return async (n) => {
-      const after = await changeOneFile(before, join(place.dir, `big-${n}`), n);
-      const record = await mustUpdate(cluster, after, place.signal);
+      const after = await changeOneFile(before, join(bench.dir, `big-${n}`), n);
+      const record = await mustUpdate(cluster, after, bench.signal);
       const moved = Math.max(...record.tasks.map((task) => task.bytesTransferred));
       const shared = Math.max(...cluster.nodes.map((node) => sharedPercent(node, before, after)));
       const disk = Math.max(...cluster.nodes.map((node) => diskPercent(node, before, after)));

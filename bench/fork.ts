@@ -4,18 +4,18 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { Place } from './harness.ts';
+import type { BenchContext } from './harness.ts';
 
 /** Forks `main`, a file in bench/, and passes it the options in a JSON file. Returns when the child is ready. */
-export async function forkMain(place: Place, main: string, options: object): Promise<ChildProcess> {
-  const file = join(place.dir, `${main}.json`);
+export async function forkMain(bench: BenchContext, main: string, options: object): Promise<ChildProcess> {
+  const file = join(bench.dir, `${main}.json`);
   writeFileSync(file, JSON.stringify(options));
   const load = fork(fileURLToPath(new URL(main, import.meta.url)), [file], {
     execArgv: ['--import', 'tsx'],
     detached: true, // Ctrl-C reaches only the parent; the child exits with it
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });
-  place.defer(() => void load.kill('SIGKILL'));
+  bench.defer(() => void load.kill('SIGKILL'));
   await answer(load);
   return load;
 }
@@ -26,6 +26,6 @@ export async function answer(load: ChildProcess): Promise<unknown> {
   const ended = once(load, 'exit', { signal: done.signal }).then(([code]) => {
     throw new Error(`the load generator exited with code ${code}`);
   });
-  const said = once(load, 'message', { signal: done.signal }).then(([message]) => message as unknown);
-  return Promise.race([said, ended]).finally(() => done.abort());
+  const received = once(load, 'message', { signal: done.signal }).then(([message]) => message as unknown);
+  return Promise.race([received, ended]).finally(() => done.abort());
 }

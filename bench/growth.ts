@@ -44,12 +44,12 @@ export const growth: Benchmark = {
     bytes: { what: 'bytes written to the store for each node updated, at most', unit: 'bytes' },
     calls: { what: 'calls of all voters for each node updated, at most', unit: 'calls' },
   },
-  async open(place) {
-    const program = join(place.dir, 'growth.cjs');
+  async open(bench) {
+    const program = join(bench.dir, 'growth.cjs');
     await bundle(program, [], { entry: 'sim/growth.ts' });
     const simulate = async (workers: number, many: number): Promise<Growth> => {
       const args = [program, String(workers), String(many)];
-      return JSON.parse((await run(simulationNode(), args, { signal: place.signal })).stdout) as Growth;
+      return JSON.parse((await run(simulationNode(), args, { signal: bench.signal })).stdout) as Growth;
     };
     return async () => {
       const alone = voters * (await simulate(0, atOnce)).callsPerNode;

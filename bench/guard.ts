@@ -6,7 +6,7 @@ import { hashTreeSync } from '../src/release/tree-hash.js';
 import { askGuard } from '../src/trial/guard-process.ts';
 import { bundle, fakeNode } from '../test/cluster/fake-node.ts';
 import { nowMs } from '../test/support/wait.ts';
-import type { Benchmark, Place } from './harness.ts';
+import type { BenchContext, Benchmark } from './harness.ts';
 
 /** About the size of a claudecluster release. */
 const releaseBytes = 10_000_000;
@@ -20,40 +20,40 @@ export const guard: Benchmark = {
     start: { what: 'guard on a node on trial: from exec to its answer', unit: 'ms', target: { atMost: 100 } },
     back: { what: 'guard rollback to a 10 MB release: CPU time', unit: 'ms', target: { atMost: 100 } },
   },
-  async open(place) {
-    const guardFile = bundle('../../src/trial/guard-main.ts', place.dir);
+  async open(bench) {
+    const guardFile = bundle('../../src/trial/guard-main.ts', bench.dir);
     const node = fakeNode(guardFile);
-    place.defer(() => node.remove());
+    bench.defer(() => node.remove());
     node.putOnTrial();
-    const goBack = wayBack(place, guardFile);
+    const measureRollback = prepareRollback(bench, guardFile);
     return async () => {
       const beganMs = nowMs();
       const answer = await askGuard(guardFile, node.base, 'check', 5_000);
       const tookMs = nowMs() - beganMs;
       if (typeof answer === 'string') throw new Error(`the guard did not answer: ${answer}`);
-      return { start: tookMs, back: goBack() };
+      return { start: tookMs, back: measureRollback() };
     };
   },
 };
 
 /** Rolls back a fresh expired trial, which includes verifying the known-good release. Returns processor ms. */
-function wayBack(place: Pick<Place, 'dir'>, guardFile: string): () => number {
-  const meter = join(place.dir, 'meter.cjs');
+function prepareRollback(bench: Pick<BenchContext, 'dir'>, guardFile: string): () => number {
+  const meter = join(bench.dir, 'meter.cjs');
   writeFileSync(
     meter,
     "process.on('exit', () => { const { user, system } = process.cpuUsage(); console.error((user + system) / 1000); });",
   );
-  const [good, bad] = ['good', 'bad'].map((name) => makeRelease(join(place.dir, name))) as [string, string];
+  const [good, bad] = ['good', 'bad'].map((name) => makeRelease(join(bench.dir, name))) as [string, string];
   let round = 0;
   return () => {
     round += 1;
-    const base = join(place.dir, `back-${round}`);
+    const base = join(bench.dir, `back-${round}`);
     for (const name of ['releases', 'run', 'data', 'log']) mkdirSync(join(base, name), { recursive: true });
     for (const [hash, from] of [
       [good, 'good'],
       [bad, 'bad'],
     ] as const) {
-      symlinkSync(join(place.dir, from), join(base, 'releases', hash));
+      symlinkSync(join(bench.dir, from), join(base, 'releases', hash));
     }
     symlinkSync(`releases/${bad}`, join(base, 'dist'));
     symlinkSync(`releases/${good}`, join(base, 'dist.bak'));

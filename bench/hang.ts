@@ -17,14 +17,14 @@ export const hang: Benchmark = {
   figures: {
     back: { what: 'hanging build: health deadline to known-good healthy', unit: 's', target: { atMost: 5 } },
   },
-  async open(place) {
-    const cluster = await benchCluster(place, 1000);
+  async open(bench) {
+    const cluster = await benchCluster(bench, 1000);
     return async (n) => {
-      const build = await makeBuild({ to: join(place.dir, `build-${n}`), note: `hang run ${n}`, behaviour: 'hang' });
+      const build = await makeBuild({ to: join(bench.dir, `build-${n}`), note: `hang run ${n}`, behaviour: 'hang' });
       const traces = cluster.nodes.map(traceNode);
       const [deadlineMs] = await Promise.all([
         healthDeadline(cluster, build.version.buildHash),
-        mustFail(cluster, build, place.signal),
+        mustFail(cluster, build, bench.signal),
       ]);
       const healthy = await waitFor(
         'the known-good release to be healthy',

@@ -21,11 +21,11 @@ export interface Benchmark {
   /**
    * Prepares the benchmark once. Returns a function that performs run `n` (from 0) and returns every figure's value.
    */
-  open(place: Place): Promise<(n: number) => Promise<Record<string, number>>>;
+  open(bench: BenchContext): Promise<(n: number) => Promise<Record<string, number>>>;
 }
 
 /** The resources of a running benchmark. */
-export interface Place {
+export interface BenchContext {
   /** A temporary directory. */
   dir: string;
   /** Aborted when the user interrupts. */
@@ -55,12 +55,12 @@ const windDownMs = 20_000;
 /** Runs one benchmark and stops everything that it started. Throws if the measurement fails. */
 export async function runBenchmark(benchmark: Benchmark, runs: number, signal: AbortSignal): Promise<Result> {
   const cleanUps: (() => Promise<void> | void)[] = [];
-  const place: Place = { dir: tempDir('bench'), signal, defer: (cleanUp) => void cleanUps.push(cleanUp) };
-  place.defer(() => removeDir(place.dir));
+  const bench: BenchContext = { dir: tempDir('bench'), signal, defer: (cleanUp) => void cleanUps.push(cleanUp) };
+  bench.defer(() => removeDir(bench.dir));
   const interrupted = new Promise<never>((_, reject) => {
     signal.addEventListener('abort', () => reject(new Error('interrupted')), { once: true });
   });
-  const work = repeat(benchmark, runs, place);
+  const work = repeat(benchmark, runs, bench);
   try {
     const values = await Promise.race([work, interrupted]);
     return { name: benchmark.name, title: benchmark.title, figures: summarise(benchmark.figures, values) };
@@ -71,8 +71,8 @@ export async function runBenchmark(benchmark: Benchmark, runs: number, signal: A
   }
 }
 
-async function repeat(benchmark: Benchmark, runs: number, place: Place): Promise<Record<string, number>[]> {
-  const runOnce = await benchmark.open(place);
+async function repeat(benchmark: Benchmark, runs: number, bench: BenchContext): Promise<Record<string, number>[]> {
+  const runOnce = await benchmark.open(bench);
   const all: Record<string, number>[] = [];
   for (let n = 0; n < runs; n += 1) {
     const values = await runOnce(n);
@@ -111,18 +111,18 @@ export function median(values: number[]): number {
  * `heartbeatMs` is 5,000. `inMemory` puts the data in /dev/shm if that exists.
  */
 export async function benchCluster(
-  place: Place,
+  bench: BenchContext,
   heartbeatMs: number,
   options: { inMemory?: boolean; workers?: number } = {},
 ): Promise<DevCluster> {
   const memory = '/dev/shm';
   const inMemory = options.inMemory === true && existsSync(memory);
-  const home = inMemory ? mkdtempSync(join(memory, 'claudecluster-bench-')) : place.dir;
-  if (inMemory) place.defer(() => removeDir(home));
+  const home = inMemory ? mkdtempSync(join(memory, 'claudecluster-bench-')) : bench.dir;
+  if (inMemory) bench.defer(() => removeDir(home));
   const dir = join(home, 'cluster');
-  place.defer(() => stopDevCluster(dir));
+  bench.defer(() => stopDevCluster(dir));
   const { workers = 0 } = options;
   // All nodes start at once and share the CPUs.
   const startMs = 60_000 + workers * 10_000;
-  return startDevCluster({ nodes: 3, workers, heartbeatMs, dir, startMs, signal: place.signal });
+  return startDevCluster({ nodes: 3, workers, heartbeatMs, dir, startMs, signal: bench.signal });
 }

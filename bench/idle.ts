@@ -17,13 +17,13 @@ export const idle: Benchmark = {
     cpu: { what: 'daemon idle for a minute: CPU', unit: '% of one core', target: { atMost: 2 } },
     ready: { what: 'daemon ready, from exec, with a member that has data', unit: 's', target: { atMost: 2 } },
   },
-  async open(place) {
-    const cluster = await benchCluster(place, 5000);
+  async open(bench) {
+    const cluster = await benchCluster(bench, 5000);
     return async (n) => {
       const daemons = cluster.nodes.map(({ base }) => mustFind(base));
       const before = daemons.map(cpuMs);
       const beganMs = nowMs();
-      await sleep(idleMs, undefined, { signal: place.signal });
+      await sleep(idleMs, undefined, { signal: bench.signal });
       const tookMs = nowMs() - beganMs;
       const used = daemons.map((pid, i) => cpuMs(pid) - (before[i] ?? 0));
       const resident = Math.max(...daemons.map(residentBytes)) / 1e6;

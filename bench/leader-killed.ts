@@ -7,7 +7,7 @@ import { type Build, makeBuild } from '../test/support/builds.ts';
 import { spawnCli } from '../test/support/cli.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { nowMs } from '../test/support/wait.ts';
-import { type Benchmark, benchCluster, type Place } from './harness.ts';
+import { type BenchContext, type Benchmark, benchCluster } from './harness.ts';
 
 /** Measures the failover time when the leader and its etcd die during an update. */
 export const leaderKilled: Benchmark = {
@@ -22,19 +22,19 @@ export const leaderKilled: Benchmark = {
     },
     dark: { what: 'leader without power: time until the next leader acts', unit: 's', target: { atMost: 8 } },
   },
-  async open(place) {
-    const cluster = await benchCluster(place, 1000);
-    const hands = createFaultInjector(cluster.nodes);
+  async open(bench) {
+    const cluster = await benchCluster(bench, 1000);
+    const faults = createFaultInjector(cluster.nodes);
     return async (n) => {
       const build = (kind: string) =>
-        makeBuild({ to: join(place.dir, `build-${kind}-${n}`), note: `leader-killed ${kind} run ${n}` });
-      const killed = await untilNextActs(place, cluster, await build('killed'), (leader) => hands.kill(leader));
+        makeBuild({ to: join(bench.dir, `build-${kind}-${n}`), note: `leader-killed ${kind} run ${n}` });
+      const killed = await untilNextActs(bench, cluster, await build('killed'), (leader) => faults.kill(leader));
       const dark = await untilNextActs(
-        place,
+        bench,
         cluster,
         await build('dark'),
-        (leader) => hands.powerOff(leader),
-        () => hands.mend(),
+        (leader) => faults.powerOff(leader),
+        () => faults.mend(),
       );
       return { killed, dark };
     };
@@ -43,14 +43,14 @@ export const leaderKilled: Benchmark = {
 
 /** Kills the leader once the first node is on trial. Returns the seconds until the next leader's first event. */
 async function untilNextActs(
-  place: Place,
+  bench: BenchContext,
   cluster: DevCluster,
   build: Build,
   kill: (leader: string) => void,
   mend: () => void = () => undefined,
 ): Promise<number> {
   const leader = (await waitForHealthyCluster(cluster)).cluster.leader ?? '';
-  const child = spawnCli(['update', build.dir, '--yes', '--json'], { config: cluster.config, signal: place.signal });
+  const child = spawnCli(['update', build.dir, '--yes', '--json'], { config: cluster.config, signal: bench.signal });
   child.on('error', () => undefined);
   child.stderr?.resume();
   const ended = new Promise<number | null>((resolve) => child.once('close', resolve));

@@ -20,12 +20,12 @@ export const overhead: Benchmark = {
     },
     staging: { what: 'staging time, with all nodes still in service', unit: 's' },
   },
-  async open(place) {
-    const cluster = await benchCluster(place, heartbeatMs);
+  async open(bench) {
+    const cluster = await benchCluster(bench, heartbeatMs);
     return async (n) => {
-      const build = await makeBuild({ to: join(place.dir, `build-${n}`), note: `overhead run ${n}` });
+      const build = await makeBuild({ to: join(bench.dir, `build-${n}`), note: `overhead run ${n}` });
       const traces = cluster.nodes.map(traceNode);
-      const record = await mustUpdate(cluster, build, place.signal);
+      const record = await mustUpdate(cluster, build, bench.signal);
       const floorMs = floorsMs(traces, build, heartbeatMs).reduce((sum, ms) => sum + ms, 0);
       for (const trace of traces) trace.close();
       const { walkMs, stagingMs } = await timesOf(cluster, record);

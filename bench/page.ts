@@ -10,8 +10,8 @@ import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { reconfigure } from '../test/support/reconfigure.ts';
 import { nowMs } from '../test/support/wait.ts';
 import { answer } from './fork.ts';
-import { type Benchmark, benchCluster, median, type Place } from './harness.ts';
-import { letIn, startLoad } from './streams.ts';
+import { type BenchContext, type Benchmark, benchCluster, median } from './harness.ts';
+import { admitWorkers, startLoad } from './streams.ts';
 import type { Counts } from './streams-main.ts';
 import { eventsOf, mustUpdate } from './updates.ts';
 import { untilSettled, voterCosts } from './voters.ts';
@@ -42,39 +42,39 @@ export const page: Benchmark = {
       target: { atMost: 5 },
     },
     people: {
-      what: `the same for${viewersCount} logged-in users`,
+      what: `the same for ${viewersCount} logged-in users`,
       unit: '% of one core',
       target: { atMost: 5 },
     },
     late: { what: 'late worker heartbeats with those viewers', unit: 'heartbeats', target: { atMost: 0 } },
     scrape: { what: '/metrics response time on the leader of 100 nodes, median', unit: 'ms', target: { atMost: 50 } },
   },
-  async open(place) {
-    const cluster = await benchCluster(place, heartbeatMs);
+  async open(bench) {
+    const cluster = await benchCluster(bench, heartbeatMs);
     const ports = await freePorts(6, systemClock);
     await reconfigure(
       cluster,
       (at) =>
         `http: { listen: "127.0.0.1:${ports[at]}", anonymous: true }\nmetrics: { listen: "127.0.0.1:${ports[at + 3]}" }`,
     );
-    await untilSettled(cluster, place.signal);
+    await untilSettled(cluster, bench.signal);
     // Measure this first, because the synthetic workers cannot be updated.
-    const event = await eventDelay(place, cluster, `http://127.0.0.1:${ports[await leaderOf(cluster)]}${livePath}`);
-    letIn(cluster, workers);
-    const load = await startLoad(place, cluster, workers, { heartbeatMs, leaseMs: 5_000 });
+    const event = await eventDelay(bench, cluster, `http://127.0.0.1:${ports[await leaderOf(cluster)]}${livePath}`);
+    admitWorkers(cluster, workers);
+    const load = await startLoad(bench, cluster, workers, { heartbeatMs, leaseMs: 5_000 });
     const executablePath = findProgram('chromium') ?? 'chromium';
     const browser = await chromium.launch({ executablePath, args: ['--disable-background-networking'] });
-    place.defer(() => browser.close());
+    bench.defer(() => browser.close());
     return async () => {
       const at = await leaderOf(cluster);
       const [wall, metrics] = [ports[at], ports[at + 3]].map((port) => `http://127.0.0.1:${port}`);
       const paint = await firstPaint(browser, `${wall}/`);
-      const scrape = await medianOf(scrapes, () => fetch(`${metrics}/metrics`).then((said) => said.text()));
-      const idle = await voterCosts(cluster, measureMs, place.signal);
+      const scrape = await medianOf(scrapes, () => fetch(`${metrics}/metrics`).then((reply) => reply.text()));
+      const idle = await voterCosts(cluster, measureMs, bench.signal);
       const stop = new AbortController();
       for (let count = 0; count < viewersCount; count += 1) void follow(`${wall}${livePath}`, stop.signal);
       load.send('count');
-      const busy = await voterCosts(cluster, measureMs, place.signal);
+      const busy = await voterCosts(cluster, measureMs, bench.signal);
       load.send('tell');
       const { late } = (await answer(load)) as Counts;
       stop.abort();
@@ -82,7 +82,7 @@ export const page: Benchmark = {
       for (let count = 0; count < viewersCount; count += 1) cookies.push(await logIn(cluster, `${wall}`));
       const leave = new AbortController();
       for (const cookie of cookies) void follow(`${wall}${livePath}`, leave.signal, cookie);
-      const crowded = await voterCosts(cluster, measureMs, place.signal);
+      const crowded = await voterCosts(cluster, measureMs, bench.signal);
       leave.abort();
       const above = (costs: typeof idle): number => costs.leader - idle.leader;
       return { paint, event, viewers: above(busy), people: above(crowded), late, scrape };
@@ -121,8 +121,8 @@ async function firstPaint(browser: Browser, url: string): Promise<number> {
 
 /** Logs in with the link that `claudecluster ui` prints. Returns the session cookie. */
 async function logIn(cluster: DevCluster, page: string): Promise<string> {
-  const said = await cluster.cli(['ui', '--at', page, '--json']);
-  const { url } = JSON.parse(said.stdout) as { url: string };
+  const reply = await cluster.cli(['ui', '--at', page, '--json']);
+  const { url } = JSON.parse(reply.stdout) as { url: string };
   const body = new URLSearchParams({ code: new URL(url).hash.slice(1) });
   const opened = await fetch(`${page}/login`, { method: 'POST', body, redirect: 'manual' });
   return opened.headers.get('set-cookie')?.split(';')[0] ?? '';
@@ -150,12 +150,12 @@ async function follow(url: string, signal: AbortSignal, cookie = ''): Promise<Ma
 }
 
 /** Returns the median event delay during an update, up to the restart of the node that serves the page. */
-async function eventDelay(place: Place, cluster: DevCluster, url: string): Promise<number> {
-  const build = await makeBuild({ to: join(place.dir, 'page'), note: 'page' });
+async function eventDelay(bench: BenchContext, cluster: DevCluster, url: string): Promise<number> {
+  const build = await makeBuild({ to: join(bench.dir, 'page'), note: 'page' });
   const stop = new AbortController();
   const following = follow(url, stop.signal);
   await sleep(1_000);
-  const record = await mustUpdate(cluster, build, place.signal);
+  const record = await mustUpdate(cluster, build, bench.signal);
   stop.abort();
   const seen = await following;
   const delays = (await eventsOf(cluster, record.id)).flatMap(({ number, at }) => {

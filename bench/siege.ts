@@ -9,9 +9,9 @@ import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { nowMs } from '../test/support/wait.ts';
 import { votersOf } from '../test/support/write-probe.ts';
 import { answer, forkMain } from './fork.ts';
-import { type Benchmark, benchCluster, type Place } from './harness.ts';
+import { type BenchContext, type Benchmark, benchCluster } from './harness.ts';
 import type { SiegeCounts, SiegeOptions } from './siege-main.ts';
-import { letIn, startLoad } from './streams.ts';
+import { admitWorkers, startLoad } from './streams.ts';
 import type { Counts } from './streams-main.ts';
 import { untilSettled } from './voters.ts';
 
@@ -39,42 +39,42 @@ export const siege: Benchmark = {
     leaders: { what: 'leader changes under that load', unit: 'changes', target: { atMost: 0 } },
     calls: { what: 'viewer calls answered by all voters under that load', unit: 'calls a second' },
   },
-  async open(place) {
-    const cluster = await benchCluster(place, heartbeatMs);
-    await untilSettled(cluster, place.signal);
-    letIn(cluster, workers);
-    const load = await startLoad(place, cluster, workers, { heartbeatMs, leaseMs: 5_000 });
+  async open(bench) {
+    const cluster = await benchCluster(bench, heartbeatMs);
+    await untilSettled(cluster, bench.signal);
+    admitWorkers(cluster, workers);
+    const load = await startLoad(bench, cluster, workers, { heartbeatMs, leaseMs: 5_000 });
     return async () => {
-      const peace = await measure(cluster, load, place.signal);
-      const harm = await attack(place, cluster);
-      await sleep(riseMs, undefined, { signal: place.signal });
-      const before = await countsOf(harm);
-      const war = await measure(cluster, load, place.signal);
-      const after = await countsOf(harm);
-      harm.kill();
+      const baseline = await measure(cluster, load, bench.signal);
+      const generator = await attack(bench, cluster);
+      await sleep(riseMs, undefined, { signal: bench.signal });
+      const before = await countsOf(generator);
+      const underLoad = await measure(cluster, load, bench.signal);
+      const after = await countsOf(generator);
+      generator.kill();
       console.error(`  ${after.begun} handshakes begun, ${after.refused} calls refused`);
-      await sleep(riseMs, undefined, { signal: place.signal });
+      await sleep(riseMs, undefined, { signal: bench.signal });
       return {
-        peace: peace.longestMs,
-        voters: war.longestMs / peace.longestMs,
-        answered: peace.slowestMs,
-        workers: war.slowestMs,
-        leaders: war.leaders,
+        peace: baseline.longestMs,
+        voters: underLoad.longestMs / baseline.longestMs,
+        answered: baseline.slowestMs,
+        workers: underLoad.slowestMs,
+        leaders: underLoad.leaders,
         calls: (after.answered - before.answered) / (measureMs / 1_000),
       };
     };
   },
 };
 
-function attack(place: Place, cluster: DevCluster): Promise<ChildProcess> {
+function attack(bench: BenchContext, cluster: DevCluster): Promise<ChildProcess> {
   const voters = cluster.nodes.map(({ address }) => address);
   const options: SiegeOptions = { ca: join(cluster.dir, 'ca'), voters, ...attackers };
-  return forkMain(place, 'siege-main.ts', options);
+  return forkMain(bench, 'siege-main.ts', options);
 }
 
-async function countsOf(harm: ChildProcess): Promise<SiegeCounts> {
-  harm.send('tell');
-  return (await answer(harm)) as SiegeCounts;
+async function countsOf(generator: ChildProcess): Promise<SiegeCounts> {
+  generator.send('tell');
+  return (await answer(generator)) as SiegeCounts;
 }
 
 interface Measured {
@@ -93,7 +93,7 @@ async function measure(cluster: DevCluster, load: ChildProcess, signal: AbortSig
   const lastMs = new Map<string, { revision: number; atMs: number }>();
   let longestMs = 0;
   try {
-    const led = await epoch();
+    const firstEpoch = await epoch();
     load.send('count');
     const until = nowMs() + measureMs;
     while (nowMs() < until) {
@@ -110,7 +110,7 @@ async function measure(cluster: DevCluster, load: ChildProcess, signal: AbortSig
     load.send('tell');
     const { slowestMs, problem } = (await answer(load)) as Counts;
     if (problem !== '') throw new Error(`a worker's heartbeat failed: ${problem}`);
-    return { longestMs, slowestMs, leaders: (await epoch()) - led };
+    return { longestMs, slowestMs, leaders: (await epoch()) - firstEpoch };
   } finally {
     await store.close();
   }

@@ -4,7 +4,7 @@ import type { UpdateEvent } from '../src/cluster/update/record.ts';
 import { waitForHealthyCluster } from '../test/faults/support/invariants.ts';
 import { spawnCli } from '../test/support/cli.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
-import { type Benchmark, benchCluster, type Place } from './harness.ts';
+import { type BenchContext, type Benchmark, benchCluster } from './harness.ts';
 import { buildWithPayload } from './payload.ts';
 
 const size = { files: 50, fileBytes: 1_000_000 };
@@ -34,11 +34,11 @@ export const spread: Benchmark = {
     sent: { what: `bytes that one source sent for ${all} nodes, at most`, unit: 'MB' },
     took: { what: `staging on ${all} nodes of one machine`, unit: 's' },
   },
-  async open(place) {
-    const cluster = await benchCluster(place, 1000, { workers: all - 3 });
+  async open(bench) {
+    const cluster = await benchCluster(bench, 1000, { workers: all - 3 });
     return async (n) => {
       const trees = new Map<number, Tree>();
-      for (const nodes of counts) trees.set(nodes, await stageOn(place, cluster, nodes, n));
+      for (const nodes of counts) trees.set(nodes, await stageOn(bench, cluster, nodes, n));
       const largest = trees.get(all);
       if (largest === undefined) throw new Error('nothing was staged');
       return {
@@ -67,15 +67,15 @@ interface Tree {
 }
 
 /** Starts an update of `nodes` nodes and aborts it once all are staged. */
-async function stageOn(place: Place, cluster: DevCluster, nodes: number, n: number): Promise<Tree> {
+async function stageOn(bench: BenchContext, cluster: DevCluster, nodes: number, n: number): Promise<Tree> {
   const leader = (await waitForHealthyCluster(cluster)).cluster.leader ?? '';
   // Fresh random data, or a source would send only what changed.
-  const build = await buildWithPayload(join(place.dir, `build-${n}-${nodes}`), size);
+  const build = await buildWithPayload(join(bench.dir, `build-${n}-${nodes}`), size);
   const others = cluster.nodes.map(({ nodeId }) => nodeId).filter((nodeId) => nodeId !== leader);
   const only = [leader, ...others.slice(0, nodes - 1)];
   const child = spawnCli(['update', build.dir, '--yes', '--json', '--only', ...only], {
     config: cluster.config,
-    signal: place.signal,
+    signal: bench.signal,
   });
   child.on('error', () => undefined);
   child.stderr?.resume();

@@ -8,7 +8,7 @@ import { readVersion } from '../test/support/builds.ts';
 import { dist } from '../test/support/cli.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { answer, forkMain } from './fork.ts';
-import { type Benchmark, benchCluster, type Place } from './harness.ts';
+import { type BenchContext, type Benchmark, benchCluster } from './harness.ts';
 import type { Counts, StreamsOptions } from './streams-main.ts';
 import { untilSettled, voterCosts } from './voters.ts';
 
@@ -34,24 +34,24 @@ export const streams: Benchmark = {
       target: { atMost: 0 },
     },
   },
-  async open(place) {
+  async open(bench) {
     checkDescriptors();
-    const cluster = await benchCluster(place, heartbeatMs);
-    await untilSettled(cluster, place.signal);
+    const cluster = await benchCluster(bench, heartbeatMs);
+    await untilSettled(cluster, bench.signal);
     const workers = Array.from({ length: streamsCount }, (_, index) => `s${index + 1}`);
-    letIn(cluster, workers);
+    admitWorkers(cluster, workers);
     return async () => {
-      const idle = await voterCosts(cluster, idleMs, place.signal);
-      const load = await startLoad(place, cluster, workers, { heartbeatMs, leaseMs });
-      await sleep(calmMs, undefined, { signal: place.signal });
+      const idle = await voterCosts(cluster, idleMs, bench.signal);
+      const load = await startLoad(bench, cluster, workers, { heartbeatMs, leaseMs });
+      await sleep(calmMs, undefined, { signal: bench.signal });
       load.send('count');
-      const busy = await voterCosts(cluster, idleMs, place.signal);
+      const busy = await voterCosts(cluster, idleMs, bench.signal);
       load.send('tell');
       const counts = (await answer(load)) as Counts;
       const { nodes } = await cluster.status();
-      const heard = nodes.filter(({ nodeId, status }) => workers.includes(nodeId) && status === 'active').length;
-      if (heard < streamsCount)
-        throw new Error(`the cluster knows ${heard} of ${streamsCount} workers: ${counts.problem}`);
+      const activeCount = nodes.filter(({ nodeId, status }) => workers.includes(nodeId) && status === 'active').length;
+      if (activeCount < streamsCount)
+        throw new Error(`the cluster knows ${activeCount} of ${streamsCount} workers: ${counts.problem}`);
       load.kill();
       if (counts.late > 0) console.error(`  ${counts.late} of ${counts.sent} reports were late: ${counts.problem}`);
       return {
@@ -75,7 +75,7 @@ function checkDescriptors(): void {
 }
 
 /** Names them as members in the voters' own files, as cluster creation does, so that they need no approval. */
-export function letIn(cluster: DevCluster, workers: string[]): void {
+export function admitWorkers(cluster: DevCluster, workers: string[]): void {
   for (const { base } of cluster.nodes) {
     const { bootstrap } = bootstrapPaths(nodePaths(base).data);
     const before = JSON.parse(readFileSync(bootstrap, 'utf8')) as Bootstrap;
@@ -85,7 +85,7 @@ export function letIn(cluster: DevCluster, workers: string[]): void {
 
 /** Starts the synthetic workers. Returns when the first report of each has been answered. */
 export async function startLoad(
-  place: Place,
+  bench: BenchContext,
   cluster: DevCluster,
   workers: string[],
   times: { heartbeatMs: number; leaseMs: number },
@@ -98,5 +98,5 @@ export async function startLoad(
     ...times,
     release: { buildHash, version, gitCommit },
   };
-  return forkMain(place, 'streams-main.ts', options);
+  return forkMain(bench, 'streams-main.ts', options);
 }

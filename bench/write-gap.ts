@@ -9,7 +9,7 @@ import { mustUpdate } from './updates.ts';
 
 const calmMs = 10_000;
 
-interface Where {
+interface Variant {
   name: string;
   what: string;
   /** Targets for the gap in ms, and for its ratio to the gap of a bare rolling restart in the same run. */
@@ -19,13 +19,13 @@ interface Where {
 }
 
 /** Measures a client's write gaps during a bare rolling restart of etcd and during an update. */
-function benchmark(where: Where): Benchmark {
+function benchmark(variant: Variant): Benchmark {
   const target = (which: 'gap' | 'ratio') =>
-    where.atMost === undefined ? {} : { target: { atMost: where.atMost[which] } };
+    variant.atMost === undefined ? {} : { target: { atMost: variant.atMost[which] } };
   return {
-    name: where.name,
-    title: `longest gap between two acknowledged writes through a whole update of three voters, ${where.what}`,
-    runs: where.runs,
+    name: variant.name,
+    title: `longest gap between two acknowledged writes through a whole update of three voters, ${variant.what}`,
+    runs: variant.runs,
     figures: {
       gap: { what: 'longest gap between two acknowledged writes during an update', unit: 'ms', ...target('gap') },
       bare: {
@@ -40,13 +40,13 @@ function benchmark(where: Where): Benchmark {
       calm: { what: 'longest gap in ten seconds without an update', unit: 'ms' },
       lost: { what: 'acknowledged writes lost', unit: 'writes', target: { atMost: 0 } },
     },
-    async open(place) {
-      const cluster = await benchCluster(place, 1000, { inMemory: where.inMemory });
+    async open(bench) {
+      const cluster = await benchCluster(bench, 1000, { inMemory: variant.inMemory });
       return async (n) => {
-        const build = await makeBuild({ to: join(place.dir, `build-${n}`), note: `${where.name} run ${n}` });
+        const build = await makeBuild({ to: join(bench.dir, `build-${n}`), note: `${variant.name} run ${n}` });
         const probe = await startWriteProbe(cluster, { prefix: `/probe/${n}/` });
-        place.defer(() => probe.kill());
-        await sleep(calmMs, undefined, { signal: place.signal });
+        bench.defer(() => probe.kill());
+        await sleep(calmMs, undefined, { signal: bench.signal });
         const calm = (await probe.report()).longestGapMs;
         probe.resetGap();
         await rollMembers(cluster);
@@ -55,7 +55,7 @@ function benchmark(where: Where): Benchmark {
           timeoutMs: 60_000,
         });
         probe.resetGap();
-        await mustUpdate(cluster, build, place.signal);
+        await mustUpdate(cluster, build, bench.signal);
         const { longestGapMs: gap, lost } = await probe.stop();
         return { gap, bare, ratio: gap / bare, calm, lost };
       };

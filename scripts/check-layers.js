@@ -11,7 +11,7 @@ Checks the imports of ROOT/src and ROOT/sim (default ROOT: this repository) agai
 Prints each violation with its file, line and rule. Exit codes: 0 no violations, 1 violations.`;
 
 /** The layers, from top to bottom. A folder may import from itself and from lower layers, but not from its siblings. */
-const floors = [
+const layerOrder = [
   ['cli', 'mcp', 'http'],
   ['front'],
   ['daemon'],
@@ -67,29 +67,29 @@ function importsOf(file, text) {
   return found;
 }
 
-const wingOf = (file) => file.split('/')[1];
-const floorOf = (wing) => floors.findIndex((floor) => floor.includes(wing));
+const folderOf = (file) => file.split('/')[1];
+const layerOf = (folder) => layerOrder.findIndex((siblings) => siblings.includes(folder));
 
 /** Returns the rule that an import between two files of src/ violates, or null. */
-function wallBetween(from, to) {
-  const [wing, other] = [wingOf(from), wingOf(to)];
+function violatedRule(from, to) {
+  const [folder, other] = [folderOf(from), folderOf(to)];
   const composes = roots.some((root) => root.test(from));
-  if (other === 'adapters' && wing !== 'adapters') {
+  if (other === 'adapters' && folder !== 'adapters') {
     return composes ? null : 'only daemon/compose and cli/compose may import an adapter';
   }
-  if (wing === 'adapters')
+  if (folder === 'adapters')
     return belowAdapters.includes(other) ? null : `an adapter may import only ${belowAdapters.join(', ')}`;
-  if (floorOf(wing) < 0) return `${wing}/ has no layer in scripts/check-layers.js`;
-  if (floorOf(other) < 0) return `${other}/ has no layer in scripts/check-layers.js`;
-  if (wing === other) return null;
+  if (layerOf(folder) < 0) return `${folder}/ has no layer in scripts/check-layers.js`;
+  if (layerOf(other) < 0) return `${other}/ has no layer in scripts/check-layers.js`;
+  if (folder === other) return null;
   // The daemon itself serves the HTTP front end.
   if (composes && other === 'http') return null;
-  if (floorOf(other) < floorOf(wing)) return `${wing} may not import upwards`;
-  return floorOf(other) === floorOf(wing) && !composes ? `${wing} and ${other} may not import each other` : null;
+  if (layerOf(other) < layerOf(folder)) return `${folder} may not import upwards`;
+  return layerOf(other) === layerOf(folder) && !composes ? `${folder} and ${other} may not import each other` : null;
 }
 
 /** Returns each import cycle once, as a list of its files. */
-function circles(graph) {
+function findCycles(graph) {
   const found = [];
   const done = new Set();
   const path = [];
@@ -121,18 +121,19 @@ export function check(root) {
     const text = readFileSync(join(root, file), 'utf8');
     const own = [];
     for (const { specifier, line } of importsOf(file, text)) {
-      const say = (rule) => broken.push(`${file}:${line}: imports '${specifier}': ${rule}`);
+      const report = (rule) => broken.push(`${file}:${line}: imports '${specifier}': ${rule}`);
       if (!specifier.startsWith('.')) {
-        outside.set(file, [...(outside.get(file) ?? []), { specifier, say }]);
-        if (timeModules.test(specifier) && timeless.some((place) => place.test(file))) say('use the clock port here');
+        outside.set(file, [...(outside.get(file) ?? []), { specifier, say: report }]);
+        if (timeModules.test(specifier) && timeless.some((pattern) => pattern.test(file)))
+          report('use the clock port here');
         continue;
       }
       const to = relative(root, resolve(root, dirname(file), specifier));
       if (known.has(to)) own.push(to);
       if (file.startsWith('src/') && to.startsWith('src/')) {
-        const rule = wallBetween(file, to);
-        if (rule !== null) say(rule);
-      } else if (file.startsWith('src/') && !specifier.endsWith('.json')) say('src/ may import only from src/');
+        const rule = violatedRule(file, to);
+        if (rule !== null) report(rule);
+      } else if (file.startsWith('src/') && !specifier.endsWith('.json')) report('src/ may import only from src/');
     }
     graph.set(file, own);
     if (file.startsWith('src/')) {
@@ -140,26 +141,26 @@ export function check(root) {
         broken.push(`${file}:${line}: AbortSignal.any: leaks memory on Node.js 20; use src/base/signals.ts`);
       });
     }
-    if (timeless.some((place) => place.test(file))) {
+    if (timeless.some((pattern) => pattern.test(file))) {
       codeLines(text, timeNames, (line, name) => {
         broken.push(`${file}:${line}: ${name}: time and randomness must come from a port here`);
       });
     }
   }
   for (const file of reach(graph, guardEntry)) {
-    for (const { specifier, say } of outside.get(file) ?? []) {
-      if (!specifier.startsWith('node:')) say('the guard may import only Node.js builtins and our own files');
+    for (const { specifier, say: report } of outside.get(file) ?? []) {
+      if (!specifier.startsWith('node:')) report('the guard may import only Node.js builtins and our own files');
     }
   }
-  for (const circle of circles(graph)) broken.push(`${circle[0]}: import cycle: ${circle.join(' -> ')}`);
+  for (const cycleFiles of findCycles(graph)) broken.push(`${cycleFiles[0]}: import cycle: ${cycleFiles.join(' -> ')}`);
   return broken;
 }
 
 /** Reports each line that matches `names`, except comment lines. */
-function codeLines(text, names, tell) {
+function codeLines(text, names, onMatch) {
   text.split('\n').forEach((one, at) => {
     const name = /^\s*(\*|\/\/|\/\*)/.test(one) ? null : names.exec(one);
-    if (name) tell(at + 1, name[1]);
+    if (name) onMatch(at + 1, name[1]);
   });
 }
 

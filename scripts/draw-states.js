@@ -42,7 +42,7 @@ const panels = [
 ];
 
 const goodEnds = ['committed', 'done', 'skipped'];
-const goingBack = ['rolling-back', 'stopping', 'reverting'];
+const rollbackStates = ['rolling-back', 'stopping', 'reverting'];
 
 const box = { width: 112, height: 34 };
 const pitch = { x: 150, y: 84 };
@@ -55,12 +55,12 @@ const round = (number) => Math.round(number * 10) / 10;
 const spread = (n, count) => (n - (count - 1) / 2) * Math.min(24, (box.width * 0.7) / count);
 
 function colour(state, table) {
-  if (table[state].length > 0) return goingBack.includes(state) ? 'back' : 'forward';
+  if (table[state].length > 0) return rollbackStates.includes(state) ? 'back' : 'forward';
   return goodEnds.includes(state) ? 'good' : 'end';
 }
 
-function drawBox(state, place, kind) {
-  const { x, y } = centre(place);
+function drawBox(state, position, kind) {
+  const { x, y } = centre(position);
   const corner = `x="${x - box.width / 2}" y="${y - box.height / 2}" width="${box.width}" height="${box.height}"`;
   return `  <rect class="${kind}" ${corner} rx="8"/>\n  <text x="${x}" y="${y + 4}">${state}</text>`;
 }
@@ -109,11 +109,11 @@ function drawBeginnings(table, places) {
 
 function drawPanel({ title, table: name, places }, tables, offset) {
   const table = tables[name];
-  const homeless = Object.keys(table).filter((state) => places[state] === undefined);
+  const unpositioned = Object.keys(table).filter((state) => places[state] === undefined);
   const gone = Object.keys(places).filter((state) => table[state] === undefined);
-  if (homeless.length + gone.length > 0) {
+  if (unpositioned.length + gone.length > 0) {
     throw new Error(
-      `scripts/draw-states.js: the layout of ${name} is out of date. Missing states: ${homeless.join(', ') || 'none'}. Unknown states: ${gone.join(', ') || 'none'}`,
+      `scripts/draw-states.js: the layout of ${name} is out of date. Missing states: ${unpositioned.join(', ') || 'none'}. Unknown states: ${gone.join(', ') || 'none'}`,
     );
   }
   const boxes = Object.keys(table).map((state) => drawBox(state, places[state], colour(state, table)));
@@ -124,8 +124,8 @@ function drawPanel({ title, table: name, places }, tables, offset) {
 function legend(y) {
   const kinds = [
     ['forward', 'going forward'],
-    ['back', 'going back'],
-    ['good', 'ended well'],
+    ['back', 'rolling back'],
+    ['good', 'succeeded'],
     ['end', 'ended otherwise, on a known release'],
   ];
   const entry = ([kind, words], n) =>

@@ -39,7 +39,7 @@ function wrapper(behaviour) {
     'self-test-fails': `process.stderr.write('this build fails its self-test\\n');\n  process.exit(1);`,
     'dies-after': `dieAfter(${Number(number ?? 0)});\n  require('./app.js');`,
   };
-  const verb = kind === 'self-test-fails' ? 'self-test' : 'daemon';
+  const affectedCommand = kind === 'self-test-fails' ? 'self-test' : 'daemon';
   return `#!/usr/bin/env node
 'use strict';
 const { existsSync, readFileSync } = require('node:fs');
@@ -70,7 +70,7 @@ function command() {
   return words[0];
 }
 
-if (command() === '${verb}') {
+if (command() === '${affectedCommand}') {
   ${acts[kind]}
 } else {
   require('./app.js');

@@ -124,16 +124,16 @@ async function layOutDocuments(root, seconds) {
 
 /** Generates the man page and shell completions with the release's own CLI. */
 async function layOutManual(root, release) {
-  const say = async (...words) =>
+  const runCli = async (...words) =>
     (await run(process.execPath, [join(release, 'index.js'), ...words], { maxBuffer: 1 << 24 })).stdout;
   const put = async (path, content) => {
     await mkdir(dirname(join(root, path)), { recursive: true });
     await writeFile(join(root, path), content);
   };
-  await put('usr/share/man/man8/claudecluster.8.gz', gzipSync(await say('manual'), { level: 9 }));
-  await put('usr/share/bash-completion/completions/claudecluster', await say('completion', 'bash'));
-  await put('usr/share/zsh/vendor-completions/_claudecluster', await say('completion', 'zsh'));
-  await put('usr/share/fish/vendor_completions.d/claudecluster.fish', await say('completion', 'fish'));
+  await put('usr/share/man/man8/claudecluster.8.gz', gzipSync(await runCli('manual'), { level: 9 }));
+  await put('usr/share/bash-completion/completions/claudecluster', await runCli('completion', 'bash'));
+  await put('usr/share/zsh/vendor-completions/_claudecluster', await runCli('completion', 'zsh'));
+  await put('usr/share/fish/vendor_completions.d/claudecluster.fish', await runCli('completion', 'fish'));
 }
 
 /** Lays out the package's files and scripts with an installer that replaces dpkg. Returns the directory to pack. */
@@ -187,18 +187,18 @@ export async function makePackages({ out, archs = architectures, release }) {
     const seconds = await sourceTime();
     const built = join(work, 'programs');
     await buildRelease({ repo, out: built, entries: programs });
-    const whole = join(work, 'archive');
-    const dist = join(whole, 'release');
+    const archiveDir = join(work, 'archive');
+    const dist = join(archiveDir, 'release');
     if (release === undefined) await buildRelease({ repo, out: dist });
     else await cp(resolve(release), dist, { recursive: true });
     // Do not stamp a signed build again, because that would drop its signature.
     const given = JSON.parse(await readFile(join(dist, 'version.json'), 'utf8').catch(() => '{}'));
     const { version } = given.signature === undefined ? await writeVersion(dist, new Date(seconds * 1000)) : given;
     await mkdir(out, { recursive: true });
-    for (const arch of archs) await layOutRuntime(join(whole, 'runtimes', await runtimeHash(arch, dist)), arch);
-    await settleTimes(whole, seconds);
+    for (const arch of archs) await layOutRuntime(join(archiveDir, 'runtimes', await runtimeHash(arch, dist)), arch);
+    await settleTimes(archiveDir, seconds);
     made.push(join(out, `claudecluster-${version}-release.tar.gz`));
-    await archive(made.at(-1), whole, ['release', 'runtimes']);
+    await archive(made.at(-1), archiveDir, ['release', 'runtimes']);
     for (const arch of archs) {
       const root = join(work, arch);
       await layOut(root, { release: dist, built, arch, version });

@@ -9,7 +9,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const repo = dirname(dirname(fileURLToPath(import.meta.url)));
-const place = join(repo, 'src', 'grpc', 'generated');
+const generatedDir = join(repo, 'src', 'grpc', 'generated');
 
 /** These options must match those of loadProto(), or the types will be wrong. */
 const reading = ['--longs=Number', '--enums=String', '--defaults', '--oneofs'];
@@ -36,9 +36,9 @@ const fresh = mkdtempSync(join(tmpdir(), 'claudecluster-proto-'));
 try {
   generate(fresh);
   if (!process.argv.includes('--check')) {
-    rmSync(place, { recursive: true, force: true });
-    cpSync(fresh, place, { recursive: true });
-  } else if (JSON.stringify(contents(fresh)) !== JSON.stringify(contents(place))) {
+    rmSync(generatedDir, { recursive: true, force: true });
+    cpSync(fresh, generatedDir, { recursive: true });
+  } else if (JSON.stringify(contents(fresh)) !== JSON.stringify(contents(generatedDir))) {
     console.error('src/grpc/generated does not match proto/: run `npm run proto` and commit the result');
     process.exitCode = 1;
   }

@@ -64,10 +64,10 @@ export const faults: Record<string, Fault> = {
   },
   /** In the middle of the next node command of a kind, wherever that runs. */
   crashInVerb: (world, random) => {
-    const verb = random.pick(['stage', 'stage', 'activate', 'commit', 'rollback']);
+    const nodeCommand = random.pick(['stage', 'stage', 'activate', 'commit', 'rollback']);
     let hitHost: Host | null = null;
     world.net.onCommand = (command, to) => {
-      if (command !== verb) return null;
+      if (command !== nodeCommand) return null;
       hitHost = world.host(to);
       hitHost.crashIn = crashOf(random);
       return { byMs: 0, againMs: null };

@@ -85,12 +85,12 @@ function measure(workers: number, atOnce: number): Growth {
     });
   });
   let ended: UpdateRecord | null = null;
-  const look = (): void => {
+  const poll = (): void => {
     const kv = world.store.below(keys.updates)[0];
     if (kv !== undefined) ended = readBack(kv.value) as UpdateRecord;
-    else sched.after(nobody, 100, look);
+    else sched.after(nobody, 100, poll);
   };
-  look();
+  poll();
   run(() => ended !== null || refused !== '');
   const { outcome } = (ended ?? {}) as Partial<UpdateRecord>;
   if (outcome !== 'committed') throw new Error(`${outcome ?? refused}`);

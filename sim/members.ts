@@ -127,17 +127,17 @@ function untilDone(world: World, what: string, about: Host, work: (deps: Deps) =
     if (able.length === 0) return void sched.after(nobody, 1_000, attempt);
     const daemon = random.pick(able).daemon as Daemon;
     const { proc } = daemon;
-    let told = false;
-    const tell = (inMs: number, next: () => void): void => {
-      if (told) return;
-      told = true;
+    let reported = false;
+    const report = (inMs: number, next: () => void): void => {
+      if (reported) return;
+      reported = true;
       sched.after(nobody, inMs, next);
     };
-    sched.after(nobody, givenUpMs, () => tell(0, attempt));
+    sched.after(nobody, givenUpMs, () => report(0, attempt));
     sched.after(proc, 1, () => {
       work(depsOf(world, daemon)).then(
         (then) =>
-          tell(1, () => {
+          report(1, () => {
             world.trace.line(`operator: ${what}: done`);
             world.changing = '';
             then();
@@ -145,7 +145,7 @@ function untilDone(world: World, what: string, about: Host, work: (deps: Deps) =
         (thrown: unknown) => {
           const { code, message } = ownError(thrown);
           world.trace.line(`operator: ${what}: ${code}: ${message}`);
-          tell(1_000, attempt);
+          report(1_000, attempt);
         },
       );
     });

@@ -2,9 +2,9 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Host } from '../../test/hosts/support/host.ts';
 import { waitFor } from '../../test/support/wait.ts';
-import { allHealthy, builds, type Ground } from './hosts.ts';
+import { allHealthy, builds, type Testbed } from './hosts.ts';
 import { withGuardAgain } from './scripted.ts';
-import { patience, type Way } from './way.ts';
+import { methodTimeouts, type UpdateMethod } from './way.ts';
 
 interface Status {
   cluster: { leader: string | null };
@@ -15,13 +15,13 @@ async function status(host: Host): Promise<Status> {
   return JSON.parse(await host.ok(['claudecluster', 'status', '--json'])) as Status;
 }
 
-async function untilOver({ hosts }: Ground): Promise<void> {
+async function untilOver({ hosts }: Testbed): Promise<void> {
   const over = async (): Promise<boolean> => (await status(hosts[0] as Host)).update === null;
   await waitFor('the update to end', over, { timeoutMs: 300_000, everyMs: 500 });
   await allHealthy(hosts);
 }
 
-export const claudecluster: Way = {
+export const claudecluster: UpdateMethod = {
   name: 'claudecluster',
   commands: ['claudecluster operator create ann --role deployer > ann.yaml', 'scp ann.yaml desk:'],
   files: [],
@@ -32,7 +32,7 @@ export const claudecluster: Way = {
     writeFileSync(join(desk.root, 'root/ann.yaml'), file, { mode: 0o600 });
   },
   update({ desk }, { name }) {
-    const wait = ['--health-timeout', `${patience.healthSeconds}s`];
+    const wait = ['--health-timeout', `${methodTimeouts.healthSeconds}s`];
     const argv = ['claudecluster', '--config', '/root/ann.yaml', 'update', `${builds}/${name}`, '--yes', ...wait];
     return desk.run(argv, { timeoutMs: 300_000 });
   },

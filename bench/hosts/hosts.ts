@@ -9,7 +9,7 @@ import { type ProbeTarget, startWriteProbe, type WriteProbe } from '../../test/s
 /** Path at which every host sees the builds. */
 export const builds = '/packages/builds';
 
-export interface Ground {
+export interface Testbed {
   /** The cluster's hosts. */
   hosts: Host[];
   /** The operator's workstation. */
@@ -20,7 +20,7 @@ export interface Ground {
 }
 
 /** A node's state, read from its metrics endpoint. */
-export interface Said {
+export interface HostHealth {
   healthy: boolean;
   /** First 12 digits of the buildHash; '' if the node does not respond. */
   build: string;
@@ -28,7 +28,7 @@ export interface Said {
 
 const metrics = 'http://127.0.0.1:7424/metrics';
 
-export async function look(host: Host): Promise<Said> {
+export async function readHealth(host: Host): Promise<HostHealth> {
   const { stdout } = await host.run(['curl', '-sf', '--max-time', '2', metrics], { timeoutMs: 5_000 });
   return {
     healthy: /^claudecluster_node_healthy 1$/m.test(stdout),
@@ -37,12 +37,13 @@ export async function look(host: Host): Promise<Said> {
 }
 
 export async function allHealthy(hosts: Host[], timeoutMs = 120_000): Promise<void> {
-  const healthy = async (): Promise<boolean> => (await Promise.all(hosts.map(look))).every((said) => said.healthy);
+  const healthy = async (): Promise<boolean> =>
+    (await Promise.all(hosts.map(readHealth))).every((output) => output.healthy);
   await waitFor('three healthy hosts', healthy, { timeoutMs, everyMs: 250 });
 }
 
 /** @param packages directory with `this.deb` and the builds */
-export async function prepareGround(packages: string): Promise<Ground> {
+export async function prepareTestbed(packages: string): Promise<Testbed> {
   const fleet = await startFleet(4, { packages, also: ['openssh-server', 'ansible-core'] });
   const [first, second, third, desk] = fleet.hosts as [Host, Host, Host, Host];
   const hosts = [first, second, third];
@@ -54,13 +55,13 @@ export async function prepareGround(packages: string): Promise<Ground> {
         writeFileSync(join(host.root, 'etc/claudecluster/defaults.yaml'), defaults);
       }),
     );
-    const founded = await first.ok(['claudecluster', 'init', '--advertise', first.address, '--json']);
-    const { token } = JSON.parse(founded) as { token: string };
+    const initOutput = await first.ok(['claudecluster', 'init', '--advertise', first.address, '--json']);
+    const { token } = JSON.parse(initOutput) as { token: string };
     for (const next of [second, third]) {
       await next.ok(['claudecluster', 'join', first.address, '--token-file', '-'], { input: token });
     }
     await allHealthy(hosts);
-    await trustTheDesk(desk, hosts);
+    await installSshKey(desk, hosts);
   } catch (thrown) {
     await fleet.stop();
     throw thrown;
@@ -83,7 +84,7 @@ export async function prepareGround(packages: string): Promise<Ground> {
 }
 
 /** Sets up SSH keys as `ssh-keygen` and `ssh-copy-id` do. Only the script and Ansible need them. */
-async function trustTheDesk(desk: Host, hosts: Host[]): Promise<void> {
+async function installSshKey(desk: Host, hosts: Host[]): Promise<void> {
   await desk.ok(['ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', '/root/.ssh/id_ed25519']);
   const key = readFileSync(join(desk.root, 'root/.ssh/id_ed25519.pub'), 'utf8');
   for (const host of hosts) {
@@ -106,6 +107,6 @@ export async function countBytes(host: Host): Promise<void> {
 }
 
 export async function bytesCounted(host: Host): Promise<number> {
-  const said = await host.ok(['nft', 'list', 'chain', 'inet', 'bench', 'in']);
-  return Number(/counter packets \d+ bytes (\d+)/.exec(said)?.[1] ?? Number.NaN);
+  const output = await host.ok(['nft', 'list', 'chain', 'inet', 'bench', 'in']);
+  return Number(/counter packets \d+ bytes (\d+)/.exec(output)?.[1] ?? Number.NaN);
 }

@@ -13,26 +13,26 @@ import { repoRoot } from '../../test/support/cli.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { describeMachine } from '../machine.ts';
 import { claudecluster } from './claudecluster.ts';
-import { type Ground, prepareGround } from './hosts.ts';
-import { inPeace, inTrouble, restartSeconds, troubles } from './measure.ts';
+import { prepareTestbed, type Testbed } from './hosts.ts';
+import { faultScenarios, measureFault, measureGoodUpdate, restartSeconds } from './measure.ts';
 import { ansible, script } from './scripted.ts';
 import { asTable, type Measured, writeInto } from './table.ts';
-import type { Build, Way } from './way.ts';
+import type { Build, UpdateMethod } from './way.ts';
 
 /** claudecluster runs last, because it keeps managing a cluster's release once it has updated it. */
-const ways: Way[] = [script, ansible, claudecluster];
+const methods: UpdateMethod[] = [script, ansible, claudecluster];
 
 const help = `Usage: npm run bench:hosts -- [--only METHOD]… [--write]
 
-  --only METHOD   one of: ${ways.map(({ name }) => `"${name}"`).join(', ')}
+  --only METHOD   one of: ${methods.map(({ name }) => `"${name}"`).join(', ')}
   --write         put the table into docs/figures.md
 Takes about half an hour. Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
-type Makes = (name: string, behaviour?: 'crash' | 'hang' | 'dies-after=2000') => Promise<Build>;
+type BuildFactory = (name: string, behaviour?: 'crash' | 'hang' | 'dies-after=2000') => Promise<Build>;
 
 /** Packages the working tree. Returns a function that creates variants of its build. */
-async function prepareBuilds(packages: string): Promise<Makes> {
+async function prepareBuilds(packages: string): Promise<BuildFactory> {
   const arch = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim();
   const [archive = '', deb = ''] = await makePackages({ out: packages, archs: [arch] });
   renameSync(deb, join(packages, 'this.deb'));
@@ -46,25 +46,25 @@ async function prepareBuilds(packages: string): Promise<Makes> {
   };
 }
 
-async function measure(way: Way, ground: Ground, make: Makes): Promise<Measured> {
-  const tag = way.name.split(' ').at(-1) ?? '';
-  console.error(`\n${way.name}`);
-  await way.prepare(ground);
+async function measure(method: UpdateMethod, testbed: Testbed, make: BuildFactory): Promise<Measured> {
+  const tag = method.name.split(' ').at(-1) ?? '';
+  console.error(`\n${method.name}`);
+  await method.prepare(testbed);
   let runs = await make(`${tag}-first`);
-  await way.repair(ground, runs);
-  const restart = await restartSeconds(ground);
+  await method.repair(testbed, runs);
+  const restart = await restartSeconds(testbed);
   console.error(`  a restart takes ${restart.toFixed(1)} s`);
   const good = await make(`${tag}-good`);
-  const peace = await inPeace(ground, way, good, restart);
+  const peace = await measureGoodUpdate(testbed, method, good, restart);
   runs = good;
   console.error(`  ${JSON.stringify(peace)}`);
-  const seen: Measured = { way, peace, troubles: {} };
-  for (const [at, trouble] of troubles.entries()) {
-    const build = await make(`${tag}-${at}`, trouble.behaviour);
-    const aftermath = await inTrouble(ground, way, trouble, build);
-    seen.troubles[trouble.name] = aftermath;
-    console.error(`  ${trouble.name}: ${JSON.stringify(aftermath)}`);
-    await way.repair(ground, runs);
+  const seen: Measured = { way: method, peace, troubles: {} };
+  for (const [at, scenario] of faultScenarios.entries()) {
+    const build = await make(`${tag}-${at}`, scenario.behaviour);
+    const aftermath = await measureFault(testbed, method, scenario, build);
+    seen.troubles[scenario.name] = aftermath;
+    console.error(`  ${scenario.name}: ${JSON.stringify(aftermath)}`);
+    await method.repair(testbed, runs);
   }
   return seen;
 }
@@ -77,17 +77,17 @@ async function main(): Promise<number> {
     console.error(`${(wrong as Error).message}\n\n${help}`);
     return 2;
   }
-  const chosen = ways.filter(({ name }) => values.only?.includes(name) ?? true);
+  const chosen = methods.filter(({ name }) => values.only?.includes(name) ?? true);
   const packages = tempDir('bench-hosts');
-  let ground: Ground | undefined;
+  let testbed: Testbed | undefined;
   try {
     const measured: Measured[] = [];
     await untilInterrupted(async () => {
       const make = await prepareBuilds(packages);
-      ground = await prepareGround(packages);
-      for (const way of chosen) measured.unshift(await measure(way, ground, make));
+      testbed = await prepareTestbed(packages);
+      for (const method of chosen) measured.unshift(await measure(method, testbed, make));
     });
-    const table = `${asTable(measured, troubles)}\n\nMeasured on ${describeMachine().slice(0, 1).join()}.`;
+    const table = `${asTable(measured, faultScenarios)}\n\nMeasured on ${describeMachine().slice(0, 1).join()}.`;
     console.log(table);
     if (values.write) writeInto(join(repoRoot, 'docs/figures.md'), table);
     return 0;
@@ -95,7 +95,7 @@ async function main(): Promise<number> {
     console.error(failed);
     return 1;
   } finally {
-    await ground?.stop();
+    await testbed?.stop();
     removeDir(packages);
   }
 }

@@ -2,8 +2,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Host } from '../../test/hosts/support/host.ts';
 import { nowMs, waitFor } from '../../test/support/wait.ts';
-import { allHealthy, bytesCounted, countBytes, type Ground, look, type Said } from './hosts.ts';
-import { type Build, patience, type Way } from './way.ts';
+import { allHealthy, bytesCounted, countBytes, type HostHealth, readHealth, type Testbed } from './hosts.ts';
+import { type Build, methodTimeouts, type UpdateMethod } from './way.ts';
 
 export interface GoodUpdateResult {
   /** The duration of the command, s. */
@@ -17,12 +17,12 @@ export interface GoodUpdateResult {
 }
 
 /** Returns the mean time from a service restart until the host is healthy, s. Every method pays this cost. */
-export async function restartSeconds({ hosts }: Ground): Promise<number> {
+export async function restartSeconds({ hosts }: Testbed): Promise<number> {
   const took: number[] = [];
   for (const host of hosts) {
     const began = nowMs();
     await host.ok(['systemctl', 'restart', 'claudecluster.service']);
-    await waitFor('it to be healthy', async () => (await look(host)).healthy, { timeoutMs: 60_000, everyMs: 50 });
+    await waitFor('it to be healthy', async () => (await readHealth(host)).healthy, { timeoutMs: 60_000, everyMs: 50 });
     took.push((nowMs() - began) / 1_000);
     await allHealthy(hosts);
   }
@@ -30,25 +30,30 @@ export async function restartSeconds({ hosts }: Ground): Promise<number> {
 }
 
 /** Measures a successful update. Throws if it fails. */
-export async function inPeace(ground: Ground, way: Way, build: Build, restart: number): Promise<GoodUpdateResult> {
-  const { hosts } = ground;
-  const probe = await ground.write();
+export async function measureGoodUpdate(
+  testbed: Testbed,
+  method: UpdateMethod,
+  build: Build,
+  restart: number,
+): Promise<GoodUpdateResult> {
+  const { hosts } = testbed;
+  const probe = await testbed.write();
   try {
     await Promise.all(hosts.map(countBytes));
     await sleep(1_000);
     probe.resetGap();
     const began = nowMs();
-    const { code, stdout, stderr } = await way.update(ground, build);
+    const { code, stdout, stderr } = await method.update(testbed, build);
     const total = (nowMs() - began) / 1_000;
     const bytes = await Promise.all(hosts.map(bytesCounted));
     const { longestGapMs, lost } = await probe.stop();
-    const said = await Promise.all(hosts.map(look));
-    if (code !== 0 || lost > 0 || said.some((one) => one.build !== build.id)) {
-      throw new Error(`${way.name}: exit code ${code}, ${lost} writes lost\n${stdout}${stderr}`);
+    const states = await Promise.all(hosts.map(readHealth));
+    if (code !== 0 || lost > 0 || states.some((one) => one.build !== build.id)) {
+      throw new Error(`${method.name}: exit code ${code}, ${lost} writes lost\n${stdout}${stderr}`);
     }
     return {
       total,
-      overhead: total - hosts.length * (restart + patience.soakSeconds),
+      overhead: total - hosts.length * (restart + methodTimeouts.soakSeconds),
       gap: longestGapMs,
       megabytes: bytes.reduce((sum, one) => sum + one, 0) / 1e6,
     };
@@ -63,17 +68,17 @@ export interface FaultScenario {
   good: boolean;
   behaviour?: 'crash' | 'hang' | 'dies-after=2000';
   /** Injects the fault as soon as `host`, the first to restart on the new build, is down. */
-  strike?(ground: Ground, way: Way, host: Host): Promise<void>;
+  strike?(testbed: Testbed, method: UpdateMethod, host: Host): Promise<void>;
 }
 
-const cutPower = async (_: Ground, _way: Way, host: Host): Promise<void> => {
+const cutPower = async (_: Testbed, _way: UpdateMethod, host: Host): Promise<void> => {
   await host.cutPower();
   await sleep(5_000);
   await host.boot();
 };
-const killController = (ground: Ground, way: Way): Promise<void> => way.killController(ground);
+const killController = (testbed: Testbed, method: UpdateMethod): Promise<void> => method.killController(testbed);
 
-export const troubles: FaultScenario[] = [
+export const faultScenarios: FaultScenario[] = [
   { name: 'a build that crashes at start', good: false, behaviour: 'crash' },
   { name: 'a build that hangs', good: false, behaviour: 'hang' },
   { name: 'a build that dies 2 s after it was healthy', good: false, behaviour: 'dies-after=2000' },
@@ -98,51 +103,56 @@ const calmSeconds = 12;
 const blinkSeconds = 2.5;
 
 /** An unattended update with a fault. */
-export async function inTrouble(ground: Ground, way: Way, trouble: FaultScenario, build: Build): Promise<FaultResult> {
-  const { hosts } = ground;
+export async function measureFault(
+  testbed: Testbed,
+  method: UpdateMethod,
+  scenario: FaultScenario,
+  build: Build,
+): Promise<FaultResult> {
+  const { hosts } = testbed;
   let ended = false;
-  const running = way.update(ground, build).then(() => {
+  const running = method.update(testbed, build).then(() => {
     ended = true;
   });
-  const findDown = async (): Promise<Host | undefined> => hosts[(await lookAll(hosts)).findIndex(isDown)];
+  const findDown = async (): Promise<Host | undefined> => hosts[(await readAllHealth(hosts)).findIndex(isDown)];
   const down = await waitFor('a host to go down', findDown, { timeoutMs: 120_000, everyMs: 50 });
   const began = nowMs();
-  const striking = trouble.strike?.(ground, way, down) ?? Promise.resolve();
-  let said: Said[] = [];
+  const striking = scenario.strike?.(testbed, method, down) ?? Promise.resolve();
+  let states: HostHealth[] = [];
   let downSince: number | null = began;
-  let wellSince: number | null = null;
+  let healthySince: number | null = null;
   let longest = 0;
   for (;;) {
     const now = nowMs();
-    said = await lookAll(hosts);
-    if (said.some(isDown)) {
-      wellSince = null;
+    states = await readAllHealth(hosts);
+    if (states.some(isDown)) {
+      healthySince = null;
       downSince ??= now;
     } else {
-      wellSince ??= now;
-      if (downSince !== null && now - wellSince > blinkSeconds * 1_000) {
-        longest = Math.max(longest, wellSince - downSince);
+      healthySince ??= now;
+      if (downSince !== null && now - healthySince > blinkSeconds * 1_000) {
+        longest = Math.max(longest, healthySince - downSince);
         downSince = null;
       }
     }
-    if (ended && wellSince !== null && now - wellSince > calmSeconds * 1_000) break;
+    if (ended && healthySince !== null && now - healthySince > calmSeconds * 1_000) break;
     if (now - began > limitSeconds * 1_000) break;
     await sleep(200);
   }
   await striking;
-  if (!ended) await way.killController(ground);
+  if (!ended) await method.killController(testbed);
   await running;
-  return { downFor: downSince === null ? longest / 1_000 : null, left: describe(said, build) };
+  return { downFor: downSince === null ? longest / 1_000 : null, left: describe(states, build) };
 }
 
-const isDown = ({ healthy }: Said): boolean => !healthy;
-const lookAll = (hosts: Host[]): Promise<Said[]> => Promise.all(hosts.map(look));
+const isDown = ({ healthy }: HostHealth): boolean => !healthy;
+const readAllHealth = (hosts: Host[]): Promise<HostHealth[]> => Promise.all(hosts.map(readHealth));
 
-function describe(said: Said[], { id }: Build): string {
+function describe(states: HostHealth[], { id }: Build): string {
   const count = { 'on the new build': 0, 'on the old one': 0, 'not working': 0 };
-  for (const { healthy, build } of said) {
+  for (const { healthy, build } of states) {
     count[healthy ? (build === id ? 'on the new build' : 'on the old one') : 'not working'] += 1;
   }
   const parts = Object.entries(count).filter(([, many]) => many > 0);
-  return parts.map(([what, many]) => `${many === said.length ? 'all' : many} ${what}`).join(', ');
+  return parts.map(([what, many]) => `${many === states.length ? 'all' : many} ${what}`).join(', ');
 }

@@ -3,8 +3,8 @@ import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Host } from '../../test/hosts/support/host.ts';
-import { allHealthy, builds, type Ground } from './hosts.ts';
-import { addresses, type Build, patience, type Way } from './way.ts';
+import { allHealthy, builds, type Testbed } from './hosts.ts';
+import { addresses, type Build, methodTimeouts, type UpdateMethod } from './way.ts';
 
 const dist = '/opt/claudecluster/dist';
 const file = (name: string): string => fileURLToPath(new URL(`ways/${name}`, import.meta.url));
@@ -17,7 +17,7 @@ EnvironmentFile=
 Environment=CLAUDECLUSTER_SUPERVISOR_PID=1
 ExecStart=
 ExecStart=/usr/lib/claudecluster/node ${dist}/index.js daemon --config /etc/claudecluster/config.yaml
-TimeoutStartSec=${patience.healthSeconds}s
+TimeoutStartSec=${methodTimeouts.healthSeconds}s
 `;
 const guardUnits = ['claudecluster-guard.path', 'claudecluster-guard.service', 'claudecluster-helper.path'];
 const sshCommands = ['ssh-keygen', ...['host1', 'host2', 'host3'].map((host) => `ssh-copy-id root@${host}`)];
@@ -42,7 +42,7 @@ export async function withGuardAgain(host: Host): Promise<void> {
   ]);
 }
 
-async function putBack({ hosts }: Ground, { name }: Build): Promise<void> {
+async function reinstall({ hosts }: Testbed, { name }: Build): Promise<void> {
   for (const host of hosts) {
     await host.ok(['mkdir', '-p', dist]);
     await host.ok(['rsync', '-a', '--delete', `${builds}/${name}/`, `${dist}/`]);
@@ -53,23 +53,23 @@ async function putBack({ hosts }: Ground, { name }: Build): Promise<void> {
 }
 
 const common = {
-  async prepare({ hosts }: Ground) {
+  async prepare({ hosts }: Testbed) {
     await Promise.all(hosts.map(withoutGuard));
   },
-  repair: putBack,
+  repair: reinstall,
 };
 
-export const script: Way = {
+export const script: UpdateMethod = {
   ...common,
   name: 'a shell script over ssh',
   commands: sshCommands,
   files: [file('update.sh')],
-  async prepare(ground) {
-    await common.prepare(ground);
-    copyFileSync(file('update.sh'), join(ground.desk.root, 'root/update.sh'));
+  async prepare(testbed) {
+    await common.prepare(testbed);
+    copyFileSync(file('update.sh'), join(testbed.desk.root, 'root/update.sh'));
   },
   update({ desk, hosts }, { name, id }) {
-    const waits = [String(patience.healthSeconds), String(patience.soakSeconds)];
+    const waits = [String(methodTimeouts.healthSeconds), String(methodTimeouts.soakSeconds)];
     const argv = ['bash', '/root/update.sh', `${builds}/${name}`, id, ...waits, ...addresses(hosts)];
     return desk.run(argv, { timeoutMs: 300_000 });
   },
@@ -80,25 +80,25 @@ export const script: Way = {
 
 const settings = '[defaults]\ninventory = hosts\n[ssh_connection]\npipelining = True\n';
 
-export const ansible: Way = {
+export const ansible: UpdateMethod = {
   ...common,
   name: 'Ansible',
   commands: ['apt install ansible-core', ...sshCommands],
   files: [file('update.yaml')],
-  async prepare(ground) {
-    await common.prepare(ground);
-    const at = join(ground.desk.root, 'root/ansible');
+  async prepare(testbed) {
+    await common.prepare(testbed);
+    const at = join(testbed.desk.root, 'root/ansible');
     mkdirSync(at, { recursive: true });
     copyFileSync(file('update.yaml'), join(at, 'update.yaml'));
     writeFileSync(join(at, 'ansible.cfg'), settings);
-    writeFileSync(join(at, 'hosts'), `[cluster]\n${addresses(ground.hosts).join('\n')}\n`);
+    writeFileSync(join(at, 'hosts'), `[cluster]\n${addresses(testbed.hosts).join('\n')}\n`);
   },
   update({ desk }, { name, id }) {
     const variables = {
       release: `${builds}/${name}`,
       build: id,
-      health_seconds: patience.healthSeconds,
-      soak_seconds: patience.soakSeconds,
+      health_seconds: methodTimeouts.healthSeconds,
+      soak_seconds: methodTimeouts.soakSeconds,
     };
     const argv = ['ansible-playbook', 'update.yaml', '--extra-vars', JSON.stringify(variables)];
     return desk.run(['env', '-C', '/root/ansible', ...argv], { timeoutMs: 300_000 });

@@ -1,10 +1,10 @@
 /** Formats the comparison table of docs/figures.md. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { FaultResult, FaultScenario, GoodUpdateResult } from './measure.ts';
-import type { Way } from './way.ts';
+import type { UpdateMethod } from './way.ts';
 
 export interface Measured {
-  way: Way;
+  way: UpdateMethod;
   peace: GoodUpdateResult;
   /** Results by fault scenario name. */
   troubles: Record<string, FaultResult>;
@@ -13,12 +13,12 @@ export interface Measured {
 const marks = { begin: '<!-- side by side: npm run bench:hosts -- --write -->', end: '<!-- end of side by side -->' };
 
 /** Counts the lines that are neither blank nor comments. */
-const linesOf = ({ files }: Way): number =>
+const linesOf = ({ files }: UpdateMethod): number =>
   files.flatMap((path) => readFileSync(path, 'utf8').split('\n')).filter((line) => /^\s*[^\s#]/.test(line)).length;
 
 export function asTable(measured: Measured[], troubles: FaultScenario[]): string {
-  const row = (what: string, tell: (one: Measured) => string): string =>
-    `| ${[what, ...measured.map(tell)].join(' | ')} |`;
+  const row = (what: string, cell: (one: Measured) => string): string =>
+    `| ${[what, ...measured.map(cell)].join(' | ')} |`;
   const after = (name: string) => (one: Measured) => {
     const aftermath = one.troubles[name];
     if (aftermath === undefined) return '';

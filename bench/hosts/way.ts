@@ -1,9 +1,9 @@
 /** The interface of an update method. */
 import type { Host, Ran } from '../../test/hosts/support/host.ts';
-import type { Ground } from './hosts.ts';
+import type { Testbed } from './hosts.ts';
 
 /** Timeouts shared by all methods. */
-export const patience = { healthSeconds: 20, soakSeconds: 3 };
+export const methodTimeouts = { healthSeconds: 20, soakSeconds: 3 };
 
 export interface Build {
   /** Its directory in `builds`. */
@@ -12,20 +12,20 @@ export interface Build {
   id: string;
 }
 
-export interface Way {
+export interface UpdateMethod {
   name: string;
   /** The setup commands that the operator runs once. */
   commands: string[];
   /** The files that the operator writes and maintains. */
   files: string[];
   /** Prepares the hosts for this method. */
-  prepare(ground: Ground): Promise<void>;
+  prepare(ground: Testbed): Promise<void>;
   /** Runs the update as a single operator command. */
-  update(ground: Ground, build: Build): Promise<Ran>;
+  update(ground: Testbed, build: Build): Promise<Ran>;
   /** Kills the processes that drive the update, as the out-of-memory killer would. */
-  killController(ground: Ground): Promise<void>;
+  killController(ground: Testbed): Promise<void>;
   /** Makes all hosts healthy before the next scenario. The scripted methods reinstall `build`. */
-  repair(ground: Ground, build: Build): Promise<void>;
+  repair(ground: Testbed, build: Build): Promise<void>;
 }
 
 export const addresses = (hosts: Host[]): string[] => hosts.map(({ address }) => address);

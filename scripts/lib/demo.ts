@@ -73,15 +73,15 @@ async function badUpdate(cluster: DevCluster, probe: WriteProbe, dir: string, si
   const { code, record, gapMs } = await update(cluster, probe, build, signal);
   demand(code === 4, `exit code 4 (failed, and rolled back), saw ${code}`);
   demand(record.outcome === 'rolled-back', `the outcome 'rolled-back', saw '${record.outcome}'`);
-  const wentBack = record.tasks.filter((task) => task.phase === 'rolled-back').map((task) => task.nodeId);
-  demand(wentBack.length === 1, `exactly one node to roll back, saw ${wentBack.join(', ') || 'none'}`);
+  const rolledBack = record.tasks.filter((task) => task.phase === 'rolled-back').map((task) => task.nodeId);
+  demand(rolledBack.length === 1, `exactly one node to roll back, saw ${rolledBack.join(', ') || 'none'}`);
   demand(before !== null, 'a committed release');
   await everyNodeRuns(cluster, before);
   const page = pagePath(record);
   await cluster.cli(['updates', 'report', record.id, '--html', page]);
   printLine(updateReport(record, gapMs, await keepRecord(record)));
   printLine(`HTML report: ${relative(process.cwd(), page)}`);
-  printLine(`${wentBack[0]} rolled back automatically. Every node runs the good build ${before.slice(0, 12)}.`);
+  printLine(`${rolledBack[0]} rolled back automatically. Every node runs the good build ${before.slice(0, 12)}.`);
 }
 
 /** Runs the CLI's own `update` in this terminal, and measures the longest gap between two acknowledged writes meanwhile. */

@@ -69,7 +69,7 @@ export async function setup(purpose) {
   if (purpose !== 'ci') buildIfStale();
 }
 
-const say = (line) => console.error(`setup: ${line}`);
+const logStep = (line) => console.error(`setup: ${line}`);
 
 // ------------------------------------------------------------------------------------------------ Node and its modules
 
@@ -97,7 +97,9 @@ function installModules() {
   const lock = readJson(join(root, 'package-lock.json'));
   const installed = readJson(join(root, 'node_modules', '.package-lock.json'));
   if (lock !== null && installed !== null && modulesAreCurrent(lock, installed)) return;
-  say(`npm ci (${installed === null ? 'there is no node_modules' : 'node_modules is older than package-lock.json'})`);
+  logStep(
+    `npm ci (${installed === null ? 'there is no node_modules' : 'node_modules is older than package-lock.json'})`,
+  );
   run('npm', ['ci', '--no-audit', '--no-fund', '--loglevel=error']);
 }
 
@@ -116,7 +118,7 @@ export function simulationNode() {
 function installSimulationNode() {
   if (Number(process.versions.node.split('.')[0]) >= 24 || simulationNode() !== process.execPath) return;
   if (installAside(quickNodeRoot, `${quickNodePackage}@${quickNode}`, 'the simulation')) return;
-  say(`installation failed: the simulation will run on Node.js ${process.versions.node} and take about 50% longer`);
+  logStep(`installation failed: the simulation will run on Node.js ${process.versions.node} and take about 50% longer`);
 }
 
 const inspector = '2.12.0';
@@ -129,12 +131,12 @@ export const inspectorFile = join(inspectorRoot, 'node_modules', '.bin', 'mcp-in
 function installInspector() {
   if (existsSync(inspectorFile)) return;
   if (installAside(inspectorRoot, `@modelcontextprotocol/inspector@${inspector}`, 'one MCP test')) return;
-  say('installation failed, so that test will fail. Check that the npm registry is reachable.');
+  logStep('installation failed, so that test will fail. Check that the npm registry is reachable.');
 }
 
 /** Installs a package into its own directory, so that package.json need not list it. Returns false on failure. */
 function installAside(directory, wanted, purpose) {
-  say(`npm install ${wanted} (for ${purpose} only)`);
+  logStep(`npm install ${wanted} (for ${purpose} only)`);
   const quiet = ['--no-save', '--no-package-lock', '--no-audit', '--no-fund', '--ignore-scripts', '--loglevel=error'];
   mkdirSync(directory, { recursive: true });
   return tryRun(['npm', 'install', '--prefix', directory, ...quiet, wanted]);
@@ -168,8 +170,8 @@ function isExecutable(file) {
 /**
  * Throws SetupProblem if the output of `etcd --version` shows a version that is too old. Accepts unrecognised output.
  */
-export function checkEtcd(said) {
-  const [, version = '', major, minor] = /^etcd Version: ((\d+)\.(\d+)\S*)/m.exec(said ?? '') ?? [];
+export function checkEtcd(output) {
+  const [, version = '', major, minor] = /^etcd Version: ((\d+)\.(\d+)\S*)/m.exec(output ?? '') ?? [];
   if (version === '' || Number(major) > 3 || (Number(major) === 3 && Number(minor) >= 4)) return;
   throw new SetupProblem(
     `etcd ${version} is too old: 3.4 or newer is needed (available in Debian 12 and Ubuntu 24.04). ` +
@@ -189,14 +191,14 @@ function installPrograms(wanted, { optional }) {
   const names = missing.map((each) => each.program).join(' and ');
   const apt = aptGet();
   if (apt !== null) {
-    say(`apt-get install ${packages.join(' ')} (${names} missing)`);
+    logStep(`apt-get install ${packages.join(' ')} (${names} missing)`);
     if (!aptInstall(apt, packages) && !optional) {
       throw new SetupProblem(`apt-get could not install ${packages.join(' ')}. Try: ${commandByHand(packages)}`);
     }
     if (packages.includes('etcd-server')) stopPackagedEtcd(apt);
     return;
   }
-  if (optional) return say(`${names} not found: dependent tests will be skipped`);
+  if (optional) return logStep(`${names} not found: dependent tests will be skipped`);
   const how = findProgram('apt-get')
     ? `run this once, then try again:\n\n  ${commandByHand(packages)}\n`
     : `install ${packages.join(' and ')} with this system's package manager, then try again`;
@@ -219,14 +221,14 @@ function aptInstall(prefix, packages) {
   const install = () => apt('install', '-y', '-q', '--no-install-recommends', ...packages);
   const known = packages.every((name) => spawnSync('apt-cache', ['show', name], { stdio: 'ignore' }).status === 0);
   if (known && install()) return true;
-  say('apt-get update');
+  logStep('apt-get update');
   return apt('update', '-q') && install();
 }
 
 /** Stops the etcd service that Debian's package starts. Called only right after setup installed that package. */
 function stopPackagedEtcd(prefix) {
   if (!existsSync('/run/systemd/system')) return;
-  say('systemctl disable --now etcd (the service that the package just started; each node runs its own)');
+  logStep('systemctl disable --now etcd (the service that the package just started; each node runs its own)');
   tryRun([...prefix, 'systemctl', 'disable', '--now', 'etcd']);
 }
 
@@ -247,7 +249,7 @@ function buildIfStale() {
   const isTest = (name) => name.endsWith('.test.ts');
   const newest = Math.max(...sources.map((path) => newestMs(join(root, path), isTest)));
   if (built >= newest) return;
-  say(`npm run build (${built === 0 ? 'there is no dist' : 'dist is older than its sources'})`);
+  logStep(`npm run build (${built === 0 ? 'there is no dist' : 'dist is older than its sources'})`);
   run('npm', ['run', '--silent', 'build']);
 }
 

@@ -3,7 +3,7 @@ import { damaged } from '../world/releases.ts';
 import type { Checker, Host, World } from '../world/types.ts';
 
 export function checkDisk(world: World): Checker {
-  const look = (host: Host, view: 'entries' | 'durable', what: string): void => {
+  const checkDistLink = (host: Host, view: 'entries' | 'durable', what: string): void => {
     const dist = host.disk.root[view].get('dist');
     if (dist?.kind !== 'link') {
       world.violate('P2', `${host.id}: ${view}: dist is ${dist?.kind ?? 'missing'} after ${what}`);
@@ -19,8 +19,8 @@ export function checkDisk(world: World): Checker {
     diskChanged(host, change, path) {
       // Only what can concern dist or a release.
       if (path.startsWith('/data') || path.startsWith('/run') || path.startsWith('/log') || path.includes('/.')) return;
-      look(host, 'entries', `${change} ${path}`);
-      look(host, 'durable', `${change} ${path}`);
+      checkDistLink(host, 'entries', `${change} ${path}`);
+      checkDistLink(host, 'durable', `${change} ${path}`);
     },
   };
 }

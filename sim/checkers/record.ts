@@ -67,18 +67,18 @@ export function checkRecord(world: World): Checker {
     },
     atEnd() {
       /** Returns the release that each node should run, according to all records. */
-      const said = new Map<string, string>();
+      const expectedReleases = new Map<string, string>();
       // An unreadable record never ended; it counts as it was when an operator removed it.
       const all = [...ended, ...world.lostUpdates].sort((one, two) => one.atMs - two.atMs);
       for (const { record } of all) {
         for (const task of record.tasks) {
           const done = task.phase === 'committed' || task.phase === 'skipped';
-          if (done || wentOn(record, task)) said.set(task.nodeId, task.to);
+          if (done || wentOn(record, task)) expectedReleases.set(task.nodeId, task.to);
         }
       }
       for (const host of world.hosts) {
         const runs = host.daemon?.release ?? '';
-        const wanted = said.get(host.id) ?? host.furnished.at(-1) ?? '';
+        const wanted = expectedReleases.get(host.id) ?? host.furnished.at(-1) ?? '';
         // The substitute for a damaged release stays if the leader does not update stragglers.
         if (runs !== wanted && runs !== host.fellTo) {
           world.violate('record', `${host.id} runs ${runs.slice(0, 6)}, the records say ${wanted.slice(0, 6)}`);

@@ -15,7 +15,7 @@ export function createTruth(world: World): Checker {
     const node = host.disk.root.entries.get('trial.json');
     return node?.kind === 'file' ? parseTrial(node.text) : null;
   };
-  const look = (host: Host, byPowerCut: boolean): void => {
+  const inspectDisk = (host: Host, byPowerCut: boolean): void => {
     const dist = distOf(host);
     const trial = trialOf(host);
     const known = onTrial.get(host.id);
@@ -43,9 +43,9 @@ export function createTruth(world: World): Checker {
   };
   return {
     diskChanged(host, _change, path) {
-      if (path === '/dist' || path === '/trial.json' || path === '/trial.ending.json') look(host, false);
+      if (path === '/dist' || path === '/trial.json' || path === '/trial.ending.json') inspectDisk(host, false);
     },
-    booted: (host) => look(host, true),
+    booted: (host) => inspectDisk(host, true),
   };
 }
 

@@ -62,7 +62,7 @@ export const commands = 'src/cli/commands/node.ts';
 
 /** Parses the source text, because importing it would bundle the whole CLI. */
 function nodeCommandsOf(dir: string, changes: Replacement[] = []): Source['verbs'] {
-  const verbs: Source['verbs'] = {};
+  const nodeCommands: Source['verbs'] = {};
   const written = readFileSync(join(dir, commands), 'utf8');
   const text = changes.reduce((before, one) => before.replace(one.old, () => one.new), written);
   let flags: string[] = [];
@@ -71,9 +71,10 @@ function nodeCommandsOf(dir: string, changes: Replacement[] = []): Source['verbs
   )) {
     if (verb !== undefined) {
       flags = ['--json', '--config'];
-      verbs[verb] = flags;
+      nodeCommands[verb] = flags;
     } else if (flag !== undefined) flags.push(flag);
   }
-  if (verbs.activate?.includes('--epoch') !== true) throw new Error(`${join(dir, commands)}: no node commands found`);
-  return verbs;
+  if (nodeCommands.activate?.includes('--epoch') !== true)
+    throw new Error(`${join(dir, commands)}: no node commands found`);
+  return nodeCommands;
 }

@@ -77,8 +77,8 @@ export const compatibility: Mutant[] = [
     changes: [
       {
         file: 'src/cluster/execute.ts',
-        old: "if (judged !== '') argv.push('--incarnation', judged);",
-        new: "if (judged !== '') argv.push('--incarnation', judged, '--calm', '3s');",
+        old: "if (trialIncarnation !== '') argv.push('--incarnation', trialIncarnation);",
+        new: "if (trialIncarnation !== '') argv.push('--incarnation', trialIncarnation, '--calm', '3s');",
       },
       {
         file: 'src/cli/commands/node.ts',

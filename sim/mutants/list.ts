@@ -35,7 +35,7 @@ export const mutants: Mutant[] = [
     'a node takes commands of any epoch',
     'P6',
     'src/host/epoch.ts',
-    'if (epoch === kept) return;',
+    'if (epoch === savedEpoch) return;',
     'if (epoch >= 0) return;',
   ),
   one(
@@ -49,7 +49,7 @@ export const mutants: Mutant[] = [
     'an epoch that the store does not have is accepted',
     'P6',
     'src/host/epoch.ts',
-    '    if (epoch > present) throw unknownEpochError(deps.nodeId, present, epoch);\n',
+    '    if (epoch > clusterEpoch) throw unknownEpochError(deps.nodeId, clusterEpoch, epoch);\n',
     '',
   ),
   {
@@ -97,8 +97,8 @@ export const mutants: Mutant[] = [
     'the node does not ask for the quorum itself',
     'P1',
     activate,
-    'const look = () => deps.quorumCheck({ updateId, acceptDowntime: request.acceptDowntime ?? false, epoch });',
-    'const look = async () => undefined;',
+    'const checkQuorum = () => deps.quorumCheck({ updateId, acceptDowntime: request.acceptDowntime ?? false, epoch });',
+    'const checkQuorum = async () => undefined;',
   ),
   one(
     'a manually stopped voter takes no voter hold',
@@ -111,8 +111,8 @@ export const mutants: Mutant[] = [
     'voters that do not respond count towards the quorum',
     'P1',
     quorumCheck,
-    'if (silent !== null) return { unanswered: silent };',
-    'if (silent !== null && silent.code === null) return { unanswered: silent };',
+    'if (noResponse !== null) return { unanswered: noResponse };',
+    'if (noResponse !== null && noResponse.code === null) return { unanswered: noResponse };',
   ),
   one(
     'a node releases its voter hold while on trial',
@@ -319,7 +319,7 @@ export const mutants: Mutant[] = [
     'the update goes on however many workers fail',
     'waves',
     'src/cluster/update/change.ts',
-    'return failedWorkers(record).filter((one) => one !== nodeId).length < most;',
+    'return failedWorkers(record).filter((one) => one !== nodeId).length < maxFailed;',
     'return failedWorkers(record).length < 1_000;',
   ),
   one(

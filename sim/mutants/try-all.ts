@@ -65,10 +65,10 @@ async function soundSeeds(all: Made[], remembered: Remembered, jobs: number): Pr
     }));
   });
   const broken = new Set<string>();
-  const look = async ({ sound, seeds }: (typeof parts)[number]): Promise<void> => {
+  const checkUnmutated = async ({ sound, seeds }: (typeof parts)[number]): Promise<void> => {
     for (const { seed } of await brokenBy(sound, seeds)) broken.add(`${seed} in ${sound}`);
   };
-  await pMap(parts, look, { concurrency: jobs });
+  await pMap(parts, checkUnmutated, { concurrency: jobs });
   return (made) => seedsOf(made).filter((seed) => !broken.has(`${seed} in ${made.sound}`));
 }
 

@@ -69,13 +69,13 @@ function quickHealthCheck(world: World, proc: Proc, host: Host, batch: Batch): P
   if (host.daemon === null || host.daemon.proc.frozenUntil > 0) return null;
   countCall(proc);
   return new Promise((resolve, reject) => {
-    const look = (): void => {
+    const answerHealthCheck = (): void => {
       const { daemon } = host;
       if (daemon === null || !daemon.listening) {
         reject(new ClusterError('unavailable', `connection to ${host.id} refused`));
       } else resolve(healthOf(world, daemon)());
     };
-    batch(proc, look);
+    batch(proc, answerHealthCheck);
   });
 }
 

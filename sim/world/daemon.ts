@@ -82,7 +82,7 @@ export function startDaemon(
     daemon.listening = false;
     world.group.stop(host.id);
     noteHealth(world, daemon);
-    for (const tell of daemon.broken) tell();
+    for (const failCall of daemon.broken) failCall();
     for (const run of [...daemon.verbs]) if (timing.chance(0.5)) endProc(run.proc);
     world.checkers.daemonEnded(daemon);
     onExit(daemon);

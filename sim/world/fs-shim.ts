@@ -16,7 +16,7 @@ export interface FsTarget {
   afterChange(hostId: string, change: string, path: string): void;
 }
 
-interface Place {
+interface ResolvedPath {
   host: string;
   path: string;
   disk: SimDisk;
@@ -26,23 +26,23 @@ interface Place {
 }
 
 /** Caches the resolved paths of this run, because few paths are used. */
-const places = new Map<string, Place>();
+const resolvedPaths = new Map<string, ResolvedPath>();
 
-function place(name: string | Uint8Array): Place {
+function resolved(name: string | Uint8Array): ResolvedPath {
   const full = typeof name === 'string' ? name : name.toString();
-  const known = places.get(full);
+  const known = resolvedPaths.get(full);
   if (known !== undefined) return known;
   const end = full.indexOf('/', 1);
   const host = end < 0 ? full.slice(1) : full.slice(1, end);
   const disk = globalThis.simFs.diskOf(host);
   const made = { host, path: end < 0 ? '/' : full.slice(end), disk, node: null, version: -1 };
-  if (places.size > 1_000) places.clear();
-  places.set(full, made);
+  if (resolvedPaths.size > 1_000) resolvedPaths.clear();
+  resolvedPaths.set(full, made);
   return made;
 }
 
 /** The result is cached until a directory entry changes. */
-function find(at: Place): DiskNode | null {
+function find(at: ResolvedPath): DiskNode | null {
   const { disk } = at;
   if (globalThis.simExact) return disk.find(at.path);
   if (at.version !== disk.version) {
@@ -52,7 +52,7 @@ function find(at: Place): DiskNode | null {
   return at.node;
 }
 
-function change(at: Place, what: string, grows: boolean, act: () => void): void {
+function change(at: ResolvedPath, what: string, grows: boolean, act: () => void): void {
   globalThis.simFs.before(at.host, what, at.path);
   if (at.disk.readOnly) throw errnoError('EROFS', at.path);
   if (grows && at.disk.full) throw errnoError('ENOSPC', at.path);
@@ -60,23 +60,23 @@ function change(at: Place, what: string, grows: boolean, act: () => void): void 
   globalThis.simFs.afterChange(at.host, what, at.path);
 }
 
-function set(at: Place, dir: DirNode, name: string, node: DiskNode | null): void {
+function set(at: ResolvedPath, dir: DirNode, name: string, node: DiskNode | null): void {
   at.disk.setNames([{ dir, name, node }], globalThis.simFs.nowMs());
 }
 
 /** Without the cost of a thrown error: most files that src/ asks for are not there. */
 globalThis.simReadText = (path) => {
-  const at = place(path);
+  const at = resolved(path);
   const node = find(at);
   if (node === null) return null;
   return node.kind === 'file' ? node.text : readFileSync(path);
 };
 globalThis.simReadLink = (path) => {
-  const node = find(place(path));
+  const node = find(resolved(path));
   return node?.kind === 'link' ? node.target : null;
 };
 globalThis.simTreeText = (path) => {
-  const node = find(place(path));
+  const node = find(resolved(path));
   return node?.kind === 'dir' ? treeText(node) : null;
 };
 
@@ -92,7 +92,7 @@ function treeText({ entries }: DirNode): string {
 
 const answers = new WeakMap<SimDisk, { version: number; of: Map<string, unknown> }>();
 globalThis.simOfDisk = (base, what, read) => {
-  const { disk } = place(base);
+  const { disk } = resolved(base);
   let known = answers.get(disk);
   if (known?.version !== disk.version) {
     known = { version: disk.version, of: new Map() };
@@ -111,13 +111,13 @@ globalThis.simWriteText = (fd, text) => {
   append(at, node, text);
 };
 
-function must(at: Place): DiskNode {
+function must(at: ResolvedPath): DiskNode {
   const node = find(at);
   if (node === null) throw errnoError('ENOENT', at.path);
   return node;
 }
 
-function follow(at: Place): DiskNode {
+function follow(at: ResolvedPath): DiskNode {
   const node = must(at);
   if (node.kind !== 'link') return node;
   const up = at.path.slice(0, at.path.lastIndexOf('/'));
@@ -157,13 +157,13 @@ class Stats {
 const statsOf = (node: DiskNode): Stats => new Stats(node);
 
 export const existsSync = (path: string): boolean => {
-  const at = place(path);
+  const at = resolved(path);
   const node = find(at);
   if (node?.kind !== 'link') return node !== null;
   return at.disk.find(`${at.path.slice(0, at.path.lastIndexOf('/'))}/${node.target}`) !== null;
 };
-export const lstatSync = (path: string | Uint8Array): Stats => statsOf(must(place(path)));
-export const statSync = (path: string | Uint8Array): Stats => statsOf(follow(place(path)));
+export const lstatSync = (path: string | Uint8Array): Stats => statsOf(must(resolved(path)));
+export const statSync = (path: string | Uint8Array): Stats => statsOf(follow(resolved(path)));
 
 export function readFileSync(path: string): string {
   if (path.startsWith('/proc/')) {
@@ -171,13 +171,13 @@ export function readFileSync(path: string): string {
     if (text === null) throw errnoError('ENOENT', path);
     return text;
   }
-  const node = follow(place(path));
+  const node = follow(resolved(path));
   if (node.kind !== 'file') throw errnoError('EISDIR', path);
   return node.text;
 }
 
 export function readlinkSync(path: string): string {
-  const node = must(place(path));
+  const node = must(resolved(path));
   if (node.kind !== 'link') throw errnoError('EINVAL', path);
   return node.target;
 }
@@ -187,37 +187,37 @@ export const constants = { O_RDONLY: 0, O_NOFOLLOW: 0, O_NONBLOCK: 0 };
 
 export function readdirSync(path: string | Uint8Array, as: { encoding?: 'buffer' } = {}): (string | Uint8Array)[] {
   if (path === '/proc') return globalThis.simFs.procNames();
-  const node = follow(place(path));
+  const node = follow(resolved(path));
   if (node.kind !== 'dir') throw errnoError('ENOTDIR', String(path));
   const names = [...node.entries.keys()];
   return as.encoding === 'buffer' ? names.map((name) => Buffer.from(name)) : names;
 }
 
 export function mkdirSync(path: string): void {
-  const at = place(path);
+  const at = resolved(path);
   if (find(at) !== null) return;
   const { dir, name } = at.disk.parent(at.path);
   change(at, 'mkdir', true, () => set(at, dir, name, newDir()));
 }
 
 export function symlinkSync(target: string, path: string): void {
-  const at = place(path);
+  const at = resolved(path);
   const { dir, name } = at.disk.parent(at.path);
   if (dir.entries.has(name)) throw errnoError('EEXIST', path);
   change(at, 'symlink', true, () => set(at, dir, name, { kind: 'link', target }));
 }
 
 export function linkSync(existing: string, path: string): void {
-  const at = place(path);
-  const node = must(place(existing));
+  const at = resolved(path);
+  const node = must(resolved(existing));
   const { dir, name } = at.disk.parent(at.path);
   if (dir.entries.has(name)) throw errnoError('EEXIST', path);
   change(at, 'link', false, () => set(at, dir, name, node));
 }
 
 export function renameSync(from: string, to: string): void {
-  const at = place(to);
-  const source = place(from);
+  const at = resolved(to);
+  const source = resolved(from);
   change(at, 'rename', false, () => {
     const node = must(source);
     const old = source.disk.parent(source.path);
@@ -232,7 +232,7 @@ export function renameSync(from: string, to: string): void {
 }
 
 export function unlinkSync(path: string): void {
-  const at = place(path);
+  const at = resolved(path);
   const node = must(at);
   if (node.kind === 'dir') throw errnoError('EISDIR', path);
   const { dir, name } = at.disk.parent(at.path);
@@ -241,7 +241,7 @@ export function unlinkSync(path: string): void {
 
 /** Not in node:fs: removes a whole directory, for the simulated staging and pruning. */
 export function removeDir(path: string): void {
-  const at = place(path);
+  const at = resolved(path);
   if (find(at) === null) return;
   const { dir, name } = at.disk.parent(at.path);
   change(at, 'rmdir', false, () => set(at, dir, name, null));
@@ -250,7 +250,7 @@ export function removeDir(path: string): void {
 // ---------------------------------------------------------------------------------------------- open files
 
 interface Open {
-  at: Place;
+  at: ResolvedPath;
   node: FileNode | DirNode;
   /** Where the next read without a position begins. */
   next: number;
@@ -261,12 +261,12 @@ let lastFd = 10;
 /** Called before each run, so that open files do not carry over to the next seed. */
 export function closeAll(): void {
   open.clear();
-  places.clear();
+  resolvedPaths.clear();
   lastFd = 10;
 }
 
 export function openSync(path: string | Uint8Array, flags: string | number = 'r'): number {
-  const at = place(path);
+  const at = resolved(path);
   if (typeof flags === 'string' && flags.startsWith('w')) {
     const { dir, name } = at.disk.parent(at.path);
     if (flags.includes('x') && dir.entries.has(name)) throw errnoError('EEXIST', String(path));
@@ -292,7 +292,7 @@ export function writeSync(fd: number, bytes: Uint8Array, from = 0): number {
   return bytes.length - from;
 }
 
-function append(at: Place, node: FileNode, text: string): void {
+function append(at: ResolvedPath, node: FileNode, text: string): void {
   change(at, 'write', true, () => {
     at.disk.version += 1;
     node.text += text;
@@ -340,7 +340,7 @@ export function writeFileSync(path: string, text: string): void {
 export const copyFileSync = (from: string, to: string): void => writeFileSync(to, readFileSync(from));
 
 export function rmSync(path: string, options: { force?: boolean } = {}): void {
-  const at = place(path);
+  const at = resolved(path);
   const node = find(at);
   if (node?.kind === 'dir') {
     removeDir(path);
@@ -353,4 +353,4 @@ export function rmSync(path: string, options: { force?: boolean } = {}): void {
   if (options.force !== true) throw errnoError('ENOENT', path);
 }
 
-export const accessSync = (path: string): void => void follow(place(path));
+export const accessSync = (path: string): void => void follow(resolved(path));

@@ -180,8 +180,8 @@ function run(world: World, host: Host): void {
   }
   const build = world.builds.get(result.release);
   if (build === undefined) throw new Error(`${host.id} cannot run the unknown release ${result.release}`);
-  const told = result.damaged?.why ?? null;
-  const daemon = world.sideOf(build.hash).startDaemon(world, host, { build, told }, (ended) => {
+  const damageReason = result.damaged?.why ?? null;
+  const daemon = world.sideOf(build.hash).startDaemon(world, host, { build, told: damageReason }, (ended) => {
     if (host.daemon === ended) host.daemon = null;
     if (supervisor.dead) return;
     world.sched.after(supervisor, world.timing.int(1, 10), () => daemonEnded(world, host, ended));

@@ -114,25 +114,25 @@ export function startOperators(world: World, done: () => void): void {
       return void sched.after(nobody, 500, () => then('the disk of the leader refuses the build'));
     }
     const { control, proc } = daemon;
-    let told = false;
-    const tell = (error: string): void => {
-      if (told) return;
-      told = true;
+    let reported = false;
+    const report = (error: string): void => {
+      if (reported) return;
+      reported = true;
       sched.after(nobody, 1, () => then(error));
     };
-    sched.after(nobody, 12_000, () => tell('no answer'));
+    sched.after(nobody, 12_000, () => report('no answer'));
     sched.after(proc, 1, () => {
       const options = { ...daemon.side.defaultOptions, ...world.asked };
       control.start({ buildHash: build.hash, by, options }).then(
         (record) => {
           world.stats.updates += 1;
           world.trace.line(`operator ${by}: started ${record.id} to ${build.hash.slice(0, 6)} (${build.behaviour})`);
-          tell('');
+          report('');
         },
         (thrown: unknown) => {
           const error = ownError(thrown);
           world.trace.line(`operator ${by}: ${error.code}: ${error.message}`);
-          tell(error.detail.seen ?? error.code);
+          report(error.detail.seen ?? error.code);
         },
       );
     });

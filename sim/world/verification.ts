@@ -50,7 +50,7 @@ export function verificationWatchOf(
   let seen: { version: number; atMs: number; looked: Looked } | null = null;
   /** The watcher handles a result in the turn in which the verification ends. */
   let endedAt = -1;
-  const look = async (): Promise<VerificationResult> => {
+  const runVerification = async (): Promise<VerificationResult> => {
     const looked = await verifyAllOn(world, host, proc);
     seen = null;
     endedAt = world.sched.turn();
@@ -59,7 +59,15 @@ export function verificationWatchOf(
     });
     return looked;
   };
-  const watch = createReleaseVerifier({ base: host.base, running, clock, logger, told, look, lookHere: look });
+  const watch = createReleaseVerifier({
+    base: host.base,
+    running,
+    clock,
+    logger,
+    told,
+    look: runVerification,
+    lookHere: runVerification,
+  });
   const why = (): string => {
     if (known?.version !== host.disk.version) {
       // Run as this host's process, because the result depends on its boot ID.

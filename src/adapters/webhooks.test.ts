@@ -7,7 +7,7 @@ import type { Delivery } from '../ports/webhooks.ts';
 import { createWebhookSender } from './webhooks.ts';
 
 const secrets = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)].map((bytes) => `whsec_${bytes.toString('base64')}`);
-const letter = {
+const payload = {
   id: 'n-7',
   body: '{"type":"claudecluster.test"}',
   type: 'application/cloudevents+json; charset=utf-8',
@@ -36,7 +36,7 @@ async function receiver(answer: Answer): Promise<string> {
 }
 
 const sent = async (answer: Answer, timeoutMs?: number): Promise<Delivery> =>
-  createWebhookSender(timeoutMs)({ url: await receiver(answer), secrets }, letter);
+  createWebhookSender(timeoutMs)({ url: await receiver(answer), secrets }, payload);
 
 it('a webhook signature verifies with each secret, and fails for a changed body', async () => {
   let seen: [IncomingMessage['headers'], string] = [{}, ''];
@@ -47,7 +47,7 @@ it('a webhook signature verifies with each secret, and fails for a changed body'
   expect(delivery).toEqual({ kind: 'delivered' });
   const [headers, body] = seen as [Record<string, string>, string];
   expect(headers['content-type']).toContain('application/cloudevents+json');
-  for (const secret of secrets) expect(new Webhook(secret).verify(body, headers)).toEqual(JSON.parse(letter.body));
+  for (const secret of secrets) expect(new Webhook(secret).verify(body, headers)).toEqual(JSON.parse(payload.body));
   expect(() => new Webhook(secrets[0] ?? '').verify(`${body} `, headers)).toThrow();
 });
 
@@ -72,7 +72,7 @@ it('webhook delivery times out without a response, and does not wait for an endl
 
 it('an unreachable webhook receiver is a failed delivery, not an exception', async () => {
   const to = { url: 'http://127.0.0.1:1/', secrets };
-  expect(await createWebhookSender()(to, letter)).toMatchObject({ kind: 'failed', seen: expect.stringMatching(/\S/) });
+  expect(await createWebhookSender()(to, payload)).toMatchObject({ kind: 'failed', seen: expect.stringMatching(/\S/) });
 });
 
 /** A loopback proxy that routes every name to `to`. Returns its address and the requests that it got. */
@@ -103,7 +103,7 @@ it('a webhook goes through the proxy of the environment, unless no_proxy names i
   const here = await receiver((_, response) => void response.writeHead(418).end());
   const { address, asked } = await proxyTo(here);
   const env = { http_proxy: `http://ann:secret@${address}`, HTTPS_PROXY: `http://${address}`, no_proxy: '127.0.0.1' };
-  const send = (url: string): Promise<Delivery> => createWebhookSender(undefined, env)({ url, secrets }, letter);
+  const send = (url: string): Promise<Delivery> => createWebhookSender(undefined, env)({ url, secrets }, payload);
   expect(await send('http://hooks.invalid/a')).toEqual({ kind: 'delivered' });
   expect(asked).toEqual([`POST http://hooks.invalid/a Basic ${Buffer.from('ann:secret').toString('base64')}`]);
   // The receiver has no TLS, so only the tunnel request is checked.
@@ -121,9 +121,9 @@ it('a webhook authenticates with the credentials in its URL and keeps them out o
     response.end();
   });
   const withLogin = (to: string) => to.replace('//', '//ann:p%40ss@');
-  expect(await createWebhookSender()({ url: withLogin(url), secrets }, letter)).toEqual({ kind: 'delivered' });
+  expect(await createWebhookSender()({ url: withLogin(url), secrets }, payload)).toEqual({ kind: 'delivered' });
   expect(seen).toBe(`Basic ${Buffer.from('ann:p@ss').toString('base64')}`);
-  const failed = await createWebhookSender()({ url: withLogin('http://127.0.0.1:1/hook'), secrets }, letter);
+  const failed = await createWebhookSender()({ url: withLogin('http://127.0.0.1:1/hook'), secrets }, payload);
   expect(failed.kind).toBe('failed');
   expect(JSON.stringify(failed)).not.toMatch(/ann|ss@|hook/);
 });

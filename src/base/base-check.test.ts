@@ -15,11 +15,11 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
-const looker = (isOurs?: () => boolean) =>
+const newCheck = (isOurs?: () => boolean) =>
   createBaseCheck({ base, nowMs: () => now, goneAfterMs: 10_000, minChecks: 5, ...(isOurs ? { isOurs } : {}) });
 
 /** Runs the given number of checks, 2 s apart. */
-const checks = (baseCheck: ReturnType<typeof looker>, count: number): string[] =>
+const checks = (baseCheck: ReturnType<typeof newCheck>, count: number): string[] =>
   Array.from({ length: count }, () => {
     now += 2000;
     return baseCheck.check();
@@ -27,11 +27,11 @@ const checks = (baseCheck: ReturnType<typeof looker>, count: number): string[] =
 
 describe('the base directory check', () => {
   it('keeps reporting an existing directory as present', () => {
-    expect(new Set(checks(looker(), 20))).toEqual(new Set(['there']));
+    expect(new Set(checks(newCheck(), 20))).toEqual(new Set(['there']));
   });
 
   it('reports a removed directory as permanently gone after several checks over ten seconds', () => {
-    const baseCheck = looker();
+    const baseCheck = newCheck();
     rmSync(base, { recursive: true });
     expect(checks(baseCheck, 6)).toEqual(['missing', 'missing', 'missing', 'missing', 'missing', 'gone']);
     mkdirSync(base);
@@ -39,7 +39,7 @@ describe('the base directory check', () => {
   });
 
   it('tolerates a directory that reappears, as after a remount', () => {
-    const baseCheck = looker();
+    const baseCheck = newCheck();
     for (let round = 0; round < 3; round += 1) {
       renameSync(base, `${base}.away`);
       expect(checks(baseCheck, 5)).not.toContain('gone');
@@ -49,7 +49,7 @@ describe('the base directory check', () => {
   });
 
   it('reports a replaced directory as gone, with the reason', () => {
-    const baseCheck = looker();
+    const baseCheck = newCheck();
     renameSync(base, `${base}.old`);
     mkdirSync(base);
     expect(checks(baseCheck, 6).at(-1)).toBe('gone');
@@ -57,14 +57,14 @@ describe('the base directory check', () => {
   });
 
   it('accepts a new inode if the directory contains the marker of this process', () => {
-    const baseCheck = looker(() => true);
+    const baseCheck = newCheck(() => true);
     renameSync(base, `${base}.old`);
     mkdirSync(base);
     expect(new Set(checks(baseCheck, 8))).toEqual(new Set(['there']));
   });
 
   it('never treats disk errors as a removal', () => {
-    const baseCheck = looker();
+    const baseCheck = newCheck();
     rmSync(base, { recursive: true });
     // A link to itself causes a file system error other than ENOENT.
     symlinkSync('n1', base);
@@ -73,7 +73,7 @@ describe('the base directory check', () => {
   });
 
   it('does not act on a single check after the process was frozen for an hour', () => {
-    const baseCheck = looker();
+    const baseCheck = newCheck();
     rmSync(base, { recursive: true });
     baseCheck.check();
     now += 3_600_000;
@@ -83,7 +83,7 @@ describe('the base directory check', () => {
   it('adopts the first directory it finds if the base was missing at the start', () => {
     rmSync(base, { recursive: true });
     symlinkSync('n1', base);
-    const baseCheck = looker();
+    const baseCheck = newCheck();
     rmSync(base);
     mkdirSync(base);
     writeFileSync(join(base, 'config.yaml'), '');

@@ -48,7 +48,7 @@ export function createBaseCheck(deps: BaseCheckDeps): BaseCheck {
   let why = '';
   let gone = false;
 
-  const see = (): Exclude<BaseState, 'gone'> => {
+  const statBase = (): Exclude<BaseState, 'gone'> => {
     let seen: Inode;
     try {
       const { dev, ino } = statSync(base);
@@ -69,7 +69,7 @@ export function createBaseCheck(deps: BaseCheckDeps): BaseCheck {
 
   const check = (): BaseState => {
     if (gone) return 'gone';
-    const seen = see();
+    const seen = statBase();
     if (seen !== 'missing') {
       // An error proves nothing: it neither resets nor advances the count.
       if (seen === 'there') missing = null;

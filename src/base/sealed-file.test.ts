@@ -13,17 +13,17 @@ const { publicKey, privateKey } = pair();
 async function* pieces(all: Uint8Array, size: number): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < all.length; at += size) yield all.subarray(at, at + size);
 }
-async function whole(chunks: AsyncIterable<Uint8Array>): Promise<Buffer> {
+async function collect(chunks: AsyncIterable<Uint8Array>): Promise<Buffer> {
   const all: Uint8Array[] = [];
   for await (const chunk of chunks) all.push(chunk);
   return Buffer.concat(all);
 }
 const plain = Buffer.from(Array.from({ length: 5000 }, (_, at) => at % 251));
-const sealed = await whole(sealChunks(pieces(plain, 700), publicKey));
+const sealed = await collect(sealChunks(pieces(plain, 700), publicKey));
 
 it.each([16, 333, 10_000])('a sealed file decrypts only with its key, in chunks of %i bytes', async (size) => {
-  expect(await whole(unsealChunks(pieces(sealed, size), privateKey))).toEqual(plain);
-  await expect(whole(unsealChunks(pieces(sealed, size), pair().privateKey))).rejects.toThrow();
+  expect(await collect(unsealChunks(pieces(sealed, size), privateKey))).toEqual(plain);
+  await expect(collect(unsealChunks(pieces(sealed, size), pair().privateKey))).rejects.toThrow();
 });
 
 it('a sealed file contains no plaintext', () => {
@@ -34,8 +34,8 @@ it('a modified or truncated sealed file is rejected', async () => {
   for (const at of [200, sealed.length - 20, sealed.length - 1]) {
     const changed = Buffer.from(sealed);
     changed[at] = (changed[at] ?? 0) ^ 1;
-    await expect(whole(unsealChunks(pieces(changed, 333), privateKey))).rejects.toThrow();
-    await expect(whole(unsealChunks(pieces(sealed.subarray(0, at), 333), privateKey))).rejects.toThrow();
+    await expect(collect(unsealChunks(pieces(changed, 333), privateKey))).rejects.toThrow();
+    await expect(collect(unsealChunks(pieces(sealed.subarray(0, at), 333), privateKey))).rejects.toThrow();
   }
-  await expect(whole(unsealChunks(pieces(plain, 333), privateKey))).rejects.toThrow('not a sealed file');
+  await expect(collect(unsealChunks(pieces(plain, 333), privateKey))).rejects.toThrow('not a sealed file');
 });

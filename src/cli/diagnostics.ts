@@ -68,7 +68,10 @@ function nodeParts(ctx: Context, config: NodeConfig): Record<string, Part> {
     'etcd.log': join(log, 'etcd.log'),
     'supervisor.log': join(log, 'supervisor.log'),
   };
-  const ends = Object.entries(logs).map(([name, path]): [string, Part] => [name, async () => tailLog(path, config)]);
+  const logTails = Object.entries(logs).map(([name, path]): [string, Part] => [
+    name,
+    async () => tailLog(path, config),
+  ]);
   const [program = '', ...words] = ctx.program;
   return {
     // Use a child process: on an installed host, `node status` permanently drops root privileges.
@@ -77,7 +80,7 @@ function nodeParts(ctx: Context, config: NodeConfig): Record<string, Part> {
       const { blocks, bavail, bsize } = await statfs(config.own);
       return { node: JSON.parse(answer), bytes: blocks * bsize, freeBytes: bavail * bsize };
     },
-    ...Object.fromEntries(ends),
+    ...Object.fromEntries(logTails),
     ...(isInstalled(config) ? units() : {}),
   };
 }

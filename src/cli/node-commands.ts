@@ -141,7 +141,7 @@ export async function renew(ctx: Context, options: NodeCommandOptions): Promise<
 
 export async function readvertise(ctx: Context, { via }: NodeCommandOptions, advertise: string): Promise<object> {
   const work = await import('./host/readvertise.ts');
-  return work.readvertise(ctx, { places: hostPaths(), advertise, via });
+  return work.readvertise(ctx, { paths: hostPaths(), advertise, via });
 }
 
 function updateAndEpoch(options: NodeCommandOptions): { updateId: string; epoch: number } {

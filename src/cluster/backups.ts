@@ -74,12 +74,12 @@ export function createBackups(deps: BackupDeps): Backups {
 
   /** Returns null on success. */
   const attempt = async (why: string, timeoutMs: number): Promise<ClusterError | null> => {
-    const over = new AbortController();
-    const late = clock.sleep(timeoutMs, over.signal).then(() => {
+    const timeoutAbort = new AbortController();
+    const timedOut = clock.sleep(timeoutMs, timeoutAbort.signal).then(() => {
       throw new ClusterError('unavailable', 'the backup took too long', { seen: `not finished after ${timeoutMs} ms` });
     });
     try {
-      const { id, at, revision, nodeId: from } = await Promise.race([deps.save(why, timeoutMs), late]);
+      const { id, at, revision, nodeId: from } = await Promise.race([deps.save(why, timeoutMs), timedOut]);
       await recordBackup(store, { id, nodeId: from, at, revision });
       return null;
     } catch (thrown) {
@@ -88,8 +88,8 @@ export function createBackups(deps: BackupDeps): Backups {
       await recordProblem(error).catch(() => undefined); // The error is logged above.
       return error;
     } finally {
-      late.catch(() => undefined);
-      over.abort();
+      timedOut.catch(() => undefined);
+      timeoutAbort.abort();
     }
   };
 

@@ -89,9 +89,9 @@ async function waitForCatchUp(deps: CompactDeps, member: RaftMember): Promise<nu
   for (;;) {
     const answers = await askAll(deps);
     const own = answers.find((one) => one.member.memberId === member.memberId);
-    const agreed = Math.max(0, ...answers.map(({ status }) => status?.appliedIndex ?? 0));
+    const highestApplied = Math.max(0, ...answers.map(({ status }) => status?.appliedIndex ?? 0));
     // Heartbeats keep writing, so a member always lags a little.
-    if (own?.status && own.status.leaderMemberId !== '' && own.status.appliedIndex + 100 >= agreed) {
+    if (own?.status && own.status.leaderMemberId !== '' && own.status.appliedIndex + 100 >= highestApplied) {
       return own.status.dbSizeBytes;
     }
     if (clock.nowMs() >= endsAtMs) {

@@ -46,9 +46,9 @@ export async function completeRecovery(deps: CompleteRecoveryDeps): Promise<void
       throw new ClusterError('unavailable', 'the store has no valid cluster id');
     }
     const { founding } = parsed.value;
-    const theirs = isGeneration(founding) ? founding : firstGeneration;
+    const storedGeneration = isGeneration(founding) ? founding : firstGeneration;
     const own = readGeneration(data);
-    if (own === null || !isLaterGeneration(own, theirs)) return saveGeneration(data, theirs);
+    if (own === null || !isLaterGeneration(own, storedGeneration)) return saveGeneration(data, storedGeneration);
     await endUpdate(deps);
     const epoch = Math.max((await readLeader(store)).epoch, Number.parseInt(own, 10) * epochsPerGeneration);
     const value = JSON.stringify({ ...parsed.value, founding: own });
@@ -76,9 +76,9 @@ async function endUpdate({ journal, logger }: CompleteRecoveryDeps): Promise<voi
   try {
     const running = await journal.current();
     if (running === null) return;
-    const must =
+    const requiredAction =
       "the cluster was recovered during this update: check each node's release with `claudecluster status`, then update again";
-    await journal.request(running.id, (record) => finish(record, 'failed', must));
+    await journal.request(running.id, (record) => finish(record, 'failed', requiredAction));
   } catch (thrown) {
     const error = asClusterError(thrown);
     if (error.code === 'unavailable') throw error;

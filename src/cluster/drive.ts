@@ -134,7 +134,7 @@ export class Drive {
     done: (record: UpdateRecord) => boolean,
   ): Promise<UpdateRecord> {
     const { raft, logger } = this.deps;
-    const faults = new Map<string, number>();
+    const internalErrors = new Map<string, number>();
     let lastLogged = '';
     let now = record;
     for (let first = true; ; first = false) {
@@ -153,8 +153,8 @@ export class Drive {
         } else {
           // Callers handle the refusals that they expect, so one that arrives here counts as an internal error.
           if (meaning !== 'fault' && meaning !== 'answer') throw error;
-          const times = (faults.get(message) ?? 0) + 1;
-          faults.set(message, times);
+          const times = (internalErrors.get(message) ?? 0) + 1;
+          internalErrors.set(message, times);
           if (times >= maxInternalErrors) return this.endWithInternalError(now, epoch, error);
           logger.warn(about, 'internal error, retrying');
         }
@@ -188,9 +188,9 @@ export class Drive {
       if (step.kind === 'await') {
         for (const key of awaited(observation, record)) noteAwait(this.since, key, this.deps.clock.nowMs());
         const changed = await this.wait(record, step, epoch);
-        const least = Math.max(pollFirstMs, pollPerNodeMs * observation.nodes.filter(({ asked }) => asked).length);
-        pollMs = changed ? least : Math.max(least, Math.min(pollMaxMs, Math.ceil(pollMs * 1.3)));
-        const nextMs = Math.max(least, Math.min(pollMs, untilHeartbeatMs(observation)));
+        const minPollMs = Math.max(pollFirstMs, pollPerNodeMs * observation.nodes.filter(({ asked }) => asked).length);
+        pollMs = changed ? minPollMs : Math.max(minPollMs, Math.min(pollMaxMs, Math.ceil(pollMs * 1.3)));
+        const nextMs = Math.max(minPollMs, Math.min(pollMs, untilHeartbeatMs(observation)));
         await this.sleep(answerKeys.includes(step.key) ? pollMaxMs : nextMs);
         continue;
       }
@@ -337,7 +337,7 @@ export interface ConcurrentSteps {
 export function createConcurrentSteps(onEnd: () => void): ConcurrentSteps {
   const running = new Set<Step>();
   const ending = new AbortController();
-  let broken: ClusterError | null = null;
+  let firstError: ClusterError | null = null;
   return {
     steps: () => [...running],
     start(step, work) {
@@ -346,7 +346,7 @@ export function createConcurrentSteps(onEnd: () => void): ConcurrentSteps {
         .catch((thrown: unknown) => {
           const error = asClusterError(thrown);
           // Transient errors are retried anyway, and an update that has ended accepts no more outcomes.
-          if (!ending.signal.aborted && errorMeanings[error.code] !== 'passing') broken ??= error;
+          if (!ending.signal.aborted && errorMeanings[error.code] !== 'passing') firstError ??= error;
         })
         .finally(() => {
           running.delete(step);
@@ -354,8 +354,8 @@ export function createConcurrentSteps(onEnd: () => void): ConcurrentSteps {
         });
     },
     rethrow() {
-      const error = broken;
-      broken = null;
+      const error = firstError;
+      firstError = null;
       if (error !== null) throw error;
     },
     end: () => ending.abort(),

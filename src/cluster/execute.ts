@@ -95,8 +95,8 @@ const executors: { [K in StepKind]: Executor<K> } = {
         if (step.done === true) return;
         const argv = ['claudecluster', 'node', 'commit', '--update', record.id, '--epoch', String(record.epoch)];
         // Commit only the process that passed the checks (P4). The command may be delayed until after a restart.
-        const judged = record.tasks.findLast((one) => one.nodeId === step.nodeId)?.incarnationTrial ?? '';
-        if (judged !== '') argv.push('--incarnation', judged);
+        const trialIncarnation = record.tasks.findLast((one) => one.nodeId === step.nodeId)?.incarnationTrial ?? '';
+        if (trialIncarnation !== '') argv.push('--incarnation', trialIncarnation);
         argv.push('--json');
         await executeNodeCommand(deps, step, argv, commandTimeoutMs);
       }),

@@ -35,23 +35,23 @@ function world(
     lookMs?: number;
     held?: Record<string, string>;
     onRead?: () => unknown;
-    onLook?: (look: number) => void;
+    onLook?: (pollNumber: number) => void;
     stuck?: boolean;
   } = {},
 ) {
   const { readMs = [], lookMs = 5, onRead, onLook, stuck = false } = change;
   const moved: string[] = [];
   let nowMs = 0;
-  let looks = 0;
+  let pollCount = 0;
   const { store, held } = memoryStore(change.held, (call) => {
     if (call === 'get' && onRead?.() === null) throw new ClusterError('unavailable', 'the store does not answer');
     nowMs += (call === 'get' ? readMs.shift() : undefined) ?? 1;
   });
   const raft = {
     getPeers: async () => {
-      looks += 1;
+      pollCount += 1;
       nowMs += lookMs;
-      onLook?.(looks);
+      onLook?.(pollCount);
       return [...peers];
     },
     moveRaftLeader: async (to: string) => {
@@ -68,7 +68,7 @@ function world(
     },
   };
   const ask = (nodeId: string, asked?: QuorumCheckRequest) => quorumCheck({ store, raft, clock }, nodeId, asked);
-  return { ask, looks: () => looks, moved, held, now: clock.nowMs };
+  return { ask, looks: () => pollCount, moved, held, now: clock.nowMs };
 }
 
 const three = ['n1', 'n2', 'n3'].map((id) => peer(id));
@@ -175,8 +175,8 @@ describe('a quorum check with missing responses (P1)', () => {
     const peers = [peer('n1'), silent('n2'), silent('n3')];
     const busy = world(peers, {
       lookMs: 1_000,
-      onLook: (look) => {
-        if (look === 3) peers.splice(0, 3, ...three);
+      onLook: (pollNumber) => {
+        if (pollNumber === 3) peers.splice(0, 3, ...three);
       },
     });
     await expect(busy.ask('n1')).resolves.toBeUndefined();
@@ -195,9 +195,9 @@ describe('a quorum check with missing responses (P1)', () => {
   });
 
   it('refuses immediately if the responses rule out a quorum', async () => {
-    const ill = world([peer('n1'), peer('n2', false), silent('n3')], { lookMs: 1_000 });
-    await expect(ill.ask('n1')).rejects.toMatchObject({ code: 'quorum-unsafe' });
-    expect(ill.looks()).toBe(1);
+    const degraded = world([peer('n1'), peer('n2', false), silent('n3')], { lookMs: 1_000 });
+    await expect(degraded.ask('n1')).rejects.toMatchObject({ code: 'quorum-unsafe' });
+    expect(degraded.looks()).toBe(1);
   });
 
   it('waits only for voters that can change the result', async () => {
@@ -275,8 +275,8 @@ describe('the voter hold for a manual trial (P1, ADR 14)', () => {
 
   it('keeps a leader that ignores it from stopping a second voter', async () => {
     const record = JSON.stringify(aRecord({}, { id: 'u-1', reservation: 'n2' }));
-    const byHand = JSON.stringify({ v: 1, nodeId: 'n1', updateId: 'by-hand-1', at: 'then' });
-    const { ask } = world(three, { held: { [keys.update]: record, [keys.byHand]: byHand } });
+    const voterHold = JSON.stringify({ v: 1, nodeId: 'n1', updateId: 'by-hand-1', at: 'then' });
+    const { ask } = world(three, { held: { [keys.update]: record, [keys.byHand]: voterHold } });
     await expect(ask('n2', { updateId: 'u-1', epoch: 1 })).rejects.toMatchObject({
       code: 'quorum-unsafe',
       message: 'n1 is out of service for maintenance',

@@ -13,12 +13,12 @@ import { acquireVoterHold, readVoterHold, releaseVoterHold, voterHoldError } fro
 
 /** Checks the epoch against the store, because the node may not know the current leader yet (P6). */
 async function refuseFormerLeader(store: Store, nodeId: string, epoch: number): Promise<void> {
-  const present = await readClusterEpoch(store);
-  if (present <= epoch) return;
-  throw new ClusterError('stale-epoch', `this command has epoch ${epoch}, but the cluster is at ${present}`, {
+  const clusterEpoch = await readClusterEpoch(store);
+  if (clusterEpoch <= epoch) return;
+  throw new ClusterError('stale-epoch', `this command has epoch ${epoch}, but the cluster is at ${clusterEpoch}`, {
     nodeId,
     seen: `epoch ${epoch}`,
-    wanted: `epoch ${present}`,
+    wanted: `epoch ${clusterEpoch}`,
     next: 'stop: another node is the leader now',
   });
 }
@@ -139,8 +139,8 @@ async function checkOnce(
     // With three or more voters, both the planner and the node count the quorum even if downtime was accepted (P1).
     const uncounted = acceptDowntime && voters.length < 3;
     if (isVoter && !uncounted) {
-      const silent = refuseWithoutQuorum(voters, nodeId);
-      if (silent !== null) return { unanswered: silent };
+      const noResponse = refuseWithoutQuorum(voters, nodeId);
+      if (noResponse !== null) return { unanswered: noResponse };
       const nextLeader = chooseNextRaftLeader(voters, nodeId);
       if (nextLeader !== null) return { nextLeader };
     }
@@ -158,9 +158,9 @@ async function checkOnce(
  */
 function chooseNextRaftLeader(voters: RaftPeer[], nodeId: string): string | null {
   if (voters.find((peer) => peer.nodeId === nodeId)?.isRaftLeader !== true) return null;
-  const able = voters.filter((peer) => peer.nodeId !== nodeId && peer.healthy);
+  const candidates = voters.filter((peer) => peer.nodeId !== nodeId && peer.healthy);
   const index = (peer: RaftPeer): number => peer.appliedIndex ?? 0;
-  return able.sort((one, two) => index(two) - index(one))[0]?.nodeId ?? null;
+  return candidates.sort((one, two) => index(two) - index(one))[0]?.nodeId ?? null;
 }
 
 function stillLeads(nodeId: string): ClusterError {
@@ -189,15 +189,15 @@ function refuseWithoutQuorum(voters: RaftPeer[], nodeId: string): ClusterError |
   const healthy = others.filter((peer) => peer.healthy);
   const wanted = quorumOf(voters.length);
   if (healthy.length >= wanted) return null;
-  const silent = others.filter((peer) => !peer.healthy && peer.appliedIndex === null);
+  const noResponse = others.filter((peer) => !peer.healthy && peer.appliedIndex === null);
   const unhealthy = others.filter((peer) => !peer.healthy).map((peer) => `${peer.nodeId}: ${peer.reason}`);
   const detail = {
     nodeId,
     seen: `${healthy.length} of ${others.length} other voters healthy${unhealthy.length > 0 ? ` (${unhealthy.join('; ')})` : ''}`,
     wanted: `${wanted}`,
   };
-  if (healthy.length + silent.length >= wanted) {
-    const names = silent.map((peer) => peer.nodeId).join(', ');
+  if (healthy.length + noResponse.length >= wanted) {
+    const names = noResponse.map((peer) => peer.nodeId).join(', ');
     return new ClusterError('unavailable', `no answer from ${names}: cannot confirm that ${nodeId} is safe to stop`, {
       ...detail,
       next: 'check that these voters are running and their hosts are not overloaded, then try again',

@@ -53,7 +53,8 @@ import { describeVoterHold, voterHoldRemedy } from './voter-hold.ts';
 /** Polling interval while idle, ms. An operator's request wakes the loop immediately. */
 const idleMs = 1_000;
 /** Polling interval of a leader that has just seen that no update is running, ms. */
-const restMs = ({ heartbeatMs }: Pick<RollingUpdaterDeps, 'heartbeatMs'>): number => Math.max(idleMs, heartbeatMs);
+const leaderIdleMs = ({ heartbeatMs }: Pick<RollingUpdaterDeps, 'heartbeatMs'>): number =>
+  Math.max(idleMs, heartbeatMs);
 
 export interface RollingUpdaterDeps {
   membership: Membership;
@@ -100,7 +101,7 @@ export class RollingUpdater {
   async execute(request: UpdateRequest = {}): Promise<UpdateResult> {
     if (request.dryRun === true) return { plan: await this.preflight(request), record: null };
     const started = await this.start(request);
-    return { plan: started.plan, record: await this.onwards(started.record.id, () => false) };
+    return { plan: started.plan, record: await this.driveUntil(started.record.id, () => false) };
   }
 
   /** Phase 0: returns what the update would do, and every reason why it cannot begin. Changes nothing. */
@@ -136,8 +137,8 @@ export class RollingUpdater {
   /** Writes the record of a new update, which `lead` then drives. @throws ClusterError 'refused', 'update-running' */
   async start(request: UpdateRequest): Promise<{ plan: UpdatePlan; record: UpdateRecord }> {
     const { clock, journal, raft, selfNodeId } = this.deps;
-    const made = await this.preflight(request);
-    if (made.refusals.length > 0) throw refusedBy(made);
+    const updatePlan = await this.preflight(request);
+    if (updatePlan.refusals.length > 0) throw refusedBy(updatePlan);
     // A straggler only gets the release that the other nodes run, so its update needs no backup.
     if (request.kind !== 'straggler' && this.deps.backups !== undefined) {
       await this.deps.backups.beforeUpdate();
@@ -147,22 +148,26 @@ export class RollingUpdater {
     const { epoch, leader } = await raft.leadership();
     // The leader may have changed since preflight. An update must not begin with another leader's epoch (P6).
     if (leader !== selfNodeId) throw notLeaderError(selfNodeId, leader);
-    const workers = made.order.filter(({ role }) => role === 'worker').length;
-    const record = newRecord(made, resolveUpdateOptions(request.options ?? {}, workers, made.protocol ?? 0), {
-      service: this.deps.service,
-      startedAt: clock.wallIso(),
-      suffix: clock.randomId(3),
-      by: request.by ?? 'unknown',
-      kind: request.kind ?? 'update',
-      leader: selfNodeId,
-      epoch,
-    });
-    const nodes = made.order.filter((one) => !one.skip).map((one) => one.nodeId);
-    const text = `update to ${made.target.version} ${made.target.buildHash.slice(0, 12)}: ${nodes.join(', ')}`;
+    const workers = updatePlan.order.filter(({ role }) => role === 'worker').length;
+    const record = newRecord(
+      updatePlan,
+      resolveUpdateOptions(request.options ?? {}, workers, updatePlan.protocol ?? 0),
+      {
+        service: this.deps.service,
+        startedAt: clock.wallIso(),
+        suffix: clock.randomId(3),
+        by: request.by ?? 'unknown',
+        kind: request.kind ?? 'update',
+        leader: selfNodeId,
+        epoch,
+      },
+    );
+    const nodes = updatePlan.order.filter((one) => !one.skip).map((one) => one.nodeId);
+    const text = `update to ${updatePlan.target.version} ${updatePlan.target.buildHash.slice(0, 12)}: ${nodes.join(', ')}`;
     const created = await journal.create(record, text);
     this.deps.logger.info({ updateId: created.id, epoch, by: record.startedBy }, text);
     this.wake();
-    return { plan: made, record: created };
+    return { plan: updatePlan, record: created };
   }
 
   /**
@@ -199,7 +204,7 @@ export class RollingUpdater {
       quarantine: null,
     }));
     this.wake();
-    return this.onwards(record.id, (now) => !inFlightPhases.includes(currentTask(now, node.nodeId).phase));
+    return this.driveUntil(record.id, (now) => !inFlightPhases.includes(currentTask(now, node.nodeId).phase));
   }
 
   /**
@@ -217,7 +222,7 @@ export class RollingUpdater {
       try {
         const leads = (): boolean => this.deps.raft.isLeader() && !signal.aborted;
         // A new update begins only through `start`, which wakes this loop.
-        if (leads() && (await this.drive.until(() => signal.aborted)) === null) pauseMs = restMs(this.deps);
+        if (leads() && (await this.drive.until(() => signal.aborted)) === null) pauseMs = leaderIdleMs(this.deps);
         if (leads()) await this.leftDrained.reconcile();
         if (leads()) await this.stragglers.reconcile();
         if (leads()) await this.agreement.reconcile();
@@ -248,7 +253,7 @@ export class RollingUpdater {
   }
 
   /** Drives this update until `done`. Returns its record, even if another call has ended it in the meantime. */
-  private async onwards(id: string, done: (record: UpdateRecord) => boolean): Promise<UpdateRecord | null> {
+  private async driveUntil(id: string, done: (record: UpdateRecord) => boolean): Promise<UpdateRecord | null> {
     const record = await this.drive.until((now) => now.id !== id || done(now));
     return record?.id === id ? record : this.deps.journal.get(id);
   }

@@ -12,24 +12,27 @@ import type { UpdateRecord, WriteGap } from './update/record.ts';
 /** A probe keeps the gaps of this many updates: the default number of update records. */
 const updatesKept = 50;
 
-const noteSchema = z.looseObject({ updateId: z.string(), ms: z.number() });
-export type GapMeasurement = z.infer<typeof noteSchema>;
-const notesSchema = z.array(noteSchema);
+const measurementSchema = z.looseObject({ updateId: z.string(), ms: z.number() });
+export type GapMeasurement = z.infer<typeof measurementSchema>;
+const measurementsSchema = z.array(measurementSchema);
 
 /** A node's gaps, newest last; empty if it never probed. Throws ClusterError 'unavailable'. */
 export async function readGapMeasurements(store: Pick<Store, 'get'>, nodeId: string): Promise<GapMeasurement[]> {
-  const parsed = parseAs((await store.get(keys.writeGap(nodeId)))?.value ?? '[]', notesSchema);
+  const parsed = parseAs((await store.get(keys.writeGap(nodeId)))?.value ?? '[]', measurementsSchema);
   return 'value' in parsed ? parsed.value : [];
 }
 
-export const withGapMeasurement = (notes: readonly GapMeasurement[], note: GapMeasurement): GapMeasurement[] =>
-  [...notes.filter(({ updateId }) => updateId !== note.updateId), note].slice(-updatesKept);
+export const withGapMeasurement = (
+  measurements: readonly GapMeasurement[],
+  measurement: GapMeasurement,
+): GapMeasurement[] =>
+  [...measurements.filter(({ updateId }) => updateId !== measurement.updateId), measurement].slice(-updatesKept);
 
 export const writeGapMeasurements = (
   store: Pick<Store, 'put'>,
   nodeId: string,
-  notes: readonly GapMeasurement[],
-): Promise<void> => store.put(keys.writeGap(nodeId), JSON.stringify(notes));
+  measurements: readonly GapMeasurement[],
+): Promise<void> => store.put(keys.writeGap(nodeId), JSON.stringify(measurements));
 
 /** Adds the longest gap to the record, if one was measured. Throws ClusterError 'unavailable'. */
 export async function withGap(store: Pick<Store, 'list'>, record: UpdateRecord): Promise<UpdateRecord> {
@@ -50,7 +53,7 @@ export async function withGaps(store: Pick<Store, 'list'>, updates: UpdateSummar
 async function longestGaps(store: Pick<Store, 'list'>): Promise<Map<string, WriteGap>> {
   const longest = new Map<string, WriteGap>();
   for (const { key, value } of await store.list(keys.writeGaps)) {
-    const parsed = parseAs(value, notesSchema);
+    const parsed = parseAs(value, measurementsSchema);
     const nodeId = key.slice(keys.writeGaps.length);
     for (const { updateId, ms } of 'value' in parsed ? parsed.value : []) {
       const known = longest.get(updateId);

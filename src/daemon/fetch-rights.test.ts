@@ -25,8 +25,8 @@ it('fetching a release that the cluster denies is refused with instructions', as
 });
 
 it('fetching a release is allowed if the cluster does not answer', async () => {
-  const nobody = () => Promise.reject(new ClusterError('unavailable', 'no voter answers'));
-  await expect(rights(nobody)('w1', hash)).resolves.toBeUndefined();
+  const noAnswer = () => Promise.reject(new ClusterError('unavailable', 'no voter answers'));
+  await expect(rights(noAnswer)('w1', hash)).resolves.toBeUndefined();
   const clock = steppedClock();
   const waiting = rights(() => new Promise(() => undefined), clock)('w1', hash);
   await clock.pass(5_000);

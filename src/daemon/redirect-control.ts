@@ -7,10 +7,10 @@ import type { VoterList } from '../members/ask-voters.ts';
 import { describeExclusion } from '../members/bootstrap.ts';
 import type { VoterExclusion } from '../members/generation.ts';
 
-/** @param book the voters that this worker currently knows */
-export function workerControl(nodeId: string, book: Pick<VoterList, 'dialOrder' | 'voterIds'>): Control {
-  const elsewhere = (): ClusterError => {
-    const [known, voterIds] = [book.dialOrder(), book.voterIds()];
+/** @param voterList the voters that this worker currently knows */
+export function workerControl(nodeId: string, voterList: Pick<VoterList, 'dialOrder' | 'voterIds'>): Control {
+  const redirectError = (): ClusterError => {
+    const [known, voterIds] = [voterList.dialOrder(), voterList.voterIds()];
     const list = known.length === 0 ? 'none known yet' : known.join(', ');
     // With `unavailable`, older clients that do not know `voters` try their next address (P11).
     return new ClusterError(
@@ -26,7 +26,7 @@ export function workerControl(nodeId: string, book: Pick<VoterList, 'dialOrder' 
       },
     );
   };
-  return redirectingControl(elsewhere);
+  return redirectingControl(redirectError);
 }
 
 /** Redirects clients from an excluded voter to the recovered cluster (ADR 35). */
@@ -42,9 +42,9 @@ export function excludedVoterControl(nodeId: string, where: VoterExclusion): Con
   return redirectingControl(() => new ClusterError('unavailable', `${nodeId} was excluded by a recovery`, detail));
 }
 
-function redirectingControl(elsewhere: () => ClusterError): Control {
+function redirectingControl(redirectError: () => ClusterError): Control {
   const refuse = async (): Promise<never> => {
-    throw elsewhere();
+    throw redirectError();
   };
   return {
     status: refuse,
@@ -52,7 +52,7 @@ function redirectingControl(elsewhere: () => ClusterError): Control {
     start: refuse,
     // biome-ignore lint/correctness/useYield: it throws before the first event
     watch: async function* () {
-      throw elsewhere();
+      throw redirectError();
     },
     listUpdates: refuse,
     getUpdate: refuse,

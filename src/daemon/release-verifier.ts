@@ -55,8 +55,8 @@ export function createReleaseVerifier(deps: ReleaseVerifierDeps): ReleaseVerifie
       : { damaged: [{ release: running, why: deps.told, at: clock.wallIso() }], atMs: clock.nowMs() };
   const damaged = (): string => whyDamaged(base, running, unwritten);
 
-  /** A random time from 0 to `mostMs`. */
-  const jitter = (mostMs: number): number => (Number.parseInt(clock.randomId(4), 16) / 2 ** 32) * mostMs;
+  /** A random time from 0 to `maxMs`. */
+  const jitter = (maxMs: number): number => (Number.parseInt(clock.randomId(4), 16) / 2 ** 32) * maxMs;
 
   const verify = async (signal: AbortSignal): Promise<void> => {
     const answer = (await deps.look(signal)) ?? (signal.aborted ? null : await deps.lookHere());

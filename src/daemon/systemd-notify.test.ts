@@ -16,17 +16,17 @@ it('systemd gets notifications in order, each status once, and none without NOTI
   notifier.ready();
   notifier.status('etcd is\nstarting');
   notifier.status('etcd is starting');
-  const said = (): string[] => readFileSync(log, 'utf8').trim().split('\n');
+  const sentLines = (): string[] => readFileSync(log, 'utf8').trim().split('\n');
   await waitFor(
     'the watchdog to be fed',
     () => {
       try {
-        return said().includes('WATCHDOG=1');
+        return sentLines().includes('WATCHDOG=1');
       } catch {
         return false;
       }
     },
     { timeoutMs: 5_000 },
   );
-  expect(said().filter((line) => line !== 'WATCHDOG=1')).toEqual(['--ready', '--status=etcd is starting']);
+  expect(sentLines().filter((line) => line !== 'WATCHDOG=1')).toEqual(['--ready', '--status=etcd is starting']);
 });

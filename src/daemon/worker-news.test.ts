@@ -16,7 +16,7 @@ afterEach(() => {
 
 function setup() {
   const state = { nodes: [] as NodeInfo[], silent: false, reads: [] as string[] };
-  const looks: (() => void)[] = [];
+  const listeners: (() => void)[] = [];
   const memory = memoryStore({}, (_, key) => {
     state.reads.push(key);
     if (state.silent) throw new ClusterError('unavailable', 'the store does not answer');
@@ -24,17 +24,17 @@ function setup() {
   const clock: SteppedClock = steppedClock();
   const membership = {
     onChange: (listener: () => void) => {
-      looks.push(listener);
+      listeners.push(listener);
       return () => undefined;
     },
     lastView: () => ({ nodes: state.nodes, ageMs: 0 }),
   };
   const news = createWorkerNews({ store: memory.store, membership, clock, logger, heartbeatMs: 1_000 });
-  const see = (nodes: NodeInfo[]): void => {
+  const setNodes = (nodes: NodeInfo[]): void => {
     state.nodes = nodes;
-    for (const look of looks) look();
+    for (const changeListener of listeners) changeListener();
   };
-  return { ...news, see, state, memory, clock };
+  return { ...news, see: setNodes, state, memory, clock };
 }
 
 const node = (nodeId: string, change: object = {}) =>
@@ -49,12 +49,12 @@ const node = (nodeId: string, change: object = {}) =>
   }) as NodeInfo;
 
 it('workers get the voter addresses, online voters first, as the same object until they change', () => {
-  const { news, see } = setup();
+  const { news, see: setNodes } = setup();
   const nodes = [node('n1', { status: 'offline' }), node('n2'), node('n3', { status: 'pending_approval' })];
-  see([...nodes, node('w1', { role: 'worker' })]);
+  setNodes([...nodes, node('w1', { role: 'worker' })]);
   const before = news();
   expect(before.voters).toEqual(['n2:1', 'n1:1']);
-  see([...nodes, node('w1', { role: 'worker', lastSeenMsAgo: 5 })]);
+  setNodes([...nodes, node('w1', { role: 'worker', lastSeenMsAgo: 5 })]);
   expect(news()).toBe(before);
 });
 

@@ -42,13 +42,13 @@ export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
   let protocol = firstProtocol;
   let isStale = true;
 
-  const become = (change: Partial<News>): void => {
+  const applyChange = (change: Partial<News>): void => {
     const next = { ...news, ...change };
     if (JSON.stringify(next) !== JSON.stringify(news)) news = next;
   };
   membership.onChange(() => {
     const { nodes } = membership.lastView();
-    become({ ...votersOf(nodes), holders: holdersOf(nodes) });
+    applyChange({ ...votersOf(nodes), holders: holdersOf(nodes) });
   });
 
   const poll = async (): Promise<void> => {
@@ -59,17 +59,17 @@ export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
       isStale = true;
       throw thrown;
     });
-    if (kv === null) return become({ update: null });
+    if (kv === null) return applyChange({ update: null });
     const head = parseAs(kv.value, headSchema);
     // An unreadable record counts as an unknown update, so that workers clean nothing up.
-    become({ update: 'value' in head ? { id: head.value.id, target: head.value.target.buildHash } : undefined });
+    applyChange({ update: 'value' in head ? { id: head.value.id, target: head.value.target.buildHash } : undefined });
   };
 
   return {
     news: () => news,
     protocol: () => protocol,
-    revoked: (list) => become({ revoked: list }),
-    cas: (cas) => become({ cas }),
+    revoked: (list) => applyChange({ revoked: list }),
+    cas: (cas) => applyChange({ cas }),
     hint: () => {
       isStale = true;
     },

@@ -86,19 +86,19 @@ export function createWriteProbe({ store, clock, nodeId, everyMs, running }: Wri
     }
   };
 
-  const noteAll = async (signal: AbortSignal): Promise<void> => {
-    let notes: GapMeasurement[] | null = null;
+  const recordGaps = async (signal: AbortSignal): Promise<void> => {
+    let measurements: GapMeasurement[] | null = null;
     while (!signal.aborted) {
       const seen = longest;
       longest = 0;
       try {
-        notes ??= await readGapMeasurements(store, nodeId);
+        measurements ??= await readGapMeasurements(store, nodeId);
         const updateId = await running();
-        const known = notes.find((note) => note.updateId === updateId)?.ms ?? 0;
+        const known = measurements.find((measurement) => measurement.updateId === updateId)?.ms ?? 0;
         if (updateId !== null && seen > known) {
-          const more = withGapMeasurement(notes, { updateId, ms: seen });
+          const more = withGapMeasurement(measurements, { updateId, ms: seen });
           await writeGapMeasurements(store, nodeId, more);
-          notes = more;
+          measurements = more;
         }
       } catch {
         // The store is unavailable. The gap is recorded when it returns.
@@ -109,7 +109,7 @@ export function createWriteProbe({ store, clock, nodeId, everyMs, running }: Wri
   };
 
   return {
-    run: async (signal) => void (await Promise.all([writeAll(signal), noteAll(signal)])),
+    run: async (signal) => void (await Promise.all([writeAll(signal), recordGaps(signal)])),
     gaps: () => {
       const collected = gaps;
       gaps = [];

@@ -18,14 +18,14 @@ import type { Session } from './session.ts';
 const unreachable = '127.0.0.1:1';
 let fixture: Fixture;
 const sessions: Session[] = [];
-const said: string[] = [];
+const warnings: string[] = [];
 const asked: StartRequest[] = [];
 beforeEach(async () => {
   fixture = await createFixture();
 });
 afterEach(async () => {
   for (const session of sessions.splice(0)) await session.close();
-  said.length = 0;
+  warnings.length = 0;
   asked.length = 0;
   await fixture.close();
 });
@@ -42,7 +42,7 @@ async function viaN2(leader: string, client: Tls, via = 'n2'): Promise<Session> 
     { nodeId: 'n2', address: voter.address },
   ];
   const status: Control['status'] = async () => ({
-    cluster: inCharge,
+    cluster: clusterInfo,
     nodes: nodes().map((node) => ({ ...shown, ...node })),
     update: null,
     release: null,
@@ -64,14 +64,14 @@ async function sessionBy(known: { addresses: string[]; nodes?: string[] | undefi
   const file = join(fixture.base, 'client.yaml');
   const tls = { ca: String(client.ca), cert: String(client.cert), key: String(client.key) };
   writeFileSync(file, stringify({ ...known, tls }));
-  const warn = (text: string): void => void said.push(text);
+  const warn = (text: string): void => void warnings.push(text);
   const deps = { program: [], clock: jumpingClock(), transfer: {} as Transfer, warn };
   const session = await connectSession(file, deps, via);
   sessions.push(session);
   return session;
 }
 
-const inCharge = {
+const clusterInfo = {
   id: 'c1',
   leader: 'n1',
   epoch: 1,
@@ -113,19 +113,19 @@ it('a viewer is denied a --via tunnel and gets the reason', async () => {
   const session = await viaN2('n1', await tlsFor(fixture.ca, 'viewer', 'tv'));
   await expect(session.control.start({ by: '' })).rejects.toMatchObject({ code: 'denied' });
   await expect(session.exec(n1, { argv: ['id'], timeoutMs: 1_000 }, quiet, never)).rejects.toThrow();
-  expect(said.join()).toContain('viewer tv may not call /claudecluster.v1.ClusterService/Tunnel');
+  expect(warnings.join()).toContain('viewer tv may not call /claudecluster.v1.ClusterService/Tunnel');
 });
 
 it.each([
   ['names its nodes rejects any other node', ['n1'], 'the server is w2, not n1'],
   ['names no nodes, as older files do, accepts any node', undefined, null],
 ])('a client configuration that %s', async (_, nodes, refusal) => {
-  const status: Control['status'] = async () => ({ cluster: inCharge, nodes: [], update: null, release: null });
+  const status: Control['status'] = async () => ({ cluster: clusterInfo, nodes: [], update: null, release: null });
   const there = await fixture.serve({ tls: await tlsFor(fixture.ca, 'node', 'w2'), control: { status } });
   const session = await sessionBy({ addresses: [there.address], nodes }, fixture.operator);
-  const looked = session.control.status();
-  if (refusal === null) await expect(looked).resolves.toMatchObject({ cluster: inCharge });
-  else await expect(looked).rejects.toThrow(refusal);
+  const response = session.control.status();
+  if (refusal === null) await expect(response).resolves.toMatchObject({ cluster: clusterInfo });
+  else await expect(response).rejects.toThrow(refusal);
 });
 
 it('--via with an unknown node fails and lists the known nodes', async () => {

@@ -10,11 +10,11 @@ const root = tempDir('host');
 afterAll(() => removeDir(root));
 
 it('an installed host without a cluster gets an error that suggests init and join', () => {
-  const places = hostPaths(root);
+  const paths = hostPaths(root);
   const { ctx } = fakeWorld(undefined, { env: {} });
-  const file = (): string => configFile(ctx, {}, 'operator', places);
+  const file = (): string => configFile(ctx, {}, 'operator', paths);
   expect(file).toThrow('no configuration file was specified');
-  mkdirSync(places.package, { recursive: true });
+  mkdirSync(paths.package, { recursive: true });
   expect(file).toThrow(
     expect.objectContaining({
       code: 'usage',
@@ -24,7 +24,7 @@ it('an installed host without a cluster gets an error that suggests init and joi
       }),
     }),
   );
-  mkdirSync(dirname(places.operatorConfig), { recursive: true });
-  for (const one of [places.nodeConfig, places.operatorConfig]) writeFileSync(one, '');
-  expect(file()).toBe(places.operatorConfig);
+  mkdirSync(dirname(paths.operatorConfig), { recursive: true });
+  for (const one of [paths.nodeConfig, paths.operatorConfig]) writeFileSync(one, '');
+  expect(file()).toBe(paths.operatorConfig);
 });

@@ -95,11 +95,11 @@ export function configFile(
   ctx: Context,
   options: GlobalOptions,
   whose: 'operator' | 'node' = 'operator',
-  places: HostPaths = hostPaths(),
+  paths: HostPaths = hostPaths(),
 ): string {
   const file = options.config ?? ctx.env.CLAUDECLUSTER_CONFIG;
   if (file) return file;
-  const { operatorConfig, nodeConfig } = places;
+  const { operatorConfig, nodeConfig } = paths;
   const installed = whose === 'node' ? nodeConfig : operatorConfig;
   if (existsSync(installed)) return installed;
   if (existsSync(nodeConfig) && process.getuid?.() !== 0) {
@@ -108,7 +108,7 @@ export function configFile(
       next: 'run the command with sudo, or have root create a configuration for you: claudecluster operator create NAME',
     });
   }
-  if (existsSync(places.package) && !existsSync(nodeConfig)) {
+  if (existsSync(paths.package) && !existsSync(nodeConfig)) {
     throw new ClusterError('usage', 'this host does not belong to a cluster yet', {
       seen: `no ${nodeConfig}`,
       next: [

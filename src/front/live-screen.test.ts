@@ -22,7 +22,7 @@ function terminal(columns = 20) {
       (rows[row] ?? '').slice(0, column).padEnd(column) + cell + (rows[row] ?? '').slice(column + cell.length);
     column += cell.length;
   };
-  const obey = (argument: string, command: string): void => {
+  const applyEscape = (argument: string, command: string): void => {
     if (command === 'A') row -= Number(argument || 1);
     else if (command === 'G') column = Number(argument || 1) - 1;
     else if (command === 'K') rows[row] = argument === '2' ? '' : (rows[row] ?? '').slice(0, column);
@@ -35,7 +35,7 @@ function terminal(columns = 20) {
     // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern matches terminal escape sequences
     for (const [, argument, command, letter] of String(chunk).matchAll(/\u001b\[([?\d;]*)([A-Za-z])|([^\u001b])/g)) {
       if (letter !== undefined) put(letter);
-      else obey(argument ?? '', command ?? '');
+      else applyEscape(argument ?? '', command ?? '');
     }
   };
   const live = createLiveScreen(

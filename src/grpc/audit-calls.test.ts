@@ -113,12 +113,12 @@ it("an unwritable audit log blocks changes, except stops, rollbacks and the lead
   const rollback = ['claudecluster', 'node', 'rollback'];
   const operator = new GrpcClientPool({ tls: fixture.operator });
   closers.push(() => operator.closeAll());
-  const back = operator.getConnection(address).executeTask({ argv: rollback, timeoutMs });
-  await expect(back).resolves.toMatchObject({ exitCode: 0 });
+  const rollbackResult = operator.getConnection(address).executeTask({ argv: rollback, timeoutMs });
+  await expect(rollbackResult).resolves.toMatchObject({ exitCode: 0 });
 });
 
 it('every gRPC method is classified as audited or read-only', () => {
-  const looks = /Health|ServerReflection|\/(Get|List|Watch|Plan|Check)[A-Z]\w+$|\/(Tunnel|Attach)$/;
-  const unknown = [...methodRoles.keys()].filter((path) => !looks.test(path) && !changes.has(path));
+  const readOnlyMethods = /Health|ServerReflection|\/(Get|List|Watch|Plan|Check)[A-Z]\w+$|\/(Tunnel|Attach)$/;
+  const unknown = [...methodRoles.keys()].filter((path) => !readOnlyMethods.test(path) && !changes.has(path));
   expect(unknown).toEqual([]);
 });

@@ -46,11 +46,11 @@ interface FinalMessage {
 type Caller = Pick<AuditEvent, 'who' | 'fingerprint' | 'peer' | 'method'>;
 
 function callerOf(call: ServerInterceptingCallInterface, path: string): Caller {
-  const shown = call.getAuthContext().sslPeerCertificate;
-  const identity = identityOfAltName(shown?.subjectaltname);
+  const peerCertificate = call.getAuthContext().sslPeerCertificate;
+  const identity = identityOfAltName(peerCertificate?.subjectaltname);
   return {
     who: identity === null ? '' : `${identity.role}/${identity.name}`,
-    fingerprint: fingerprintOf(shown),
+    fingerprint: fingerprintOf(peerCertificate),
     peer: call.getPeer(),
     method: path.slice(path.lastIndexOf('/') + 1),
   };

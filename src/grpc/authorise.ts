@@ -19,40 +19,40 @@ import { checkNode, type NodeRights, withGeneration } from './node-rights.ts';
 import { agentServiceName, clusterServiceName, workerServiceName } from './proto.ts';
 import type { Revoked } from './revoked.ts';
 
-const everybody: readonly Role[] = ['node', 'operator', 'deployer', 'viewer'];
+const allRoles: readonly Role[] = ['node', 'operator', 'deployer', 'viewer'];
 const deployers: readonly Role[] = ['operator', 'deployer'];
-const people: readonly Role[] = ['operator', 'deployer', 'viewer'];
+const userRoles: readonly Role[] = ['operator', 'deployer', 'viewer'];
 const nodes: readonly Role[] = ['node'];
 
 export const methodRoles: ReadonlyMap<string, readonly Role[]> = new Map([
   [`/${agentServiceName}/ExecuteTask`, ['node', 'operator']],
-  [`/${agentServiceName}/HealthCheck`, everybody],
+  [`/${agentServiceName}/HealthCheck`, allRoles],
   [`/${agentServiceName}/Drain`, nodes],
   [`/${agentServiceName}/ListChanges`, deployers],
   [`/${agentServiceName}/Transfer`, ['node', ...deployers]],
-  [`/${clusterServiceName}/GetStatus`, everybody],
+  [`/${clusterServiceName}/GetStatus`, allRoles],
   [`/${clusterServiceName}/PlanUpdate`, ['node', ...deployers]],
   [`/${clusterServiceName}/StartUpdate`, ['node', ...deployers]],
-  [`/${clusterServiceName}/WatchUpdate`, everybody],
-  [`/${clusterServiceName}/ListUpdates`, everybody],
-  [`/${clusterServiceName}/GetUpdate`, everybody],
+  [`/${clusterServiceName}/WatchUpdate`, allRoles],
+  [`/${clusterServiceName}/ListUpdates`, allRoles],
+  [`/${clusterServiceName}/GetUpdate`, allRoles],
   [`/${clusterServiceName}/ControlUpdate`, deployers],
-  [`/${clusterServiceName}/ListReleases`, everybody],
+  [`/${clusterServiceName}/ListReleases`, allRoles],
   [`/${clusterServiceName}/SetQuarantine`, deployers],
   [`/${clusterServiceName}/ApproveNode`, ['operator']],
   [`/${clusterServiceName}/ChangeMembers`, ['operator']],
-  [`/${clusterServiceName}/ListNotices`, people],
+  [`/${clusterServiceName}/ListNotices`, userRoles],
   [`/${clusterServiceName}/ChangeNotices`, ['operator']],
-  [`/${clusterServiceName}/OpenSession`, people],
-  [`/${clusterServiceName}/CheckCertificate`, people],
+  [`/${clusterServiceName}/OpenSession`, userRoles],
+  [`/${clusterServiceName}/CheckCertificate`, userRoles],
   [`/${clusterServiceName}/Tunnel`, deployers],
   [`/${workerServiceName}/Attach`, nodes],
   [`/${workerServiceName}/Ask`, nodes],
-  ['/grpc.health.v1.Health/Check', everybody],
-  ['/grpc.health.v1.Health/Watch', everybody],
-  ['/grpc.health.v1.Health/List', everybody],
-  ['/grpc.reflection.v1.ServerReflection/ServerReflectionInfo', everybody],
-  ['/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo', everybody],
+  ['/grpc.health.v1.Health/Check', allRoles],
+  ['/grpc.health.v1.Health/Watch', allRoles],
+  ['/grpc.health.v1.Health/List', allRoles],
+  ['/grpc.reflection.v1.ServerReflection/ServerReflectionInfo', allRoles],
+  ['/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo', allRoles],
 ]);
 
 /** A page session is limited to these methods, because a cookie is easier to steal than a file. */
@@ -108,9 +108,9 @@ export function authorisingInterceptor(
   rights: NodeRights,
   revoked: Pick<Revoked, 'refusal'>,
 ): ServerInterceptor {
-  const check = async (shown: PeerCertificate | undefined, path: string): Promise<void> => {
-    const { role, name } = authorise(clusterId, shown?.subjectaltname, path);
-    const refusal = shown === undefined ? null : revoked.refusal(shown);
+  const check = async (peerCertificate: PeerCertificate | undefined, path: string): Promise<void> => {
+    const { role, name } = authorise(clusterId, peerCertificate?.subjectaltname, path);
+    const refusal = peerCertificate === undefined ? null : revoked.refusal(peerCertificate);
     if (refusal !== null) throw role === 'node' ? withGeneration(refusal, rights) : refusal;
     if (role === 'node') await checkNode(name, path, rights);
   };

@@ -16,8 +16,8 @@ describe('errors sent over gRPC', () => {
         text,
         text,
         (code, message, nodeId, seen, wanted, next) => {
-          const back = fromStatus(toStatus(new ClusterError(code, message, { nodeId, seen, wanted, next })), 'n1:1');
-          expect(back.toJSON()).toEqual({ code, message, nodeId, seen, wanted, next });
+          const decoded = fromStatus(toStatus(new ClusterError(code, message, { nodeId, seen, wanted, next })), 'n1:1');
+          expect(decoded.toJSON()).toEqual({ code, message, nodeId, seen, wanted, next });
         },
       ),
       { numRuns: 200 },
@@ -33,9 +33,9 @@ describe('errors sent over gRPC', () => {
 
   it("carry a build's last log lines separately from the message", () => {
     const evidence = Array.from({ length: 30 }, (_, at) => `${at} ${'x'.repeat(400)}`);
-    const back = fromStatus(toStatus(new ClusterError('self-test-failed', 'no', { evidence })), 'n1:1').detail;
-    expect(back.evidence?.length).toBe(10);
-    expect(back.evidence?.at(-1)).toMatch(/^29 x+…$/);
+    const decoded = fromStatus(toStatus(new ClusterError('self-test-failed', 'no', { evidence })), 'n1:1').detail;
+    expect(decoded.evidence?.length).toBe(10);
+    expect(decoded.evidence?.at(-1)).toMatch(/^29 x+…$/);
   });
 
   it('never carry the cause, which may reveal internal details', () => {

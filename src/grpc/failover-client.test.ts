@@ -21,7 +21,7 @@ const cluster = { id: 'c1', leader: 'n1', epoch: 1, raftLeader: 'n1', term: 1, v
 const status: Control['status'] = async () => ({ cluster, nodes: [], update: null, release: null });
 
 /** Starts n2, which redirects to the leader n1, and a server at the address of that redirect. */
-async function led(by: string) {
+async function startCluster(by: string) {
   const asked: StartRequest[] = [];
   const start = async (request: StartRequest) => {
     asked.push(request);
@@ -43,13 +43,13 @@ async function led(by: string) {
 }
 
 it("a client follows a voter's redirect to the leader, with its own certificate", async () => {
-  const { client, asked } = await led('n1');
+  const { client, asked } = await startCluster('n1');
   await expect(client.start({ by: '' })).resolves.toMatchObject({ state: 'running' });
   expect(asked).toEqual([{ options: {}, by: 'operator/ann' }]);
 });
 
 it("a client rejects another node at the leader's address", async () => {
-  const { client, asked } = await led('w2');
+  const { client, asked } = await startCluster('w2');
   await expect(client.start({ by: '' })).rejects.toThrow(/the server is w2, not n1/);
   await expect(client.plan({ by: '' })).rejects.toMatchObject({
     message: 'cannot reach the leader of the cluster',

@@ -35,20 +35,20 @@ function nodeAt(address: string): Promise<unknown> {
 }
 
 /** Writes to the socket, and resolves with the received bytes when the server closes it. */
-function say(socket: Socket, ...bytes: (string | Buffer)[]): Promise<Buffer> {
-  const heard: Buffer[] = [];
-  socket.on('data', (chunk: Buffer) => void heard.push(chunk));
+function exchange(socket: Socket, ...bytes: (string | Buffer)[]): Promise<Buffer> {
+  const responseBytes: Buffer[] = [];
+  socket.on('data', (chunk: Buffer) => void responseBytes.push(chunk));
   socket.on('error', () => undefined);
   for (const part of bytes) socket.write(part);
-  return new Promise((resolve) => socket.once('close', () => resolve(Buffer.concat(heard))));
+  return new Promise((resolve) => socket.once('close', () => resolve(Buffer.concat(responseBytes))));
 }
 
 describe('concurrent gRPC calls', () => {
   it('of a viewer are refused above its quota until one ends, while nodes are still served', async () => {
     let waiting = 0;
-    const shares = { ...callQuotas, viewer: { each: 3, all: 3 } };
+    const quotas = { ...callQuotas, viewer: { each: 3, all: 3 } };
     const { address } = await fixture.serve({
-      limits: { calls: shares },
+      limits: { calls: quotas },
       control: {
         status: () => {
           waiting += 1;
@@ -111,7 +111,7 @@ describe('concurrent gRPC connections', () => {
       ALPNProtocols: ['h2'],
       checkServerIdentity: () => undefined,
     });
-    await say(idle); // The server closes it even without a call.
+    await exchange(idle); // The server closes it even without a call.
     await expect(nodeAt(address)).resolves.toMatchObject({ healthy: true });
   });
 
@@ -135,7 +135,7 @@ describe('concurrent gRPC connections', () => {
 
   it('are closed after the handshake timeout', async () => {
     const { address } = await fixture.serve({ limits: { handshakeMs: 100 } });
-    await expect(say(connectTcp(hostAndPort(address)))).resolves.toHaveLength(0);
+    await expect(exchange(connectTcp(hostAndPort(address)))).resolves.toHaveLength(0);
   });
 });
 
@@ -146,10 +146,10 @@ describe('an unauthenticated client', () => {
     const sent = ['PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', 'GET / HTTP/1.1\r\n\r\n', hello, Buffer.alloc(70_000, 0xff)];
     for (const bytes of sent) {
       const socket = connectTcp(hostAndPort(address));
-      const heard = say(socket, bytes);
+      const responseBytes = exchange(socket, bytes);
       socket.end();
       // An alert is a record of type 21.
-      expect([undefined, 21]).toContain((await heard)[0]);
+      expect([undefined, 21]).toContain((await responseBytes)[0]);
     }
     await expect(nodeAt(address)).resolves.toMatchObject({ healthy: true });
   });
@@ -192,7 +192,7 @@ describe("a certificate from the cluster's CA", () => {
 });
 
 describe('a caller with a certificate', () => {
-  function speak(address: string, tls: Tls): ClientHttp2Session {
+  function openSession(address: string, tls: Tls): ClientHttp2Session {
     const session = connectHttp2(`https://${address}`, { ...tls, checkServerIdentity: () => undefined });
     session.on('error', () => undefined);
     closers.push(() => session.destroy());
@@ -202,14 +202,14 @@ describe('a caller with a certificate', () => {
   it('does not affect other callers by sending invalid frames', async () => {
     const { address } = await fixture.serve();
     const tls = await tlsFor(fixture.ca, 'viewer', 'tv');
-    const other = speak(address, tls);
+    const other = openSession(address, tls);
     await new Promise((done) => other.once('connect', done));
     const preface = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
     const settings = Buffer.from('000000040000000000', 'hex');
     for (const frame of ['ffffff0000ffffffff', '00000401000000000100000000', '000006090000000000ffffffffffff']) {
       const options = { ...hostAndPort(address), ...tls, ALPNProtocols: ['h2'], checkServerIdentity: () => undefined };
       const socket: TLSSocket = connectTls(options);
-      const ended = say(socket, preface, settings, Buffer.from(frame, 'hex'));
+      const ended = exchange(socket, preface, settings, Buffer.from(frame, 'hex'));
       socket.end();
       await ended;
     }
@@ -219,7 +219,7 @@ describe('a caller with a certificate', () => {
 
   it('is not served if its headers are too large', async () => {
     const { address } = await fixture.serve();
-    const session = speak(address, await tlsFor(fixture.ca, 'viewer', 'tv'));
+    const session = openSession(address, await tlsFor(fixture.ca, 'viewer', 'tv'));
     const { path } = loadProto().agent.HealthCheck;
     const headers = { ':path': path, ':method': 'POST', 'content-type': 'application/grpc', te: 'trailers' };
     const stream = session.request({ ...headers, 'x-large': 'x'.repeat(200_000) }, { endStream: true });

@@ -138,19 +138,19 @@ export function createGrpcListener({ tls, revoked, warn, limits }: GrpcListenerD
   /** Counts a connection until it ends. */
   const register = (socket: TLSSocket): void => {
     const peer = peerOf(socket);
-    const shown = socket.getPeerCertificate();
-    const identity = identityOfAltName(shown.subjectaltname);
+    const peerCertificate = socket.getPeerCertificate();
+    const identity = identityOfAltName(peerCertificate.subjectaltname);
     // A client without a role is denied when it calls. Until then it gets the smallest quota.
     const { role, name } = identity ?? { role: 'viewer', name: '' };
     const release = connections.take({ role, name });
     callers.set(peer, { identity, isOver: release === null });
-    open.set(socket, shown);
+    open.set(socket, peerCertificate);
     socket.once('close', () => {
       open.delete(socket);
       callers.delete(peer);
       release?.();
     });
-    const isRevoked = revoked.refusal(shown) !== null;
+    const isRevoked = revoked.refusal(peerCertificate) !== null;
     if (release !== null && !isRevoked) return;
     warn({ peer, role, name }, `closing connection: ${isRevoked ? 'revoked certificate' : 'too many connections'}`);
     closeSoon(socket);
@@ -158,7 +158,7 @@ export function createGrpcListener({ tls, revoked, warn, limits }: GrpcListenerD
 
   // A revocation ends active calls too. The delay lets a caller that removed itself receive the response.
   revoked.onChange(() => {
-    for (const [socket, shown] of open) if (revoked.refusal(shown) !== null) closeSoon(socket);
+    for (const [socket, peerCertificate] of open) if (revoked.refusal(peerCertificate) !== null) closeSoon(socket);
   });
   trackHandshakes(server, pending);
   // The handshake failed. After a timeout the socket would otherwise stay open.

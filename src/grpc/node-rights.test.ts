@@ -42,16 +42,16 @@ async function allowed(nodeId: string, rights: NodeRights): Promise<Record<strin
   const outcomes = [...methodRoles]
     .filter(([path, roles]) => path.startsWith('/claudecluster') && roles.includes('node'))
     .map(async ([path]) => {
-      const said = await checkNode(nodeId, path, rights).then(
+      const verdict = await checkNode(nodeId, path, rights).then(
         () => 'yes',
         (thrown: unknown) => asClusterError(thrown).code,
       );
-      return [path.split('/')[2] ?? '', said];
+      return [path.split('/')[2] ?? '', verdict];
     });
   return Object.fromEntries(await Promise.all(outcomes)) as Record<string, string>;
 }
 
-const looks = {
+const readCalls = {
   HealthCheck: 'yes',
   GetStatus: 'yes',
   WatchUpdate: 'yes',
@@ -60,22 +60,22 @@ const looks = {
   ListReleases: 'yes',
 };
 const reports = { Transfer: 'yes', Attach: 'yes', Ask: 'yes' };
-const ofPeople = { PlanUpdate: 'denied', StartUpdate: 'denied' };
+const userCalls = { PlanUpdate: 'denied', StartUpdate: 'denied' };
 
 describe('node permissions', () => {
   it('the leader may read status, fetch releases and send update commands', async () => {
-    const orders = { ExecuteTask: 'yes', Drain: 'yes' };
-    expect(await allowed('n1', rightsBy(cluster))).toEqual({ ...looks, ...reports, ...ofPeople, ...orders });
+    const commandCalls = { ExecuteTask: 'yes', Drain: 'yes' };
+    expect(await allowed('n1', rightsBy(cluster))).toEqual({ ...readCalls, ...reports, ...userCalls, ...commandCalls });
   });
 
   it("another voter's update commands are refused like those of a former leader (P6)", async () => {
-    const orders = { ExecuteTask: 'stale-epoch', Drain: 'stale-epoch' };
-    expect(await allowed('n2', rightsBy(cluster))).toEqual({ ...looks, ...reports, ...ofPeople, ...orders });
+    const commandCalls = { ExecuteTask: 'stale-epoch', Drain: 'stale-epoch' };
+    expect(await allowed('n2', rightsBy(cluster))).toEqual({ ...readCalls, ...reports, ...userCalls, ...commandCalls });
   });
 
   it('a worker may only report its state, fetch releases and read status', async () => {
-    const orders = { ExecuteTask: 'denied', Drain: 'denied' };
-    expect(await allowed('w1', rightsBy(cluster))).toEqual({ ...looks, ...reports, ...ofPeople, ...orders });
+    const commandCalls = { ExecuteTask: 'denied', Drain: 'denied' };
+    expect(await allowed('w1', rightsBy(cluster))).toEqual({ ...readCalls, ...reports, ...userCalls, ...commandCalls });
   });
 
   it('a node that awaits approval may only register', async () => {
@@ -89,7 +89,7 @@ describe('node permissions', () => {
 
   it("only voters may forward an operator's request, and only where 0.1.0 may run", async () => {
     expect(await allowed('n2', rightsBy(cluster, true))).toMatchObject({ PlanUpdate: 'yes', StartUpdate: 'yes' });
-    expect(await allowed('w1', rightsBy(cluster, true))).toMatchObject(ofPeople);
+    expect(await allowed('w1', rightsBy(cluster, true))).toMatchObject(userCalls);
   });
 });
 
@@ -199,14 +199,14 @@ describe('a node without a store', () => {
   it('looks up the leader before each command, and uses the last answer if no voter responds', async () => {
     let answer: () => Promise<KnownNode> = async () => known;
     const rights = { callers: callersFromVoters(() => answer(), steppedClock()), olderBuilds: false };
-    const order = () => checkNode('n1', '/claudecluster.v1.AgentService/ExecuteTask', rights);
-    await expect(order()).resolves.toBeUndefined();
+    const sendCommand = () => checkNode('n1', '/claudecluster.v1.AgentService/ExecuteTask', rights);
+    await expect(sendCommand()).resolves.toBeUndefined();
     answer = async () => ({ ...known, leader: 'n2' });
-    await expect(order()).rejects.toMatchObject({ code: 'stale-epoch' });
+    await expect(sendCommand()).rejects.toMatchObject({ code: 'stale-epoch' });
     answer = async () => known;
-    await order();
+    await sendCommand();
     answer = async () => Promise.reject(new ClusterError('unavailable', 'no voter answers'));
-    await expect(order()).resolves.toBeUndefined();
+    await expect(sendCommand()).resolves.toBeUndefined();
   });
 
   it('answers health checks before its first membership read, and checks commands against the store', async () => {
@@ -218,12 +218,12 @@ describe('a node without a store', () => {
   });
 
   it('refuses commands from an unverified caller, unless its voters may run 0.1.0', async () => {
-    const nobody = () => Promise.reject(new ClusterError('unavailable', 'no voter answers'));
-    const callers = callersFromVoters(nobody, steppedClock());
-    const order = (olderBuilds: boolean) =>
+    const noAnswer = () => Promise.reject(new ClusterError('unavailable', 'no voter answers'));
+    const callers = callersFromVoters(noAnswer, steppedClock());
+    const sendCommand = (olderBuilds: boolean) =>
       checkNode('n1', '/claudecluster.v1.AgentService/Drain', { callers, olderBuilds });
-    await expect(order(false)).rejects.toMatchObject({ code: 'unavailable' });
-    await expect(order(true)).resolves.toBeUndefined();
+    await expect(sendCommand(false)).rejects.toMatchObject({ code: 'unavailable' });
+    await expect(sendCommand(true)).resolves.toBeUndefined();
   });
 
   it("detects a node's removal within two seconds, and caches lookups between health checks", async () => {
@@ -233,11 +233,12 @@ describe('a node without a store', () => {
       asked += 1;
       return asked === 1 ? known : { role: null, approved: false, leader: 'n1' };
     }, clock);
-    const look = () => checkNode('n2', '/claudecluster.v1.AgentService/HealthCheck', { callers, olderBuilds: false });
-    await look();
-    await look();
+    const checkHealth = () =>
+      checkNode('n2', '/claudecluster.v1.AgentService/HealthCheck', { callers, olderBuilds: false });
+    await checkHealth();
+    await checkHealth();
     expect(asked).toBe(1);
     await clock.pass(2_001);
-    await expect(look()).rejects.toMatchObject({ code: 'denied' });
+    await expect(checkHealth()).rejects.toMatchObject({ code: 'denied' });
   });
 });

@@ -2,19 +2,19 @@ import { createServer } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import { createPendingHandshakes, type HandshakeLimits, trackHandshakes } from './pending-handshakes.ts';
 
-function room(most: HandshakeLimits) {
+function setup(limits: HandshakeLimits) {
   const ended: string[] = [];
-  const newcomers = createPendingHandshakes(most);
-  const begin = (peer: string): void => newcomers.begin(peer, peer.split(':')[0] ?? '', () => void ended.push(peer));
-  return { ended, newcomers, begin };
+  const tracker = createPendingHandshakes(limits);
+  const begin = (peer: string): void => tracker.begin(peer, peer.split(':')[0] ?? '', () => void ended.push(peer));
+  return { ended, newcomers: tracker, begin };
 }
 
 describe('pending handshakes', () => {
   it('are evicted oldest first at the limit', () => {
-    const { ended, newcomers, begin } = room({ all: 2, each: 9 });
+    const { ended, newcomers: tracker, begin } = setup({ all: 2, each: 9 });
     for (const peer of ['a:1', 'b:1', 'c:1']) begin(peer);
     expect(ended).toEqual(['a:1']);
-    newcomers.over('b:1');
+    tracker.over('b:1');
     begin('d:1');
     expect(ended).toEqual(['a:1']);
     begin('e:1');
@@ -22,15 +22,15 @@ describe('pending handshakes', () => {
   });
 
   it('from one address do not evict those from another', () => {
-    const { ended, begin } = room({ all: 9, each: 2 });
+    const { ended, begin } = setup({ all: 9, each: 2 });
     for (const peer of ['honest:1', 'x:1', 'x:2', 'x:3', 'x:4']) begin(peer);
     expect(ended).toEqual(['x:1', 'x:2']);
   });
 
   it('are all closed when the listener closes', () => {
-    const { ended, newcomers, begin } = room({ all: 9, each: 9 });
+    const { ended, newcomers: tracker, begin } = setup({ all: 9, each: 9 });
     for (const peer of ['a:1', 'b:1']) begin(peer);
-    newcomers.endAll();
+    tracker.endAll();
     expect(ended).toEqual(['a:1', 'b:1']);
   });
 });

@@ -17,7 +17,7 @@ beforeAll(async () => {
 afterAll(() => fixture.close());
 
 /** A certificate that expired an hour ago. */
-async function ended(name: string) {
+async function expiredTls(name: string) {
   const now = new Date(Date.now() - 7_200_000);
   const issued = await issueCert(fixture.ca, { role: 'node', name, days: 1 / 24, now });
   return tlsFromPem({ ca: fixture.ca.certPem, cert: issued.certPem, key: issued.keyPem });
@@ -25,12 +25,12 @@ async function ended(name: string) {
 
 it('an existing client presents its renewed certificate on its next connection', async () => {
   const { address } = await fixture.serve();
-  const tls = await ended('n2');
+  const tls = await expiredTls('n2');
   const channel = createChannel(address, tls);
-  const look = () => channel.unary(proto.agent.HealthCheck, {}, { timeoutMs });
-  await expect(look()).rejects.toMatchObject({ code: 'unavailable' });
+  const checkHealth = () => channel.unary(proto.agent.HealthCheck, {}, { timeoutMs });
+  await expect(checkHealth()).rejects.toMatchObject({ code: 'unavailable' });
   Object.assign(tls, await tlsFor(fixture.ca, 'node', 'n2'));
-  await expect.poll(() => look().catch(() => null), { timeout: timeoutMs }).not.toBeNull();
+  await expect.poll(() => checkHealth().catch(() => null), { timeout: timeoutMs }).not.toBeNull();
   channel.close();
 });
 
@@ -38,8 +38,8 @@ it('a server presents its renewed certificate on new connections, and keeps open
   const tls = await tlsFor(fixture.ca, 'node', 'n1');
   const { address } = await fixture.serve({ tls });
   const channel = createChannel(address, await tlsFor(fixture.ca, 'node', 'n2'));
-  const look = () => channel.unary(proto.agent.HealthCheck, {}, { timeoutMs });
-  await look();
+  const checkHealth = () => channel.unary(proto.agent.HealthCheck, {}, { timeoutMs });
+  await checkHealth();
   const shown = (): Promise<string> =>
     new Promise((done, fail) => {
       const { ca, cert, key } = fixture.operator;
@@ -53,7 +53,7 @@ it('a server presents its renewed certificate on new connections, and keeps open
   const before = await shown();
   Object.assign(tls, await tlsFor(fixture.ca, 'node', 'n1'));
   expect(await shown()).not.toBe(before);
-  await look();
+  await checkHealth();
   channel.close();
 });
 

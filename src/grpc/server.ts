@@ -51,7 +51,7 @@ export interface GrpcServerDeps {
   agent: UntypedServiceImplementation;
   control: Control;
   /** Resolves the destinations of tunnels. */
-  placeOf: NodeAddressLookup;
+  addressOf: NodeAddressLookup;
   /** Handlers of WorkerService (createWorkerService): on voters. */
   workers?: UntypedServiceImplementation;
   rights: NodeRights;
@@ -125,7 +125,7 @@ export async function createGrpcServer(deps: GrpcServerDeps): Promise<GrpcServer
     limitingInterceptor(limits.calls, listener.callerAt, warn),
   ]);
   server.addService(proto.agent, deps.agent);
-  server.addService(proto.cluster, createClusterService(deps.control, deps.logger, stopping.signal, deps.placeOf));
+  server.addService(proto.cluster, createClusterService(deps.control, deps.logger, stopping.signal, deps.addressOf));
   if (deps.workers) server.addService(proto.worker, deps.workers);
   server.addService(standard.health['grpc.health.v1.Health'] as ServiceDefinition, health.implementation);
   const { [workerServiceName]: _, ...served } = proto.definition;

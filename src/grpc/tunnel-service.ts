@@ -38,12 +38,12 @@ async function open(addressOf: NodeAddressLookup, nodeId: string): Promise<Socke
   }
   const socket = connect(hostAndPort(address));
   return new Promise((resolve, reject) => {
-    const away = (seen: string): void => {
+    const failUnreachable = (seen: string): void => {
       socket.destroy();
       reject(new ClusterError('unavailable', `the voter cannot reach ${nodeId}`, { nodeId, seen }));
     };
-    socket.setTimeout(connectTimeoutMs, () => away(`no connection within ${connectTimeoutMs} ms`));
-    socket.once('error', ({ message }) => away(message));
+    socket.setTimeout(connectTimeoutMs, () => failUnreachable(`no connection within ${connectTimeoutMs} ms`));
+    socket.once('error', ({ message }) => failUnreachable(message));
     socket.once('connect', () => {
       socket.setTimeout(0);
       socket.removeAllListeners('timeout');

@@ -25,8 +25,8 @@ export function lifetimeOf(pem: string | Buffer): CertificateLifetime {
 /** Like `lifetimeOf`, for the two dates as Node.js prints them. */
 export function lifetimeBetween(validFrom: string, validTo: string): CertificateLifetime {
   const [fromMs, endsMs] = [Date.parse(validFrom), Date.parse(validTo)];
-  const wholeMs = endsMs - fromMs;
-  return { fromMs, issuedMs: fromMs + (wholeMs >= 2 * backdatedMs ? backdatedMs : wholeMs / 2), endsMs };
+  const totalMs = endsMs - fromMs;
+  return { fromMs, issuedMs: fromMs + (totalMs >= 2 * backdatedMs ? backdatedMs : totalMs / 2), endsMs };
 }
 
 /**

@@ -50,11 +50,11 @@ const lost = new ClusterError('unavailable', 'gone');
 
 describe('watchResilient', () => {
   it('resumes the same update after the last event, and reports disconnects and reconnects', async () => {
-    const told: string[] = [];
+    const reported: string[] = [];
     const from = source([[event(1), event(2), lost], [lost], [event(2), event(3), event(4, 'ended')]]);
-    const seen = await watchAll(from, { onLost: () => told.push('lost'), onFound: () => told.push('found') });
+    const seen = await watchAll(from, { onLost: () => reported.push('lost'), onFound: () => reported.push('found') });
     expect(seen).toEqual([1, 2, 3, 4]);
-    expect(told).toEqual(['lost', 'found']);
+    expect(reported).toEqual(['lost', 'found']);
     expect(from.asked).toEqual([
       ['', 0],
       ['u1', 2],

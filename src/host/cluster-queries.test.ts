@@ -21,51 +21,51 @@ afterEach(async () => {
 const asked = { updateId: 'u-1', acceptDowntime: false, epoch: 7 };
 
 /** Records which side receives each query. */
-function one(name: string, heard: string[], epoch = 7): ClusterQueries {
+function recordingQueries(name: string, received: string[], epoch = 7): ClusterQueries {
   return {
-    quorumCheck: async (question) => void heard.push(`${name}: ${JSON.stringify(question)}`),
+    quorumCheck: async (question) => void received.push(`${name}: ${JSON.stringify(question)}`),
     storeEpoch: async () => {
-      heard.push(`${name}: epoch`);
+      received.push(`${name}: epoch`);
       return epoch;
     },
     updateEnded: async (updateId) => {
-      heard.push(`${name}: ${updateId}`);
+      received.push(`${name}: ${updateId}`);
       return updateId === 'u-0';
     },
     whoIs: async (nodeId) => {
-      heard.push(`${name}: ${nodeId}`);
+      received.push(`${name}: ${nodeId}`);
       return { role: 'worker', approved: true, leader: 'n1' };
     },
     mayFetch: async ({ nodeId, release }) => {
-      heard.push(`${name}: ${nodeId} wants ${release}`);
+      received.push(`${name}: ${nodeId} wants ${release}`);
       return release !== 'secret';
     },
     auditHeads: async (head) => {
-      heard.push(`${name}: ${head?.seq}`);
+      received.push(`${name}: ${head?.seq}`);
       return head === null ? [] : [head];
     },
   };
 }
 
-async function daemon(questions: ClusterQueries): Promise<void> {
-  const { close } = await serveClusterQueries(base, questions);
+async function daemon(served: ClusterQueries): Promise<void> {
+  const { close } = await serveClusterQueries(base, served);
   closing.push(close);
 }
 
 it("a node command queries the cluster through its daemon's open connections", async () => {
-  const heard: string[] = [];
-  await daemon(one('daemon', heard));
-  const verb = queryLocalDaemon(base, () => one('verb', heard));
-  await verb.quorumCheck(asked);
-  expect(await verb.storeEpoch()).toBe(7);
-  expect([await verb.updateEnded('u-0'), await verb.updateEnded('u-1')]).toEqual([true, false]);
-  expect(await verb.whoIs('w1')).toEqual({ role: 'worker', approved: true, leader: 'n1' });
-  const wants = (release: string) => verb.mayFetch({ nodeId: 'w1', release, revoked: false });
+  const received: string[] = [];
+  await daemon(recordingQueries('daemon', received));
+  const client = queryLocalDaemon(base, () => recordingQueries('verb', received));
+  await client.quorumCheck(asked);
+  expect(await client.storeEpoch()).toBe(7);
+  expect([await client.updateEnded('u-0'), await client.updateEnded('u-1')]).toEqual([true, false]);
+  expect(await client.whoIs('w1')).toEqual({ role: 'worker', approved: true, leader: 'n1' });
+  const wants = (release: string) => client.mayFetch({ nodeId: 'w1', release, revoked: false });
   expect([await wants('known'), await wants('secret')]).toEqual([true, false]);
   const head = { seq: 3, hash: 'a'.repeat(64) };
-  expect(await verb.auditHeads(head)).toEqual([head]);
-  const questions = [`daemon: ${JSON.stringify(asked)}`, 'daemon: epoch', 'daemon: u-0', 'daemon: u-1', 'daemon: w1'];
-  expect(heard).toEqual([...questions, 'daemon: w1 wants known', 'daemon: w1 wants secret', 'daemon: 3']);
+  expect(await client.auditHeads(head)).toEqual([head]);
+  const served = [`daemon: ${JSON.stringify(asked)}`, 'daemon: epoch', 'daemon: u-0', 'daemon: u-1', 'daemon: w1'];
+  expect(received).toEqual([...served, 'daemon: w1 wants known', 'daemon: w1 wants secret', 'daemon: 3']);
   expect(statSync(nodePaths(base).nodeSocket).mode & 0o777).toBe(0o600);
 });
 
@@ -77,18 +77,18 @@ it.each(['quorum-unsafe', 'unavailable', 'stale-epoch'] as const)(
       throw new ClusterError(code, 'as it was', detail);
     };
     await daemon({ quorumCheck: no, storeEpoch: no, updateEnded: no, whoIs: no, mayFetch: no, auditHeads: no });
-    const verb = queryLocalDaemon(base, () => one('verb', []));
-    await expect(verb.quorumCheck(asked)).rejects.toMatchObject({ code, message: 'as it was', detail });
-    await expect(verb.storeEpoch()).rejects.toMatchObject({ code });
+    const client = queryLocalDaemon(base, () => recordingQueries('verb', []));
+    await expect(client.quorumCheck(asked)).rejects.toMatchObject({ code, message: 'as it was', detail });
+    await expect(client.storeEpoch()).rejects.toMatchObject({ code });
   },
 );
 
 it('a node command queries the cluster directly if no daemon runs', async () => {
-  const heard: string[] = [];
-  const verb = queryLocalDaemon(base, () => one('verb', heard));
-  await verb.quorumCheck(asked);
-  expect(await verb.storeEpoch()).toBe(7);
-  expect(heard).toEqual([`verb: ${JSON.stringify(asked)}`, 'verb: epoch']);
+  const received: string[] = [];
+  const client = queryLocalDaemon(base, () => recordingQueries('verb', received));
+  await client.quorumCheck(asked);
+  expect(await client.storeEpoch()).toBe(7);
+  expect(received).toEqual([`verb: ${JSON.stringify(asked)}`, 'verb: epoch']);
 });
 
 it.each([
@@ -97,21 +97,21 @@ it.each([
   ['sends an invalid reply', () => 'what?'],
   ['returns an unknown error code', () => '{"ok":false,"error":{"code":"of-tomorrow","message":"?"}}'],
 ])('a node command queries the cluster directly if the daemon %s', async (_, handle) => {
-  const heard: string[] = [];
+  const received: string[] = [];
   const { close } = await serveLines(nodePaths(base).nodeSocket, handle, 300);
   closing.push(close);
-  const verb = queryLocalDaemon(base, () => one('verb', heard), 200);
-  await verb.quorumCheck(asked);
-  expect(heard).toEqual([`verb: ${JSON.stringify(asked)}`]);
+  const client = queryLocalDaemon(base, () => recordingQueries('verb', received), 200);
+  await client.quorumCheck(asked);
+  expect(received).toEqual([`verb: ${JSON.stringify(asked)}`]);
 });
 
 it('an unknown cluster query is refused', async () => {
-  const heard: string[] = [];
-  await daemon(one('daemon', heard));
+  const received: string[] = [];
+  await daemon(recordingQueries('daemon', received));
   const { exchangeLine } = await import('../base/line-socket.ts');
   for (const line of ['', 'x', '{}', '{"ask":"may-stop"}', '{"ask":"something-new"}']) {
     const answer = JSON.parse(await exchangeLine(nodePaths(base).nodeSocket, line, 1_000));
     expect(answer, line).toMatchObject({ ok: false, error: { code: 'usage' } });
   }
-  expect(heard).toEqual([]);
+  expect(received).toEqual([]);
 });

@@ -45,9 +45,9 @@ it('a node starts at epoch 0 and saves the highest epoch that the store confirms
 
 it('the saved epoch is accepted without querying the store', async () => {
   await admitEpoch(nodeAt(7), 7);
-  const silent = nodeAt(null);
-  await admitEpoch(silent, 7);
-  expect(silent.asked()).toBe(0);
+  const storeDown = nodeAt(null);
+  await admitEpoch(storeDown, 7);
+  expect(storeDown.asked()).toBe(0);
 });
 
 it('a command of a former leader is refused with both epochs named, also when the store is not responding (P6)', async () => {

@@ -59,14 +59,15 @@ export interface EpochDeps {
 export async function admitEpoch(deps: EpochDeps, epoch: number): Promise<void> {
   requireValidEpoch(deps.nodeId, epoch);
   for (;;) {
-    const kept = readEpoch(deps.base);
-    if (epoch === kept) return;
+    const savedEpoch = readEpoch(deps.base);
+    if (epoch === savedEpoch) return;
     // Read the store second. A real leader's epoch was in the store before this node saved it, so a lower value proves
     // that the saved one is wrong.
-    const present = await presentEpoch(deps, kept, epoch);
-    if (epoch < present) throw stale(deps.nodeId, `${deps.nodeId} has seen epoch ${present}`, present, epoch);
-    if (epoch > present) throw unknownEpochError(deps.nodeId, present, epoch);
-    if (exchangeEpoch(deps, kept, epoch)) return;
+    const clusterEpoch = await epochToCompare(deps, savedEpoch, epoch);
+    if (epoch < clusterEpoch)
+      throw stale(deps.nodeId, `${deps.nodeId} has seen epoch ${clusterEpoch}`, clusterEpoch, epoch);
+    if (epoch > clusterEpoch) throw unknownEpochError(deps.nodeId, clusterEpoch, epoch);
+    if (exchangeEpoch(deps, savedEpoch, epoch)) return;
   }
 }
 
@@ -75,8 +76,8 @@ export async function admitEpoch(deps: EpochDeps, epoch: number): Promise<void> 
  */
 export function refuseStaleEpoch(base: string, epoch: number, nodeId: string): void {
   requireValidEpoch(nodeId, epoch);
-  const kept = readEpoch(base);
-  if (epoch < kept) throw stale(nodeId, `${nodeId} has seen epoch ${kept}`, kept, epoch);
+  const savedEpoch = readEpoch(base);
+  if (epoch < savedEpoch) throw stale(nodeId, `${nodeId} has seen epoch ${savedEpoch}`, savedEpoch, epoch);
 }
 
 /**
@@ -84,18 +85,18 @@ export function refuseStaleEpoch(base: string, epoch: number, nodeId: string): v
  * old value, or null if it was correct. Throws ClusterError 'unavailable', 'operator-needed' or 'disk'.
  */
 export async function repairEpoch(deps: EpochDeps): Promise<number | null> {
-  const kept = readEpoch(deps.base);
-  if (kept === 0) return null;
-  const present = await deps.storeEpoch();
-  return present < kept && exchangeEpoch(deps, kept, present) ? kept : null;
+  const savedEpoch = readEpoch(deps.base);
+  if (savedEpoch === 0) return null;
+  const clusterEpoch = await deps.storeEpoch();
+  return clusterEpoch < savedEpoch && exchangeEpoch(deps, savedEpoch, clusterEpoch) ? savedEpoch : null;
 }
 
 /**
  * Returns the epoch to compare a command with. For a lower epoch the store only serves to detect a wrong saved value.
  */
-async function presentEpoch(deps: EpochDeps, kept: number, epoch: number): Promise<number> {
-  if (epoch > kept) return deps.storeEpoch();
-  return Math.min(kept, await deps.storeEpoch().catch(() => kept));
+async function epochToCompare(deps: EpochDeps, savedEpoch: number, epoch: number): Promise<number> {
+  if (epoch > savedEpoch) return deps.storeEpoch();
+  return Math.min(savedEpoch, await deps.storeEpoch().catch(() => savedEpoch));
 }
 
 function requireValidEpoch(nodeId: string, epoch: number): void {
@@ -103,15 +104,15 @@ function requireValidEpoch(nodeId: string, epoch: number): void {
   throw new ClusterError('usage', `invalid epoch: ${epoch}`, { nodeId, wanted: 'an integer, 0 or more' });
 }
 
-/** Replaces `kept` with `next`. Returns false if another command changed the file in the meantime. */
-function exchangeEpoch({ base, nodeId, disk = createDisk() }: EpochDeps, kept: number, next: number): boolean {
+/** Replaces `savedEpoch` with `next`. Returns false if another command changed the file in the meantime. */
+function exchangeEpoch({ base, nodeId, disk = createDisk() }: EpochDeps, savedEpoch: number, next: number): boolean {
   const path = nodePaths(base).epoch;
   try {
     disk.mkdir(dirname(path));
     const unlock = lockEpoch(`${path}.lock`, disk);
     try {
       // Read again under the lock: the daemon and a node command may race, and neither may lower the other's value.
-      if (readEpoch(base) !== kept) return false;
+      if (readEpoch(base) !== savedEpoch) return false;
       writeJsonAtomic(path, { epoch: next }, disk);
       return true;
     } finally {
@@ -124,20 +125,20 @@ function exchangeEpoch({ base, nodeId, disk = createDisk() }: EpochDeps, kept: n
   }
 }
 
-function stale(nodeId: string, reason: string, present: number, epoch: number): ClusterError {
+function stale(nodeId: string, reason: string, clusterEpoch: number, epoch: number): ClusterError {
   return new ClusterError('stale-epoch', `${reason}; this command has epoch ${epoch}`, {
     nodeId,
     seen: `epoch ${epoch}`,
-    wanted: `epoch ${present} or higher`,
+    wanted: `epoch ${clusterEpoch} or higher`,
     next: 'stop: another node is now the leader',
   });
 }
 
-function unknownEpochError(nodeId: string, present: number, epoch: number): ClusterError {
+function unknownEpochError(nodeId: string, clusterEpoch: number, epoch: number): ClusterError {
   return new ClusterError('refused', `this cluster never had a leader with epoch ${epoch}`, {
     nodeId,
     seen: `epoch ${epoch}`,
-    wanted: `epoch ${present}, as recorded in the store`,
+    wanted: `epoch ${clusterEpoch}, as recorded in the store`,
     next: 'run "claudecluster status" to see the current epoch; nothing was saved',
   });
 }

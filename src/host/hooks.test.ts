@@ -20,7 +20,7 @@ afterEach(() => rmSync(base, { recursive: true, force: true }));
 const subject = { updateId: 'u1', release: 'b'.repeat(64) };
 const sh = (script: string, timeoutMs = 5_000) => ({ argv: ['sh', '-c', script], timeoutMs });
 const last = (): HookOutcome => JSON.parse(readFileSync(join(base, 'data/last-hook.json'), 'utf8'));
-const said = (name: string): string | null =>
+const outputOf = (name: string): string | null =>
   existsSync(join(base, name)) ? readFileSync(join(base, name), 'utf8') : null;
 
 function hooks(config: HooksConfig, signal?: AbortSignal): Hooks {
@@ -47,7 +47,7 @@ describe('the hook before a restart', () => {
     await hooks({
       beforeRestart: sh('echo "$CLAUDECLUSTER_NODE $CLAUDECLUSTER_UPDATE $CLAUDECLUSTER_RELEASE" > out'),
     }).beforeRestart(subject);
-    expect(said('out')).toBe(`n1 u1 ${subject.release}\n`);
+    expect(outputOf('out')).toBe(`n1 u1 ${subject.release}\n`);
     expect(last()).toMatchObject({ hook: 'beforeRestart', ok: true, exitCode: 0, updateId: 'u1' });
   });
 
@@ -65,17 +65,17 @@ describe('the hook before a restart', () => {
     });
     await expect(refused).rejects.toThrow(how);
     expect(last().ok).toBe(false);
-    expect(said('data/hook-due.json')).toBeNull();
+    expect(outputOf('data/hook-due.json')).toBeNull();
   });
 
   it('is stopped with its children when the node command is aborted', async () => {
     const caller = new AbortController();
     const run = hooks({ beforeRestart: sh('sleep 60 & echo $! > pid; wait', 60_000) }, caller.signal);
     const refused = run.beforeRestart(subject).catch((error: Error) => error.message);
-    while (said('pid')?.endsWith('\n') !== true) await systemClock.sleep(5);
+    while (outputOf('pid')?.endsWith('\n') !== true) await systemClock.sleep(5);
     caller.abort();
     expect(await refused).toContain('killed by SIGTERM');
-    expect(identify(Number(said('pid')))).toBeNull();
+    expect(identify(Number(outputOf('pid')))).toBeNull();
   });
 });
 
@@ -87,16 +87,16 @@ describe('the hook after a restart', () => {
     mkdirSync(join(base, 'data/hook-due.json'));
     const refused = hooks({ beforeRestart: sh('echo before >> out'), afterRestart }).beforeRestart(subject);
     await expect(refused).rejects.toMatchObject({ code: 'disk', detail: { nodeId: 'n1' } });
-    expect(said('out')).toBe('before\nafter\n');
+    expect(outputOf('out')).toBe('before\nafter\n');
   });
 
   it('runs once for each recorded restart, in the next healthy process', async () => {
     await hooks({ afterRestart }).afterRestart();
-    expect(said('out')).toBeNull();
+    expect(outputOf('out')).toBeNull();
     await hooks({ afterRestart }).beforeRestart(subject);
     await hooks({ afterRestart }).afterRestart();
     await hooks({ afterRestart }).afterRestart();
-    expect(said('out')).toBe('after\n');
+    expect(outputOf('out')).toBe('after\n');
     expect(last()).toMatchObject({ hook: 'afterRestart', ok: true, updateId: 'u1' });
   });
 

@@ -13,7 +13,7 @@ const routes: Record<string, Route> = {
 };
 const good = { refusal: () => null };
 
-async function certified(clusterId: string, ca = createCa(clusterId)) {
+async function issueTls(clusterId: string, ca = createCa(clusterId)) {
   const { certPem: trusted, ...rest } = await ca;
   const { certPem: cert, keyPem: key } = await issueCert(
     { ...rest, certPem: trusted },
@@ -23,7 +23,7 @@ async function certified(clusterId: string, ca = createCa(clusterId)) {
 }
 
 it('the HTTP listener on loopback needs no certificate, checks the Host header, and hides error details', async () => {
-  const listener = await listenHttp({ listen: '127.0.0.1:0', tls: await certified('c'), revoked: good, routes });
+  const listener = await listenHttp({ listen: '127.0.0.1:0', tls: await issueTls('c'), revoked: good, routes });
   const ask = async (path: string, method = 'GET'): Promise<[number, string]> => {
     const response = await fetch(`http://${listener.address}${path}`, { method });
     return [response.status, await response.text()];
@@ -54,7 +54,7 @@ it('the HTTP listener on other addresses requires an unrevoked certificate of th
   // This is loopback too, but in a notation that the listener treats like any other address.
   const host = '[::ffff:127.0.0.1]';
   const ca = await createCa('c');
-  const tls = await certified('c', Promise.resolve(ca));
+  const tls = await issueTls('c', Promise.resolve(ca));
   let revoked = false;
   const refusal = () => (revoked ? ({ message: 'revoked' } as never) : null);
   const listener = await listenHttp({ listen: `${host}:0`, tls, revoked: { refusal }, routes });
@@ -68,7 +68,7 @@ it('the HTTP listener on other addresses requires an unrevoked certificate of th
   try {
     expect(await ask({ cert: tls.cert, key: tls.key })).toBe('200 all is well');
     expect(await ask({})).toBe('refused');
-    const stranger = await certified('c');
+    const stranger = await issueTls('c');
     expect(await ask({ cert: stranger.cert, key: stranger.key })).toBe('refused');
     revoked = true;
     expect(await ask({ cert: tls.cert, key: tls.key })).toBe('403 revoked');

@@ -119,10 +119,10 @@ describe('/metrics', () => {
   });
 
   it('omits cluster metrics while the cluster is unavailable, and still responds', async () => {
-    const silent = async (): Promise<never> => {
+    const notResponding = async (): Promise<never> => {
       throw new ClusterError('unavailable', 'no quorum');
     };
-    const of = await scrape({ status: silent, ended: silent, quarantined: silent });
+    const of = await scrape({ status: notResponding, ended: notResponding, quarantined: notResponding });
     expect([of('voters'), of('node_leads')]).toEqual([[], ['claudecluster_node_leads 1']]);
   });
 });

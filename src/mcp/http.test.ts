@@ -12,7 +12,7 @@ afterEach(async () => {
   for (const one of open.splice(0)) await one.close();
 });
 
-const certify = async (ca: Ca, forPage = false): Promise<Tls> => {
+const issueTls = async (ca: Ca, forPage = false): Promise<Tls> => {
   const { certPem: cert, keyPem: key } = await issueCert(ca, { role: 'deployer', name: 'agent', days: 1, forPage });
   return tlsFromPem({ ca: ca.certPem, cert, key });
 };
@@ -20,7 +20,7 @@ const certify = async (ca: Ca, forPage = false): Promise<Tls> => {
 async function serve() {
   const ca = await createCa('c');
   const world = {
-    tls: await certify(ca),
+    tls: await issueTls(ca),
     revoked: [] as string[],
     /** The error that the cluster returns instead of a result. */
     silence: null as ClusterError | null,
@@ -45,36 +45,36 @@ async function serve() {
   return { ca, world, knock, err, pass: (ms: number) => ctx.clock.sleep(ms) };
 }
 
-const heard = expect.toSatisfy((code: number) => code !== 0 && code !== 403);
+const accepted = expect.toSatisfy((code: number) => code !== 0 && code !== 403);
 
 it('MCP over HTTP rejects a revoked certificate even if another one with that name is valid', async () => {
   const { ca, world, knock, pass } = await serve();
-  const [mine, lost] = [await certify(ca), await certify(ca)];
-  expect([await knock(mine), await knock(lost)]).toEqual([heard, heard]);
+  const [mine, lost] = [await issueTls(ca), await issueTls(ca)];
+  expect([await knock(mine), await knock(lost)]).toEqual([accepted, accepted]);
   world.revoked.push(fingerprint(String(lost.cert)));
   await pass(5_000);
-  expect([await knock(mine), await knock(lost)]).toEqual([heard, 403]);
+  expect([await knock(mine), await knock(lost)]).toEqual([accepted, 403]);
 });
 
 it('MCP over HTTP reloads the trusted CAs at each connection', async () => {
   const { world, knock } = await serve();
   const old = world.tls;
-  world.tls = await certify(await createCa('c'));
-  expect([await knock(world.tls), await knock(old)]).toEqual([heard, 0]);
+  world.tls = await issueTls(await createCa('c'));
+  expect([await knock(world.tls), await knock(old)]).toEqual([accepted, 0]);
 });
 
 it('MCP over HTTP rejects page sessions, which have fewer rights', async () => {
   const { ca, knock } = await serve();
-  expect(await knock(await certify(ca, true))).toBe(403);
+  expect(await knock(await issueTls(ca, true))).toBe(403);
 });
 
 it('MCP over HTTP uses cached results and rejects new certificates while no voter responds', async () => {
   const { ca, world, knock, pass } = await serve();
-  const [known, fresh] = [await certify(ca), await certify(ca)];
+  const [known, fresh] = [await issueTls(ca), await issueTls(ca)];
   await knock(known);
   world.silence = new ClusterError('unavailable', 'no node answers');
   await pass(60_000);
-  expect([await knock(known), await knock(fresh)]).toEqual([heard, 403]);
+  expect([await knock(known), await knock(fresh)]).toEqual([accepted, 403]);
   await pass(600_000);
   expect(await knock(known)).toBe(403);
 });
@@ -82,6 +82,6 @@ it('MCP over HTTP uses cached results and rejects new certificates while no vote
 it('MCP over HTTP checks names only, and warns once, if the cluster cannot check certificates', async () => {
   const { ca, world, knock, err } = await serve();
   world.silence = new ClusterError('internal', 'no', {}, { code: 12, details: 'UNIMPLEMENTED' });
-  expect([await knock(await certify(ca)), await knock(await certify(ca))]).toEqual([heard, heard]);
+  expect([await knock(await issueTls(ca)), await knock(await issueTls(ca))]).toEqual([accepted, accepted]);
   expect(err().match(/checked by name only/g)).toHaveLength(1);
 });

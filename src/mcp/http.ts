@@ -60,8 +60,8 @@ export async function serveMcpHttp(ctx: Context, config: string, options: McpHtt
       identityRefusal(socket, tls) ??
       originRefusal(request, host) ??
       (await checkCertificate(socket.getPeerCertificate().raw));
-    const isHere = (request.url ?? '').split('?')[0] === path;
-    if (refused === null && isHere) return void answer(request as Parameters<typeof answer>[0], response);
+    const isEndpoint = (request.url ?? '').split('?')[0] === path;
+    if (refused === null && isEndpoint) return void answer(request as Parameters<typeof answer>[0], response);
     response.writeHead(refused === null ? 404 : 403, { 'content-type': 'text/plain; charset=utf-8' });
     response.end(`${refused ?? `not found: the MCP endpoint is ${path}`}\n`);
   };
@@ -121,17 +121,17 @@ function createCertificateCheck(ctx: Context, config: string): (der: Buffer) => 
   const verdicts = new Map<string, { refused: string | null; atMs: number }>();
   let warned = false;
   return async (der) => {
-    const shown = new X509Certificate(der);
-    const known = verdicts.get(shown.fingerprint256);
+    const presented = new X509Certificate(der);
+    const known = verdicts.get(presented.fingerprint256);
     const ageMs = known === undefined ? Number.POSITIVE_INFINITY : ctx.clock.nowMs() - known.atMs;
     if (known !== undefined && ageMs < verdictMs.usual) return known.refused;
     try {
-      const certificate = shown.toString();
+      const certificate = presented.toString();
       const { refused } = await withSession(ctx, { config }, ({ control }) =>
         control.checkCertificate({ certificate }),
       );
       if (verdicts.size >= maxCachedVerdicts) verdicts.clear();
-      verdicts.set(shown.fingerprint256, { refused, atMs: ctx.clock.nowMs() });
+      verdicts.set(presented.fingerprint256, { refused, atMs: ctx.clock.nowMs() });
       return refused;
     } catch (thrown) {
       const error = asClusterError(thrown);

@@ -18,7 +18,7 @@ import type { Logger } from '../ports/logger.ts';
  * Timeout of a query, ms. It exceeds the time for which a voter retries a quorum check. The caller that requested the
  * stop waits slightly longer.
  */
-const answerMs = 12_000;
+const queryTimeoutMs = 12_000;
 
 /** A connection to one voter. The caller must close it. */
 export interface QueryConnection {
@@ -55,7 +55,7 @@ export function exchangeWithVoters(deps: Voters): VoterExchange {
     const warm = deps.warm?.() ?? null;
     const ask = async (voter: QueryConnection): Promise<string | null> => {
       try {
-        const reply = await voter.ask(json, answerMs);
+        const reply = await voter.ask(json, queryTimeoutMs);
         if (isAcceptable(reply)) return reply;
         silent.push(`${voter.address} does not support this request`);
       } catch (thrown) {

@@ -57,7 +57,7 @@ function group() {
 function voter(nodeId: string, { memory, clock, nodes }: ReturnType<typeof group>, protocol = 2) {
   const state = { lease: 'a' as string | null, protocol, news: { voters: ['n1:1'], holders: [] } as News };
   const leases: (() => void)[] = [];
-  const looks: (() => void)[] = [];
+  const membershipListeners: (() => void)[] = [];
   const attached: Attached = createAttached({
     nodeId,
     store: memory.store,
@@ -70,7 +70,7 @@ function voter(nodeId: string, { memory, clock, nodes }: ReturnType<typeof group
     },
     membership: {
       onChange: (listener) => {
-        looks.push(listener);
+        membershipListeners.push(listener);
         return () => undefined;
       },
       lastView: () => ({ nodes: nodes(), ageMs: 0 }),
@@ -83,17 +83,17 @@ function voter(nodeId: string, { memory, clock, nodes }: ReturnType<typeof group
   const over = new AbortController();
   stop.push(over);
   void attached.run(over.signal);
-  const tell = async (listeners: (() => void)[]) => {
+  const notifyAll = async (listeners: (() => void)[]) => {
     for (const listener of listeners) listener();
     await settled();
   };
   return {
     ...attached,
     state,
-    looks: () => tell(looks),
+    looks: () => notifyAll(membershipListeners),
     takeLease: async (lease: string | null) => {
       state.lease = lease;
-      await tell(leases);
+      await notifyAll(leases);
     },
   };
 }
@@ -180,7 +180,7 @@ it("a voter repairs a worker record after its own late write, and closes the str
   expect(all.record('w1')?.via).toBe('n2');
 });
 
-const heard = async (clock: SteppedClock, ms: number, report: () => Promise<unknown>) => {
+const keepReporting = async (clock: SteppedClock, ms: number, report: () => Promise<unknown>) => {
   for (let at = 0; at < ms; at += 1_000) {
     await report();
     await clock.pass(1_000);
@@ -197,9 +197,9 @@ it('a worker goes offline immediately when it stops, or after its lease if its s
   await Promise.all([w2?.close(false), w3?.close(false)]);
   const back = n2.attach('w3');
   let seq = 1;
-  await heard(all.clock, 4_000, () => back.report(reportOf('w3', ++seq)));
+  await keepReporting(all.clock, 4_000, () => back.report(reportOf('w3', ++seq)));
   expect(all.record('w2')).not.toBeNull();
-  await heard(all.clock, 3_000, () => back.report(reportOf('w3', ++seq)));
+  await keepReporting(all.clock, 3_000, () => back.report(reportOf('w3', ++seq)));
   expect([all.record('w2'), all.record('w3')?.via]).toEqual([null, 'n2']);
 });
 

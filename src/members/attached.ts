@@ -202,7 +202,7 @@ export function createWorkerStreams(deps: StreamsDeps): WorkerStreams {
       // The record will expire with the lease.
       logger.debug({ worker: one.nodeId, error: asClusterError(thrown).message }, 'cannot remove a worker record');
     });
-  const isOver = ({ leftMs, heardMs, leaseMs, silentMs }: AttachedWorker): boolean =>
+  const isTimedOut = ({ leftMs, heardMs, leaseMs, silentMs }: AttachedWorker): boolean =>
     leftMs === null ? clock.nowMs() - heardMs > silentMs : clock.nowMs() - leftMs > leaseMs;
 
   return {
@@ -216,12 +216,12 @@ export function createWorkerStreams(deps: StreamsDeps): WorkerStreams {
       if (before !== undefined) end(before, away(`has a newer stream from ${one.nodeId}`));
       workers.set(one.nodeId, one);
     },
-    open: () => [...workers.values()].filter((one) => one.leftMs === null && !isOver(one)),
+    open: () => [...workers.values()].filter((one) => one.leftMs === null && !isTimedOut(one)),
     sweep() {
       withoutLeaseMs = deps.lease() === null ? (withoutLeaseMs ?? clock.nowMs()) : null;
       const hasNone = withoutLeaseMs !== null && clock.nowMs() - withoutLeaseMs > leaseGraceMs;
       if (hasNone && workers.size > 0) endAll('has no lease in the store');
-      for (const one of [...workers.values()].filter(isOver)) {
+      for (const one of [...workers.values()].filter(isTimedOut)) {
         if (one.leftMs === null) logger.info({ worker: one.nodeId }, 'worker is not responding');
         end(one, away(`received no report from ${one.nodeId} for ${one.silentMs} ms`));
         void remove(one);
@@ -268,10 +268,10 @@ export async function rewriteRecords(deps: RepairDeps, streams: WorkerStreams): 
   if (lease === null || all.length === 0) return;
   try {
     const kvs = await deps.store.list(keys.nodes, { keysOnly: true });
-    const there = new Map(kvs.map((kv) => [kv.key, kv.modRevision]));
+    const storedRevisions = new Map(kvs.map((kv) => [kv.key, kv.modRevision]));
     for (let at = 0; at < all.length; at += perTransaction) {
       const some = all.slice(at, at + perTransaction);
-      const left = await writeBatch(deps.store, some, there, lease);
+      const left = await writeBatch(deps.store, some, storedRevisions, lease);
       await Promise.all(left.map((one) => settle(streams, one, lease)));
     }
   } catch (thrown) {
@@ -284,16 +284,16 @@ export async function rewriteRecords(deps: RepairDeps, streams: WorkerStreams): 
 async function writeBatch(
   store: Pick<Store, 'txn'>,
   some: AttachedWorker[],
-  there: Map<string, number>,
+  storedRevisions: Map<string, number>,
   lease: Lease,
 ): Promise<AttachedWorker[]> {
-  const writes = some.map((one) => one.record.again(lease, there.get(keys.node(one.nodeId)) ?? 0));
-  const able = writes.filter((one) => one !== null);
-  if (able.length === 0) return some;
-  const compares = able.map((one) => one.compare);
-  const ops = able.map((one) => one.op);
+  const writes = some.map((one) => one.record.again(lease, storedRevisions.get(keys.node(one.nodeId)) ?? 0));
+  const batchable = writes.filter((one) => one !== null);
+  if (batchable.length === 0) return some;
+  const compares = batchable.map((one) => one.compare);
+  const ops = batchable.map((one) => one.op);
   const revision = await store.txn(compares, ops);
   if (revision === 0) return some;
-  for (const one of able) one.done(revision);
+  for (const one of batchable) one.done(revision);
   return some.filter((_, index) => writes[index] === null);
 }

@@ -19,7 +19,7 @@ const facts = (change: Partial<StartFacts>): StartFacts => ({
   bootstrap,
   cluster: null,
   hasData: false,
-  stoodDown: null,
+  exclusion: null,
   recovering: false,
   ...change,
 });
@@ -46,7 +46,7 @@ describe('planning the start of an etcd member', () => {
     ['a half recovered store waits', facts({ cluster: member, hasData: true, recovering: true }), 'wait'],
     [
       'a voter whose cluster was recovered without it waits',
-      facts({ cluster: member, hasData: true, stoodDown: { founding: '2', nodeId: 'n2', address: 'h2:7420' } }),
+      facts({ cluster: member, hasData: true, exclusion: { founding: '2', nodeId: 'n2', address: 'h2:7420' } }),
       'wait',
     ],
   ])('%s', (_, given, kind) => {

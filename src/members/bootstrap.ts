@@ -32,7 +32,7 @@ export function readStartFacts(paths: BootstrapPaths, nodeId: string, peer: stri
     bootstrap: readJson(paths.bootstrap, bootstrapSchema),
     cluster: readJson(paths.cluster, clusterFileSchema),
     hasData: hasWal(paths.etcd),
-    stoodDown: readExclusion(paths.data),
+    exclusion: readExclusion(paths.data),
     recovering: isHalfRecovered(paths.data),
   };
 }
@@ -104,7 +104,7 @@ export interface StartFacts {
   /** The member has a write-ahead log. etcd creates one before it contacts any peer. */
   hasData: boolean;
   /** The cluster was recovered without this node. */
-  stoodDown: VoterExclusion | null;
+  exclusion: VoterExclusion | null;
   /** `claudecluster recover` was started on this host and has not finished. */
   recovering: boolean;
 }
@@ -127,7 +127,7 @@ export function rejoinInstructions({ address }: VoterExclusion): string {
 
 /** Decides from the state on disk whether and how etcd starts. Pure. */
 export function planEtcdStart(facts: StartFacts): EtcdStart {
-  const { nodeId, bootstrap, cluster, hasData, stoodDown } = facts;
+  const { nodeId, bootstrap, cluster, hasData, exclusion: stoodDown } = facts;
   if (facts.recovering) {
     return wait('a recovery was started on this host and has not finished', 'run claudecluster recover to resume it');
   }

@@ -11,8 +11,8 @@ import { leaderRecordSchema, type MemberRecord, memberRecordSchema } from './rec
 
 /** Linearizable. Throws ClusterError 'unavailable'. */
 export async function whoIs(store: Pick<Store, 'get'>, nodeId: string): Promise<KnownNode> {
-  const [member, leads] = await Promise.all([store.get(keys.member(nodeId)), store.get(keys.leader)]);
-  const leader = leads === null ? null : parseAs(leads.value, leaderRecordSchema);
+  const [member, leaderKv] = await Promise.all([store.get(keys.member(nodeId)), store.get(keys.leader)]);
+  const leader = leaderKv === null ? null : parseAs(leaderKv.value, leaderRecordSchema);
   return {
     ...asMember(member === null ? undefined : readMember(member.value)),
     leader: leader !== null && 'value' in leader ? leader.value.node : null,
@@ -78,9 +78,9 @@ export function callersFromVoters(ask: (nodeId: string) => Promise<KnownNode>, c
     return who;
   };
   const within = async (nodeId: string, ms: number): Promise<KnownNode | null> => {
-    const over = new AbortController();
-    const late = clock.sleep(ms, over.signal).then(() => known.get(nodeId)?.who ?? null);
-    return Promise.race([learn(nodeId), late]).finally(() => over.abort());
+    const timeoutAbort = new AbortController();
+    const timedOut = clock.sleep(ms, timeoutAbort.signal).then(() => known.get(nodeId)?.who ?? null);
+    return Promise.race([learn(nodeId), timedOut]).finally(() => timeoutAbort.abort());
   };
   return {
     async member(nodeId) {

@@ -16,8 +16,8 @@ it.each<[what: string, records: NodeRecord[], seen: Record<string, number>, apar
   ['no node if none sends its time', three, {}, {}],
   ['a worker, through its voter', [...three, worker('w1', 'n2', hour)], { n1: 0, n2: 0, n3: 0 }, { w1: hour }],
   ['the voter and not its worker', [...three, worker('w1', 'n2')], { n1: 0, n2: hour, n3: 0 }, { n2: hour }],
-])('clock skew is reported for %s', (_, records, seen, apart) => {
-  expect(Object.fromEntries(clockSkews(records, new Map(Object.entries(seen))))).toEqual(apart);
+])('clock skew is reported for %s', (_, records, seen, expectedSkews) => {
+  expect(Object.fromEntries(clockSkews(records, new Map(Object.entries(seen))))).toEqual(expectedSkews);
 });
 
 it('a worker reports clock skew in whole minutes and omits small differences', () => {

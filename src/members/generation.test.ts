@@ -48,7 +48,7 @@ describe('a cluster generation', () => {
 });
 
 describe('asking the other voters for their generation', () => {
-  const fellows = [
+  const otherVoters = [
     { nodeId: 'n2', address: 'h2:7420' },
     { nodeId: 'n3', address: 'h3:7420' },
   ];
@@ -56,19 +56,19 @@ describe('asking the other voters for their generation', () => {
   it('finds a later generation, even in the refusal of a removed node', async () => {
     const later = { nodeId: 'n3', address: 'h3:7420', founding: '2-aaaaaaaa' };
     expect(
-      await findLaterGeneration('1', fellows, async ({ nodeId }) => (nodeId === 'n3' ? '2-aaaaaaaa' : undefined)),
+      await findLaterGeneration('1', otherVoters, async ({ nodeId }) => (nodeId === 'n3' ? '2-aaaaaaaa' : undefined)),
     ).toEqual(later);
     const refusing = async ({ nodeId }: { nodeId: string }): Promise<undefined> => {
       throw new ClusterError('denied', 'no', nodeId === 'n3' ? { founding: '2-aaaaaaaa' } : {});
     };
-    expect(await findLaterGeneration('1', fellows, refusing)).toEqual(later);
+    expect(await findLaterGeneration('1', otherVoters, refusing)).toEqual(later);
   });
 
   it('ignores voters that are offline, have the same generation, or send an invalid one', async () => {
     const away = async (): Promise<never> => Promise.reject(new Error('away'));
-    expect(await findLaterGeneration('1', fellows, away)).toBeNull();
-    expect(await findLaterGeneration('2-aaaaaaaa', fellows, async () => '2-aaaaaaaa')).toBeNull();
-    expect(await findLaterGeneration('1', fellows, async () => 'the 7th')).toBeNull();
+    expect(await findLaterGeneration('1', otherVoters, away)).toBeNull();
+    expect(await findLaterGeneration('2-aaaaaaaa', otherVoters, async () => '2-aaaaaaaa')).toBeNull();
+    expect(await findLaterGeneration('1', otherVoters, async () => 'the 7th')).toBeNull();
   });
 
   it('uses the last known voters, and keeps them when the membership is empty', () => {

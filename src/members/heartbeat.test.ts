@@ -73,15 +73,15 @@ describe('heartbeat', () => {
 
   it('replaces a lost lease immediately and notifies its listeners', async () => {
     const { written, leases, heartbeat } = setup(3_600_000);
-    let told = 0;
+    let listenerCalls = 0;
     heartbeat.onLease(() => {
-      told += 1;
+      listenerCalls += 1;
     });
     await heartbeat.touch();
     leases[0]?.lose();
     expect(heartbeat.lease()).toBeNull();
     await expect.poll(() => written.at(-1)?.leaseId).toBe('lease-2');
-    expect(told).toBeGreaterThanOrEqual(2);
+    expect(listenerCalls).toBeGreaterThanOrEqual(2);
   });
 
   it('replaces a lease that the store reports as expired, and continues after a failure', async () => {

@@ -58,7 +58,7 @@ export interface Heartbeat extends HeartbeatLoop {
 export function createHeartbeat(options: HeartbeatOptions): Heartbeat {
   const { store, logger, nodeId, leaseMs, leaseTtlMs = leaseMs } = options;
   const stopping = new AbortController();
-  const beats = createHeartbeatLoop({
+  const heartbeatLoop = createHeartbeatLoop({
     ...options,
     beat: async (seq) => {
       const { incarnation, heartbeatMs } = options;
@@ -73,18 +73,18 @@ export function createHeartbeat(options: HeartbeatOptions): Heartbeat {
     nodeId,
     ttlMs: leaseTtlMs,
     stopping: stopping.signal,
-    onLost: () => void beats.touch(),
+    onLost: () => void heartbeatLoop.touch(),
   });
 
   return {
-    start: beats.start,
-    touch: beats.touch,
+    start: heartbeatLoop.start,
+    touch: heartbeatLoop.touch,
     lease: lease.live,
     onLease: lease.onChange,
-    written: beats.written,
+    written: heartbeatLoop.written,
     async stop({ revoke = true } = {}) {
       stopping.abort();
-      await beats.stop();
+      await heartbeatLoop.stop();
       if (revoke) await lease.revoke();
     },
   };

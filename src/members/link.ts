@@ -37,7 +37,7 @@ export interface LinkDeps extends Omit<VoterDialerDeps, 'onTaken'> {
   /** Opened only if no voter accepts the stream. null if the configuration gives no access to the store. */
   direct: (() => DirectConnection) | null;
   /** Called after each new connection, which needs a report immediately. */
-  onWay(): void;
+  onDirectChange(): void;
 }
 
 export interface Link {
@@ -115,7 +115,7 @@ export function createLink(deps: LinkDeps): Link {
     ...deps,
     onTaken: () => {
       asked.open();
-      deps.onWay();
+      deps.onDirectChange();
     },
   });
   const listeners: ((news: News) => void)[] = [];
@@ -154,7 +154,7 @@ export function createLink(deps: LinkDeps): Link {
           failed = 0;
           continue;
         }
-        if (store.open(way.problem())) deps.onWay();
+        if (store.open(way.problem())) deps.onDirectChange();
         await pause(failed, signal);
         failed = hinted.signal.aborted ? 0 : failed + 1;
       }

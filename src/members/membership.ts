@@ -113,7 +113,7 @@ export function createRecordReader(deps: { store: Store; clock: Clock; logger: L
   const sightings = new Map<string, Sighting>();
 
   /** Between changes of its record, a worker counts as seen at each heartbeat of its voter. */
-  const sight = (live: Records<NodeRecord>, atMs: number): void => {
+  const recordSightings = (live: Records<NodeRecord>, atMs: number): void => {
     const records = [...live.values()].filter((one) => one !== null);
     // Process voters first, because their workers depend on them.
     const wall = clock.wallIso();
@@ -136,7 +136,7 @@ export function createRecordReader(deps: { store: Store; clock: Clock; logger: L
       ];
       const [all, live] = await Promise.all([members.take(ofMembers), records.take(ofNodes)]);
       const readAtMs = clock.nowMs();
-      sight(live, readAtMs);
+      recordSightings(live, readAtMs);
       return { members: all, records: live, readAtMs };
     },
     nodesOf(view) {
@@ -177,7 +177,7 @@ export interface FollowedRecords<T> {
   /** Returns the store query whose result `take` expects. */
   question(): { prefix: string; since: number };
   /** Applies the changes and returns all records. Calls must not overlap. Throws ClusterError 'unavailable'. */
-  take(news: Changes): Promise<Records<T>>;
+  take(delta: Changes): Promise<Records<T>>;
 }
 
 /**
@@ -214,11 +214,11 @@ export function followRecords<T extends { nodeId: string }>(deps: FollowDeps<T>)
 
   return {
     question: () => ({ prefix, since }),
-    async take(news) {
-      const merged = merge(known, news);
+    async take(delta) {
+      const merged = merge(known, delta);
       // A store that was restored from a backup continues from an earlier revision.
-      const isComplete = merged.size === news.count && news.revision >= since;
-      const all = isComplete ? news : await store.changes(prefix, 0);
+      const isComplete = merged.size === delta.count && delta.revision >= since;
+      const all = isComplete ? delta : await store.changes(prefix, 0);
       known = isComplete ? merged : merge(new Map(), all);
       since = all.revision;
       return known;
@@ -253,10 +253,10 @@ export function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
   const { nodeId, member, record, voter, sighting, clockAheadMs } = of;
   const lastSeenMsAgo = sighting ? nowMs - sighting.atMs : null;
   // An attached worker's record is written only when it changes, so its voter's heartbeats count instead.
-  const beats = voter === undefined ? record : voter;
+  const heartbeatRecord = voter === undefined ? record : voter;
   // A lease can outlive the heartbeats (a full store, a hung daemon). Such a node is offline.
-  const staleMs = beats ? Math.max(beats.leaseMs, 3 * beats.heartbeatMs) : 0;
-  const live = record && beats && lastSeenMsAgo !== null && lastSeenMsAgo <= staleMs ? record : null;
+  const staleMs = heartbeatRecord ? Math.max(heartbeatRecord.leaseMs, 3 * heartbeatRecord.heartbeatMs) : 0;
+  const live = record && heartbeatRecord && lastSeenMsAgo !== null && lastSeenMsAgo <= staleMs ? record : null;
   const known = record ?? member;
   const common = {
     nodeId,

@@ -46,17 +46,17 @@ export type Reply = z.infer<typeof replySchema>;
 export function votersOf(nodes: readonly NodeInfo[]): Pick<News, 'voters' | 'voterIds'> {
   const voters = nodes.filter((one) => one.role === 'voter' && one.status !== 'pending_approval' && one.address !== '');
   const isOffline = (one: NodeInfo): number => (one.status === 'offline' ? 1 : 0);
-  const inTurn = voters.toSorted((one, two) => isOffline(one) - isOffline(two)).map((one) => one.address);
-  return voters.length === 0 ? { voters: [] } : { voters: inTurn, voterIds: voters.map((one) => one.nodeId) };
+  const onlineFirst = voters.toSorted((one, two) => isOffline(one) - isOffline(two)).map((one) => one.address);
+  return voters.length === 0 ? { voters: [] } : { voters: onlineFirst, voterIds: voters.map((one) => one.nodeId) };
 }
 
 /**
  * Lists nodes that run each committed release. Includes one extra per release, because the recipient may be among them.
  */
 export function holdersOf(nodes: readonly NodeInfo[]): Holder[] {
-  const able = nodes.filter((one) => one.status !== 'offline' && one.trial === null && one.release !== null);
+  const eligible = nodes.filter((one) => one.status !== 'offline' && one.trial === null && one.release !== null);
   return fewOfEach(
-    able.map(({ nodeId, address, release }) => ({ nodeId, address, release: release?.buildHash ?? '' })),
+    eligible.map(({ nodeId, address, release }) => ({ nodeId, address, release: release?.buildHash ?? '' })),
     perRelease + 1,
   );
 }
@@ -69,11 +69,11 @@ export function othersOf(holders: readonly Holder[], nodeId: string): Holder[] {
   );
 }
 
-function fewOfEach(holders: readonly Holder[], most: number): Holder[] {
+function fewOfEach(holders: readonly Holder[], maxPerRelease: number): Holder[] {
   const known = new Map<string, Holder[]>();
   for (const { nodeId, address, release } of holders) {
     const few = known.get(release) ?? [];
-    if (few.length < most) known.set(release, [...few, { nodeId, address, release }]);
+    if (few.length < maxPerRelease) known.set(release, [...few, { nodeId, address, release }]);
   }
   return [...known.values()].flat();
 }

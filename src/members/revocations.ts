@@ -35,9 +35,9 @@ export interface PresentedCertificate {
 }
 
 /** Finds the revocation that covers the certificate, if any. */
-export function revocationOf(revoked: readonly Revocation[], shown: PresentedCertificate): Revocation | undefined {
+export function revocationOf(revoked: readonly Revocation[], presented: PresentedCertificate): Revocation | undefined {
   return revoked.find(({ fingerprint, name, ofNode, at }) => {
-    if (fingerprint !== '') return fingerprint === shown.fingerprint;
-    return name === shown.name && ofNode === (shown.role === 'node') && shown.issuedMs <= Date.parse(at);
+    if (fingerprint !== '') return fingerprint === presented.fingerprint;
+    return name === presented.name && ofNode === (presented.role === 'node') && presented.issuedMs <= Date.parse(at);
   });
 }

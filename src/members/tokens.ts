@@ -115,8 +115,12 @@ async function readValidToken(
   if ('problem' in parsed)
     throw refuse('this token was created by another build, in a format that this voter cannot read');
   const { value } = parsed;
-  const [known, shown] = [value.secretHash, hashOf(secret)].map((hash) => Buffer.from(hash)) as [Buffer, Buffer];
-  if (known.length !== shown.length || !timingSafeEqual(known, shown)) throw refuse('this token is invalid');
+  const [known, presentedHash] = [value.secretHash, hashOf(secret)].map((hash) => Buffer.from(hash)) as [
+    Buffer,
+    Buffer,
+  ];
+  if (known.length !== presentedHash.length || !timingSafeEqual(known, presentedHash))
+    throw refuse('this token is invalid');
   if (isExpired(value, clock)) throw refuse('this token has expired');
   if (value.node !== null && value.node !== node) throw refuse(`this token is for ${value.node}, not for ${node}`);
   return { kv, value };
@@ -154,8 +158,8 @@ export async function listTokens({
   store: Pick<Store, 'list'>;
   clock: TokenDeps['clock'];
 }): Promise<TokenView[]> {
-  const [good, over] = await Promise.all([store.list(keys.tokens), store.list(keys.endedTokens)]);
-  const all = [...good, ...over].flatMap(({ key, value }) => {
+  const [validTokens, invalidatedTokens] = await Promise.all([store.list(keys.tokens), store.list(keys.endedTokens)]);
+  const all = [...validTokens, ...invalidatedTokens].flatMap(({ key, value }) => {
     const parsed = parseAs(value, recordSchema);
     if ('problem' in parsed || isExpired(parsed.value, clock)) return [];
     const { role, node, uses, by, at, until, ended } = parsed.value;

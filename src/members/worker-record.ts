@@ -36,19 +36,19 @@ export interface WorkerRecord {
 interface Written {
   record: NodeRecord;
   /** The record as JSON, without its sequence number. */
-  said: string;
+  content: string;
   revision: number;
 }
 
 export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): WorkerRecord {
   const key = keys.node(nodeId);
   let written: Written | null = null;
-  let turn: Promise<unknown> = Promise.resolve();
+  let lastWrite: Promise<unknown> = Promise.resolve();
   /**
    * The worker is gone or has a newer stream. A pending write must not recreate the record, because nothing would
    * remove it.
    */
-  let over = false;
+  let isClosed = false;
 
   const recordOn = (record: NodeRecord, lease: Lease): NodeRecord => ({
     ...record,
@@ -64,65 +64,65 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
   /** Returns the revision to replace. Throws 'conflict' if the store has a newer report. */
   const replaceable = async (record: NodeRecord): Promise<number> => {
     const kv = await store.get(key);
-    const there = readRecord(kv);
-    const isNewer = there?.incarnation === record.incarnation && there.seq > record.seq;
+    const storedRecord = readRecord(kv);
+    const isNewer = storedRecord?.incarnation === record.incarnation && storedRecord.seq > record.seq;
     // After this voter's first write, any record from another writer is newer. Its own or an expired record is not.
-    const isAnothers = written !== null && there !== null && there.via !== via;
-    if (isNewer || isAnothers) throw superseded(nodeId, there?.via ?? nodeId);
+    const isFromOtherWriter = written !== null && storedRecord !== null && storedRecord.via !== via;
+    if (isNewer || isFromOtherWriter) throw superseded(nodeId, storedRecord?.via ?? nodeId);
     return kv?.modRevision ?? 0;
   };
 
   /** Serialises writes, so that a repair cannot restore a record that a report has just replaced. */
   const serialised = <T>(work: () => Promise<T>): Promise<T> => {
-    const mine = turn.then(work);
-    turn = mine.catch(() => undefined);
+    const mine = lastWrite.then(work);
+    lastWrite = mine.catch(() => undefined);
     return mine;
   };
 
   const keep: WorkerRecord['keep'] = async (given, lease, always) => {
-    if (over) throw superseded(nodeId, null);
+    if (isClosed) throw superseded(nodeId, null);
     const record = recordOn(given, lease);
     const said = contentOf(record);
-    if (!always && written?.said === said) return;
+    if (!always && written?.content === said) return;
     let replaces = written?.revision ?? (await replaceable(record));
     for (;;) {
       const revision = await store.txn([{ key, modRevision: replaces }], [put(record)]);
       if (revision > 0) {
-        written = { record, said, revision };
+        written = { record, content: said, revision };
         return;
       }
       replaces = await replaceable(record);
-      if (over) throw superseded(nodeId, via);
+      if (isClosed) throw superseded(nodeId, via);
     }
   };
 
   return {
     keep: (record, lease, always) => serialised(() => keep(record, lease, always)),
     again(lease, present) {
-      if (over || written === null || (present !== 0 && present !== written.revision)) return null;
+      if (isClosed || written === null || (present !== 0 && present !== written.revision)) return null;
       const record = recordOn(written.record, lease);
       return {
         compare: { key, modRevision: present },
         op: put(record),
         done: (revision) => {
           if (written !== null && written.revision > revision) return; // A later report was written.
-          written = { record, said: contentOf(record), revision };
+          written = { record, content: contentOf(record), revision };
         },
       };
     },
     last: () => written?.record ?? null,
     settle: (lease) =>
       serialised(async () => {
-        if (over || written === null) return;
+        if (isClosed || written === null) return;
         const isThere = (await store.get(key))?.modRevision === written.revision;
         if (isThere && written.record.leaseId === lease.id) return;
         await keep(written.record, lease, true);
       }),
     stop: () => {
-      over = true;
+      isClosed = true;
     },
     remove: () => {
-      over = true;
+      isClosed = true;
       return serialised(async () => {
         if (written === null) return;
         const { record, revision } = written;
@@ -130,8 +130,11 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
         if ((await removeAt(revision)) > 0) return;
         // The record may still be this voter's, if a batch has just rewritten it.
         const kv = await store.get(key);
-        const there = readRecord(kv);
-        const isOurs = there?.via === via && there.incarnation === record.incarnation && there.seq <= record.seq;
+        const storedRecord = readRecord(kv);
+        const isOurs =
+          storedRecord?.via === via &&
+          storedRecord.incarnation === record.incarnation &&
+          storedRecord.seq <= record.seq;
         if (kv !== null && isOurs) await removeAt(kv.modRevision);
       });
     },

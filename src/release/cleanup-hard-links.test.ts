@@ -85,10 +85,10 @@ describe('separating releases that 0.1.0 hard-linked', () => {
 
   it('skips and reports files for which there is no disk space', async () => {
     const [first, second] = await oldStore();
-    let room = 3_000;
+    let freeBytes = 3_000;
     const little = async (bytes: number): Promise<boolean> => {
-      if (bytes > room) return false;
-      room -= bytes;
+      if (bytes > freeBytes) return false;
+      freeBytes -= bytes;
       return true;
     };
     const { left } = await separateReleases(base, { mayWrite: little });

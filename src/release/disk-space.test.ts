@@ -28,9 +28,9 @@ describe('the disk reserve', () => {
   });
 
   it('refuses a release that does not fit, with a remedy', async () => {
-    const room = { freeBytes: 100, reserveBytes: 60, freeInodes: null, reserveInodes: 0 };
-    expect(diskSpaceError(room, 40, 1_000)).toBeNull();
-    expect(diskSpaceError(room, 41)).toMatchObject({
+    const diskSpace = { freeBytes: 100, reserveBytes: 60, freeInodes: null, reserveInodes: 0 };
+    expect(diskSpaceError(diskSpace, 40, 1_000)).toBeNull();
+    expect(diskSpaceError(diskSpace, 41)).toMatchObject({
       code: 'disk',
       detail: {
         seen: '100 bytes free',
@@ -41,9 +41,9 @@ describe('the disk reserve', () => {
   });
 
   it('also covers inodes if the file system limits them', async () => {
-    const room = { freeBytes: 100, reserveBytes: 0, freeInodes: 3_000, reserveInodes: 300 };
-    expect(diskSpaceError(room, 1, 2_700)).toBeNull();
-    expect(diskSpaceError(room, 1, 2_701)).toMatchObject({
+    const diskSpace = { freeBytes: 100, reserveBytes: 0, freeInodes: 3_000, reserveInodes: 300 };
+    expect(diskSpaceError(diskSpace, 1, 2_700)).toBeNull();
+    expect(diskSpaceError(diskSpace, 1, 2_701)).toMatchObject({
       code: 'disk',
       message: expect.stringContaining('inodes'),
       detail: { seen: '3000 inodes free', wanted: expect.stringContaining('300 inodes'), next: expect.any(String) },

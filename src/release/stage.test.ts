@@ -16,20 +16,20 @@ it('only root verifies an imported Node.js runtime, and a damaged one is fetched
   for (const path of [runtimePath(store, node), base, release]) mkdirSync(path, { recursive: true });
   writeFileSync(join(runtimePath(store, node), 'node'), 'spoiled');
   writeFileSync(join(release, 'runtime.json'), JSON.stringify({ [`${process.platform}-${process.arch}`]: node }));
-  const told: string[] = [];
+  const calls: string[] = [];
   const pull = async () => {
-    told.push('pulled');
+    calls.push('pulled');
     return { bytesTransferred: 1, durationMs: 1 };
   };
   const options = { base, store, transfer: { pull } as unknown as Transfer, rshCommand: [], reserveBytes: 0 };
   const bring = (isThere?: typeof isRuntimeImported): Promise<void> =>
-    stageRuntime(options, release, async () => void told.push('taken in'), isThere);
+    stageRuntime(options, release, async () => void calls.push('taken in'), isThere);
   await bring(isRuntimeImported);
-  expect(told).toEqual([]);
+  expect(calls).toEqual([]);
   const takeIn = async (): Promise<void> => {
-    told.push('asked');
-    if (!told.includes('taken in')) throw new ClusterError('not-found', 'no whole Node', { wanted: node });
+    calls.push('asked');
+    if (!calls.includes('taken in')) throw new ClusterError('not-found', 'no whole Node', { wanted: node });
   };
   await importWithRuntime(takeIn, () => bring());
-  expect(told).toEqual(['asked', 'pulled', 'taken in', 'asked']);
+  expect(calls).toEqual(['asked', 'pulled', 'taken in', 'asked']);
 });

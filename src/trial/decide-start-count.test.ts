@@ -78,14 +78,14 @@ it('a damaged release that fails to start is replaced, under the lock, by the ne
 
 it('an intact release that fails to start is started again and verified at every Nth start', () => {
   let startsText = last;
-  const looks: number[] = [];
+  const verifications: number[] = [];
   for (let start = startsPerVerification; start <= 3 * startsPerVerification; start += 1) {
     const { decision, hashed } = settle(committed({ startsText }));
     expect([decision.run, decision.again]).toEqual([good, false]);
-    if (hashed.length > 0) looks.push(start);
+    if (hashed.length > 0) verifications.push(start);
     startsText = JSON.stringify(written(decision));
   }
-  expect(looks).toEqual([1, 2, 3].map((times) => times * startsPerVerification));
+  expect(verifications).toEqual([1, 2, 3].map((times) => times * startsPerVerification));
 });
 
 it('a damaged release is marked and runs if no committed release is intact', () => {

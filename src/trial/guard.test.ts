@@ -22,7 +22,7 @@ const guard = () =>
 const release = (note: string): Promise<string> => storeRelease(base, join(base, `build ${note}`), { note });
 
 /** A rollback from `bad` is claimed, and the known-good release is damaged. */
-async function wayBack(): Promise<{ old: string; good: string; bad: string }> {
+async function claimedRollback(): Promise<{ old: string; good: string; bad: string }> {
   const [old, good, bad] = [await release('old'), await release('good'), await release('bad')];
   await release('only staged');
   const file = join(base, 'releases', good, 'index.js');
@@ -38,7 +38,7 @@ async function wayBack(): Promise<{ old: string; good: string; bad: string }> {
 }
 
 it('the guard rolls back to a release in data/committed.json if the known-good release is damaged (P7)', async () => {
-  const { old, good } = await wayBack();
+  const { old, good } = await claimedRollback();
   for (const hash of [old, good]) noteCommitted(base, hash, 'x');
   guard();
   expect(readInstalled(base)).toBe(old);
@@ -46,7 +46,7 @@ it('the guard rolls back to a release in data/committed.json if the known-good r
 });
 
 it('without data/committed.json the guard runs the damaged known-good release and names a node with a copy (P8)', async () => {
-  const { good } = await wayBack();
+  const { good } = await claimedRollback();
   writeHolders(base, [{ nodeId: 'n2', address: 'host-2:7000', release: good }]);
   guard();
   expect(readInstalled(base)).toBe(good);

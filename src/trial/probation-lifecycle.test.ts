@@ -132,9 +132,9 @@ describe('a probation', () => {
     ended = true;
     await poll();
     nowMs += 700_000;
-    const verb = tryLock(nodePaths(base).commandLock, 'commit u2');
+    const heldLock = tryLock(nodePaths(base).commandLock, 'commit u2');
     expect(await poll()).toBe(false);
-    if (verb.held) verb.release();
+    if (heldLock.held) heldLock.release();
     writeFileSync(join(base, 'trial.json'), JSON.stringify(trial));
     expect(parseTrial(JSON.stringify(trial))).not.toBeNull();
     expect([await poll(), readProbationView(base)]).toEqual([false, null]);

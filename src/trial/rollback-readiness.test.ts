@@ -24,7 +24,7 @@ afterEach(() => rmSync(base, { recursive: true, force: true }));
 
 describe('the rollback readiness check', () => {
   const clock = { ...systemClock, nowMs: () => nowMs };
-  const ways = (changes: object = {}) =>
+  const createCheck = (changes: object = {}) =>
     createRollbackReadinessCheck({
       base,
       clock,
@@ -34,34 +34,38 @@ describe('the rollback readiness check', () => {
     });
 
   it('passes with a complete release and a responding service manager', async () => {
-    expect(await ways()()).toBe('');
+    expect(await createCheck()()).toBe('');
   });
 
   it('fails for a daemon without a service manager', async () => {
-    expect(await ways({ supervised: false })()).toBe('no service manager: a failed trial could not be rolled back');
+    expect(await createCheck({ supervised: false })()).toBe(
+      'no service manager: a failed trial could not be rolled back',
+    );
   });
 
   it('fails if the service manager does not respond', async () => {
     const serviceManagerAnswers = () => createSupervisorClient(base, 1_000).status();
-    expect(await ways({ serviceManagerAnswers })()).toContain('the supervisor is not responding: a failed trial could');
+    expect(await createCheck({ serviceManagerAnswers })()).toContain(
+      'the supervisor is not responding: a failed trial could',
+    );
   });
 
   it('fails if the running release cannot be a rollback target', async () => {
     unlinkSync(join(base, 'releases', hash, 'guard.js'));
-    expect(await ways()()).toContain('lacks index.js, guard.js or version.json');
+    expect(await createCheck()()).toContain('lacks index.js, guard.js or version.json');
     unlinkSync(join(base, 'dist'));
-    expect(await ways()()).toContain('dist is not a link');
+    expect(await createCheck()()).toContain('dist is not a link');
   });
 
   it('is cached for five seconds', async () => {
     let asked = 0;
-    const way = ways({ serviceManagerAnswers: async () => (asked += 1) });
-    await Promise.all([way(), way(), way()]);
+    const cachedCheck = createCheck({ serviceManagerAnswers: async () => (asked += 1) });
+    await Promise.all([cachedCheck(), cachedCheck(), cachedCheck()]);
     nowMs = 4_999;
-    await way();
+    await cachedCheck();
     expect(asked).toBe(1);
     nowMs = 5_000;
-    await way();
+    await cachedCheck();
     expect(asked).toBe(2);
   });
 });

@@ -160,19 +160,19 @@ describe('the rollback target', () => {
       bootsMax: 3,
       committedAt: 'x',
     };
-    const fallen = spent({
+    const failedProbation = spent({
       trialText: null,
       progressText: null,
       distBak: null,
       committed: [bad, good, old],
       probationEndingText: JSON.stringify(probation),
     });
-    const { decision } = settle(fallen, [good]);
+    const { decision } = settle(failedProbation, [good]);
     expect([decision.run, marks(decision)]).toEqual([old, ['good']]);
     expect(decision.effects).toContainEqual({ do: 'forget', hash: bad, bestEffort: true });
     const counted = JSON.stringify({ v: 1, probation: 't1', starts: 3 });
     const alone = { complete: [bad, staged], probationText: JSON.stringify(probation), probationCountText: counted };
-    expect(settle({ ...fallen, probationEndingText: null, ...alone }, []).decision).toMatchObject({
+    expect(settle({ ...failedProbation, probationEndingText: null, ...alone }, []).decision).toMatchObject({
       kind: 'keep',
       run: bad,
     });

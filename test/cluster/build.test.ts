@@ -264,8 +264,8 @@ describe('a variant', () => {
   it('that hangs stays alive and does nothing', async () => {
     const dir = await make('hang', '--behaviour', 'never-healthy');
     const child = spawn(process.execPath, [join(dir, 'index.js'), 'daemon'], { stdio: ['ignore', 'pipe', 'pipe'] });
-    const said = await new Promise((done) => child.stderr.once('data', done));
-    expect(String(said)).toContain('never gets healthy');
+    const output = await new Promise((done) => child.stderr.once('data', done));
+    expect(String(output)).toContain('never gets healthy');
     expect(child.exitCode).toBeNull();
     child.kill();
     await new Promise((done) => child.once('close', done));
@@ -278,8 +278,8 @@ describe('a variant', () => {
     writeFileSync(join(scratch, 'config.yaml'), 'nodeId: n1\nbase: "a base"\n');
     const child = spawn(process.execPath, [join(dir, 'index.js'), 'daemon', '--config', join(scratch, 'config.yaml')]);
     const ended = new Promise((done) => child.once('close', (_code, signal) => done(signal)));
-    const said = await new Promise((done) => child.stdout.once('data', done));
-    expect(String(said)).toContain('real daemon');
+    const output = await new Promise((done) => child.stdout.once('data', done));
+    expect(String(output)).toContain('real daemon');
     expect(child.exitCode).toBeNull();
     writeFileSync(join(base, 'run/healthy.json'), '{}');
     expect(await ended).toBe('SIGKILL');

@@ -45,7 +45,7 @@ const follower = async (): Promise<DevNode> => {
   return cluster.nodes.find((node) => node.nodeId !== leader) as DevNode;
 };
 const file = (node: DevNode, hash: string, name: string): string => join(node.base, 'releases', hash, name);
-const inPlace = (path: string, change: () => void): void => {
+const modifyInPlace = (path: string, change: () => void): void => {
   const mode = lstatSync(path).mode & 0o7777;
   chmodSync(path, 0o644);
   change();
@@ -104,7 +104,7 @@ describe('a known-good release that is damaged during a trial', () => {
     const { dir } = await build('crash');
     const node = await damageDuringTrial(dir, (on, knownGood) => {
       // A trailing byte changes the hash but not the behaviour.
-      inPlace(file(on, knownGood, 'index.js'), () => appendFileSync(file(on, knownGood, 'index.js'), '\n'));
+      modifyInPlace(file(on, knownGood, 'index.js'), () => appendFileSync(file(on, knownGood, 'index.js'), '\n'));
     });
     expect(readLastRollback(node.base)?.why).toContain('runs anyway');
     await allHealthy();
@@ -121,7 +121,7 @@ describe('a known-good release that is damaged during a trial', () => {
     }
     const { dir } = await build('crash');
     const node = await damageDuringTrial(dir, (on, knownGood) => {
-      inPlace(file(on, knownGood, 'guard.js'), () => truncateSync(file(on, knownGood, 'guard.js')));
+      modifyInPlace(file(on, knownGood, 'guard.js'), () => truncateSync(file(on, knownGood, 'guard.js')));
     });
     expect(readLastRollback(node.base)).toMatchObject({ knownGood: before });
     expect(readLastRollback(node.base)?.why).toContain(`releases/${after} is damaged`);
@@ -139,7 +139,7 @@ describe('a committed release with a damaged entry point', () => {
     expect(readInstalled(node.base)).toBe(damaged);
     // End the probation early, because it would otherwise count the failed starts.
     endProbation(node.base);
-    inPlace(file(node, damaged, 'index.js'), () => truncateSync(file(node, damaged, 'index.js')));
+    modifyInPlace(file(node, damaged, 'index.js'), () => truncateSync(file(node, damaged, 'index.js')));
     const { pid } = JSON.parse(readFileSync(join(node.base, 'run/daemon.json'), 'utf8')) as { pid: number };
     process.kill(pid, 'SIGKILL');
     const seen: string[] = [];

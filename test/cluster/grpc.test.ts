@@ -586,9 +586,9 @@ describe('the transfer pipe', () => {
           const end = aborted(signal);
           const flood = async (): Promise<void> => {
             while (written < 20_000_000 && !signal.aborted) {
-              const room = output.write(Buffer.alloc(65_536));
+              const hasCapacity = output.write(Buffer.alloc(65_536));
               written += 65_536;
-              if (!room) await Promise.race([new Promise((free) => output.once('drain', free)), end]);
+              if (!hasCapacity) await Promise.race([new Promise((free) => output.once('drain', free)), end]);
             }
           };
           await flood();
@@ -600,9 +600,9 @@ describe('the transfer pipe', () => {
     let accepted = 0;
     const feed = async (): Promise<void> => {
       while (accepted < 20_000_000) {
-        const room = pipe.input.write(Buffer.alloc(65_536));
+        const hasCapacity = pipe.input.write(Buffer.alloc(65_536));
         accepted += 65_536;
-        if (!room) await new Promise((free) => pipe.input.once('drain', free));
+        if (!hasCapacity) await new Promise((free) => pipe.input.once('drain', free));
       }
       pipe.input.end();
     };
@@ -771,18 +771,18 @@ describe('control and watch', () => {
   });
 
   it('records the name that the certificate holds', async () => {
-    const heard: string[] = [];
+    const responses: string[] = [];
     const { address } = await fixture.serve({
       control: {
         setQuarantine: async (_hash, _on, by) => {
-          heard.push(by);
+          responses.push(by);
         },
       },
     });
     const client = createControlClient({ addresses: [address], tls: await tlsFor(fixture.ca, 'operator', 'ann') });
     closers.push(client.close);
     await client.setQuarantine('a'.repeat(64), true, 'root', 'because');
-    expect(heard).toEqual(['operator/ann (as root)']);
+    expect(responses).toEqual(['operator/ann (as root)']);
   });
 
   it('streams events to the last one and ends with it', async () => {

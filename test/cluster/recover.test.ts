@@ -33,10 +33,10 @@ import { removeDir, tempDir } from '../support/temp.ts';
 import { silent } from './support/etcd.ts';
 
 const root = tempDir('recover');
-const places = hostPaths(root);
-const { data, run, log } = nodePaths(places.own);
+const paths = hostPaths(root);
+const { data, run, log } = nodePaths(paths.own);
 let deps: PrepareRecoveryDeps;
-const said: string[] = [];
+const output: string[] = [];
 beforeAll(async () => {
   const [node, client, peer] = (await freePorts(3, clock)).map((port) => `127.0.0.1:${port}`) as [
     string,
@@ -45,12 +45,12 @@ beforeAll(async () => {
   ];
   const addresses = { nodeId: 'n1', node, join: '127.0.0.1:7421', etcdClient: client, etcdPeer: peer };
   const owner = { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
-  writeNodeFiles(places, owner, (await createClusterFiles('c1', addresses)).files);
-  const config = loadNodeConfig(places.nodeConfig);
+  writeNodeFiles(paths, owner, (await createClusterFiles('c1', addresses)).files);
+  const config = loadNodeConfig(paths.nodeConfig);
   if (config.etcd === undefined || 'endpoints' in config.etcd) throw new Error('the node has no etcd member');
   const tool = (): Promise<SnapshotTool> => requireSnapshotTool({ path: 'etcd', version: null });
-  const say = async (text: string): Promise<void> => void said.push(text);
-  deps = { config, etcd: config.etcd, places, owner, id: 'first', foundingId: 'aaaaaaaa', tool, say };
+  const emit = async (text: string): Promise<void> => void output.push(text);
+  deps = { config, etcd: config.etcd, paths, owner, id: 'first', foundingId: 'aaaaaaaa', tool, report: emit };
 });
 afterAll(() => removeDir(root));
 
@@ -114,7 +114,7 @@ it("recovery from a survivor's data keeps the keys, and creates a new Raft group
   });
   writeFileSync(database, behind);
   await prepareRecovery(deps, { kind: 'survivor' });
-  expect(said).toEqual(["replaying 2 writes from etcd's write-ahead log"]);
+  expect(output).toEqual(["replaying 2 writes from etcd's write-ahead log"]);
   // The old members must be gone from the database, because etcd 3.6 relies on it. 3.4 restores it with no members,
   // later versions with the new member.
   const copy = join(root, 'restored.db');
@@ -169,7 +169,7 @@ it('recovery from an encrypted backup drops later writes, and refuses a backup o
   const files = (
     await createClusterFiles('c2', { nodeId: 'n1', node: '127.0.0.1:1', join: '', etcdClient: '', etcdPeer: '' })
   ).files;
-  writeNodeFiles({ ...places, own: other.config.own, nodeConfig: join(root, 'other.yaml') }, deps.owner, files);
+  writeNodeFiles({ ...paths, own: other.config.own, nodeConfig: join(root, 'other.yaml') }, deps.owner, files);
   await expect(prepareRecovery(other, { kind: 'snapshot', file, key })).rejects.toThrow(
     'does not belong to cluster c2',
   );

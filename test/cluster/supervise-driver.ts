@@ -14,8 +14,8 @@ import type { Logger } from '../../src/ports/logger.ts';
 
 const [base = '', options = '{}', takeOver] = process.argv.slice(2);
 const stderr = stderrDestination();
-const say = (fields: object, message: string): void => stderr.write(`${message} ${JSON.stringify(fields)}\n`);
-const logger: Logger = { debug: say, info: say, warn: say, error: say, child: () => logger };
+const log = (fields: object, message: string): void => stderr.write(`${message} ${JSON.stringify(fields)}\n`);
+const logger: Logger = { debug: log, info: log, warn: log, error: log, child: () => logger };
 const stop = new AbortController();
 for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => stop.abort());
 

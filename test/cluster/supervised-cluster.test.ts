@@ -83,8 +83,8 @@ describe('a node', () => {
     const after = await waitFor(
       'the new supervisor',
       async () => {
-        const said = await supervisor.status();
-        return said.code === hash && said;
+        const reported = await supervisor.status();
+        return reported.code === hash && reported;
       },
       { timeoutMs: 40_000 },
     );

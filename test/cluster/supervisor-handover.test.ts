@@ -64,8 +64,10 @@ const supervisedBy = (node: FakeNode, what: Partial<SupervisorStatus>): Promise<
   waitFor(
     `a supervisor with ${JSON.stringify(what)}`,
     async () => {
-      const said = await status(node);
-      return Object.entries(what).every(([name, value]) => said[name as keyof SupervisorStatus] === value) && said;
+      const reported = await status(node);
+      return (
+        Object.entries(what).every(([name, value]) => reported[name as keyof SupervisorStatus] === value) && reported
+      );
     },
     { timeoutMs: 25_000, everyMs: 20 },
   );

@@ -456,13 +456,13 @@ describe('the remote shell for rsync', () => {
       '.',
       '/etc/',
     ]);
-    let said = '';
+    let printed = '';
     child.stderr.on('data', (chunk) => {
-      said += chunk;
+      printed += chunk;
     });
     const code = await new Promise((done) => child.once('close', done));
     expect(code).toBe(4);
-    expect(JSON.parse(said)).toMatchObject({ code: 'usage' });
+    expect(JSON.parse(printed)).toMatchObject({ code: 'usage' });
   });
 
   it('exits when its rsync is killed during a transfer', async () => {

@@ -80,9 +80,9 @@ fault('a staged tree changed on the disk before its switch', 'P7', async (c) => 
 fault('disk too small for the build: found before anything begins', 'P8', async (c) => {
   const full = fill(c.base(c.follower), 1_000_000);
   c.noteFault();
-  const said = await (await c.update({ only: [c.follower] })).isRefused();
+  const output = await (await c.update({ only: [c.follower] })).isRefused();
   full.empty();
-  expect(said).toMatch(/"disk"/);
+  expect(output).toMatch(/"disk"/);
   c.note('refused by preflight, which names the node');
 });
 

@@ -3,13 +3,13 @@ import { it } from 'vitest';
 import { type Case, type FaultTest, faultSuite } from './support/case.ts';
 import { hasEtcdctl, type LoadSize, startLoad } from './support/load.ts';
 
-const room = faultSuite({ section: 'A busy store' });
+const suite = faultSuite({ section: 'A busy store' });
 const variant: FaultTest = hasEtcdctl()
-  ? room.variant
+  ? suite.variant
   : (title) => void it(title, (context) => context.skip('needs etcdctl from the package etcd-client'));
 
 /** Node.js and etcd start slowly on busy cores, and these cases do not test the timeouts. */
-const patient = [
+const longTimeouts = [
   '--health-timeout',
   '40s',
   '--stabilize-timeout',
@@ -22,7 +22,7 @@ const patient = [
 
 variant('an update under `etcdctl check perf --load=s` on the same hosts', 'P1 P4', async (c) => {
   await underLoad(c, 's', async () => {
-    const update = await c.update({ flags: patient });
+    const update = await c.update({ flags: longTimeouts });
     await update.ends('committed', { withinMs: 130_000 });
   });
 });
@@ -31,7 +31,7 @@ variant('an update under `etcdctl check perf --load=s` on the same hosts', 'P1 P
 // a second, which must not count as a refusal.
 variant('an update of two followers under `etcdctl check perf --load=m` on the same hosts', 'P1 P4', async (c) => {
   await underLoad(c, 'm', async () => {
-    const update = await c.update({ only: [c.follower, c.other], flags: patient });
+    const update = await c.update({ only: [c.follower, c.other], flags: longTimeouts });
     await update.ends('committed', { withinMs: 130_000 });
   });
 });

@@ -33,14 +33,14 @@ let secrets: string[] = [];
 /** For the second voter. */
 let token = '';
 /** The arguments and environments of all processes on this machine, including the hosts', during setup. */
-const told = new Set<string>();
+const processTexts = new Set<string>();
 const pidOf = (host: Host): Promise<string> => property(host, 'claudecluster.service', 'MainPID');
 
 beforeAll(async () => {
-  const looking = setInterval(lookAtProcesses, 25);
+  const scanTimer = setInterval(scanProcesses, 25);
   try {
-    const said = await at(0).ok(['claudecluster', 'init', '--advertise', at(0).address, '--json']);
-    const { recoveryKey } = JSON.parse(said) as { recoveryKey: string };
+    const output = await at(0).ok(['claudecluster', 'init', '--advertise', at(0).address, '--json']);
+    const { recoveryKey } = JSON.parse(output) as { recoveryKey: string };
     const tokenFor = async (role: string): Promise<string> => {
       const made = await at(0).ok(['claudecluster', 'token', 'create', '--role', role, '--json']);
       return (JSON.parse(made) as { token: string }).token;
@@ -51,17 +51,17 @@ beforeAll(async () => {
     const { code, stderr } = await joinCluster(at(1), at(0), workers);
     expect(code, stderr).toBe(0);
   } finally {
-    clearInterval(looking);
+    clearInterval(scanTimer);
   }
   await waitUntilHealthy(at(0), 2);
 });
 
-function lookAtProcesses(): void {
+function scanProcesses(): void {
   for (const pid of readdirSync('/proc')) {
     if (!/^\d+$/.test(pid)) continue;
     for (const file of ['cmdline', 'environ']) {
       try {
-        told.add(readFileSync(`/proc/${pid}/${file}`, 'utf8'));
+        processTexts.add(readFileSync(`/proc/${pid}/${file}`, 'utf8'));
       } catch {
         // The process has exited.
       }
@@ -96,8 +96,8 @@ describe('a client without a certificate', () => {
   it('receives only TLS alerts on every port for 10,000 malformed frames', async () => {
     const ports = ['7420', '7421', '2379', '2380'];
     const attack = (port: string) => run(fleet().nodeInLan, [stranger, 'frames', at(0).address, port, '10000']);
-    const heard = await expectUndisturbed(() => Promise.all(ports.map(attack)));
-    for (const [index, { stdout }] of heard.entries()) {
+    const received = await expectUndisturbed(() => Promise.all(ports.map(attack)));
+    for (const [index, { stdout }] of received.entries()) {
       const { connections, served } = JSON.parse(stdout) as { connections: number; served: number };
       expect([ports[index], served, connections > 900]).toEqual([ports[index], 0, true]);
     }
@@ -205,9 +205,9 @@ describe('the key of a node', () => {
 
 describe('secrets on a host', () => {
   it('no process had a secret in its arguments or its environment, and none leaves a core dump', async () => {
-    lookAtProcesses();
-    expect([...told].some((text) => text.includes('claudecluster\0join'))).toBe(true);
-    for (const secret of secrets) expect([...told].filter((text) => text.includes(secret))).toEqual([]);
+    scanProcesses();
+    expect([...processTexts].some((text) => text.includes('claudecluster\0join'))).toBe(true);
+    for (const secret of secrets) expect([...processTexts].filter((text) => text.includes(secret))).toEqual([]);
     const pids = (await at(0).ok(['pgrep', '-u', 'claudecluster'])).trim().split('\n');
     expect(pids.length).toBeGreaterThan(1); // the daemon, and its etcd
     for (const pid of pids) {

@@ -73,8 +73,8 @@ async function interruptedAt(step: string, signal: 'INT' | 'KILL', ...argv: stri
 }
 
 /** The last `ca rotate` command that the output suggests. */
-const advised = (said: string): string[] =>
-  said
+const advised = (output: string): string[] =>
+  output
     .match(/claudecluster ca rotate( --continue)?$/gm)
     ?.at(-1)
     ?.split(' ') ?? [];
@@ -118,11 +118,11 @@ describe('an interrupted CA rotation', () => {
     expect([first.code === 0, advised(first.stderr)], first.stderr).toEqual([false, ['claudecluster', 'ca', 'rotate']]);
     // A killed command prints no advice, so ask the cluster.
     await interruptedAt('people', 'KILL', ...advised(first.stderr));
-    const told = await readCaStatus();
-    expect(told).toContain('claudecluster operator renew');
+    const statusOutput = await readCaStatus();
+    expect(statusOutput).toContain('claudecluster operator renew');
     for (const host of [at(1), at(2)]) await host.ok(['claudecluster', 'operator', 'renew']);
     await at(1).ok(['claudecluster', 'operator', 'renew', '--config', '/root/ann.yaml']);
-    const third = await interruptedAt('reissue', 'INT', ...advised(told));
+    const third = await interruptedAt('reissue', 'INT', ...advised(statusOutput));
     await interruptedAt('drop', 'KILL', ...advised(third.stderr));
     const ended = await at(0).run(advised(await readCaStatus()), { timeoutMs: 200_000 });
     expect([ended.code, ended.stdout], ended.stderr + (await logs())).toEqual([0, expect.stringContaining('new CAs')]);

@@ -13,7 +13,7 @@ const unit = 'claudecluster.service';
 const token = async (): Promise<string> =>
   (await at(0).ok(['claudecluster', 'token', 'create', '--role', 'worker'])).trim();
 const pids = () => Promise.all(hosts.map((host) => property(host, unit, 'MainPID')));
-const allEnded = () => new Promise((done) => setTimeout(done, lifeMs + 2_000));
+const waitForExpiry = () => new Promise((done) => setTimeout(done, lifeMs + 2_000));
 
 describe('certificates', () => {
   longest('are renewed without lost writes or daemon restarts', async () => {
@@ -26,7 +26,7 @@ describe('certificates', () => {
     const endpoints = [at(0), at(1)].map(({ address }) => `${address}:2379`);
     const probe = await startWriteProbe({ endpoints, tls: files }, {}, fleet().nodeInLan);
     await at(0).ok(['claudecluster', 'certs', 'renew']);
-    await allEnded();
+    await waitForExpiry();
     await waitUntilHealthy(at(0), 3);
     const { acknowledged, lost } = await probe.stop();
     expect({ lost, wrote: acknowledged > 100 }, await logs()).toEqual({ lost: 0, wrote: true });
@@ -37,14 +37,14 @@ describe('certificates', () => {
     const config = (): string => readFileSync(join(at(2).root, 'etc/claudecluster/config.yaml'), 'utf8');
     const [incarnation, was] = [await property(at(2), unit, 'MainPID'), config()];
     await Promise.all(hosts.map((host) => host.ok(['systemctl', 'stop', unit])));
-    await allEnded();
+    await waitForExpiry();
     await Promise.all(hosts.map((host) => host.ok(['systemctl', 'start', unit])));
     const voters = async (): Promise<boolean> => (await statusOf(at(0))).cluster.healthyVoters === 2;
     await waitFor('both voters', voters, { timeoutMs: 60_000, everyMs: 500 });
     // The worker's last record lingers, because a new Raft leader extends its lease.
-    const isMissed = async (): Promise<boolean> =>
+    const isOffline = async (): Promise<boolean> =>
       (await statusOf(at(0))).nodes.some(({ nodeId, status }) => nodeId === 'host3' && status === 'offline');
-    await waitFor('the worker to be offline', isMissed, { timeoutMs: 60_000, everyMs: 500 });
+    await waitFor('the worker to be offline', isOffline, { timeoutMs: 60_000, everyMs: 500 });
     const { code, stdout, stderr } = await joinCluster(at(2), at(0), await token());
     expect([code, stdout], stderr + (await logs())).toEqual([0, expect.stringContaining('host3 is a healthy worker')]);
     await waitUntilHealthy(at(0), 3);
@@ -54,7 +54,7 @@ describe('certificates', () => {
 
   longest('expire on an offline voter: it recovers automatically', async () => {
     await at(1).ok(['systemctl', 'stop', unit]);
-    await allEnded();
+    await waitForExpiry();
     await at(1).ok(['systemctl', 'start', unit]);
     await waitUntilHealthy(at(0), 3);
   });

@@ -42,8 +42,8 @@ describe('a cluster of hosts', () => {
 
   it('runs the daemon as an unprivileged user and has hardened units', async () => {
     for (const unit of ['claudecluster', 'claudecluster-helper', 'claudecluster-guard']) {
-      const said = await at(0).ok(['systemd-analyze', 'security', '--no-pager', `${unit}.service`]);
-      const exposure = Number(/Overall exposure level for \S+: ([\d.]+)/.exec(said)?.[1]);
+      const output = await at(0).ok(['systemd-analyze', 'security', '--no-pager', `${unit}.service`]);
+      const exposure = Number(/Overall exposure level for \S+: ([\d.]+)/.exec(output)?.[1]);
       expect(exposure, unit).toBeLessThanOrEqual(2);
     }
     expect(await property(at(0), 'claudecluster.service', 'User')).toBe('claudecluster');

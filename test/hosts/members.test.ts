@@ -133,8 +133,8 @@ describe('permissions', () => {
   });
 
   it('remote commands are refused unless the node enables them', async () => {
-    const [code, said] = await as('operator', 'exec', 'host2', '--', 'id');
-    expect([code === 0, said]).toEqual([false, expect.stringContaining('remote commands are disabled on host2')]);
+    const [code, output] = await as('operator', 'exec', 'host2', '--', 'id');
+    expect([code === 0, output]).toEqual([false, expect.stringContaining('remote commands are disabled on host2')]);
   });
 
   it('a revoked certificate is rejected, and the audit log shows who revoked it', async () => {
@@ -228,9 +228,9 @@ describe('a node', () => {
   });
 
   it('with an older package shows in status, and blocks an update that needs a newer package', async () => {
-    const says = join(at(3).root, 'usr/lib/claudecluster/host.json');
-    const before = readFileSync(says);
-    writeFileSync(says, JSON.stringify({ version: '0.3.9', contract: 0 }));
+    const hostFile = join(at(3).root, 'usr/lib/claudecluster/host.json');
+    const before = readFileSync(hostFile);
+    writeFileSync(hostFile, JSON.stringify({ version: '0.3.9', contract: 0 }));
     const older = async (): Promise<boolean> => (await at(0).ok(['claudecluster', 'status'])).includes('0.3.9');
     await waitFor('the older package to be seen', older, { timeoutMs: 30_000 });
     const { code, stdout, stderr } = await at(0).run([
@@ -240,7 +240,7 @@ describe('a node', () => {
       '--dry-run',
     ]);
     expect([code, stdout + stderr]).toEqual([3, expect.stringMatching(/host4.*package 0\.3\.9/)]);
-    writeFileSync(says, before);
+    writeFileSync(hostFile, before);
     await waitFor('the package to be as it was', async () => !(await older()), { timeoutMs: 30_000 });
   });
 

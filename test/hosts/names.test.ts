@@ -64,9 +64,9 @@ describe('hosts that know each other by name', () => {
 
   longest('find a host whose IP address changed, without reconfiguration', async () => {
     await renumber(at(2), '10.77.0.3', '10.77.0.103');
-    const isMissed = async (): Promise<boolean> =>
+    const isOffline = async (): Promise<boolean> =>
       (await statusOf(at(0))).nodes.some(({ nodeId, status }) => nodeId === 'host3' && status === 'offline');
-    await waitFor('host3 to be offline', isMissed, { timeoutMs: 60_000 });
+    await waitFor('host3 to be offline', isOffline, { timeoutMs: 60_000 });
     for (const host of hosts) {
       const names = join(host.root, 'etc/hosts');
       writeFileSync(names, readFileSync(names, 'utf8').replace('10.77.0.3 ', '10.77.0.103 '));

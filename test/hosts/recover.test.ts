@@ -28,7 +28,7 @@ interface Recovered {
 }
 
 /** Long timeouts, because the machine may be busy and these tests do not measure failure detection. */
-const patient = ['--health-timeout', '60s', '--trial', '120s', '--rollback-timeout', '180s'];
+const longTimeouts = ['--health-timeout', '60s', '--trial', '120s', '--rollback-timeout', '180s'];
 
 const recover = (host: Host, ...from: string[]): Promise<Ran> =>
   host.run(['claudecluster', 'recover', ...from, '--yes', '--json'], { timeoutMs: 200_000 });
@@ -38,9 +38,9 @@ const waitUntilExcluded = (host: Host): Promise<true> =>
   waitFor(
     `${host.name} to be excluded`,
     async () => {
-      const says = await property(host, 'claudecluster.service', 'StatusText');
+      const statusText = await property(host, 'claudecluster.service', 'StatusText');
       const { code } = await host.run(['pgrep', '-x', 'etcd']);
-      return says.includes('was recovered without this node and now runs on host1') && code !== 0;
+      return statusText.includes('was recovered without this node and now runs on host1') && code !== 0;
     },
     { timeoutMs: 90_000, everyMs: 500 },
   );
@@ -85,7 +85,7 @@ longest('a surviving voter recovers the cluster after a CA rotation and keeps it
   await rejoin(at(1), done.token);
   await rejoin(at(2), done.token, '--anew'); // The flag's former name.
   await waitUntilHealthy(at(0), 3);
-  const { outcome, ran: updated } = await update(at(0), 'good-1', ...patient);
+  const { outcome, ran: updated } = await update(at(0), 'good-1', ...longTimeouts);
   expect(outcome, updated.stderr + (await logs())).toBe('committed');
 });
 

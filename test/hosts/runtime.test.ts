@@ -20,16 +20,16 @@ const sha256 = (bytes: Buffer): string => createHash('sha256').update(bytes).dig
 
 /** Packs this release with the binary `node`, declared with the hash `named`. */
 async function archiveWith(name: string, node: Buffer, named = sha256(node)): Promise<string> {
-  const whole = join(scratch, name);
+  const archiveDir = join(scratch, name);
   const from = join(inject('packages'), 'scratch/release');
-  const { dir } = await makeBuild({ from, to: join(whole, 'release'), note: name });
+  const { dir } = await makeBuild({ from, to: join(archiveDir, 'release'), note: name });
   rmSync(join(dir, 'runtime.json'));
   writeFileSync(join(dir, 'runtime.json'), JSON.stringify({ [`linux-${process.arch}`]: named }));
   await stamp(dir);
-  const home = join(whole, 'runtimes', named);
+  const home = join(archiveDir, 'runtimes', named);
   mkdirSync(home, { recursive: true });
   writeFileSync(join(home, 'node'), node, { mode: 0o755 });
-  execFileSync('tar', ['-cf', join(inject('packages'), `${name}.tar.gz`), '-C', whole, 'release', 'runtimes']);
+  execFileSync('tar', ['-cf', join(inject('packages'), `${name}.tar.gz`), '-C', archiveDir, 'release', 'runtimes']);
   return named;
 }
 

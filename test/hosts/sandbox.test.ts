@@ -115,14 +115,14 @@ describe('a remote command', () => {
   });
 
   it('cannot pass an environment or configuration to a node command', async () => {
-    const verb = ['claudecluster', 'node', 'status'];
-    expect((await exec(verb)).code).toBe(0);
+    const nodeCommand = ['claudecluster', 'node', 'status'];
+    expect((await exec(nodeCommand)).code).toBe(0);
     const refused = async (argv: string[], ...flags: string[]): Promise<void> => {
       const { code, stderr } = await exec(argv, ...flags);
       expect([code, stderr]).toEqual([1, expect.stringContaining('accepts only its own options from a remote caller')]);
     };
-    await refused(verb, '--env', 'NODE_OPTIONS=--import=data:text/javascript,console.log(1)');
-    await refused([...verb, '--config', '/tmp/mine.yaml']);
+    await refused(nodeCommand, '--env', 'NODE_OPTIONS=--import=data:text/javascript,console.log(1)');
+    await refused([...nodeCommand, '--config', '/tmp/mine.yaml']);
   });
 });
 
@@ -133,19 +133,19 @@ describe('an update', () => {
     const { outcome, ran } = await update(at(0), 'good-1', '--accept-downtime');
     expect(outcome, ran.stderr + (await logs())).toBe('committed');
     expect(installedOn(at(1))).toBe(installedOn(at(0)));
-    const said = await Promise.all(
+    const printed = await Promise.all(
       hosts.map((host) => host.ok(['journalctl', '--no-pager', '-o', 'cat', '-u', 'claudecluster-*@*'])),
     );
-    for (const unit of ['self-test', 'send', 'receive']) expect(said.join()).toContain(`claudecluster-${unit}@`);
+    for (const unit of ['self-test', 'send', 'receive']) expect(printed.join()).toContain(`claudecluster-${unit}@`);
   });
 
   it("rejects a build whose self-test tries to read the node's keys, and leaks none", async () => {
     const before = readdirSync(state(at(0), 'releases'));
     const { ran } = await update(at(0), 'spies', '--accept-downtime');
-    const said = ran.stdout + ran.stderr;
-    expect([ran.code === 0, said], await logs()).toEqual([false, expect.stringContaining('as claudecluster-task')]);
-    expect(said).toContain('found nothing');
-    expect(said).not.toContain('PRIVATE KEY');
+    const printed = ran.stdout + ran.stderr;
+    expect([ran.code === 0, printed], await logs()).toEqual([false, expect.stringContaining('as claudecluster-task')]);
+    expect(printed).toContain('found nothing');
+    expect(printed).not.toContain('PRIVATE KEY');
     expect(readdirSync(state(at(0), 'releases'))).toEqual(before);
     expect(existsSync(join(at(0).root, spy))).toBe(false);
   });
@@ -198,8 +198,8 @@ describe('the receiving rsync', () => {
 
 it('sandbox units have minimal privileges and accept only the daemon, or root for a self-test', async () => {
   for (const unit of ['task', 'self-test', 'send', 'receive']) {
-    const said = await at(0).ok(['systemd-analyze', 'security', '--no-pager', `claudecluster-${unit}@x.service`]);
-    expect(Number(/Overall exposure level for \S+: ([\d.]+)/.exec(said)?.[1]), unit).toBeLessThanOrEqual(2);
+    const printed = await at(0).ok(['systemd-analyze', 'security', '--no-pager', `claudecluster-${unit}@x.service`]);
+    expect(Number(/Overall exposure level for \S+: ([\d.]+)/.exec(printed)?.[1]), unit).toBeLessThanOrEqual(2);
     const connect = 'use Socket; socket(S,AF_UNIX,SOCK_STREAM,0); connect(S,pack_sockaddr_un($ARGV[0])) or exit 9';
     const path = `/run/claudecluster/${unit}.sock`;
     const as = (user: string): string[] => ['setpriv', `--reuid=${user}`, `--regid=${user}`, '--clear-groups'];

@@ -143,9 +143,9 @@ describe('an unsigned release that root imported on the leader', () => {
     const { code, stdout } = await at(3).run(['claudecluster', 'node', 'stage', hash, '--from', there.name]);
     expect([code, stdout]).toEqual([3, expect.stringContaining('is not signed')]);
     // The leader updates the new node to the signed release that the others run.
-    const isBrought = async (): Promise<boolean> =>
+    const isUpdated = async (): Promise<boolean> =>
       installedOn(at(3)) === runs()[0] && (await statusOf(at(0))).update === null;
-    await waitFor('it to run what the others run', isBrought, { timeoutMs: 120_000, everyMs: 1_000 });
+    await waitFor('it to run what the others run', isUpdated, { timeoutMs: 120_000, everyMs: 1_000 });
     await at(3).ok(['claudecluster', 'leave']);
   });
 

@@ -67,8 +67,8 @@ longer('a host that reboots during a trial rolls back automatically', async () =
   await victim.reboot();
   expect((await running).outcome, await logs()).toBe('rolled-back');
   expect([installedOn(victim), trialIsOpen(victim)]).toEqual([before, false]);
-  const said = (await victim.ok(['journalctl', '--no-pager', '-o', 'cat', '-u', 'claudecluster'])).split('\n');
-  const start = said.find((line) => line.includes(`start of releases/${onTrial}`)) ?? '{}';
+  const output = (await victim.ok(['journalctl', '--no-pager', '-o', 'cat', '-u', 'claudecluster'])).split('\n');
+  const start = output.find((line) => line.includes(`start of releases/${onTrial}`)) ?? '{}';
   const update = { updateId: expect.any(String), epoch: expect.any(Number) };
   expect(JSON.parse(start)).toMatchObject({ nodeId: victim.name, ...update });
   await waitUntilHealthy(leads, 3);
@@ -164,6 +164,6 @@ longer('a trial is rolled back after all hosts lose power', async () => {
   await waitUntilHealthy(leads, 3);
   const listed = (): Promise<string> => leads.ok(['claudecluster', 'updates', 'list', '--limit', '1', '--json']);
   const ended = async (): Promise<string | false> => ((await statusOf(leads)).update === null ? listed() : false);
-  const said = await waitFor('the update to end', ended, { timeoutMs: 90_000, everyMs: 500 });
-  expect(said, await logs()).toMatch(/rolled-back|aborted/);
+  const output = await waitFor('the update to end', ended, { timeoutMs: 90_000, everyMs: 500 });
+  expect(output, await logs()).toMatch(/rolled-back|aborted/);
 });

@@ -42,7 +42,7 @@ async function visit(
   { steers = true, changes = [] as AuditLine[], zone = 'UTC' } = {},
 ): Promise<{ page: Page; ui: Ui; problems: string[] }> {
   const session = fakeSession(control, { lastChanges: async () => changes });
-  const ui = await serveUi(session, systemClock, { port: 0, who: 'operator/ann', steers });
+  const ui = await serveUi(session, systemClock, { port: 0, who: 'operator/ann', mayControl: steers });
   open.push(ui);
   const context = await browser.newContext({ timezoneId: zone });
   open.push(context);
@@ -65,7 +65,7 @@ const running = fakeRecord({
   tasks: [fakeTask('n2', { phase: 'trial' }), fakeTask('n1', { phase: 'staged' })],
   waiting: { nodeId: 'n2', what: 'n2 to be stable', seen: 'heartbeat 1 of 3', waitedMs: 5_000, atMostMs: 45_000 },
 });
-const story = [
+const timeline = [
   fakeEvent(1, { at: began, kind: 'step', step: { kind: 'activate' } as never }),
   fakeEvent(2, { at: '2026-02-17T15:00:20.000Z', kind: 'step', step: { kind: 'trial' } as never }),
 ];
@@ -74,7 +74,7 @@ const updating: Partial<Control> = {
   listUpdates: async () => [{ ...running, nodes: 2 }] as never,
   getUpdate: async () => running,
   watch: async function* (_id, after) {
-    yield* story.filter(({ number }) => number > after);
+    yield* timeline.filter(({ number }) => number > after);
   },
 };
 
@@ -115,9 +115,9 @@ describe('the page', () => {
     await page.getByRole('heading', { name: 'Update plan' }).waitFor();
     await page.screenshot({ path: `${pictures}plan.png`, fullPage: true });
     const begin = page.getByRole('button', { name: 'Start this update' });
-    const said = page.waitForEvent('dialog');
+    const dialogShown = page.waitForEvent('dialog');
     const clicked = begin.click();
-    await (await said).dismiss();
+    await (await dialogShown).dismiss();
     await clicked;
     expect(began).toEqual([]);
     page.once('dialog', (dialog) => void dialog.accept());
@@ -310,9 +310,9 @@ describe('the page', () => {
     });
     const last = await page.getByRole('rowheader', { name: 'w999' }).elementHandle();
     // Live updates keep the existing elements.
-    const heard = page.getByText(/ms ago|s ago/).first();
-    const before = await heard.textContent();
-    await expect.poll(() => heard.textContent(), { timeout: 10_000 }).not.toBe(before);
+    const received = page.getByText(/ms ago|s ago/).first();
+    const before = await received.textContent();
+    await expect.poll(() => received.textContent(), { timeout: 10_000 }).not.toBe(before);
     await last?.scrollIntoViewIfNeeded();
     expect(await page.getByRole('rowheader').count()).toBeGreaterThanOrEqual(1_000);
   });

@@ -244,7 +244,7 @@ export const anyRecord: fc.Arbitrary<UpdateRecord> = fc
     const back = reverting ? order.toReversed().map((id) => taskOf(id, 'back', phasesOf(id, settled))) : [];
     return fc.tuple(...forward, ...back).map((tasks): UpdateRecord => {
       const voter = tasks.find((task) => task.role === 'voter' && inFlightPhases.includes(task.phase));
-      const place = { tasks, reservation: voter?.nodeId ?? null, state, revertBegun: reverting };
-      return { ...bareRecord(), ...place, options, requested, leader, rehearsed: passed, canaryPassed: passed };
+      const progress = { tasks, reservation: voter?.nodeId ?? null, state, revertBegun: reverting };
+      return { ...bareRecord(), ...progress, options, requested, leader, rehearsed: passed, canaryPassed: passed };
     });
   });

@@ -57,9 +57,9 @@ export function formatRecord(record: UpdateRecord): string[] {
 }
 
 export function formatPlan(plan: UpdatePlan): string[] {
-  const tellTurn = ({ nodeId, skip, left }: UpdatePlan['order'][number]): string =>
+  const formatOrderEntry = ({ nodeId, skip, left }: UpdatePlan['order'][number]): string =>
     left !== '' ? `[${nodeId}: ${left}]` : skip ? `(${nodeId})` : nodeId;
-  const order = plan.order.map(tellTurn).join(', ');
+  const order = plan.order.map(formatOrderEntry).join(', ');
   const refusals = plan.refusals.flatMap(formatRefusal);
   if (refusals.length > 0) return refusals;
   const times = `${formatTime(plan.bestMs)} to ${formatTime(plan.worstMs)}`;

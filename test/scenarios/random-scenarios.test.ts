@@ -10,7 +10,7 @@ import { openScenario, runLine, type ScenarioState } from './runner.ts';
 import type { WorldNode } from './world.ts';
 
 /** Limit of polls for the update to end once all nodes are healthy. Each wait takes a second. */
-const looksAtMost = 1_000;
+const maxPolls = 1_000;
 
 const voters = ['n1', 'n2', 'n3', 'n4', 'n5'];
 const nodes = [...voters, 'w1', 'w2'];
@@ -125,7 +125,7 @@ function recover(scenario: ScenarioState, lines: string[]): void {
 
 /** Runs the update to its end with healthy nodes. */
 function runToEnd(scenario: ScenarioState, lines: string[]): void {
-  for (let looks = 0; looks < looksAtMost && !isEnded(recordOf(scenario)); looks += 1) {
+  for (let pollCount = 0; pollCount < maxPolls && !isEnded(recordOf(scenario)); pollCount += 1) {
     const printed = runAndLog(scenario, lines, 'step');
     if (!printed[0]?.startsWith('await')) continue;
     for (const node of scenario.world.nodes)
@@ -152,7 +152,7 @@ describe('random scenarios', { timeout: propertyTimeoutMs }, () => {
       fc.property(beginning, fc.array(happening, { maxLength: 60 }), (begin, happenings) => {
         const scenario = openScenario();
         const lines: string[] = [];
-        const fallen: (string | null)[] = [];
+        const probationRollbacks: (string | null)[] = [];
         const check = (): void => {
           const held = scenario.world.nodes.filter(inOurHands).map((node) => node.nodeId);
           expect(held.length, `two voters out of service:\n${lines.join('\n')}`).toBeLessThanOrEqual(1);
@@ -160,7 +160,7 @@ describe('random scenarios', { timeout: propertyTimeoutMs }, () => {
         for (const line of begin) if (hasNode(scenario, line)) runAndLog(scenario, lines, line);
         for (const line of happenings.flat().filter((one) => hasNode(scenario, one))) {
           if (isEnded(recordOf(scenario))) break;
-          fallen.push(probationRollbackOf(scenario, line));
+          probationRollbacks.push(probationRollbackOf(scenario, line));
           runAndLog(scenario, lines, line);
           check();
         }
@@ -174,7 +174,7 @@ describe('random scenarios', { timeout: propertyTimeoutMs }, () => {
         for (const node of scenario.world.nodes) {
           expect(node.trial, `${node.nodeId} is on trial for ever:\n${lines.join('\n')}`).toBeNull();
           const expected = expectedRelease(record, node.nodeId);
-          if (expected !== null && !fallen.includes(node.nodeId))
+          if (expected !== null && !probationRollbacks.includes(node.nodeId))
             expect(node.installed, `${node.nodeId}:\n${lines.join('\n')}`).toBe(expected);
         }
       }),

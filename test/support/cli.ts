@@ -65,8 +65,8 @@ export async function cliOk(args: string[], options: CliOptions = {}): Promise<C
 
 /** Every line that is a JSON document; other lines are left out. A pretty-printed document counts as one. */
 export function jsonLines(output: string): unknown[] {
-  const whole = parseJson(output);
-  if (whole !== undefined) return [whole];
+  const singleDocument = parseJson(output);
+  if (singleDocument !== undefined) return [singleDocument];
   return output
     .split('\n')
     .map(parseJson)

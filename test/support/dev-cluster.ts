@@ -68,12 +68,12 @@ export async function startDevCluster(options: DevClusterOptions = {}): Promise<
   if (options.workers !== undefined) args.push('--workers', String(options.workers));
   if (options.startMs !== undefined) args.push('--timeout', `${options.startMs}ms`);
   // The same suites can run against an external, shared etcd.
-  const apart = process.env.CLUSTER_ETCD === 'external' ? await startTestEtcd(3) : undefined;
-  if (apart !== undefined) {
-    await restrictToPrefix(apart, sharedPrefix);
-    args.push('--etcd', sectionOf(apart));
+  const externalEtcd = process.env.CLUSTER_ETCD === 'external' ? await startTestEtcd(3) : undefined;
+  if (externalEtcd !== undefined) {
+    await restrictToPrefix(externalEtcd, sharedPrefix);
+    args.push('--etcd', sectionOf(externalEtcd));
   }
-  const etcd = apart === undefined ? {} : { stopEtcd: apart.stop };
+  const etcd = externalEtcd === undefined ? {} : { stopEtcd: externalEtcd.stop };
   try {
     const signal = options.signal ? { signal: options.signal } : {};
     const { json } = await cliOk(args, { ...bundle, ...signal, timeoutMs: (options.startMs ?? 60_000) + 60_000 });
@@ -82,7 +82,7 @@ export async function startDevCluster(options: DevClusterOptions = {}): Promise<
   } catch (failed) {
     const evidence = logsBelow(dir, 40);
     if (!options.signal?.aborted) await stopDevCluster(dir, bundle).catch(() => undefined);
-    await apart?.stop();
+    await externalEtcd?.stop();
     throw new Error(`the cluster did not start\n${evidence}`, { cause: failed });
   }
 }

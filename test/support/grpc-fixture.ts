@@ -135,7 +135,7 @@ export async function createFixture(): Promise<Fixture> {
         tls: options.tls ?? node,
         agent,
         control: fakeControl(options.control),
-        placeOf: options.placeOf ?? (async () => null),
+        addressOf: options.placeOf ?? (async () => null),
         rights: options.rights ?? leading,
         ...(options.revoked ? { revoked: options.revoked } : {}),
         audit: options.audit ?? auditInMemory(),

@@ -10,7 +10,7 @@ export const nowMs = (): number => Number(process.hrtime.bigint()) / 1e6;
  */
 export async function waitFor<T>(
   what: string,
-  look: () => T | undefined | null | false | Promise<T | undefined | null | false>,
+  condition: () => T | undefined | null | false | Promise<T | undefined | null | false>,
   options: { timeoutMs: number; everyMs?: number },
 ): Promise<T> {
   const timeoutMs = options.timeoutMs * patience;
@@ -18,7 +18,7 @@ export async function waitFor<T>(
   let last: unknown;
   for (;;) {
     try {
-      const seen = await look();
+      const seen = await condition();
       if (seen !== undefined && seen !== null && seen !== false) return seen;
       last = undefined;
     } catch (thrown) {

@@ -168,12 +168,12 @@ function goFirst(): void {
 }
 
 async function main(options: ProbeOptions): Promise<void> {
-  const say = (message: ProbeToParent): void => void process.send?.(message);
+  const sendToParent = (message: ProbeToParent): void => void process.send?.(message);
   const clients = connect(options);
   let stopping = false;
   process.on('message', (message) => {
     if (message === 'stop') stopping = true;
-    if (message === 'report') say({ kind: 'report', report: state.report });
+    if (message === 'report') sendToParent({ kind: 'report', report: state.report });
     if (message === 'reset-gap') state.report.longestGapMs = 0;
   });
   process.on('disconnect', () => process.exit(0)); // the parent has exited
@@ -196,7 +196,7 @@ async function main(options: ProbeOptions): Promise<void> {
   const beganMs = nowMs();
   for (let number = 1; !stopping; number += 1) {
     await write(number, clients, options, state, () => stopping);
-    if (number === 1) say({ kind: 'writing' });
+    if (number === 1) sendToParent({ kind: 'writing' });
     await sleep(options.everyMs);
   }
   clearInterval(warm);

@@ -19,13 +19,13 @@ describe('an error from an etcd member', () => {
   });
 
   it('means a full store only if it says so, and a rate limit is retried', () => {
-    const said = (words: string): [boolean, string] => {
+    const classify = (words: string): [boolean, string] => {
       const error = new GRPCResourceExhastedError(`8 RESOURCE_EXHAUSTED: ${words}`);
       return [isUnanswered(error), storeError(error, []).code];
     };
-    expect(said('etcdserver: mvcc: database space exceeded')).toEqual([false, 'disk']);
-    expect(said('etcdserver: too many requests')).toEqual([true, 'unavailable']);
-    expect(said('Bandwidth exhausted or memory limit exceeded')).toEqual([true, 'unavailable']);
-    expect(said('Received message larger than max (9 vs. 8)')).toEqual([false, 'internal']);
+    expect(classify('etcdserver: mvcc: database space exceeded')).toEqual([false, 'disk']);
+    expect(classify('etcdserver: too many requests')).toEqual([true, 'unavailable']);
+    expect(classify('Bandwidth exhausted or memory limit exceeded')).toEqual([true, 'unavailable']);
+    expect(classify('Received message larger than max (9 vs. 8)')).toEqual([false, 'internal']);
   });
 });

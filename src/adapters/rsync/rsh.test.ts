@@ -12,7 +12,7 @@ const argv = ['release', 'rsync', '--server', '-lprce.iLsfxCIvu', '--delete', '.
 /** A remote shell in the middle of a push; `end` is for the test to settle. */
 function midway() {
   const streams = { stdin: new PassThrough(), stdout: new PassThrough(), stderr: new PassThrough() };
-  const said = text(streams.stderr);
+  const errorOutput = text(streams.stderr);
   let end: (how: { exitCode: number; stderr: string }) => void = () => {};
   const pipe: BytePipe = {
     input: new PassThrough(),
@@ -22,27 +22,27 @@ function midway() {
     }),
   };
   const done = runRsh({ argv, openPipe: () => pipe, ...streams }).finally(() => streams.stderr.end());
-  return { pipe, done, said, end: (how: { exitCode: number; stderr: string }) => end(how) };
+  return { pipe, done, said: errorOutput, end: (how: { exitCode: number; stderr: string }) => end(how) };
 }
 
 describe('a push that rsync aborts', () => {
   it("ends with the server's error, which arrives a moment later", async () => {
-    const { pipe, done, said, end } = midway();
+    const { pipe, done, said: errorOutput, end } = midway();
     await vi.waitUntil(() => process.listenerCount('SIGUSR1') > 0);
     process.emit('SIGUSR1', 'SIGUSR1');
     await vi.advanceTimersByTimeAsync(1_000);
     pipe.output.push(null);
     end({ exitCode: 1, stderr: '{"code":"refused","message":"larger than this node takes"}' });
     expect(await done).toBe(1);
-    expect(errorIn(await said)).toMatchObject({ code: 'refused' });
+    expect(errorIn(await errorOutput)).toMatchObject({ code: 'refused' });
   });
 
   it('times out if the server reports nothing', async () => {
-    const { done, said } = midway();
+    const { done, said: errorOutput } = midway();
     await vi.waitUntil(() => process.listenerCount('SIGUSR1') > 0);
     process.emit('SIGUSR1', 'SIGUSR1');
     await vi.advanceTimersByTimeAsync(3_000);
     expect(await done).toBe(4);
-    expect(errorIn(await said)).toMatchObject({ code: 'transfer-failed', message: 'rsync disconnected' });
+    expect(errorIn(await errorOutput)).toMatchObject({ code: 'transfer-failed', message: 'rsync disconnected' });
   });
 });

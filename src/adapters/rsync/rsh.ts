@@ -39,11 +39,11 @@ const failed = 4;
 const graceMs: Record<Direction, number> = { pull: 3_000, push: 60_000 };
 /**
  * A failing rsync sends SIGUSR1 to its children, on which Node.js opens its debugger unless there is a listener.
- * Usually the server has aborted and is about to report why, so the remote shell waits `givenUpGraceMs` for that.
+ * Usually the server has aborted and is about to report why, so the remote shell waits `rsyncFailedGraceMs` for that.
  */
-const givenUp = 'SIGUSR1';
-const givenUpGraceMs = 3_000;
-const endings = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
+const rsyncFailedSignal = 'SIGUSR1';
+const rsyncFailedGraceMs = 3_000;
+const stopSignals = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
 
 /** Waits until rsync has all of the server's output. The process must not exit earlier. */
 async function drained(output: Readable, stdout: Writable): Promise<void> {
@@ -53,7 +53,7 @@ async function drained(output: Readable, stdout: Writable): Promise<void> {
 
 async function bridge(pipe: BytePipe, { stdin, stdout, stderr }: Streams, endMs: number): Promise<number> {
   let timer: NodeJS.Timeout | undefined;
-  let givenUpTimer: NodeJS.Timeout | undefined;
+  let rsyncFailedTimer: NodeJS.Timeout | undefined;
   let giveUp = (): void => {};
   const gaveUp = new Promise<never>((_, reject) => {
     giveUp = () => {
@@ -67,7 +67,7 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr }: Streams, endMs:
     timer ??= setTimeout(giveUp, endMs);
   };
   const awaitReason = (): void => {
-    givenUpTimer ??= setTimeout(giveUp, givenUpGraceMs);
+    rsyncFailedTimer ??= setTimeout(giveUp, rsyncFailedGraceMs);
   };
   const unread = (): void => {
     pipe.output.unpipe(stdout);
@@ -79,8 +79,8 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr }: Streams, endMs:
   pipe.output.on('error', () => {});
   stdin.on('error', closing).on('end', closing);
   stdout.on('error', unread);
-  process.on(givenUp, awaitReason);
-  for (const signal of endings) process.on(signal, giveUp);
+  process.on(rsyncFailedSignal, awaitReason);
+  for (const signal of stopSignals) process.on(signal, giveUp);
   stdin.pipe(pipe.input);
   // stdout stays open; its buffer is flushed before the process exits.
   pipe.output.pipe(stdout, { end: false });
@@ -91,11 +91,11 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr }: Streams, endMs:
     return exitCode;
   } finally {
     clearTimeout(timer);
-    clearTimeout(givenUpTimer);
-    process.off(givenUp, awaitReason);
+    clearTimeout(rsyncFailedTimer);
+    process.off(rsyncFailedSignal, awaitReason);
     stdin.unpipe(pipe.input);
     stdin.off('error', closing).off('end', closing);
-    for (const signal of endings) process.off(signal, giveUp);
+    for (const signal of stopSignals) process.off(signal, giveUp);
   }
 }
 

@@ -17,15 +17,15 @@ beforeEach(() => {
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 /** Returns the relay's response to this line. The fake channel prints its own arguments. */
-async function toldBy(line: string): Promise<string> {
-  let heard = '';
+async function relayResponseTo(line: string): Promise<string> {
+  let received = '';
   const receive: RunSandboxed = async (argv) => {
     const path = /'front' '([^']+)'/.exec(argv.find((word) => word.startsWith('--rsh=')) ?? '')?.[1] ?? '';
     const socket = connect({ path, allowHalfOpen: true });
     await once(socket, 'connect');
     socket.write(`${line}\nbytes`);
     socket.end();
-    heard = await text(socket).catch(() => 'broken off');
+    received = await text(socket).catch(() => 'broken off');
     return { exitCode: 0, signal: null, spawnError: '' };
   };
   const rshCommand = ['sh', '-c', 'echo "$@"; cat; echo why >&2', 'sh'];
@@ -36,14 +36,14 @@ async function toldBy(line: string): Promise<string> {
     new AbortController().signal,
   );
   expect(readdirSync(dir)).toEqual(['into']);
-  return `${heard}|${ended.stderr}`;
+  return `${received}|${ended.stderr}`;
 }
 
 const words = (...args: string[]): string => JSON.stringify(['release', 'rsync', '--server', ...args]);
 
 it('a sandboxed rsync reaches its peer for the requested release', async () => {
-  const said = await toldBy(words('--sender', '-lprce.LsfxCIvu', '--evil', '.', `${hash}/`));
-  expect(said).toBe(`release rsync --server --sender -lprce.LsfxCIvu . ${hash}/\nbytes|why\n`);
+  const relayReply = await relayResponseTo(words('--sender', '-lprce.LsfxCIvu', '--evil', '.', `${hash}/`));
+  expect(relayReply).toBe(`release rsync --server --sender -lprce.LsfxCIvu . ${hash}/\nbytes|why\n`);
 });
 
 it.each([
@@ -53,5 +53,5 @@ it.each([
   ['invalid input', 'GET / HTTP/1.1'],
   ['an oversized line', 'x'.repeat(10_000)],
 ])('a compromised sandboxed rsync that requests %s is disconnected', async (_, line) => {
-  expect(await toldBy(line)).toMatch(/^(broken off)?\|$/);
+  expect(await relayResponseTo(line)).toMatch(/^(broken off)?\|$/);
 });

@@ -55,10 +55,10 @@ async function verify(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const dir = nodePaths(own).audit;
   const read = <T>(work: Promise<T>): Promise<T> => work.catch(unreadable(dir));
   // Report local damage even if the cluster does not respond. Query the cluster first, because the log keeps growing.
-  const seen = await createNodeCommandQueries(config, ctx.clock)
+  const recordedHeads = await createNodeCommandQueries(config, ctx.clock)
     .auditHeads(null)
     .catch((thrown: unknown) => thrown);
-  const checked = await read(checkAudit(dir, Array.isArray(seen) ? seen : []));
+  const checked = await read(checkAudit(dir, Array.isArray(recordedHeads) ? recordedHeads : []));
   const { first, last, torn, compared, broken } = checked;
   if (broken !== null) {
     throw new ClusterError('operator-needed', `the audit log of ${nodeId} was tampered with, or its disk is faulty`, {
@@ -68,12 +68,12 @@ async function verify(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
       next: 'treat this host as compromised until you know the cause (docs/security.md), and keep a copy of its files',
     });
   }
-  if (!Array.isArray(seen)) throw seen;
+  if (!Array.isArray(recordedHeads)) throw recordedHeads;
   if (options.json) await jsonLine(ctx, { nodeId, first, last, torn, compared });
   else {
     const lines = last === null ? 'no entries yet' : `entries ${first} to ${last.seq} are intact`;
-    const cut = torn === 0 ? '' : `; ${torn} incomplete after a power failure or a full disk`;
-    await ctx.stdout.write(`${nodeId}: ${lines}${cut}; ${compared} checked against the cluster's record\n`);
+    const tornText = torn === 0 ? '' : `; ${torn} incomplete after a power failure or a full disk`;
+    await ctx.stdout.write(`${nodeId}: ${lines}${tornText}; ${compared} checked against the cluster's record\n`);
   }
   return exit.done;
 }
@@ -123,6 +123,6 @@ const unreadable =
 
 function formatEntry({ at, who, fingerprint, peer, method, what, outcome, why, times, since }: AuditLine): string {
   const by = who === '' ? 'unknown caller' : `${who} (${fingerprint.slice(0, 8)})`;
-  const often = times === undefined ? '' : `, ${times} more since ${since}`;
-  return `${at}  ${by} from ${peer || 'several addresses'}  ${[method, what].filter(Boolean).join(' ')}: ${outcome}${why ? `, ${why}` : ''}${often}`;
+  const repeats = times === undefined ? '' : `, ${times} more since ${since}`;
+  return `${at}  ${by} from ${peer || 'several addresses'}  ${[method, what].filter(Boolean).join(' ')}: ${outcome}${why ? `, ${why}` : ''}${repeats}`;
 }

@@ -48,12 +48,12 @@ async function bootstrap(ctx: Context, options: BootstrapOptions): Promise<ExitC
   const config = loadNodeConfig(configFile(ctx, options));
   const { cert } = config.tls;
   // The certificate may be installed later. If it exists, it catches a typo before the ID becomes permanent.
-  const certified = existsSync(cert) ? identityOfPem(readFileSync(cert), cert).clusterId : options.cluster;
-  if (certified !== options.cluster) {
+  const certClusterId = existsSync(cert) ? identityOfPem(readFileSync(cert), cert).clusterId : options.cluster;
+  if (certClusterId !== options.cluster) {
     throw new ClusterError('usage', "--cluster does not match this node's certificate", {
       nodeId: config.nodeId,
       seen: options.cluster,
-      wanted: `${certified}, as in ${cert}`,
+      wanted: `${certClusterId}, as in ${cert}`,
       next: 'use the ID from the certificate, or issue certificates for the ID that you specified',
     });
   }

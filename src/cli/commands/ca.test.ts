@@ -49,13 +49,13 @@ function clusterAt(step: CaStep | 'never', late: string[] = []) {
     ask: (...argv: string[]) => run(['ca', ...argv], world()),
     /** Simulates Ctrl-C after this number of status polls. */
     async interrupted(polls: number, ...argv: string[]) {
-      const mine = world();
+      const interruptedWorld = world();
       let left = polls;
       state.onLook = () => {
         left -= 1;
-        if (left === 0) mine.interrupt.abort();
+        if (left === 0) interruptedWorld.interrupt.abort();
       };
-      return run(['ca', ...argv], mine);
+      return run(['ca', ...argv], interruptedWorld);
     },
   };
 }

@@ -39,7 +39,12 @@ export const register: Register = ({ program, ctx, run }) => {
 
 async function revoke(ctx: Context, who: string, options: GlobalOptions & { why?: string }): Promise<ExitCode> {
   return withSession(ctx, options, async ({ control }) => {
-    const { revoked, removed, noted = 0, unambiguous } = await askToRevoke(control, who, options.why ?? '', ctx.user);
+    const {
+      revoked,
+      removed,
+      noted = 0,
+      unambiguous,
+    } = await requestRevocation(control, who, options.why ?? '', ctx.user);
     if (options.json) await jsonLine(ctx, { revoked, ...(removed && { removed }) });
     else {
       const what = revoked?.fingerprint ? `certificate ${revoked.fingerprint}` : `every existing certificate of ${who}`;
@@ -61,8 +66,9 @@ async function revoke(ctx: Context, who: string, options: GlobalOptions & { why?
 }
 
 /** Voters on 0.4.0 refuse `node/NAME` and `person/NAME`. Falls back to the plain name if it means the same to them. */
-async function askToRevoke(control: Control, who: string, why: string, by: string): Promise<MemberAnswer> {
-  const ask = (whom: string): Promise<MemberAnswer> => control.changeMembers({ do: 'revoke', who: whom, why }, by);
+async function requestRevocation(control: Control, who: string, why: string, by: string): Promise<MemberAnswer> {
+  const ask = (subject: string): Promise<MemberAnswer> =>
+    control.changeMembers({ do: 'revoke', who: subject, why }, by);
   const [, kind, name] = /^(node|person)\/(.+)$/.exec(who) ?? [];
   if (name === undefined) return ask(who);
   try {

@@ -49,38 +49,38 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
       import('node:fs'),
       import('node:path'),
     ]);
-  const places = hostPaths();
+  const paths = hostPaths();
   const addresses = addressesOf(options);
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   await checkOwnAddress(options.advertise, report);
-  await undoInterruptedInit(ctx, { places, systemctl, unmake: undoInit });
-  await checkHost(places, systemctl);
+  await undoInterruptedInit(ctx, { paths, systemctl, undoInit: undoInit });
+  await checkHost(paths, systemctl);
   await checkEtcd();
   const clusterId = options.cluster ?? `cluster-${ctx.clock.randomId(4)}`;
   await report(`creating certificates for ${clusterId}`);
   const { files, sealedRoot, recoveryKey } = await createClusterFiles(clusterId, addresses, {
-    lifeMs: certificateLifeSet(places),
+    lifeMs: certificateLifeSet(paths),
   });
   const { nodeId } = addresses;
-  const rootKey = join(dirname(places.operatorConfig), 'root.key');
+  const rootKey = join(dirname(paths.operatorConfig), 'root.key');
   let token: string;
   // From the first file on, an interrupt undoes the setup. A second interrupt must not stop that cleanup.
   ctx.interrupts('ignore');
-  const markComplete = markInitRunning(places);
+  const markComplete = markInitRunning(paths);
   try {
-    writeNodeFiles(places, lookUpUser(daemonUser), files);
+    writeNodeFiles(paths, lookUpUser(daemonUser), files);
     writeFileSync(rootKey, sealedRoot, { mode: 0o600 });
     await report(`starting ${daemonUnit}`);
     await systemctl(['enable', '--quiet', daemonUnit]);
     // The first start may take longer than the timeout for systemctl.
     await systemctl(['restart', '--no-block', daemonUnit]);
-    await waitUntilReady(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs });
-    const session = await ctx.connect(places.operatorConfig);
+    await waitUntilReady(ctx, { config: paths.operatorConfig, nodeId, withinMs: startMs });
+    const session = await ctx.connect(paths.operatorConfig);
     const request = { do: 'create-token', role: 'voter', uses: 2, ttlMs: 3_600_000 } as const;
     ({ token = '' } = await session.control.changeMembers(request, ctx.user).finally(() => session.close()));
   } catch (thrown) {
     // No host has joined and the keys were never shown. A partial cluster would only block the next attempt.
-    const isUndone = await undoInit(places, ctx.clock).then(
+    const isUndone = await undoInit(paths, ctx.clock).then(
       () => true,
       () => false,
     );
@@ -109,7 +109,7 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
   await deliver(ctx.stdout, `${options.json ? JSON.stringify(document) : text}\n`, {
     what: `the recovery key of ${clusterId}`,
     undone: 'no cluster was created, and all changes to this host were undone',
-    undo: () => undoInit(places, ctx.clock),
+    undo: () => undoInit(paths, ctx.clock),
     next: () => 'run `apt purge claudecluster` and reinstall the package',
   });
   return exit.done;

@@ -72,37 +72,37 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
     import('../../host/managers/systemd/as-owner.ts'),
     import('../../front/own-version.ts'),
   ]);
-  const places = hostPaths();
+  const paths = hostPaths();
   const at = joinAddress(host);
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
-  const isNode = options.rejoin === true && existsSync(places.nodeConfig);
+  const isNode = options.rejoin === true && existsSync(paths.nodeConfig);
   requireRoot();
   if (options.advertise !== undefined) await checkOwnAddress(options.advertise, report);
   const token = await readSecretInput(ctx, { what: 'token', flag: '--token-file', file: options.tokenFile });
-  await undoInterruptedInit(ctx, { places, systemctl, unmake: undoInit });
-  const ended = isNode ? null : await lockedOutWorker(places, ctx.clock, { at, token });
-  const again = ended !== null;
-  if (!isNode) await checkHost(places, systemctl, again);
+  await undoInterruptedInit(ctx, { paths, systemctl, undoInit: undoInit });
+  const lockedOut = isNode ? null : await lockedOutWorker(paths, ctx.clock, { at, token });
+  const isReadmission = lockedOut !== null;
+  if (!isNode) await checkHost(paths, systemctl, isReadmission);
   const version = await ownVersion(ctx.bundle);
   if (version === null) throw new ClusterError('release-invalid', 'version.json is missing beside this program');
   const etcd = await checkEtcd().catch((thrown: unknown) => asClusterError(thrown));
   const former = isNode
-    ? await (await import('../host/rejoin.ts')).leavePreviousGeneration(ctx, places, { at, token })
+    ? await (await import('../host/rejoin.ts')).leavePreviousGeneration(ctx, paths, { at, token })
     : null;
-  if (isNode) await checkHost(places, systemctl);
+  if (isNode) await checkHost(paths, systemctl);
   const node = options.node ?? former?.nodeId;
   const advertise = options.advertise ?? former?.advertise ?? (await ownAddress(at));
-  const addresses = addressesOf(ended ?? { advertise, node });
+  const addresses = addressesOf(lockedOut ?? { advertise, node });
   const { nodeId } = addresses;
   const untilNextTry = waitForApproval(ctx, nodeId, report);
-  const files = await requestJoin({ at, token, addresses, version, isWorker: again, etcd, untilNextTry });
+  const files = await requestJoin({ at, token, addresses, version, isWorker: isReadmission, etcd, untilNextTry });
   await report(`${nodeId} was admitted as a ${files.role}`);
-  writeNodeFiles(places, lookUpUser(daemonUser), files, again);
+  writeNodeFiles(paths, lookUpUser(daemonUser), files, isReadmission);
   await report(`starting ${daemonUnit}`);
   await systemctl(['enable', '--quiet', daemonUnit]);
   // Restart, because a running daemon still uses the expired certificate.
   await systemctl(['restart', '--no-block', daemonUnit]);
-  await waitUntilReady(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs });
+  await waitUntilReady(ctx, { config: paths.operatorConfig, nodeId, withinMs: startMs });
   const { clusterId } = files.trust;
   if (options.json) await jsonLine(ctx, { clusterId, nodeId, role: files.role, address: addresses.node });
   else await ctx.stdout.write(`${nodeId} is a healthy ${files.role} of ${clusterId}.\n`);

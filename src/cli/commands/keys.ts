@@ -121,7 +121,7 @@ export const addKey =
 export const rotateKey =
   ([old = '', name = '']: string[]): Change =>
   (before, options, ctx) => {
-    needKey(before, old);
+    requireKey(before, old);
     const { secret, ...made } = makeKey(ctx, options, name);
     return { keys: { ...before, keys: before.keys.map((one) => (one.name === old ? made : one)) }, made: secret };
   };
@@ -130,11 +130,11 @@ export const revoke =
   ([what = '']: string[]): Change =>
   (before) => {
     if (isBuildHash(what)) return { keys: { ...before, revoked: [...new Set([...before.revoked, what])] } };
-    needKey(before, what);
+    requireKey(before, what);
     return { keys: { ...before, keys: before.keys.filter(({ name }) => name !== what) } };
   };
 
-function needKey({ keys }: KeySet, wanted: string): void {
+function requireKey({ keys }: KeySet, wanted: string): void {
   const names = keys.map(({ name }) => name);
   if (names.includes(wanted)) return;
   throw new ClusterError('usage', `no key is called ${wanted}`, {
@@ -196,8 +196,10 @@ async function printKeys(ctx: Context, { json }: KeyOptions, keys: KeySet, more:
   const { version, threshold, revoked } = keys;
   const names = keys.keys.map(({ name }) => name);
   if (json) return jsonLine(ctx, { version, threshold, keys: names, revoked, ...more });
-  const gone = revoked.length === 0 ? '' : `; ${revoked.length} revoked`;
-  await ctx.stdout.write(`keys, version ${version}: ${threshold} of ${names.join(', ')} must sign a release${gone}\n`);
+  const revokedText = revoked.length === 0 ? '' : `; ${revoked.length} revoked`;
+  await ctx.stdout.write(
+    `keys, version ${version}: ${threshold} of ${names.join(', ')} must sign a release${revokedText}\n`,
+  );
 }
 
 /** Returns the node's base directory. An installed host has one even before it joins; `isNode` is then false. */

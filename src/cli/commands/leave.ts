@@ -31,17 +31,17 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
     import('../host/archive-node.ts'),
     import('../../daemon/config.ts'),
   ]);
-  const places = hostPaths();
-  if (!existsSync(places.nodeConfig)) {
-    throw new ClusterError('refused', 'this host is not a node', { seen: `no ${places.nodeConfig}` });
+  const paths = hostPaths();
+  if (!existsSync(paths.nodeConfig)) {
+    throw new ClusterError('refused', 'this host is not a node', { seen: `no ${paths.nodeConfig}` });
   }
-  const config = loadNodeConfig(places.nodeConfig);
+  const config = loadNodeConfig(paths.nodeConfig);
   const { nodeId, base } = config;
   const [{ leaveCluster, statusUnlessRemoved }, { issuingKeysFile }] = await Promise.all([
     import('../host/leave-cluster.ts'),
     import('../../grpc/trust.ts'),
   ]);
-  const status = await statusUnlessRemoved(ctx, places, config);
+  const status = await statusUnlessRemoved(ctx, paths, config);
   refuseDuringUpdate(status, nodeId, existsSync(nodePaths(base).trial));
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   if (!(await confirmLeave(ctx, status === null ? null : faultToleranceWarning(status, nodeId), options))) {
@@ -55,19 +55,19 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
       await report(`draining and stopping ${nodeId}`);
       await stopDaemon(ctx.clock);
     }
-    if (status !== null) isKnown = await leaveCluster(ctx, places, config, status);
+    if (status !== null) isKnown = await leaveCluster(ctx, paths, config, status);
   } catch (thrown) {
     if (drains) await startDaemon();
     throw thrown;
   }
   await report(`${nodeId} was ${isKnown ? '' : 'already '}removed from the cluster`);
-  const aside = await archiveNode(places, ctx.clock, 'left');
+  const archiveDir = await archiveNode(paths, ctx.clock, 'left');
   // A former voter must not be able to issue certificates.
-  rmSync(issuingKeysFile(nodePaths(aside).data), { force: true });
-  const rootKey = keepRootKey(dirname(places.operatorConfig), stampOf(ctx.clock));
-  if (options.json) await jsonLine(ctx, { nodeId, left: true, data: aside, ...(rootKey && { rootKey }) });
+  rmSync(issuingKeysFile(nodePaths(archiveDir).data), { force: true });
+  const rootKey = keepRootKey(dirname(paths.operatorConfig), stampOf(ctx.clock));
+  if (options.json) await jsonLine(ctx, { nodeId, left: true, data: archiveDir, ...(rootKey && { rootKey }) });
   else {
-    await ctx.stdout.write(`${nodeId} has left. Its data is in ${aside}; delete it when you no longer need it.\n`);
+    await ctx.stdout.write(`${nodeId} has left. Its data is in ${archiveDir}; delete it when you no longer need it.\n`);
     if (rootKey)
       await ctx.stdout.write(`The cluster's root key is still on this host: ${rootKey}. Move it to a safe location.\n`);
   }
@@ -75,9 +75,9 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
 }
 
 /** Scripts continue after the warning, as they do in released versions. */
-export async function confirmLeave(ctx: Context, cost: string | null, { yes, json }: LeaveOptions): Promise<boolean> {
-  if (cost === null) return true;
-  await ctx.stderr.write(`warning: ${cost}\n`);
+export async function confirmLeave(ctx: Context, risk: string | null, { yes, json }: LeaveOptions): Promise<boolean> {
+  if (risk === null) return true;
+  await ctx.stderr.write(`warning: ${risk}\n`);
   return yes === true || json === true || !ctx.canAsk || ctx.ask('Leave anyway? [y/N] ');
 }
 
@@ -91,12 +91,12 @@ export function faultToleranceWarning({ nodes }: Pick<ClusterStatus, 'nodes'>, n
   const [first] = others;
   if (first === undefined || others.length === voters.length || others.length > 2) return null;
   const names = others.map((one) => one.nodeId).join(' and ');
-  const cost =
+  const risk =
     others.length === 1
       ? `${names} will be the only voter. If it fails, the cluster stops; if its disk is lost, so is the cluster's data`
       : `${names} will be the only voters. If one of them fails, the cluster has no quorum`;
   const next = `claudecluster token create --role voter | ssh NEW-HOST claudecluster join ${hostAndPort(first.address).host} --token-file -`;
-  return `${cost}.\nTo avoid that, add a voter first, on ${first.nodeId}:\n  ${next}`;
+  return `${risk}.\nTo avoid that, add a voter first, on ${first.nodeId}:\n  ${next}`;
 }
 
 /**

@@ -35,13 +35,13 @@ export const register: Register = ({ program, ctx, run }) => {
 };
 
 /** Lifetime of the replacement's join token, in ms. */
-const successorTtlMs = 3_600_000;
+const replacementTtlMs = 3_600_000;
 
 async function replace(ctx: Context, dead: string, options: GlobalOptions & { with: string }): Promise<ExitCode> {
   const node = options.with;
   return withSession(ctx, options, async ({ control }) => {
     const { removed = 'worker' } = await control.changeMembers({ do: 'remove', node: dead, dead: false }, ctx.user);
-    const token = { do: 'create-token', role: removed, node, uses: 1, ttlMs: successorTtlMs } as const;
+    const token = { do: 'create-token', role: removed, node, uses: 1, ttlMs: replacementTtlMs } as const;
     const made = await control.changeMembers(token, ctx.user).catch((cause: unknown) => {
       const { code, message } = asClusterError(cause);
       const next = `claudecluster token create --role ${removed} --node ${node}`;

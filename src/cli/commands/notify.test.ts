@@ -37,8 +37,8 @@ it('notify list and notify test report failed deliveries with their reason', asy
   const delivery = { after: 3, heardAt: '', missed: 0, gone: false, problem: { at: '', seen: 'HTTP 503', tries: 4 } };
   const { world } = clusterAnswering({ receivers: [{ ...row, ...delivery }] });
   expect((await run(['notify', 'list'], world)).out()).toContain('HTTP 503, tried 4 times');
-  const nobody = clusterAnswering({ receivers: [] });
-  expect((await run(['notify', 'list'], nobody.world)).out()).toContain('notify add');
+  const withoutWebhooks = clusterAnswering({ receivers: [] });
+  expect((await run(['notify', 'list'], withoutWebhooks.world)).out()).toContain('notify add');
   const failing = clusterAnswering({ seen: 'HTTP 302, to https://login.example' });
   const { code, err } = await run(['notify', 'test', 'chat'], failing.world);
   expect([code, err()]).toEqual([1, expect.stringContaining('HTTP 302')]);

@@ -39,30 +39,32 @@ export const register: Register = ({ program, ctx, run }) => {
       '\nRun this on one host only. It becomes the only voter; the other voters then use `join --rejoin`.',
     )
     .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(recoverHere(ctx, optionsOf<RecoverOptions>(self))));
+    .action((_: unknown, self) => run(runRecovery(ctx, optionsOf<RecoverOptions>(self))));
 };
 
-async function recoverHere(ctx: Context, options: RecoverOptions): Promise<ExitCode> {
+async function runRecovery(ctx: Context, options: RecoverOptions): Promise<ExitCode> {
   const [{ endRecover, recover }, { stampOf }, { readRecovery }, { asOwner }] = await Promise.all([
     import('../host/recover.ts'),
     import('../host/archive-node.ts'),
     import('../../host/recover/progress.ts'),
     import('../../host/managers/systemd/as-owner.ts'),
   ]);
-  const deps = await depsHere();
+  const deps = await loadRecoverDeps();
   const { data } = nodePaths(deps.config.own);
   const source = sourceOf(ctx, deps, options);
   const last = asOwner(deps.owner, () => readRecovery(data));
   // An unfinished recovery is not resumed if its store has lost the quorum since.
-  const begun = last?.phase === 'starting' && !(await isStoreServing(deps)) ? null : last;
-  if (begun === null || begun.phase === 'making') {
+  const unfinished = last?.phase === 'starting' && !(await isStoreServing(deps)) ? null : last;
+  if (unfinished === null || unfinished.phase === 'making') {
     await checkRecoveryAllowed(deps, source, options);
     await deps.tool();
   }
   const id = stampOf(ctx.clock);
   const from = source.kind === 'survivor' ? "this host's own data" : source.file;
   const recovery: Recovery =
-    begun === null ? { id, from, phase: 'making' } : { ...begun, ...(begun.phase === 'making' ? { from } : {}) };
+    unfinished === null
+      ? { id, from, phase: 'making' }
+      : { ...unfinished, ...(unfinished.phase === 'making' ? { from } : {}) };
   if (!(await confirmRecovery(ctx, deps, recovery, options))) return exit.done;
   const done = await recover(ctx, deps, recovery, source);
   if (options.json) await jsonLine(ctx, done);
@@ -80,28 +82,28 @@ async function recoverHere(ctx: Context, options: RecoverOptions): Promise<ExitC
 }
 
 /** Throws ClusterError 'operator-needed' or 'refused' if this host cannot run a recovery. */
-async function depsHere(): Promise<RecoverDeps> {
+async function loadRecoverDeps(): Promise<RecoverDeps> {
   const [{ loadNodeConfig, isInstalled }, { daemonUser, hostPaths }, { lookUpUser }] = await Promise.all([
     import('../../daemon/config.ts'),
     import('../../host/managers/systemd/host-paths.ts'),
     import('../../host/managers/systemd/as-owner.ts'),
   ]);
-  const places = hostPaths();
+  const paths = hostPaths();
   if (process.getuid?.() !== 0) {
     throw new ClusterError('operator-needed', 'only root can recover a cluster', { next: 'run the command with sudo' });
   }
   // The daemon must be able to read its configuration, regardless of root's umask.
   process.umask(0o022);
   const next = 'run this on an installed host that was a voter; on a new host, run `claudecluster init` first';
-  if (!existsSync(places.nodeConfig)) {
-    throw new ClusterError('refused', 'this host is not a node', { seen: `no ${places.nodeConfig}`, next });
+  if (!existsSync(paths.nodeConfig)) {
+    throw new ClusterError('refused', 'this host is not a node', { seen: `no ${paths.nodeConfig}`, next });
   }
-  const config = loadNodeConfig(places.nodeConfig);
+  const config = loadNodeConfig(paths.nodeConfig);
   const { etcd, nodeId, role } = config;
   if (!isInstalled(config) || role !== 'voter' || etcd === undefined || 'endpoints' in etcd) {
     throw new ClusterError('refused', `${nodeId} does not run an etcd member`, { nodeId, seen: role, next });
   }
-  return { config, etcd, places, owner: lookUpUser(daemonUser), tool: () => toolFor(etcd.binary) };
+  return { config, etcd, paths, owner: lookUpUser(daemonUser), tool: () => toolFor(etcd.binary) };
 }
 
 async function toolFor(binary: string): Promise<SnapshotTool> {
@@ -183,15 +185,15 @@ async function confirmRecovery(
   return false;
 }
 
-function recoveryInstructions({ places }: RecoverDeps, done: Recovered): string[] {
+function recoveryInstructions({ paths }: RecoverDeps, done: Recovered): string[] {
   const { clusterId, nodeId, address, aside, newHost, others, token, recoveryKey } = done;
   const at = hostAndPort(address).host;
-  const root = join(places.operatorConfig, '..', 'root.key');
-  const them = others.length === 0 ? 'other hosts' : others.join(' and ');
+  const root = join(paths.operatorConfig, '..', 'root.key');
+  const otherHosts = others.length === 0 ? 'other hosts' : others.join(' and ');
   return [
     `${clusterId} was recovered: ${nodeId} is its only voter. Its previous data is in ${aside}.`,
     '',
-    `Within four hours, run this as root on ${them}, one at a time, and enter the token:`,
+    `Within four hours, run this as root on ${otherHosts}, one at a time, and enter the token:`,
     `  claudecluster join ${at} --rejoin --token-file -`,
     `  ${token}`,
     "The command moves the host's old data aside and deletes nothing. In version 0.4.0 the flag is called --anew.",

@@ -71,15 +71,15 @@ export async function supervise(ctx: Context, options: SuperviseOptions): Promis
  */
 async function checkHostPrograms(ctx: Context, config: NodeConfig, logger: Logger): Promise<void> {
   const { findPrograms } = await import('../../daemon/etcd/find.ts');
-  const places = { path: ctx.env.PATH, cwd: config.base };
+  const searchPaths = { path: ctx.env.PATH, cwd: config.base };
   const logMissing = (thrown: unknown): void =>
     logger.error({ err: asClusterError(thrown).toJSON() }, 'a required program is missing on this host');
   if (config.role === 'voter' && config.etcd !== undefined && !('endpoints' in config.etcd)) {
     const { trial, trialEnding, probation } = nodePaths(config.base);
     const onTrial = [trial, trialEnding, probation].some((path) => existsSync(path));
-    const search = findPrograms([{ name: 'etcd', binary: config.etcd.binary }], places);
+    const search = findPrograms([{ name: 'etcd', binary: config.etcd.binary }], searchPaths);
     await (onTrial ? search.catch(logMissing) : search);
   }
   // rsync is needed only to fetch a release, so the node can start without it.
-  await findPrograms([{ name: 'rsync' }], places).catch(logMissing);
+  await findPrograms([{ name: 'rsync' }], searchPaths).catch(logMissing);
 }

@@ -24,7 +24,7 @@ import {
 const refusal = { code: 'node-stale' as const, nodeId: 'n3', seen: 'silent', wanted: 'heartbeats', next: 'look at n3' };
 
 /** A session that records start requests and the addresses of pushes. */
-function watched(control: Partial<Control> = {}, change: Partial<Session> = {}) {
+function recordingSession(control: Partial<Control> = {}, change: Partial<Session> = {}) {
   const started: StartRequest[] = [];
   const pushed: string[] = [];
   const session = fakeSession(
@@ -48,7 +48,7 @@ function watched(control: Partial<Control> = {}, change: Partial<Session> = {}) 
 
 describe('update', () => {
   it("without a directory updates to the leader's own build, and follows it to its end", async () => {
-    const { session, started, pushed } = watched();
+    const { session, started, pushed } = recordingSession();
     const { code, out } = await run(['update', '--yes'], fakeWorld(session));
     expect(code).toBe(0);
     expect(started).toEqual([{ by: 'op@host', options: {} }]);
@@ -61,9 +61,18 @@ describe('update', () => {
     const needs = { from: '>=0.3.0', through: '0.3.0' };
     const target = { ...newVersion, version: '0.4.0', needs };
     const old = { buildHash: 'c'.repeat(64), version: '0.1.0', gitCommit: '' };
-    const away = { nodeId: 'n2', status: 'offline' as const, protocol: { min: 1, max: 1 }, release: old, health: null };
-    const plan = { ...fakePlan(), refusals: refuseNeeds([away], target) };
-    const { session } = watched({ plan: async () => plan, start: async () => Promise.reject(refusedBy(plan)) });
+    const offlineNode = {
+      nodeId: 'n2',
+      status: 'offline' as const,
+      protocol: { min: 1, max: 1 },
+      release: old,
+      health: null,
+    };
+    const plan = { ...fakePlan(), refusals: refuseNeeds([offlineNode], target) };
+    const { session } = recordingSession({
+      plan: async () => plan,
+      start: async () => Promise.reject(refusedBy(plan)),
+    });
     const hop = 'update to 0.3.0 first, and then to 0.4.0';
     const dry = await run(['update', '--dry-run'], fakeWorld(session));
     expect([dry.code, dry.out()]).toEqual([3, expect.stringContaining(`next:   ${hop}`)]);
@@ -76,7 +85,7 @@ describe('update', () => {
     const row = { version: '', gitCommit: '', builtAt: '', runningOn: [], committed: false, quarantine: null };
     const there = { ...row, buildHash: newVersion.buildHash, onNodes: ['n1', 'n2'] };
     const elsewhere = { ...row, buildHash: `1f3c1f3c1f3c${'0'.repeat(52)}`, onNodes: ['n3'] };
-    const { session, started } = watched({ listReleases: async () => [there, elsewhere] });
+    const { session, started } = recordingSession({ listReleases: async () => [there, elsewhere] });
     const world = () => fakeWorld(session);
     expect((await run(['update', '1f3c1f3c', '--yes'], world())).code).toBe(0);
     expect(started).toEqual([expect.objectContaining({ buildHash: newVersion.buildHash })]);
@@ -92,7 +101,7 @@ describe('update', () => {
   });
 
   it('pushes a directory to the leader first, and updates to that build', async () => {
-    const { session, started, pushed } = watched();
+    const { session, started, pushed } = recordingSession();
     const { code } = await run(['update', '/tmp', '--yes', '--trial', '3m', '--plan', planHash], fakeWorld(session));
     expect(code).toBe(0);
     expect(pushed).toEqual(['127.0.0.1:21001']);
@@ -108,7 +117,7 @@ describe('update', () => {
       seen.cluster.leader = leaders.shift() ?? 'n2';
       return seen;
     };
-    const { session, pushed } = watched({ status });
+    const { session, pushed } = recordingSession({ status });
     expect((await run(['update', '/tmp', '--yes'], fakeWorld(session))).code).toBe(0);
     expect(pushed).toEqual(['127.0.0.1:21001', '127.0.0.1:21002']);
   });
@@ -124,7 +133,7 @@ describe('update', () => {
       return { bytesTransferred: 1 };
     };
     const inspectRelease = async (dir: string) => ({ dir, version: newVersion, runtimes, done: async () => undefined });
-    const { session } = watched({}, { push });
+    const { session } = recordingSession({}, { push });
     expect((await run(['update', '/tmp', '--yes'], fakeWorld(session, { inspectRelease }))).code).toBe(0);
     const release = `/tmp ${newVersion.buildHash}`;
     expect(sent).toEqual([release, `${join(runtimes, wanted)} ${wanted}`, release]);
@@ -135,7 +144,7 @@ describe('update', () => {
 
   it('exits with 4 and starts nothing if the push fails, and reports it in the last JSON line', async () => {
     const push = async () => Promise.reject(new ClusterError('transfer-failed', 'cut off'));
-    const { session, started } = watched({}, { push });
+    const { session, started } = recordingSession({}, { push });
     const { code, json } = await run(['update', '/tmp', '--yes', '--json'], fakeWorld(session));
     expect(code).toBe(4);
     expect(json().at(-1)).toMatchObject({
@@ -158,9 +167,9 @@ describe('update', () => {
     ['what it was before', 'verify-failed', () => ({ version: newVersion })],
   ])('exits with 3 and asks for another push if the build changes to %s during the push', async (_, code, after) => {
     const session = fakeSession({}, { push: async () => Promise.reject(new ClusterError(code, 'another tree')) });
-    let looks = 0;
+    let inspections = 0;
     const inspectRelease = async (dir: string) => {
-      const seen = { version: newVersion, ...(looks++ === 0 ? {} : ((await after()) as object)) };
+      const seen = { version: newVersion, ...(inspections++ === 0 ? {} : ((await after()) as object)) };
       return { dir, runtimes: null, done: async () => undefined, ...seen };
     };
     const { code: exitCode, json } = await run(
@@ -173,7 +182,7 @@ describe('update', () => {
 
   it('exits with 3 and pushes nothing if the directory is not a release', async () => {
     const inspectRelease = async () => Promise.reject(new ClusterError('release-invalid', 'no version.json'));
-    const { session, pushed } = watched();
+    const { session, pushed } = recordingSession();
     const { code, json } = await run(['update', '/tmp', '--yes', '--json'], fakeWorld(session, { inspectRelease }));
     expect(code).toBe(3);
     expect(json().at(-1)).toMatchObject({ outcome: 'refused', error: { code: 'release-invalid' } });
@@ -185,7 +194,7 @@ describe('update', () => {
   });
 
   it('takes a buildHash that the leader has', async () => {
-    const { session, started } = watched();
+    const { session, started } = recordingSession();
     await run(['update', newVersion.buildHash, '--yes'], fakeWorld(session));
     expect(started[0]?.buildHash).toBe(newVersion.buildHash);
   });
@@ -193,7 +202,7 @@ describe('update', () => {
 
 describe('update --dry-run', () => {
   it('prints the plan and starts nothing', async () => {
-    const { session, started } = watched();
+    const { session, started } = recordingSession();
     const { code, out } = await run(['update', '--dry-run'], fakeWorld(session));
     expect(code).toBe(0);
     expect(out()).toContain(`Plan hash: ${planHash}`);
@@ -201,7 +210,7 @@ describe('update --dry-run', () => {
   });
 
   it('exits with 3 and still prints the plan hash if the update would be refused', async () => {
-    const { session, started } = watched({ plan: async () => fakePlan({ refusals: [refusal] }) });
+    const { session, started } = recordingSession({ plan: async () => fakePlan({ refusals: [refusal] }) });
     const plain = await run(['update', '--dry-run'], fakeWorld(session));
     expect(plain.code).toBe(3);
     expect(plain.out()).toContain('node-stale n3: silent');
@@ -215,7 +224,7 @@ describe('update --dry-run', () => {
 
 describe('confirmation of an update', () => {
   it('prompts on a terminal, and starts nothing if the user declines', async () => {
-    const { session, started } = watched();
+    const { session, started } = recordingSession();
     const asked: string[] = [];
     const ask = async (question: string) => {
       asked.push(question);
@@ -229,7 +238,7 @@ describe('confirmation of an update', () => {
   });
 
   it('applies only to the plan that was shown', async () => {
-    const { session, started } = watched();
+    const { session, started } = recordingSession();
     await run(['update'], fakeWorld(session, { canAsk: true, ask: async () => true }));
     expect(started[0]?.planHash).toBe(planHash);
   });
@@ -238,7 +247,9 @@ describe('confirmation of an update', () => {
     'is not prompted for with %j',
     async (flags) => {
       const ask = async () => Promise.reject(new Error('asked'));
-      expect((await run(['update', ...flags], fakeWorld(watched().session, { canAsk: true, ask }))).code).toBe(0);
+      expect((await run(['update', ...flags], fakeWorld(recordingSession().session, { canAsk: true, ask }))).code).toBe(
+        0,
+      );
     },
   );
 
@@ -246,7 +257,7 @@ describe('confirmation of an update', () => {
     ['without a terminal', [], false],
     ['with --json', ['--json'], true],
   ])('%s requires --yes or --plan before connecting', async (_, flags, canAsk) => {
-    const { session, started, pushed } = watched();
+    const { session, started, pushed } = recordingSession();
     const touched: string[] = [];
     const connect = async (file: string) => {
       touched.push(file);
@@ -263,7 +274,7 @@ describe('confirmation of an update', () => {
 
 describe('update --json', () => {
   it('prints the plan, every event, and last the report', async () => {
-    const { code, json, err } = await run(['update', '--yes', '--json'], fakeWorld(watched().session));
+    const { code, json, err } = await run(['update', '--yes', '--json'], fakeWorld(recordingSession().session));
     expect(code).toBe(0);
     expect(json().slice(0, -1)).toEqual([{ plan: fakePlan() }, ...fakeEvents.map((event) => ({ event }))]);
     expect(json().at(-1)).toMatchObject({
@@ -286,7 +297,7 @@ describe('update --json', () => {
   });
 
   it('a refusal is the outcome of the last line', async () => {
-    const { session, started } = watched({ plan: async () => fakePlan({ refusals: [refusal] }) });
+    const { session, started } = recordingSession({ plan: async () => fakePlan({ refusals: [refusal] }) });
     const { code, json } = await run(['update', '--yes', '--json'], fakeWorld(session));
     expect(code).toBe(3);
     expect(json().at(-1)).toMatchObject({ outcome: 'refused', updateId: null, refusals: [refusal] });
@@ -295,7 +306,7 @@ describe('update --json', () => {
 
   it('reports a refusal between plan and start in the last line', async () => {
     const start = async () => Promise.reject(new ClusterError('update-running', 'u-0 runs'));
-    const { code, json } = await run(['update', '--yes', '--json'], fakeWorld(watched({ start }).session));
+    const { code, json } = await run(['update', '--yes', '--json'], fakeWorld(recordingSession({ start }).session));
     expect(code).toBe(3);
     expect(json().at(-1)).toMatchObject({ outcome: 'refused', error: { code: 'update-running', message: 'u-0 runs' } });
   });
@@ -311,7 +322,7 @@ describe('the result of an update', () => {
     ['failed', 'look at n2', 5],
   ] as const)('%s, required action: %s → exit code %d', async (outcome, operatorMust, wanted) => {
     const getUpdate = async () => fakeRecord({ outcome, operatorMust });
-    expect((await run(['update', '--yes'], fakeWorld(watched({ getUpdate }).session))).code).toBe(wanted);
+    expect((await run(['update', '--yes'], fakeWorld(recordingSession({ getUpdate }).session))).code).toBe(wanted);
   });
 
   it('is polled until the record has an outcome', async () => {
@@ -321,7 +332,7 @@ describe('the result of an update', () => {
       if (asked === 1) throw new ClusterError('unavailable', 'the leader changes');
       return fakeRecord(asked === 2 ? { outcome: null } : {});
     };
-    expect((await run(['update', '--yes'], fakeWorld(watched({ getUpdate }).session))).code).toBe(0);
+    expect((await run(['update', '--yes'], fakeWorld(recordingSession({ getUpdate }).session))).code).toBe(0);
     expect(asked).toBe(3);
   });
 });
@@ -337,13 +348,15 @@ describe('detaching from an update', () => {
       listening = true;
       return new AbortController().signal;
     };
-    expect((await run(['update', '--yes'], fakeWorld(watched({ start }).session, { interrupts }))).code).toBe(0);
+    expect((await run(['update', '--yes'], fakeWorld(recordingSession({ start }).session, { interrupts }))).code).toBe(
+      0,
+    );
   });
 
   it('Ctrl-C stops watching, never the update: exit code 6, and how to watch it again', async () => {
     const controlled: string[] = [];
     const world: ReturnType<typeof fakeWorld> = fakeWorld(
-      watched(
+      recordingSession(
         { controlUpdate: async (_id, action) => Promise.reject(controlled.push(action)) },
         {
           async *watch() {
@@ -366,7 +379,7 @@ describe('detaching from an update', () => {
     const watch: Session['watch'] = async function* () {
       throw new ClusterError('operator-needed', 'its record cannot be read', { next });
     };
-    const { code, err } = await run(['update', '--yes'], fakeWorld(watched({}, { watch }).session));
+    const { code, err } = await run(['update', '--yes'], fakeWorld(recordingSession({}, { watch }).session));
     expect([code, err()]).toEqual([5, expect.stringContaining(next)]);
   });
 
@@ -375,7 +388,7 @@ describe('detaching from an update', () => {
     const watch: Session['watch'] = async function* () {
       throw new ClusterError('unavailable', 'no node answered for 60 s');
     };
-    const { code, json } = await run(['update', '--yes', '--json'], fakeWorld(watched({}, { watch }).session));
+    const { code, json } = await run(['update', '--yes', '--json'], fakeWorld(recordingSession({}, { watch }).session));
     expect(code).toBe(6);
     expect(json().at(-1)).toMatchObject({ outcome: null, updateId: 'u-1', why: 'no node answered for 60 s' });
   });
@@ -384,12 +397,15 @@ describe('detaching from an update', () => {
     [[], ''],
     [['--verbose'], 'looking for the leader: connection refused\n'],
   ])('reconnects after a leader restart and prints no event twice, with flags %j', async (flags, stderr) => {
-    const watch: Session['watch'] = async function* (_id, _after, _signal, onLooking) {
+    const watch: Session['watch'] = async function* (_id, _after, _signal, onReconnect) {
       yield* fakeEvents.slice(0, 2);
-      onLooking('connection refused');
+      onReconnect('connection refused');
       yield* fakeEvents.slice(1);
     };
-    const { code, out, err } = await run(['update', '--yes', ...flags], fakeWorld(watched({}, { watch }).session));
+    const { code, out, err } = await run(
+      ['update', '--yes', ...flags],
+      fakeWorld(recordingSession({}, { watch }).session),
+    );
     expect(code).toBe(0);
     expect(err()).toBe(stderr);
     expect(out().match(/n2 is committed/g)).toHaveLength(1);
@@ -403,7 +419,7 @@ describe('--verbose', () => {
     yield* fakeEvents.slice(2);
   };
   const outputOf = async (argv: string[], isTty = false): Promise<string> =>
-    (await run(argv, fakeWorld(watched({}, { watch }).session, { isTty }))).out();
+    (await run(argv, fakeWorld(recordingSession({}, { watch }).session, { isTty }))).out();
   const commands = [[['update', '--yes']], [['updates', 'watch', 'u-1']]];
 
   it.each(commands)('makes %j print repeated waits, on a terminal too', async (argv) => {
@@ -433,7 +449,7 @@ describe('update on a terminal', () => {
         yield event;
       }
     };
-    const world = fakeWorld(watched({ status }, { watch }).session, { isTty: true });
+    const world = fakeWorld(recordingSession({ status }, { watch }).session, { isTty: true });
     const { code, out } = await run(['update', '--yes'], world);
     expect(code).toBe(0);
     expect(out()).toContain('\u001b[?25l');

@@ -124,13 +124,13 @@ export async function report(ctx: Context, id: string, options: ReportOptions): 
     const record = await session.control.getUpdate(updateId);
     const events = await readUpdateEvents(session, record);
     const timeline = timelineOf(record, events);
-    const closing = reportOf(record, 0, timeline.totalMs);
-    if (options.json) await jsonLine(ctx, { ...closing, timeline });
+    const finalReport = reportOf(record, 0, timeline.totalMs);
+    if (options.json) await jsonLine(ctx, { ...finalReport, timeline });
     const files: [string, string][] = [];
     if (options.svg !== undefined)
       files.push([options.svg, renderMarkup(timelineChart(timeline, `Update ${updateId}`))]);
     if (options.html !== undefined || (files.length === 0 && !options.json)) {
-      const page = reportPage({ record, events, timeline, report: closing });
+      const page = reportPage({ record, events, timeline, report: finalReport });
       files.push([options.html ?? `update-${updateId}.html`, page]);
     }
     for (const [file, text] of files) {

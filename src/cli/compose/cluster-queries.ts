@@ -28,7 +28,7 @@ export function createNodeCommandQueries(config: NodeConfig, clock: Clock): Clus
 
 /** Each query opens and closes its own connection. */
 function queriesViaStore(config: NodeConfig, clock: Clock): ClusterQueries {
-  const answered = <T>(ask: (queries: ClusterQueries) => Promise<T>): Promise<T> =>
+  const runQuery = <T>(ask: (queries: ClusterQueries) => Promise<T>): Promise<T> =>
     withCluster(config, clock, async (deps) => {
       const [{ answerClusterQueries }, { createJournal }] = await Promise.all([
         import('../../cluster/answer-queries.ts'),
@@ -38,12 +38,12 @@ function queriesViaStore(config: NodeConfig, clock: Clock): ClusterQueries {
       return ask(answerClusterQueries({ ...deps, journal }, config.nodeId));
     });
   return {
-    quorumCheck: (asked) => answered((queries) => queries.quorumCheck(asked)),
-    storeEpoch: () => answered((queries) => queries.storeEpoch()),
-    updateEnded: (updateId) => answered((queries) => queries.updateEnded(updateId)),
-    whoIs: (nodeId) => answered((queries) => queries.whoIs(nodeId)),
-    mayFetch: (query) => answered((queries) => queries.mayFetch(query)),
-    auditHeads: (head) => answered((queries) => queries.auditHeads(head)),
+    quorumCheck: (asked) => runQuery((queries) => queries.quorumCheck(asked)),
+    storeEpoch: () => runQuery((queries) => queries.storeEpoch()),
+    updateEnded: (updateId) => runQuery((queries) => queries.updateEnded(updateId)),
+    whoIs: (nodeId) => runQuery((queries) => queries.whoIs(nodeId)),
+    mayFetch: (query) => runQuery((queries) => queries.mayFetch(query)),
+    auditHeads: (head) => runQuery((queries) => queries.auditHeads(head)),
   };
 }
 
@@ -56,12 +56,12 @@ function queriesViaVoters(config: NodeConfig, clock: Clock, inStore: ClusterQuer
       import('../../grpc/tls.ts'),
     ]);
     const { own: base, etcd } = config;
-    const book = createVoterList({ base, configured: config, clock, logger: quiet });
+    const voterList = createVoterList({ base, configured: config, clock, logger: quiet });
     const proto = loadProto();
     const tls = loadTls(config.tls);
     return askVoters({
-      addresses: () => book.dialOrder(),
-      dial: (address) => connectVoter(proto, address, tls, { connectTimeoutMs: 1_000, nodes: book.voterIds() }),
+      addresses: () => voterList.dialOrder(),
+      dial: (address) => connectVoter(proto, address, tls, { connectTimeoutMs: 1_000, nodes: voterList.voterIds() }),
       otherwise: () => (etcd === undefined ? null : inStore),
     });
   };

@@ -19,20 +19,20 @@ it.each([
   ['a release', ['release', '.'], false],
   ['a directory with a release', ['.', 'release'], false],
   ['a directory with a release, and its Node.js runtimes', ['.', 'release', 'runtimes'], true],
-] as const)('openArchive extracts %s', async (_, [from, ...names], withNodes) => {
+] as const)('openArchive extracts %s', async (_, [from, ...names], hasRuntimes) => {
   const { dir: release, runtimes, remove } = await openArchive(pack(from, ...names));
   expect(existsSync(join(release, 'index.js'))).toBe(true);
-  expect(runtimes !== null && existsSync(join(runtimes, 'abc/node'))).toBe(withNodes);
+  expect(runtimes !== null && existsSync(join(runtimes, 'abc/node'))).toBe(hasRuntimes);
   await remove();
   expect(existsSync(release)).toBe(false);
 });
 
 it('openArchive extracts into TMPDIR, or /var/tmp by default', async () => {
-  const place = join(dir, 'place');
-  mkdirSync(place);
+  const tempRoot = join(dir, 'place');
+  mkdirSync(tempRoot);
   const file = pack('release', '.');
   for (const [env, below] of [
-    [{ PATH: process.env.PATH, TMPDIR: place }, place],
+    [{ PATH: process.env.PATH, TMPDIR: tempRoot }, tempRoot],
     [{ PATH: process.env.PATH }, '/var/tmp'],
   ] as const) {
     const archive = await openArchive(file, env);
@@ -43,17 +43,17 @@ it('openArchive extracts into TMPDIR, or /var/tmp by default', async () => {
 
 it('openArchive distinguishes a full disk from an invalid archive and leaves no files', async () => {
   const bin = join(dir, 'bin');
-  const place = join(dir, 'full');
-  for (const one of [bin, place]) mkdirSync(one);
-  const said =
+  const tempRoot = join(dir, 'full');
+  for (const one of [bin, tempRoot]) mkdirSync(one);
+  const tarOutput =
     'tar: index.js: Wrote only 4608 of 10240 bytes\\ntar: Exiting with failure status due to previous errors';
-  writeFileSync(join(bin, 'tar'), `#!/bin/sh\nprintf '%s\\n' '${said}' >&2\nexit 2\n`, { mode: 0o755 });
+  writeFileSync(join(bin, 'tar'), `#!/bin/sh\nprintf '%s\\n' '${tarOutput}' >&2\nexit 2\n`, { mode: 0o755 });
   const PATH = `${bin}:${process.env.PATH}`;
-  await expect(openArchive(pack('release', '.'), { PATH, TMPDIR: place })).rejects.toMatchObject({
+  await expect(openArchive(pack('release', '.'), { PATH, TMPDIR: tempRoot })).rejects.toMatchObject({
     code: 'disk',
     detail: { seen: 'Wrote only 4608 of 10240 bytes', next: expect.stringContaining('TMPDIR') },
   });
-  expect(readdirSync(place)).toEqual([]);
+  expect(readdirSync(tempRoot)).toEqual([]);
   writeFileSync(join(dir, 'no.tar'), 'nothing');
   await expect(openArchive(join(dir, 'no.tar'))).rejects.toMatchObject({ code: 'release-invalid' });
   const gone = openArchive(join(dir, 'no.tar'), { PATH, TMPDIR: join(dir, 'gone') });

@@ -28,12 +28,12 @@ export async function stageForRoot(
 ): Promise<Staged> {
   const { base, store, hash, admit } = options;
   const transfer = sandboxedRsync(rsyncUnits(hostPaths()));
-  const fetchRuntime = (dir: string, signal = options.signal, isThere = hasRuntime): Promise<void> =>
-    stageRuntime({ ...options, transfer, ...(signal && { signal }) }, dir, root.importRuntime, isThere);
-  const there = await findIntactRelease(store, hash, admit);
-  if (there !== null) {
-    await fetchRuntime(there.path);
-    return { version: there.version, bytesTransferred: 0, alreadyThere: true, durationMs: 0 };
+  const fetchRuntime = (dir: string, signal = options.signal, isPresent = hasRuntime): Promise<void> =>
+    stageRuntime({ ...options, transfer, ...(signal && { signal }) }, dir, root.importRuntime, isPresent);
+  const existing = await findIntactRelease(store, hash, admit);
+  if (existing !== null) {
+    await fetchRuntime(existing.path);
+    return { version: existing.version, bytesTransferred: 0, alreadyThere: true, durationMs: 0 };
   }
   // The self-test must not have access to this node's keys, so the root helper runs it without privileges.
   const onVerified = (dir: string, signal: AbortSignal): Promise<void> => fetchRuntime(dir, signal, isRuntimeImported);

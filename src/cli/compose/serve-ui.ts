@@ -18,7 +18,7 @@ export async function serveUiHere(
   const session = await ctx.connect(file);
   try {
     const steers = role === 'operator' || role === 'deployer';
-    const ui = await serveUi(session, systemClock, { port, who: `${role}/${name}`, steers });
+    const ui = await serveUi(session, systemClock, { port, who: `${role}/${name}`, mayControl: steers });
     const another = (): void => void show(ui.url());
     if (ctx.canAsk) process.stdin.on('data', another);
     await show(ui.url());

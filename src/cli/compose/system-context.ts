@@ -10,8 +10,8 @@ import type { Context, Output, OutputFailure } from '../../front/context.ts';
 import { cleanOutput } from '../../front/render/text.ts';
 import { readInput } from '../secret-input.ts';
 
-/** `leave` exits the process on a second signal, for a user who does not want to wait for a graceful stop. */
-export function systemContext(process: NodeJS.Process, leave: (code: number) => void): Context {
+/** `exitProcess` exits the process on a second signal, for a user who does not want to wait for a graceful stop. */
+export function systemContext(process: NodeJS.Process, exitProcess: (code: number) => void): Context {
   const controller = new AbortController();
   const bundle = realpathSync(process.argv[1] ?? '');
   let listening = false;
@@ -42,7 +42,7 @@ export function systemContext(process: NodeJS.Process, leave: (code: number) => 
       ] as const) {
         process.on(name, () => {
           if (!controller.signal.aborted) controller.abort(name);
-          else if (!ignoreSecond) leave(128 + number);
+          else if (!ignoreSecond) exitProcess(128 + number);
         });
       }
       return controller.signal;
@@ -105,7 +105,7 @@ export function outputOf(stream: OutputStream, stopped: () => void): Output {
         if (failure !== null) return done();
         if (isFile) {
           // The file stream of Node.js treats a partial write as complete.
-          attempt(() => writeWhole(stream.fd, chunk));
+          attempt(() => writeAll(stream.fd, chunk));
           unsynced ||= chunk.length > 0;
           return done();
         }
@@ -132,7 +132,7 @@ function isFileOrDevice({ fd, isTTY }: OutputStream): boolean {
   return stat.isFile() || stat.isCharacterDevice();
 }
 
-function writeWhole(fd: number, chunk: string | Uint8Array): void {
+function writeAll(fd: number, chunk: string | Uint8Array): void {
   const bytes = Buffer.from(chunk);
   for (let at = 0; at < bytes.length; ) at += writeSync(fd, bytes, at);
 }

@@ -96,10 +96,10 @@ describe('the layout of a local cluster', () => {
       PATH: process.env.PATH,
       ...(config ? { CLAUDECLUSTER_CONFIG: config } : {}),
     });
-    const said = (config?: string): string =>
+    const runWrapper = (config?: string): string =>
       execFileSync(script, ['a b', '$x'], { encoding: 'utf8', env: env(config) }).trim();
-    expect(said()).toBe(`${join(dir, 'config.yaml')} a b $x`);
-    expect(said('/other')).toBe('/other a b $x');
+    expect(runWrapper()).toBe(`${join(dir, 'config.yaml')} a b $x`);
+    expect(runWrapper('/other')).toBe('/other a b $x');
   });
 });
 
@@ -258,9 +258,9 @@ describe('dev up and down', () => {
   /** A host with these programs and no others. */
   const hostWith = (...programs: string[]): Record<string, string> => {
     const bin = temp();
-    const says: Record<string, string> = { etcd: 'etcd Version: 3.4.23', rsync: 'rsync  version 3.2.7' };
+    const versionOutput: Record<string, string> = { etcd: 'etcd Version: 3.4.23', rsync: 'rsync  version 3.2.7' };
     for (const name of programs) {
-      writeFileSync(join(bin, name), `#!/bin/sh\necho '${says[name]}'\n`, { mode: 0o755 });
+      writeFileSync(join(bin, name), `#!/bin/sh\necho '${versionOutput[name]}'\n`, { mode: 0o755 });
     }
     return { PATH: bin };
   };

@@ -34,9 +34,9 @@ export async function startDaemon(): Promise<void> {
 }
 
 /** Removes the files of an unfinished `init`, so that the host is no longer a node. */
-export async function undoInit(places: HostPaths, clock: Clock): Promise<void> {
-  rmSync(await archiveNode(places, clock, 'unmade'), { recursive: true, force: true });
-  rmSync(dirname(places.operatorConfig), { recursive: true, force: true });
+export async function undoInit(paths: HostPaths, clock: Clock): Promise<void> {
+  rmSync(await archiveNode(paths, clock, 'unmade'), { recursive: true, force: true });
+  rmSync(dirname(paths.operatorConfig), { recursive: true, force: true });
 }
 
 /** Returns a timestamp for use in file names. */
@@ -47,12 +47,12 @@ export const stampOf = (clock: Pick<Clock, 'wallIso'>): string =>
     .slice(0, 14);
 
 /** Stops the daemon, archives its data, and returns the archive's path. @param why becomes part of that path */
-export async function archiveNode(places: HostPaths, clock: Clock, why: string): Promise<string> {
+export async function archiveNode(paths: HostPaths, clock: Clock, why: string): Promise<string> {
   await stopDaemon(clock);
   await systemctl(['disable', '--quiet', daemonUnit]);
-  const aside = `${places.own}.${why}-${stampOf(clock)}`;
-  renameSync(places.own, aside);
-  rmSync(places.nodeConfig, { force: true });
+  const archiveDir = `${paths.own}.${why}-${stampOf(clock)}`;
+  renameSync(paths.own, archiveDir);
+  rmSync(paths.nodeConfig, { force: true });
   await promisify(execFile)('systemd-tmpfiles', ['--create', 'claudecluster.conf']);
-  return aside;
+  return archiveDir;
 }

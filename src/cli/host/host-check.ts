@@ -73,17 +73,17 @@ export function requireRoot(): void {
 
 /**
  * Throws ClusterError 'operator-needed' or 'refused' if the host cannot become a node.
- * @param again the host is already a node, and may rejoin
+ * @param isReadmission the host is already a node, and may rejoin
  */
-export async function checkHost(places: HostPaths, run: Systemctl, again = false): Promise<void> {
+export async function checkHost(paths: HostPaths, run: Systemctl, isReadmission = false): Promise<void> {
   requireRoot();
-  if (!existsSync(places.package)) {
+  if (!existsSync(paths.package)) {
     const next = 'apt install ./claudecluster_VERSION_ARCH.deb; for a cluster on this machine: claudecluster dev up';
     throw new ClusterError('operator-needed', 'the package is not installed on this host', { next });
   }
-  if (!again && existsSync(places.nodeConfig)) {
+  if (!isReadmission && existsSync(paths.nodeConfig)) {
     throw new ClusterError('refused', 'this host is already a node', {
-      seen: places.nodeConfig,
+      seen: paths.nodeConfig,
       next: 'see `claudecluster status`; to set it up as a new node, first run: claudecluster leave',
     });
   }

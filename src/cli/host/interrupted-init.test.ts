@@ -13,56 +13,60 @@ afterAll(() => removeDir(root));
 
 let hosts = 0;
 /** A host on which an `init` was killed. */
-function interruptedInit(): { places: HostPaths; mark: string } {
+function interruptedInit(): { paths: HostPaths; mark: string } {
   hosts += 1;
-  const places = hostPaths(join(root, `host${hosts}`));
-  const mark = join(dirname(places.operatorConfig), 'founding');
+  const paths = hostPaths(join(root, `host${hosts}`));
+  const mark = join(dirname(paths.operatorConfig), 'founding');
   mkdirSync(dirname(mark), { recursive: true });
   writeFileSync(mark, JSON.stringify({ pid: 1, startTime: '1', bootId: 'of another boot', what: 'init' }));
-  return { places, mark };
+  return { paths, mark };
 }
 
-async function undo(places: HostPaths, unit: string, status: () => Promise<string[]>) {
+async function undo(paths: HostPaths, unit: string, status: () => Promise<string[]>) {
   const unmake = vi.fn(async () => undefined);
   const control = { status: async () => ({ nodes: await status() }) as unknown as ClusterStatus };
   const { ctx } = fakeWorld(fakeSession(control));
-  const undone = undoInterruptedInit(ctx, { places, systemctl: async () => `UnitFileState=${unit}\n`, unmake });
+  const undone = undoInterruptedInit(ctx, {
+    paths,
+    systemctl: async () => `UnitFileState=${unit}\n`,
+    undoInit: unmake,
+  });
   const refused = await undone.then(
     () => null,
     (thrown: ClusterError) => thrown.code,
   );
   return { refused, isUndone: unmake.mock.calls.length === 1 };
 }
-const silent = () => Promise.reject(new ClusterError('unavailable', 'no answer'));
+const notResponding = () => Promise.reject(new ClusterError('unavailable', 'no answer'));
 
 describe('an interrupted init', () => {
   it('is undone if no other node has joined', async () => {
-    expect(await undo(interruptedInit().places, 'disabled', silent)).toEqual({ refused: null, isUndone: true });
-    expect(await undo(interruptedInit().places, 'enabled', async () => ['n1'])).toEqual({
+    expect(await undo(interruptedInit().paths, 'disabled', notResponding)).toEqual({ refused: null, isUndone: true });
+    expect(await undo(interruptedInit().paths, 'enabled', async () => ['n1'])).toEqual({
       refused: null,
       isUndone: true,
     });
   });
 
   it('is kept as a normal cluster once another node has joined', async () => {
-    const { places, mark } = interruptedInit();
-    expect(await undo(places, 'enabled', async () => ['n1', 'n2'])).toEqual({ refused: null, isUndone: false });
+    const { paths, mark } = interruptedInit();
+    expect(await undo(paths, 'enabled', async () => ['n1', 'n2'])).toEqual({ refused: null, isUndone: false });
     expect(existsSync(mark)).toBe(false);
   });
 
   it('is kept if it is unknown whether other nodes have joined', async () => {
-    const { places, mark } = interruptedInit();
-    expect(await undo(places, 'enabled', silent)).toEqual({ refused: 'operator-needed', isUndone: false });
+    const { paths, mark } = interruptedInit();
+    expect(await undo(paths, 'enabled', notResponding)).toEqual({ refused: 'operator-needed', isUndone: false });
     expect(existsSync(mark)).toBe(true);
   });
 });
 
 it('a running init is left alone, and a finished init leaves nothing to undo', async () => {
-  const { places, mark } = interruptedInit();
-  const ended = markInitRunning(places);
-  expect(() => markInitRunning(places)).toThrow('another');
-  expect(await undo(places, 'disabled', silent)).toEqual({ refused: 'refused', isUndone: false });
+  const { paths, mark } = interruptedInit();
+  const ended = markInitRunning(paths);
+  expect(() => markInitRunning(paths)).toThrow('another');
+  expect(await undo(paths, 'disabled', notResponding)).toEqual({ refused: 'refused', isUndone: false });
   ended();
   expect(existsSync(mark)).toBe(false);
-  expect(await undo(places, 'disabled', silent)).toEqual({ refused: null, isUndone: false });
+  expect(await undo(paths, 'disabled', notResponding)).toEqual({ refused: null, isUndone: false });
 });

@@ -14,14 +14,14 @@ import type { Clock } from '../../ports/clock.ts';
 /** Allows time for the node's first start, because `init` may have been killed before it. */
 const answerMs = 60_000;
 
-const markOf = ({ operatorConfig }: HostPaths): string => join(dirname(operatorConfig), 'founding');
+const markerPath = ({ operatorConfig }: HostPaths): string => join(dirname(operatorConfig), 'founding');
 
 /**
  * Returns a function that removes the marker. Throws ClusterError 'refused' while another `init` runs, and errno
  * errors.
  */
-export function markInitRunning(places: HostPaths): () => void {
-  const lock = tryLock(markOf(places), 'init');
+export function markInitRunning(paths: HostPaths): () => void {
+  const lock = tryLock(markerPath(paths), 'init');
   if (lock.held) return () => void lock.release();
   throw initRunningError();
 }
@@ -32,9 +32,9 @@ const initRunningError = (): ClusterError =>
   });
 
 export interface InterruptedInitDeps {
-  places: HostPaths;
+  paths: HostPaths;
   systemctl: Systemctl;
-  unmake(places: HostPaths, clock: Clock): Promise<void>;
+  undoInit(paths: HostPaths, clock: Clock): Promise<void>;
 }
 
 /**
@@ -43,19 +43,19 @@ export interface InterruptedInitDeps {
  */
 export async function undoInterruptedInit(
   ctx: Context,
-  { places, systemctl, unmake }: InterruptedInitDeps,
+  { paths, systemctl, undoInit: unmake }: InterruptedInitDeps,
 ): Promise<void> {
-  const mark = markOf(places);
+  const mark = markerPath(paths);
   if (!existsSync(mark)) return;
   if (lockHolder(mark) !== null) throw initRunningError();
   const { UnitFileState: state } = await showUnit(systemctl, daemonUnit, ['UnitFileState']);
   // A unit that is not enabled has never run, so no node can have joined.
   if (state === 'enabled') {
     await systemctl(['start', '--no-block', daemonUnit]);
-    if ((await countNodes(ctx, places)) > 1) return rmSync(mark, { force: true });
+    if ((await countNodes(ctx, paths)) > 1) return rmSync(mark, { force: true });
   }
   await ctx.stderr.write('an earlier init was interrupted before it printed its keys; removing its files\n');
-  await unmake(places, ctx.clock);
+  await unmake(paths, ctx.clock);
 }
 
 async function countNodes(ctx: Context, { operatorConfig }: HostPaths): Promise<number> {

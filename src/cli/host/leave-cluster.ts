@@ -22,28 +22,28 @@ interface ClientTarget {
 /** Returns the cluster's status, or null if the cluster has already removed this node. Throws ClusterError. */
 export async function statusUnlessRemoved(
   ctx: Context,
-  places: HostPaths,
+  paths: HostPaths,
   config: NodeConfig,
 ): Promise<ClusterStatus | null> {
-  const own = await ctx.connect(places.operatorConfig);
+  const own = await ctx.connect(paths.operatorConfig);
   try {
     return await own.control.status();
   } catch (thrown) {
     if (asClusterError(thrown).code !== 'denied') throw thrown;
     // Perhaps only root's certificate was revoked. Ask the other nodes whether they still accept this node.
-    if (!(await isRemoved(ctx, places, config))) throw thrown;
+    if (!(await isRemoved(ctx, paths, config))) throw thrown;
     return null;
   } finally {
     await own.close();
   }
 }
 
-async function isRemoved(ctx: Context, places: HostPaths, { advertise, tls }: NodeConfig): Promise<boolean> {
-  const { addresses } = parse(readUserText(places.operatorConfig)) as ClientTarget;
+async function isRemoved(ctx: Context, paths: HostPaths, { advertise, tls }: NodeConfig): Promise<boolean> {
+  const { addresses } = parse(readUserText(paths.operatorConfig)) as ClientTarget;
   const others = addresses.filter((one) => one !== advertise);
   if (others.length === 0) return false;
   try {
-    await withSessionTo(ctx, places, { addresses: others, tls }, ({ control }) => control.status());
+    await withSessionTo(ctx, paths, { addresses: others, tls }, ({ control }) => control.status());
     return false;
   } catch (thrown) {
     if (asClusterError(thrown).code === 'denied') return true;
@@ -57,7 +57,7 @@ async function isRemoved(ctx: Context, places: HostPaths, { advertise, tls }: No
  */
 export async function leaveCluster(
   ctx: Context,
-  places: HostPaths,
+  paths: HostPaths,
   config: NodeConfig,
   { nodes }: Pick<ClusterStatus, 'nodes'>,
 ): Promise<boolean> {
@@ -76,13 +76,13 @@ export async function leaveCluster(
   const target = { addresses: voters.map(({ address }) => address), nodes: voters.map((one) => one.nodeId) };
   try {
     if (config.role === 'worker' && (await leaveAsNode(config, target))) return true;
-    await withSessionTo(ctx, places, target, ({ control }) =>
+    await withSessionTo(ctx, paths, target, ({ control }) =>
       control.changeMembers({ do: 'remove', node: nodeId, dead: true }, ctx.user),
     );
     return true;
   } catch (thrown) {
     const { code } = asClusterError(thrown);
-    if (code === 'not-found' || (code === 'denied' && (await isRemoved(ctx, places, config)))) return false;
+    if (code === 'not-found' || (code === 'denied' && (await isRemoved(ctx, paths, config)))) return false;
     throw thrown;
   }
 }

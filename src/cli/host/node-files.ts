@@ -43,32 +43,32 @@ export interface NodeFiles {
 
 /**
  * Writes all files. The node's configuration comes last, because it marks the host as a node.
- * @param again the host is already a node, and keeps its configuration
+ * @param isReadmission the host is already a node, and keeps its configuration
  */
-export function writeNodeFiles(places: HostPaths, owner: Owner, files: NodeFiles, again = false): void {
-  const { data } = nodePaths(places.own);
+export function writeNodeFiles(paths: HostPaths, owner: Owner, files: NodeFiles, isReadmission = false): void {
+  const { data } = nodePaths(paths.own);
   const { trust, voter } = files;
   asOwner(owner, () => {
     writePair(join(data, 'tls'), trust.authorities.nodes, 'node', files.node);
     writeTrust(data, trust);
     if (voter !== undefined) writeVoterFiles(data, trust, voter);
   });
-  const operator = dirname(places.operatorConfig);
+  const operator = dirname(paths.operatorConfig);
   // The daemon must be able to read its configuration, regardless of root's umask.
-  mkdirSync(dirname(places.nodeConfig), { recursive: true });
-  chmodSync(dirname(places.nodeConfig), 0o755);
+  mkdirSync(dirname(paths.nodeConfig), { recursive: true });
+  chmodSync(dirname(paths.nodeConfig), 0o755);
   writePair(operator, trust.authorities.nodes, 'operator', files.operator);
   const addresses = [...new Set([files.addresses.node, ...files.voters])];
   const nodes = files.voterIds && [...new Set([files.addresses.nodeId, ...files.voterIds])];
   const clientConfig = { addresses, nodes, tls: { ca: 'ca.pem', cert: 'operator.pem', key: 'operator.key' } };
-  writeFileSync(places.operatorConfig, stringify(clientConfig), { mode: 0o600 });
-  if (again) return;
+  writeFileSync(paths.operatorConfig, stringify(clientConfig), { mode: 0o600 });
+  if (isReadmission) return;
   // Keys that an operator installed manually are at least as new.
-  if (files.trustedKeys !== undefined && trustedKeys(places.base) === null) {
-    saveTrustedKeys(places.base, files.trustedKeys);
+  if (files.trustedKeys !== undefined && trustedKeys(paths.base) === null) {
+    saveTrustedKeys(paths.base, files.trustedKeys);
   }
-  writeFileSync(places.nodeConfig, nodeConfigText(places, files));
-  chmodSync(places.nodeConfig, 0o644);
+  writeFileSync(paths.nodeConfig, nodeConfigText(paths, files));
+  chmodSync(paths.nodeConfig, 0o644);
 }
 
 /** Call this as the daemon's user. @param data the daemon's data directory, or a staging directory for it */
@@ -99,24 +99,24 @@ function defaultsOf({ defaults }: HostPaths): object {
 }
 
 /** Returns the configured lifetime of node certificates in ms, or undefined. */
-export function certificateLifeSet(places: HostPaths): number | undefined {
-  const { certificates } = defaultsOf(places) as { certificates?: { lifeMs?: unknown } | null };
+export function certificateLifeSet(paths: HostPaths): number | undefined {
+  const { certificates } = defaultsOf(paths) as { certificates?: { lifeMs?: unknown } | null };
   return typeof certificates?.lifeMs === 'number' ? certificates.lifeMs : undefined;
 }
 
-function nodeConfigText(places: HostPaths, files: NodeFiles): string {
+function nodeConfigText(paths: HostPaths, files: NodeFiles): string {
   const { role, addresses, voters, voterIds, voter } = files;
   const { nodeId, node, join: admission, etcdClient, etcdPeer } = addresses;
   const tlsIn = (dir: string, name: string): object => {
-    const at = (file: string): string => join(nodePaths(places.own).data, 'tls', dir, file);
+    const at = (file: string): string => join(nodePaths(paths.own).data, 'tls', dir, file);
     return { ca: at('ca.pem'), cert: at(`${name}.pem`), key: at(`${name}.key`) };
   };
   const common = {
-    ...defaultsOf(places),
+    ...defaultsOf(paths),
     nodeId,
     role,
-    base: places.base,
-    own: places.own,
+    base: paths.base,
+    own: paths.own,
     listen: listenAt(node),
     advertise: node,
     tls: tlsIn('', 'node'),

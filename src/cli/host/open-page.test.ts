@@ -21,14 +21,14 @@ afterEach(() => {
 });
 afterAll(() => removeDir(root));
 
-const certify = async (issuer: Ca, role: 'node' | 'operator', name: string): Promise<Tls> => {
+const issueTls = async (issuer: Ca, role: 'node' | 'operator', name: string): Promise<Tls> => {
   const { certPem: cert, keyPem: key } = await issueCert(issuer, { role, name, days: 1 });
   return tlsFromPem({ ca: issuer.certPem, cert, key });
 };
 
 beforeAll(async () => {
   ca = await createCa('c');
-  const { cert, key } = await certify(ca, 'operator', 'ann');
+  const { cert, key } = await issueTls(ca, 'operator', 'ann');
   const tls = { ca: ca.certPem, cert: String(cert), key: String(key) };
   writeFileSync(config, stringify({ addresses: ['127.0.0.1:1'], tls }));
 });
@@ -42,9 +42,9 @@ async function listen(serve: RequestListener): Promise<string> {
 
 /** Serves the page with the given certificate. */
 const pageOf = (tls: Tls): Promise<string> => {
-  const asks = { ...fakeSession(), close: () => undefined };
+  const client = { ...fakeSession(), close: () => undefined };
   const page = createVoterPage({
-    ...{ clock: systemClock, tls, revoked: { refusal: () => null }, connect: () => asks, anybody: null },
+    ...{ clock: systemClock, tls, revoked: { refusal: () => null }, connect: () => client, anybody: null },
     refused: () => undefined,
   });
   return listen((asked, response) => void page.answer(asked, response));
@@ -74,7 +74,7 @@ const logIn = async (at: string): Promise<string> => {
 };
 
 it('ui --at logs in to a voter, directly or through a proxy', async () => {
-  const page = await pageOf(await certify(ca, 'node', 'n2'));
+  const page = await pageOf(await issueTls(ca, 'node', 'n2'));
   expect(await logIn(page)).toMatch(/\/login#[0-9a-f]{40}$/);
   const { at, posted } = await proxyTo(page);
   expect(await logIn(at)).toMatch(/\/login#[0-9a-f]{40}$/);
@@ -82,14 +82,14 @@ it('ui --at logs in to a voter, directly or through a proxy', async () => {
 });
 
 it('ui --at sends no key to a server that does not prove that it is a voter', async () => {
-  const n1 = await certify(ca, 'node', 'n1');
-  const strangers = {
-    'no voter': await certify(ca, 'node', 'w1'),
-    'no node': await certify(ca, 'operator', 'ann'),
-    'another cluster': await certify(await createCa('c'), 'node', 'n1'),
-    "a voter's certificate, which is no secret": { ...n1, key: (await certify(ca, 'node', 'w1')).key },
+  const n1 = await issueTls(ca, 'node', 'n1');
+  const impostors = {
+    'no voter': await issueTls(ca, 'node', 'w1'),
+    'no node': await issueTls(ca, 'operator', 'ann'),
+    'another cluster': await issueTls(await createCa('c'), 'node', 'n1'),
+    "a voter's certificate, which is no secret": { ...n1, key: (await issueTls(ca, 'node', 'w1')).key },
   };
-  for (const [who, tls] of Object.entries(strangers)) {
+  for (const [who, tls] of Object.entries(impostors)) {
     const { at, posted } = await proxyTo(await pageOf(tls));
     await expect(logIn(at), who).rejects.toMatchObject({ code: 'denied' });
     expect(posted, who).toEqual([]);
@@ -97,13 +97,13 @@ it('ui --at sends no key to a server that does not prove that it is a voter', as
 });
 
 it('ui --at sends no key to a page that replays an old proof, or answers as 0.4.0 does', async () => {
-  const page = await pageOf(await certify(ca, 'node', 'n1'));
+  const page = await pageOf(await issueTls(ca, 'node', 'n1'));
   const old = await (await fetch(`${page}/session?challenge=${'0'.repeat(64)}`)).text();
-  for (const said of [old, '<html>log in</html>']) {
+  for (const body of [old, '<html>log in</html>']) {
     const methods: string[] = [];
     const at = await listen(({ method = '' }, response) => {
       methods.push(method);
-      response.end(said);
+      response.end(body);
     });
     await expect(logIn(at)).rejects.toMatchObject({ code: 'denied' });
     expect(methods).toEqual(['GET']);

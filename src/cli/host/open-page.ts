@@ -67,8 +67,8 @@ async function checkPage(page: URL, tls: Tls, voters: readonly string[]): Promis
 
 function pageOf(at: string): URL {
   const page = URL.canParse(at) ? new URL(at) : null;
-  const isHere = page !== null && isLoopback(page.hostname.replace(/^\[|\]$/g, ''));
-  if (page?.protocol === 'https:' || (page?.protocol === 'http:' && isHere)) return page;
+  const isLocal = page !== null && isLoopback(page.hostname.replace(/^\[|\]$/g, ''));
+  if (page?.protocol === 'https:' || (page?.protocol === 'http:' && isLocal)) return page;
   throw new ClusterError('usage', `invalid address: --at ${at}`, {
     wanted: 'an https:// URL, or an http:// URL with a loopback address',
     next: 'for a voter on another host: ssh -L 7425:127.0.0.1:7425 HOST, then --at http://127.0.0.1:7425',
@@ -82,12 +82,12 @@ function ask(url: URL, { ca, cert, key }: Tls, body?: string): Promise<string> {
   const method = body === undefined ? 'GET' : 'POST';
   const answer = new Promise<string>((resolve, reject) => {
     // `agent: false`: Node.js can be told to send requests of its shared agent through a proxy, and this one holds a key.
-    const asked = open(url, { method, timeout: answerMs, agent: false, ...trust }, (response) => {
+    const outgoing = open(url, { method, timeout: answerMs, agent: false, ...trust }, (response) => {
       readText(response).then(resolve, reject);
     });
-    asked.once('timeout', () => asked.destroy(new Error(`no answer within ${answerMs} ms`)));
-    asked.once('error', reject);
-    asked.end(body);
+    outgoing.once('timeout', () => outgoing.destroy(new Error(`no answer within ${answerMs} ms`)));
+    outgoing.once('error', reject);
+    outgoing.end(body);
   });
   return answer.catch((cause: unknown) => {
     const next = 'check `http.listen` on that voter; from another host: ssh -L 7425:127.0.0.1:7425 HOST';

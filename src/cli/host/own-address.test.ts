@@ -2,13 +2,13 @@ import { expect, it } from 'vitest';
 import { checkOwnAddress } from './own-address.ts';
 
 /** Returns the warnings for an advertised address. Makes no real DNS lookup. */
-async function checked(advertise: string, ...means: string[]): Promise<string[]> {
+async function checked(advertise: string, ...resolvesTo: string[]): Promise<string[]> {
   const warnings: string[] = [];
-  const meaning = async (): Promise<{ address: string }[]> => {
-    if (means.length === 0) throw Object.assign(new Error('not found'), { code: 'ENOTFOUND' });
-    return means.map((address) => ({ address }));
+  const resolveName = async (): Promise<{ address: string }[]> => {
+    if (resolvesTo.length === 0) throw Object.assign(new Error('not found'), { code: 'ENOTFOUND' });
+    return resolvesTo.map((address) => ({ address }));
   };
-  await checkOwnAddress(advertise, async (text) => void warnings.push(text), meaning);
+  await checkOwnAddress(advertise, async (text) => void warnings.push(text), resolveName);
   return warnings;
 }
 

@@ -33,7 +33,7 @@ import { waitUntilReady } from './wait-until-ready.ts';
 const startMs = 120_000;
 
 export interface ReadvertiseOptions {
-  places: HostPaths;
+  paths: HostPaths;
   /** Address or name. */
   advertise: string;
   /** host:port of a voter to ask. Default: all that this host knows. */
@@ -41,7 +41,7 @@ export interface ReadvertiseOptions {
 }
 
 /** Requires root. Throws ClusterError. */
-export async function readvertise(ctx: Context, { places, advertise, via }: ReadvertiseOptions): Promise<object> {
+export async function readvertise(ctx: Context, { paths, advertise, via }: ReadvertiseOptions): Promise<object> {
   const host = hostOf(advertise);
   await checkOwnAddress(advertise, (text) => ctx.stderr.write(`${text}\n`));
   if (process.getuid?.() !== 0) {
@@ -50,9 +50,9 @@ export async function readvertise(ctx: Context, { places, advertise, via }: Read
   }
   // The daemon must be able to read its configuration, regardless of root's umask.
   process.umask(0o022);
-  const config = loadNodeConfig(places.nodeConfig);
+  const config = loadNodeConfig(paths.nodeConfig);
   if (!isInstalled(config))
-    throw new ClusterError('refused', `${places.nodeConfig} does not belong to an installed host`);
+    throw new ClusterError('refused', `${paths.nodeConfig} does not belong to an installed host`);
   const { nodeId, own, base } = config;
   if (existsSync(nodePaths(base).trial)) {
     const next = 'wait for the trial to end, or run: claudecluster node rollback';
@@ -70,13 +70,13 @@ export async function readvertise(ctx: Context, { places, advertise, via }: Read
     });
   }
   try {
-    const address = moved(config.advertise, host);
-    const answer = await askVoters(config, await requestFor(config, host, owner), votersToAsk(config, places, via));
+    const address = withHost(config.advertise, host);
+    const answer = await askVoters(config, await requestFor(config, host, owner), votersToAsk(config, paths, via));
     asOwner(owner, () => writeCertificates(config, answer.certificates));
-    writeConfigurations(places, config, host, answer);
+    writeConfigurations(paths, config, host, answer);
     await ctx.stderr.write(`${nodeId} has certificates for ${address}; restarting ${daemonUnit}\n`);
     await systemctl(['restart', '--no-block', daemonUnit]);
-    await waitUntilReady(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs, address });
+    await waitUntilReady(ctx, { config: paths.operatorConfig, nodeId, withinMs: startMs, address });
     return { verb: 'readvertise', nodeId, address };
   } finally {
     asOwner(owner, () => lock.release());
@@ -84,16 +84,16 @@ export async function readvertise(ctx: Context, { places, advertise, via }: Read
 }
 
 /** The same port at another host. */
-const moved = (address: string, host: string): string => `${host}:${hostAndPort(address).port}`;
+const withHost = (address: string, host: string): string => `${host}:${hostAndPort(address).port}`;
 
 async function requestFor(config: NodeConfig, host: string, owner: Owner): Promise<ReadvertiseRequest> {
   const { etcd, advertise } = config;
   const requests = await requestsFor(asOwner(owner, () => readKeys(config)));
-  const request = { ask: 'readvertise', address: moved(advertise, host), requests } as const;
+  const request = { ask: 'readvertise', address: withHost(advertise, host), requests } as const;
   if (etcd === undefined || 'endpoints' in etcd) return request;
   return {
     ...request,
-    etcd: { client: moved(etcd.client, host), peer: moved(etcd.peer, host) },
+    etcd: { client: withHost(etcd.client, host), peer: withHost(etcd.peer, host) },
     nextEtcd: await findNextEtcd(etcd.binary),
   };
 }
@@ -103,10 +103,10 @@ type VoterTargets = Pick<VoterRequest<unknown>, 'addresses' | 'nodes'>;
 /** Lists every node that this host knows. A worker refuses the request, and the next node is tried. */
 function votersToAsk(
   { own, advertise, voters = [], voterIds = [] }: NodeConfig,
-  places: HostPaths,
+  paths: HostPaths,
   via: string | undefined,
 ): VoterTargets {
-  const known = parse(readUserText(places.operatorConfig)) as { addresses: string[]; nodes?: string[] };
+  const known = parse(readUserText(paths.operatorConfig)) as { addresses: string[]; nodes?: string[] };
   const holders = readHolders(own);
   const nodes = known.nodes && [...new Set([...known.nodes, ...voterIds, ...holders.map((one) => one.nodeId)])];
   if (via !== undefined) return { addresses: [via], nodes };
@@ -136,15 +136,15 @@ async function askVoters(
 }
 
 /** Preserves the operator's settings and comments. The node's configuration is written last. */
-function writeConfigurations(places: HostPaths, config: NodeConfig, host: string, answer: ReadvertiseAnswer): void {
-  const operator = parse(readUserText(places.operatorConfig)) as object;
-  const addresses = [...new Set([moved(config.advertise, host), ...answer.voters])];
+function writeConfigurations(paths: HostPaths, config: NodeConfig, host: string, answer: ReadvertiseAnswer): void {
+  const operator = parse(readUserText(paths.operatorConfig)) as object;
+  const addresses = [...new Set([withHost(config.advertise, host), ...answer.voters])];
   const nodes = answer.voterIds && [config.nodeId, ...answer.voterIds];
-  writeTextAtomic(places.operatorConfig, stringify({ ...operator, addresses, nodes }), undefined, 0o600);
-  const document = parseDocument(readUserText(places.nodeConfig));
+  writeTextAtomic(paths.operatorConfig, stringify({ ...operator, addresses, nodes }), undefined, 0o600);
+  const document = parseDocument(readUserText(paths.nodeConfig));
   const change = (path: string[], as: (address: string) => string = (address) => address): void => {
     const before = document.getIn(path);
-    if (typeof before === 'string') document.setIn(path, as(moved(before, host)));
+    if (typeof before === 'string') document.setIn(path, as(withHost(before, host)));
   };
   change(['listen'], listenAt);
   change(['join'], listenAt);
@@ -152,5 +152,5 @@ function writeConfigurations(places: HostPaths, config: NodeConfig, host: string
   change(['etcd', 'client']);
   change(['etcd', 'peer']);
   if (document.hasIn(['etcd', 'others'])) document.setIn(['etcd', 'others'], answer.clients);
-  writeTextAtomic(places.nodeConfig, document.toString(), undefined, 0o644);
+  writeTextAtomic(paths.nodeConfig, document.toString(), undefined, 0o644);
 }

@@ -77,66 +77,72 @@ export interface Recovered {
   recoveryKey: string;
 }
 
-export type RecoverDeps = Omit<PrepareRecoveryDeps, 'id' | 'foundingId' | 'say'>;
+export type RecoverDeps = Omit<PrepareRecoveryDeps, 'id' | 'foundingId' | 'report'>;
 
-/** Throws ClusterError. @param begun the contents of `recovery.json` */
+/** Throws ClusterError. @param progressRecord the contents of `recovery.json` */
 export async function recover(
   ctx: Context,
   deps: RecoverDeps,
-  begun: Recovery,
+  progressRecord: Recovery,
   source: RecoverySource,
 ): Promise<Recovered> {
   const { config, owner } = deps;
   const { data, audit: dir, auditLock: lock } = nodePaths(config.own);
-  const say = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
-  const make = { ...deps, id: begun.id, foundingId: ctx.clock.randomId(4), say };
-  const note = (phase: Recovery['phase']): Promise<void> =>
-    asOwnerAsync(owner, async () => writeRecovery(data, { ...begun, phase }));
-  const warn = (fields: object, message: string): void => void say(`${message}: ${JSON.stringify(fields)}`);
+  const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
+  const prepareDeps = { ...deps, id: progressRecord.id, foundingId: ctx.clock.randomId(4), report };
+  const recordPhase = (phase: Recovery['phase']): Promise<void> =>
+    asOwnerAsync(owner, async () => writeRecovery(data, { ...progressRecord, phase }));
+  const warn = (fields: object, message: string): void => void report(`${message}: ${JSON.stringify(fields)}`);
   const audit = createAudit({ ...config.audit, dir, lock, clock: ctx.clock, logger: { warn } });
-  const event = { who: ctx.user, fingerprint: '', peer: 'this host', method: 'recover', what: `from ${begun.from}` };
+  const event = {
+    who: ctx.user,
+    fingerprint: '',
+    peer: 'this host',
+    method: 'recover',
+    what: `from ${progressRecord.from}`,
+  };
   const write = (outcome: string, why?: string): Promise<void> =>
     asOwnerAsync(owner, () => audit.write({ ...event, outcome, ...(why === undefined ? {} : { why }) }));
   await write('begun');
   try {
-    if (begun.phase === 'making') await note('making');
-    if (begun.phase !== 'starting') {
-      await say(`stopping ${daemonUnit}`);
+    if (progressRecord.phase === 'making') await recordPhase('making');
+    if (progressRecord.phase !== 'starting') {
+      await report(`stopping ${daemonUnit}`);
       await stopDaemon(ctx.clock);
     }
-    if (begun.phase === 'making') {
+    if (progressRecord.phase === 'making') {
       const { tool, version } = await deps.tool();
-      await say(`creating a new store from ${begun.from} with ${tool} ${version}`);
-      await prepareRecovery(make, source);
-      await note('switching');
+      await report(`creating a new store from ${progressRecord.from} with ${tool} ${version}`);
+      await prepareRecovery(prepareDeps, source);
+      await recordPhase('switching');
     }
-    const aside = await switchOver(make);
-    await say(`moved the previous store and etcd's certificates and keys to ${aside}`);
-    if (begun.phase !== 'starting') await note('starting');
+    const aside = await switchOver(prepareDeps);
+    await report(`moved the previous store and etcd's certificates and keys to ${aside}`);
+    if (progressRecord.phase !== 'starting') await recordPhase('starting');
     await write('done');
   } catch (thrown) {
     const { code, message } = asClusterError(thrown);
     await write(code, message).catch(() => undefined);
     throw thrown;
   }
-  const aside = asideDir(data, begun.id);
-  return { ...(await start(ctx, deps)), aside, newHost: await isNewHost(make, aside) };
+  const aside = asideDir(data, progressRecord.id);
+  return { ...(await start(ctx, deps)), aside, newHost: await isNewHost(prepareDeps, aside) };
 }
 
 /** Removes the recovery's temporary files. Call this after the result has been printed. */
-export async function endRecover({ config, places, owner }: RecoverDeps): Promise<void> {
-  rmSync(recoveryKeyFile(places), { force: true });
+export async function endRecover({ config, paths, owner }: RecoverDeps): Promise<void> {
+  rmSync(recoveryKeyFile(paths), { force: true });
   await asOwnerAsync(owner, async () => endRecovery(nodePaths(config.own).data));
 }
 
-async function start(ctx: Context, { config, places }: RecoverDeps): Promise<Omit<Recovered, 'aside' | 'newHost'>> {
+async function start(ctx: Context, { config, paths }: RecoverDeps): Promise<Omit<Recovered, 'aside' | 'newHost'>> {
   const { nodeId } = config;
-  const keyFile = recoveryKeyFile(places);
+  const keyFile = recoveryKeyFile(paths);
   await ctx.stderr.write(`starting ${daemonUnit}\n`);
   await systemctl(['enable', '--quiet', daemonUnit]);
   await systemctl(['start', '--no-block', daemonUnit]);
-  await waitUntilReady(ctx, { config: places.operatorConfig, nodeId, withinMs: startMs });
-  const session = await ctx.connect(places.operatorConfig);
+  await waitUntilReady(ctx, { config: paths.operatorConfig, nodeId, withinMs: startMs });
+  const session = await ctx.connect(paths.operatorConfig);
   try {
     const { nodes, cluster } = await session.control.status();
     const others = nodes.filter((one) => one.role === 'voter' && one.nodeId !== nodeId).map((one) => one.nodeId);
@@ -155,7 +161,7 @@ export type RecoverySource = { kind: 'survivor' } | { kind: 'snapshot'; file: st
 export interface PrepareRecoveryDeps {
   config: NodeConfig;
   etcd: ManagedEtcd;
-  places: HostPaths;
+  paths: HostPaths;
   owner: Owner;
   /** Used in the names of archived directories. */
   id: string;
@@ -164,7 +170,7 @@ export interface PrepareRecoveryDeps {
   /** Finds the tool that restores snapshots. Throws ClusterError 'operator-needed' if etcd or the tool is missing. */
   tool(): Promise<SnapshotTool>;
   /** Prints a progress message. */
-  say(text: string): Promise<void>;
+  report(text: string): Promise<void>;
 }
 
 /** The entries of data/ that a recovery replaces. */
@@ -183,7 +189,7 @@ const operatorDir = ({ operatorConfig }: HostPaths): string => dirname(operatorC
  * Only root may read it: with `root.key` it can create CAs that new hosts trust. It is deleted once it has been
  * printed.
  */
-export const recoveryKeyFile = (places: HostPaths): string => join(operatorDir(places), 'recovery.key');
+export const recoveryKeyFile = (paths: HostPaths): string => join(operatorDir(paths), 'recovery.key');
 
 const snapshotOf = (data: string): string => join(recoveryDir(data), 'store.db');
 
@@ -209,7 +215,7 @@ export async function isNewHost({ config, owner }: PrepareRecoveryDeps, aside: s
  * Throws ClusterError 'verify-failed', 'refused', 'operator-needed' or 'disk'.
  */
 export async function prepareRecovery(deps: PrepareRecoveryDeps, source: RecoverySource): Promise<void> {
-  const { config, etcd, places, owner, foundingId } = deps;
+  const { config, etcd, paths, owner, foundingId } = deps;
   const { data } = nodePaths(config.own);
   const [recovery, fresh] = [recoveryDir(data), freshDir(data)];
   const snapshot = snapshotOf(data);
@@ -224,13 +230,13 @@ export async function prepareRecovery(deps: PrepareRecoveryDeps, source: Recover
     const { clusterId } = cas.nodes;
     const before = await readDatabaseOrigin(snapshot, clusterId);
     if (before === null) throw otherCluster(clusterId, source);
-    const founding = nextGeneration(
+    const newGeneration = nextGeneration(
       latest([readGeneration(data) ?? firstGeneration, ...before.foundings.filter(isGeneration)]),
       foundingId,
     );
     const hashed = source.kind === 'snapshot';
     const { nodeId: name } = config;
-    const token = `${clusterId}-${founding}`;
+    const token = `${clusterId}-${newGeneration}`;
     const later = source.kind === 'survivor' ? await onlyInLog(deps) : [];
     const dataDir = join(fresh, 'etcd');
     await restoreSnapshot(await deps.tool(), { snapshot, hashed, dataDir, name, peer: etcd.peer, token, later });
@@ -243,10 +249,10 @@ export async function prepareRecovery(deps: PrepareRecoveryDeps, source: Recover
     writeVoterFiles(fresh, files.trust, files.voter);
     writeJsonAtomic(join(fresh, 'trust.json'), files.trust);
     writeJsonAtomic(join(fresh, 'etcd-others.json'), { v: 1, clients: [] });
-    saveGeneration(fresh, founding);
+    saveGeneration(fresh, newGeneration);
     return root;
   });
-  const rootDir = join(operatorDir(places), 'fresh');
+  const rootDir = join(operatorDir(paths), 'fresh');
   mkdirSync(rootDir, { recursive: true, mode: 0o700 });
   writeFileSync(join(rootDir, 'root.key'), sealedRoot, { mode: 0o600 });
   writeFileSync(join(rootDir, 'recovery.key'), `${recoveryKey}\n`, { mode: 0o600 });
@@ -256,28 +262,28 @@ export async function prepareRecovery(deps: PrepareRecoveryDeps, source: Recover
  * Switches to the prepared data; safe to repeat after a crash. Returns the path of the previous data. Throws errno
  * errors.
  */
-export async function switchOver({ config, places, owner, id }: PrepareRecoveryDeps): Promise<string> {
+export async function switchOver({ config, paths, owner, id }: PrepareRecoveryDeps): Promise<string> {
   const { data } = nodePaths(config.own);
   const aside = asideDir(data, id);
   await asOwnerAsync(owner, async () => swapIn({ target: data, fresh: freshDir(data), aside }, replacedEntries));
-  const operator = operatorDir(places);
+  const operator = operatorDir(paths);
   const fresh = join(operator, 'fresh');
   swapIn({ target: operator, fresh, aside: join(operator, `before-${id}`) }, ['root.key', 'recovery.key']);
   rmSync(fresh, { recursive: true, force: true });
   // A former voter could answer for the old cluster, so root's client contacts only this node and follows its
   // redirects.
-  const client = parse(readUserText(places.operatorConfig)) as object;
+  const client = parse(readUserText(paths.operatorConfig)) as object;
   const own = { addresses: [config.advertise], nodes: [config.nodeId] };
-  writeTextAtomic(places.operatorConfig, stringify({ ...client, ...own }), undefined, 0o600);
+  writeTextAtomic(paths.operatorConfig, stringify({ ...client, ...own }), undefined, 0o600);
   // The former etcd members do not belong to the recovered cluster.
-  const document = parseDocument(readUserText(places.nodeConfig));
+  const document = parseDocument(readUserText(paths.nodeConfig));
   document.setIn(['etcd', 'others'], []);
-  writeTextAtomic(places.nodeConfig, document.toString(), undefined, 0o644);
+  writeTextAtomic(paths.nodeConfig, document.toString(), undefined, 0o644);
   return aside;
 }
 
-const latest = (foundings: string[]): string =>
-  foundings.reduce((one, other) => (isLaterGeneration(other, one) ? other : one));
+const latest = (generations: string[]): string =>
+  generations.reduce((one, other) => (isLaterGeneration(other, one) ? other : one));
 
 const databaseFile = 'etcd/member/snap/db';
 
@@ -292,14 +298,14 @@ function ownDatabase(data: string): string {
  * The last writes before an outage may exist only in etcd's write-ahead log. An unreadable log does not stop a
  * recovery.
  */
-async function onlyInLog({ config, say }: PrepareRecoveryDeps): Promise<LogEntry[]> {
+async function onlyInLog({ config, report }: PrepareRecoveryDeps): Promise<LogEntry[]> {
   const { data } = nodePaths(config.own);
   try {
     const later = writesAfter(join(data, 'etcd/member/wal'), appliedIndexOf(ownDatabase(data)));
-    if (later.length > 0) await say(`replaying ${later.length} writes from etcd's write-ahead log`);
+    if (later.length > 0) await report(`replaying ${later.length} writes from etcd's write-ahead log`);
     return later;
   } catch (thrown) {
-    await say(
+    await report(
       `Cannot read etcd's write-ahead log: ${asClusterError(thrown).message}. The last writes before the outage may be lost. Check that \`claudecluster status\` shows what you expect.`,
     );
     return [];

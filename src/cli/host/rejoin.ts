@@ -25,16 +25,16 @@ import { fetchTrust } from './request-join.ts';
  * address, or null for any other host. Throws ClusterError as `fetchTrust` does.
  */
 export async function lockedOutWorker(
-  places: HostPaths,
+  paths: HostPaths,
   clock: Pick<Clock, 'wallIso'>,
-  asked: { at: string; token: string },
+  target: { at: string; token: string },
 ): Promise<{ node: string; advertise: string } | null> {
   // Only root can read these files, and only root may join.
-  if (process.getuid?.() !== 0 || !existsSync(places.nodeConfig)) return null;
-  const { role, nodeId, advertise, tls, own } = loadNodeConfig(places.nodeConfig);
+  if (process.getuid?.() !== 0 || !existsSync(paths.nodeConfig)) return null;
+  const { role, nodeId, advertise, tls, own } = loadNodeConfig(paths.nodeConfig);
   if (role !== 'worker') return null;
   const isExpired = Date.parse(clock.wallIso()) >= lifetimeOf(readFileSync(tls.cert)).endsMs;
-  if (!isExpired && !(await hasOtherCas(nodePaths(own).data, asked))) return null;
+  if (!isExpired && !(await hasOtherCas(nodePaths(own).data, target))) return null;
   return { node: nodeId, advertise: hostAndPort(advertise).host };
 }
 
@@ -56,18 +56,21 @@ export interface JoinTarget {
  */
 export async function leavePreviousGeneration(
   ctx: Context,
-  places: HostPaths,
+  paths: HostPaths,
   { at, token }: JoinTarget,
 ): Promise<{ nodeId: string; advertise: string }> {
-  const { nodeId, own, base, advertise } = loadNodeConfig(places.nodeConfig);
+  const { nodeId, own, base, advertise } = loadNodeConfig(paths.nodeConfig);
   requireRoot();
   const known = asOwner(lookUpUser(daemonUser), () => readTrust(nodePaths(own).data));
-  const there = await fetchTrust(at, token);
-  if (known.clusterId !== there.clusterId || fingerprint(known.root) === fingerprint(there.root)) {
+  const remoteTrust = await fetchTrust(at, token);
+  if (known.clusterId !== remoteTrust.clusterId || fingerprint(known.root) === fingerprint(remoteTrust.root)) {
     throw new ClusterError('refused', `${nodeId} cannot rejoin: the token is not from a recovery of its cluster`, {
       nodeId,
-      seen: known.clusterId === there.clusterId ? 'it has the same root CA' : `${nodeId} belongs to ${known.clusterId}`,
-      wanted: `a node that belonged to ${there.clusterId} before claudecluster recover`,
+      seen:
+        known.clusterId === remoteTrust.clusterId
+          ? 'it has the same root CA'
+          : `${nodeId} belongs to ${known.clusterId}`,
+      wanted: `a node that belonged to ${remoteTrust.clusterId} before claudecluster recover`,
       next: 'remove this host from its cluster first: claudecluster leave',
     });
   }
@@ -75,11 +78,11 @@ export async function leavePreviousGeneration(
     const next = 'wait for the trial to end, or run: claudecluster node rollback';
     throw new ClusterError('trial-busy', `${nodeId} is on trial`, { nodeId, next });
   }
-  const operator = dirname(places.operatorConfig);
+  const operator = dirname(paths.operatorConfig);
   const kept = `${operator}.former-${stampOf(ctx.clock)}`;
-  copyFileSync(places.nodeConfig, `${operator}/node-config.yaml`);
-  const aside = await archiveNode(places, ctx.clock, 'former');
+  copyFileSync(paths.nodeConfig, `${operator}/node-config.yaml`);
+  const archiveDir = await archiveNode(paths, ctx.clock, 'former');
   renameSync(operator, kept);
-  await ctx.stderr.write(`moved the previous data of ${nodeId} to ${aside}, and root's files to ${kept}\n`);
+  await ctx.stderr.write(`moved the previous data of ${nodeId} to ${archiveDir}, and root's files to ${kept}\n`);
   return { nodeId, advertise: hostAndPort(advertise).host };
 }

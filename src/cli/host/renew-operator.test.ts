@@ -40,10 +40,10 @@ beforeAll(async () => {
     writeFileSync(join(root, 'whole', name), text);
   }
   cpSync(join(root, 'whole'), join(root, 'interrupted'), { recursive: true });
-  let isCertified = false;
+  let isCertWritten = false;
   const died = renew('interrupted', (change, path) => {
-    if (isCertified && change === 'rename') throw new Error('power cut');
-    isCertified ||= change === 'rename' && path.endsWith('operator.pem');
+    if (isCertWritten && change === 'rename') throw new Error('power cut');
+    isCertWritten ||= change === 'rename' && path.endsWith('operator.pem');
   });
   await expect(died).rejects.toThrow('power cut');
 });

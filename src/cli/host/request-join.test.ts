@@ -21,7 +21,7 @@ const data = tempDir('request-join');
 const over = new AbortController();
 let at = '';
 let token = '';
-let heard: JoinRequest[] = [];
+let received: JoinRequest[] = [];
 
 beforeAll(async () => {
   await letIssue(data);
@@ -32,7 +32,7 @@ beforeAll(async () => {
   at = `127.0.0.1:${port}`;
   // Like every released voter, this one refuses a new voter without etcd.
   const admit = async (request: JoinRequest): Promise<never> => {
-    heard.push(request);
+    received.push(request);
     if (request.etcd === undefined) throw new ClusterError('usage', 'a voter must say where its etcd is');
     throw new ClusterError('refused', 'not now');
   };
@@ -45,14 +45,14 @@ beforeAll(async () => {
   await waitFor('the listener', () => fetchTrust(at, token).then(Boolean, () => false), { timeoutMs: 20_000 });
 }, 60_000);
 beforeEach(() => {
-  heard = [];
+  received = [];
 });
 afterAll(() => {
   over.abort();
   removeDir(data);
 });
 
-const asks = (etcd: JoinOptions['etcd']) =>
+const joinWith = (etcd: JoinOptions['etcd']) =>
   requestJoin({
     ...{ at, token, etcd, isWorker: false, version: { protocol: { min: 1, max: 2 } } },
     addresses: addressesOf({ advertise: '10.0.0.9', node: 'n9' }),
@@ -60,14 +60,14 @@ const asks = (etcd: JoinOptions['etcd']) =>
   });
 
 it('a joining host reports its etcd version', async () => {
-  await expect(asks({ version: '3.4.23' })).rejects.toThrow('not now');
-  expect(heard).toMatchObject([{ etcd: { peer: '10.0.0.9:2380', version: '3.4.23' } }]);
+  await expect(joinWith({ version: '3.4.23' })).rejects.toThrow('not now');
+  expect(received).toMatchObject([{ etcd: { peer: '10.0.0.9:2380', version: '3.4.23' } }]);
 });
 
 it('a host with an unusable etcd cannot join as a voter, and reports why', async () => {
-  await expect(asks(new ClusterError('operator-needed', 'etcd 3.5.1 can damage its data'))).rejects.toThrow(
+  await expect(joinWith(new ClusterError('operator-needed', 'etcd 3.5.1 can damage its data'))).rejects.toThrow(
     'etcd 3.5.1 can damage its data',
   );
-  expect(heard).toHaveLength(1);
-  expect(heard[0]?.etcd).toBeUndefined();
+  expect(received).toHaveLength(1);
+  expect(received[0]?.etcd).toBeUndefined();
 });

@@ -24,14 +24,14 @@ export async function waitUntilReady(ctx: Context, { config, nodeId, withinMs, a
   const signal = ctx.interrupts();
   let printed = '';
   let wasKnown = false;
-  let gone = 0;
+  let missedPolls = 0;
   try {
     for (;;) {
       const { missing, isKnown } = await pollNode(session, nodeId, address);
       if (missing === '') return;
       wasKnown ||= isKnown === true;
-      gone = isKnown === false ? gone + 1 : 0;
-      if (wasKnown && gone >= removedAfterPolls) throw removedError(nodeId);
+      missedPolls = isKnown === false ? missedPolls + 1 : 0;
+      if (wasKnown && missedPolls >= removedAfterPolls) throw removedError(nodeId);
       if (missing !== printed) await ctx.stderr.write(`${nodeId}: ${missing}\n`);
       printed = missing;
       if (signal.aborted || ctx.clock.nowMs() >= until) {

@@ -87,13 +87,14 @@ describe('an update that has reached the event limit', () => {
     const { journal, control } = operated();
     const paused = aRecord({ n2: 'staged', n1: 'staged' }, { requested: 'pause', lastEvent: 60_000 });
     await journal.create(paused, 'an update');
-    const wish = (action: 'pause' | 'resume' | 'abort') => control.controlUpdate('', action, 'deployer/bo', '');
+    const requestAction = (action: 'pause' | 'resume' | 'abort') =>
+      control.controlUpdate('', action, 'deployer/bo', '');
     const refused = { code: 'refused', detail: { next: expect.stringContaining('updates abort') } };
-    await expect(wish('pause')).rejects.toMatchObject(refused);
-    await expect(wish('resume')).resolves.toMatchObject({ requested: null });
-    await expect(wish('resume')).rejects.toMatchObject(refused);
-    await expect(wish('pause')).rejects.toMatchObject(refused);
-    await expect(wish('abort')).resolves.toMatchObject({ requested: 'abort' });
+    await expect(requestAction('pause')).rejects.toMatchObject(refused);
+    await expect(requestAction('resume')).resolves.toMatchObject({ requested: null });
+    await expect(requestAction('resume')).rejects.toMatchObject(refused);
+    await expect(requestAction('pause')).rejects.toMatchObject(refused);
+    await expect(requestAction('abort')).resolves.toMatchObject({ requested: 'abort' });
   });
 });
 

@@ -37,19 +37,19 @@ export async function explainStoreOutage(deps: LostQuorumDeps, error: ClusterErr
     }
   };
   const others = await Promise.all(otherVoters().map(ask));
-  const silent = others.filter((one) => one.isSilent);
+  const unresponsive = others.filter((one) => one.isSilent);
   const voters = others.length + 1;
   const quorum = Math.floor(voters / 2) + 1;
-  const responding = voters - silent.length;
+  const responding = voters - unresponsive.length;
   if (responding >= quorum) {
     const seen = others.map((one) => `${one.nodeId}: ${one.seen}`).join('\n') || error.detail.seen;
     const next = `try again in a few seconds; if it still fails, see log/etcd.log of ${nodeId}`;
     return new ClusterError(error.code, error.message, { ...error.detail, nodeId, ...(seen && { seen }), next }, error);
   }
-  const names = silent.map((one) => one.nodeId);
+  const names = unresponsive.map((one) => one.nodeId);
   const detail = {
     nodeId,
-    seen: silent.map((one) => `${one.nodeId} does not respond: ${one.seen}`).join('\n'),
+    seen: unresponsive.map((one) => `${one.nodeId} does not respond: ${one.seen}`).join('\n'),
     wanted: `${quorum} of ${voters} voters`,
     next: [
       `start claudecluster on ${quorum - responding} of ${names.join(', ')}: the cluster then continues automatically`,

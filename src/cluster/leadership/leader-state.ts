@@ -115,9 +115,9 @@ export function createLeaderState({ nodeId, logger, lease: ownLease }: LeaderSta
   let lastView = '';
   let resigned = false;
   /** Revision of the key that was given up. */
-  let left = 0;
+  let givenUpRevision = 0;
 
-  const givenUp = ({ leaderKv }: LeaderKeys): boolean => leaderKv !== null && leaderKv.modRevision === left;
+  const givenUp = ({ leaderKv }: LeaderKeys): boolean => leaderKv !== null && leaderKv.modRevision === givenUpRevision;
   const isLeader = (): boolean => term?.lease.alive() ?? false;
   const view = (): LeadershipView => {
     const leads = isLeader();
@@ -148,7 +148,7 @@ export function createLeaderState({ nodeId, logger, lease: ownLease }: LeaderSta
     giveUp() {
       const held = term;
       term = null;
-      left = held?.modRevision ?? left;
+      givenUpRevision = held?.modRevision ?? givenUpRevision;
       return held;
     },
     givenUp,

@@ -114,11 +114,11 @@ describe('leadership', () => {
     const { leadership, fault, held } = await lead(() => may.campaign);
     may.campaign = false;
     fault.answer = 'never sent';
-    const told: boolean[] = [];
-    leadership.onChange(({ isLeader }) => told.push(isLeader));
+    const leaderStates: boolean[] = [];
+    leadership.onChange(({ isLeader }) => leaderStates.push(isLeader));
     await leadership.stepDown();
     await expect.poll(() => held.has(keys.leader)).toBe(false);
-    expect(told).not.toContain(true);
+    expect(leaderStates).not.toContain(true);
     may.campaign = true;
     await expect.poll(() => leadership.isLeader()).toBe(true);
     expect(leadership.epoch()).toBe(2);

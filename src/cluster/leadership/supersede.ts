@@ -33,14 +33,14 @@ export async function supersedeOlderLeader(deps: SupersedeDeps, signal: AbortSig
   let settled = '';
   while (!signal.aborted) {
     await clock.sleep(2 * heartbeatMs, signal);
-    const { leader: leads, epoch } = leadership.view();
-    if (signal.aborted || leads === null || settled === `${leads} ${epoch}`) continue;
+    const { leader: leaderId, epoch } = leadership.view();
+    if (signal.aborted || leaderId === null || settled === `${leaderId} ${epoch}`) continue;
     try {
-      const build = await checkLeaderProtocol(deps, leads);
-      if (build === 'fits') settled = `${leads} ${epoch}`;
-      if (build === 'older' && (await leadership.takeFrom(leads))) {
+      const build = await checkLeaderProtocol(deps, leaderId);
+      if (build === 'fits') settled = `${leaderId} ${epoch}`;
+      if (build === 'older' && (await leadership.takeFrom(leaderId))) {
         logger.warn(
-          { nodeId, from: leads },
+          { nodeId, from: leaderId },
           'took over the leadership: the previous leader runs a release that is too old for this cluster',
         );
       }
@@ -62,10 +62,10 @@ async function checkLeaderProtocol(
   const kv = await store.get(keys.node(leader));
   const parsed = kv === null ? null : parseAs(kv.value, nodeRecordSchema);
   if (parsed === null || 'problem' in parsed) return 'unknown';
-  const speaks = parsed.value.protocol.max;
-  if (speaks >= protocol) return 'fits';
+  const leaderProtocol = parsed.value.protocol.max;
+  if (leaderProtocol >= protocol) return 'fits';
   const needed = Math.max(agreedProtocol(await store.get(keys.protocol)), await protocolOfUpdate(store));
-  return speaks < needed && needed <= protocol ? 'older' : 'fits';
+  return leaderProtocol < needed && needed <= protocol ? 'older' : 'fits';
 }
 
 /** An update can use a protocol before the cluster has agreed on it. Returns 0 if no running update names one. */

@@ -440,13 +440,13 @@ it('a receiver that is unreachable for three days misses only the notifications 
 });
 
 it('the notification hook gets every notification', async () => {
-  const told: string[] = [];
+  const hookCalls: string[] = [];
   lead(async ({ type }) => {
-    told.push(type);
+    hookCalls.push(type);
     return { kind: 'delivered' };
   });
   await clock.pass(2_000);
   emit('u-1', { kind: 'started' });
   await clock.pass(3_000);
-  expect(told).toEqual(['update.started']);
+  expect(hookCalls).toEqual(['update.started']);
 });

@@ -96,8 +96,8 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     );
     const held = new Set(conditions.map(({ key }) => key));
     for (const key of since.keys()) if (!held.has(key)) since.delete(key);
-    const there = membersOf(status);
-    const changed = membersChanged(members, there);
+    const currentMembers = membersOf(status);
+    const changed = membersChanged(members, currentMembers);
     // Changes that do not fit into one transaction are reported at the next poll.
     const drafts = changed.slice(0, maxDrafts);
     const isAll = drafts.length === changed.length;
@@ -114,7 +114,7 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
       now[key] = ends;
       drafts.push(begins);
     }
-    return { told: now, members: isAll ? there : applyMemberChanges(members ?? [], drafts), drafts };
+    return { told: now, members: isAll ? currentMembers : applyMemberChanges(members ?? [], drafts), drafts };
   };
 
   return async () => {

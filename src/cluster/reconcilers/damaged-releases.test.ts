@@ -43,9 +43,9 @@ describe('a node with a damaged release', () => {
 
   it('tries the next source if the first copy is damaged too', async () => {
     const { asked, clientPool, nodes } = world({ n1: { damage }, n2: {}, n3: {} }, (argv) => argv.includes('n2'));
-    const mender = createReleaseRepairer({ clientPool, logger: silent });
-    await mender.repair(nodes[0] as NodeInfo, nodes);
-    await mender.repair(nodes[0] as NodeInfo, nodes);
+    const repairer = createReleaseRepairer({ clientPool, logger: silent });
+    await repairer.repair(nodes[0] as NodeInfo, nodes);
+    await repairer.repair(nodes[0] as NodeInfo, nodes);
     expect(asked).toEqual([`n1: stage ${release} --from n2`, `n1: stage ${release} --from n3`, 'n1: verify']);
   });
 

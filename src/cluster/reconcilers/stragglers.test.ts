@@ -33,9 +33,9 @@ function cluster(stragglers: Record<string, RollbackView | 'none' | null>) {
   const clock = jumpingClock();
   memory.put(keys.epoch, '1');
   memory.put(keys.release, JSON.stringify({ buildHash: target, previous: left, history: [left], at: '' }));
-  const said: string[] = [];
+  const warnedNodes: string[] = [];
   const logger = { debug: () => undefined, info: () => undefined } as unknown as Logger;
-  logger.warn = (fields) => void said.push(`${(fields as { nodeId: string }).nodeId}`);
+  logger.warn = (fields) => void warnedNodes.push(`${(fields as { nodeId: string }).nodeId}`);
   const journal = createJournal(memory.store, clock, 'n1', logger);
   const nodes = Object.keys(stragglers).map(
     (nodeId) =>
@@ -65,21 +65,21 @@ function cluster(stragglers: Record<string, RollbackView | 'none' | null>) {
     },
     start: async (request) => void started.push(request),
   } as Parameters<typeof createStragglerReconciler>[0]);
-  const look = async (): Promise<void> => {
+  const reconcileOnce = async (): Promise<void> => {
     await clock.sleep(2 * heartbeatMs);
     await watch.reconcile();
   };
-  return { memory, journal, look, started, said, stragglers };
+  return { memory, journal, look: reconcileOnce, started, said: warnedNodes, stragglers };
 }
 
 describe('a probation rollback', () => {
   it('quarantines the release once; after the quarantine is lifted, the node is updated', async () => {
-    const { journal, look, started } = cluster({ n2: rollback() });
-    await look();
+    const { journal, look: reconcileOnce, started } = cluster({ n2: rollback() });
+    await reconcileOnce();
     expect(await journal.quarantine(target)).toMatchObject({ by: 'u-1' });
     expect(started).toEqual([]);
     await journal.setQuarantine({ buildHash: target, lift: true });
-    for (let round = 0; round < 4; round += 1) await look();
+    for (let round = 0; round < 4; round += 1) await reconcileOnce();
     expect(await journal.quarantine(target)).toBeNull();
     expect(started[0]).toMatchObject({ kind: 'straggler', options: { only: ['n2'] } });
   });
@@ -96,21 +96,21 @@ describe('a probation rollback', () => {
   });
 
   it('neither overwrites an existing quarantine nor restores it after it is lifted', async () => {
-    const { journal, look } = cluster({ n2: rollback() });
+    const { journal, look: reconcileOnce } = cluster({ n2: rollback() });
     const entry = { buildHash: target, why: 'leaks', at: 'then', by: 'ann', evidence: null };
     await journal.setQuarantine(entry);
-    await look();
-    await look();
+    await reconcileOnce();
+    await reconcileOnce();
     expect(await journal.quarantine(target)).toEqual(entry);
     await journal.setQuarantine({ buildHash: target, lift: true });
-    await look();
+    await reconcileOnce();
     expect(await journal.quarantine(target)).toBeNull();
   });
 
   it('writes nothing below a prefix that older releases list and parse', async () => {
-    const { memory, look } = cluster({ n2: rollback() });
+    const { memory, look: reconcileOnce } = cluster({ n2: rollback() });
     const before = new Set(Object.keys(memory.held));
-    await look();
+    await reconcileOnce();
     const fresh = Object.keys(memory.held).filter((key) => !before.has(key) && key !== keys.quarantined(target));
     for (const key of fresh) {
       for (const prefix of [keys.quarantine, keys.updates, keys.nodes, keys.members, keys.update, keys.leader]) {
@@ -120,37 +120,42 @@ describe('a probation rollback', () => {
   });
 
   it('is not recorded by a former leader (P6)', async () => {
-    const { memory, journal, look } = cluster({ n2: rollback() });
+    const { memory, journal, look: reconcileOnce } = cluster({ n2: rollback() });
     memory.put(keys.epoch, '2');
-    await expect(look()).rejects.toMatchObject({ code: 'stale-epoch' });
+    await expect(reconcileOnce()).rejects.toMatchObject({ code: 'stale-epoch' });
     expect(await journal.quarantine(target)).toBeNull();
   });
 });
 
 describe('a straggler', () => {
   it('that does not respond delays no other straggler, and is logged once', async () => {
-    const { look, started, said } = cluster({ n2: null, n3: 'none' });
-    await look();
-    await look();
+    const { look: reconcileOnce, started, said: warnedNodes } = cluster({ n2: null, n3: 'none' });
+    await reconcileOnce();
+    await reconcileOnce();
     expect(started.map((one) => one.options?.only)).toEqual([['n3'], ['n3']]);
-    expect(said.filter((nodeId) => nodeId === 'n2')).toHaveLength(1);
+    expect(warnedNodes.filter((nodeId) => nodeId === 'n2')).toHaveLength(1);
   });
 
   it('that rolled back from a damaged release is updated again (P7)', async () => {
-    const { memory, look, started } = cluster({ n2: rollback({ cause: 'damaged' }) });
+    const { memory, look: reconcileOnce, started } = cluster({ n2: rollback({ cause: 'damaged' }) });
     const ended = { id: 'u-1', state: 'ended', outcome: 'committed', target: { buildHash: target } };
     memory.put(`${keys.updates}u-1`, JSON.stringify(ended));
-    await look();
+    await reconcileOnce();
     expect(started.map((one) => one.options?.only)).toEqual([['n2']]);
   });
 
   it('whose failure its update tolerated is left to an operator', async () => {
-    const { memory, look, started, said } = cluster({ w1: rollback({ cause: 'boots' }), w2: 'none' });
+    const {
+      memory,
+      look: reconcileOnce,
+      started,
+      said: warnedNodes,
+    } = cluster({ w1: rollback({ cause: 'boots' }), w2: 'none' });
     const ended = { id: 'u-1', state: 'ended', outcome: 'committed', target: { buildHash: target } };
     memory.put(`${keys.updates}u-1`, JSON.stringify(ended));
-    await look();
+    await reconcileOnce();
     expect(started.map((one) => one.options?.only)).toEqual([['w2']]);
-    expect(said).toContain('w1');
+    expect(warnedNodes).toContain('w1');
   });
 });
 

@@ -24,9 +24,9 @@ it('a self-test failure on all concurrently staged nodes is recorded in one tran
   const record = newRecord(preflight(asked), options, { ...by, kind: 'update' });
   const step = plan(observation, record);
   if (step.kind !== 'stage') throw new Error(`planned ${step.kind}`);
-  const told = { kind: 'self-test', phase: 'pending', seen: '', wanted: '', next: '', evidence: [] } as const;
+  const baseFailure = { kind: 'self-test', phase: 'pending', seen: '', wanted: '', next: '', evidence: [] } as const;
   const results = step.nodes.map(({ nodeId }): StageResult => {
-    const failure: Failure = { ...told, nodeId, evidence: [] };
+    const failure: Failure = { ...baseFailure, nodeId, evidence: [] };
     return { nodeId, ms: 1, bytesTransferred: 0, failure };
   });
   const { events, quarantine } = recordOutcome(record, step, { kind: 'staged', ms: 1, results });

@@ -92,11 +92,11 @@ export function recordOutcome(
     case 'commit': {
       const next = addDurations(base, step.nodeId, { commit: outcome.ms, ...partDurations });
       // If a rollback was requested but the node had committed, clear its failure. The update keeps its reason to stop.
-      const proved = changeTask(releaseReservation(next, step.nodeId), step.nodeId, (task) => ({
+      const withoutFailure = changeTask(releaseReservation(next, step.nodeId), step.nodeId, (task) => ({
         ...task,
         failure: null,
       }));
-      return phaseChange(proved, step.nodeId, 'committed', 'stable, committed');
+      return phaseChange(withoutFailure, step.nodeId, 'committed', 'stable, committed');
     }
     case 'rolledBack':
       return recordRolledBack(base, step.nodeId, step.failure, partDurations);
@@ -236,17 +236,17 @@ const failedPhases: readonly TaskPhase[] = ['rolling-back', 'rolled-back', 'fail
 
 /** Returns how many more workers may fail (`maxFailedWorkers`). A large cluster usually has an unhealthy one. */
 export function spareWorkers(record: UpdateRecord): number {
-  const most = record.options.maxFailedWorkers ?? 0;
-  return most === 0 ? 0 : Math.max(0, most - failedWorkers(record).length);
+  const maxFailed = record.options.maxFailedWorkers ?? 0;
+  return maxFailed === 0 ? 0 : Math.max(0, maxFailed - failedWorkers(record).length);
 }
 
 /** Whether the update continues despite this failure. It never does after an operator's request or while stopping. */
 export function isTolerated(record: UpdateRecord, { nodeId, kind }: Pick<Failure, 'nodeId' | 'kind'>): boolean {
-  const most = record.options.maxFailedWorkers ?? 0;
-  if (most === 0 || record.state !== 'running' || kind === 'operator') return false;
+  const maxFailed = record.options.maxFailedWorkers ?? 0;
+  if (maxFailed === 0 || record.state !== 'running' || kind === 'operator') return false;
   const { role, direction } = currentTask(record, nodeId);
   if (role !== 'worker' || direction !== 'forward') return false;
-  return failedWorkers(record).filter((one) => one !== nodeId).length < most;
+  return failedWorkers(record).filter((one) => one !== nodeId).length < maxFailed;
 }
 
 /** The kinds of failure that are blamed on the release, rather than on the network, the disk or the operator. */
@@ -402,9 +402,9 @@ export function finish(record: UpdateRecord, outcome: Outcome, operatorMust: str
     state,
   );
   const left = outcome === 'committed' ? failedWorkers(record) : [];
-  const but = left.length === 0 ? '' : `, except for ${left.join(', ')}`;
+  const exceptText = left.length === 0 ? '' : `, except for ${left.join(', ')}`;
   const text =
-    operatorMust === null ? `ended: ${outcome}${but}` : `ended: ${outcome}; action required: ${operatorMust}`;
+    operatorMust === null ? `ended: ${outcome}${exceptText}` : `ended: ${outcome}; action required: ${operatorMust}`;
   const quarantine = outcome === 'committed' ? null : deferredQuarantine(record);
   const must = operatorMust === null ? {} : { operatorMust };
   return { record: next, events: [{ kind: 'ended', nodeId: null, text, outcome, ...must }], quarantine };

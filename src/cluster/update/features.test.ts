@@ -34,8 +34,8 @@ describe('the protocol of an update (P11)', () => {
 });
 
 describe('a protocol feature', () => {
-  const of = (said: number | undefined): Pick<UpdateRecord, 'protocol'> =>
-    said === undefined ? {} : { protocol: said };
+  const of = (recordProtocol: number | undefined): Pick<UpdateRecord, 'protocol'> =>
+    recordProtocol === undefined ? {} : { protocol: recordProtocol };
 
   it("is available if the update's protocol supports it, but not in an update that an older build began", () => {
     expect(speaks(of(3), 'phase staged', table)).toBe(true);
@@ -44,7 +44,7 @@ describe('a protocol feature', () => {
   });
 
   it('of protocol 1 is always available, regardless of the record', () => {
-    for (const said of [undefined, 0, 1]) expect(speaks(of(said), 'phase trial')).toBe(true);
+    for (const recordProtocol of [undefined, 0, 1]) expect(speaks(of(recordProtocol), 'phase trial')).toBe(true);
   });
 
   it('is refused by name below its protocol, while an unknown value of a newer build is kept', () => {

@@ -114,8 +114,8 @@ export function updateProtocol(
   members: Pick<NodeObservation, 'protocol' | 'status'>[],
   target: Pick<VersionInfo, 'protocol'>,
 ): number {
-  const belong = members.filter(({ status }) => status !== 'pending_approval');
-  return lowestProtocol([...belong, target]);
+  const approved = members.filter(({ status }) => status !== 'pending_approval');
+  return lowestProtocol([...approved, target]);
 }
 
 /** Whether all nodes in this update support the feature. This is fixed when the update begins. */
@@ -144,13 +144,13 @@ function* featuresOf(record: UpdateRecord): Generator<string> {
  * @throws ClusterError 'internal' with the value that the writer should have checked with `speaks`
  */
 export function assertSupported(record: UpdateRecord, table: Readonly<Record<string, number>> = features): void {
-  for (const word of featuresOf(record)) {
-    if (table[word] === undefined || speaks(record, word, table)) continue;
+  for (const featureName of featuresOf(record)) {
+    if (table[featureName] === undefined || speaks(record, featureName, table)) continue;
     throw new ClusterError(
       'internal',
       `cannot write update ${record.id}: it contains a value that some nodes do not support`,
       {
-        seen: `${word}, which requires protocol ${table[word]}`,
+        seen: `${featureName}, which requires protocol ${table[featureName]}`,
         wanted: `protocol ${record.protocol ?? firstProtocol}, which all nodes and the target support`,
         next: 'no action required: the update continues without it, or ends',
       },
@@ -164,14 +164,14 @@ export function lowestProtocol(members: Pick<NodeObservation, 'protocol'>[]): nu
 }
 
 /** Yields each field that the planner depends on, with its value and the values that this build knows. */
-function* plannerFieldsOf(record: UpdateRecord): Generator<{ what: string; said: string; known: string[] }> {
-  yield { what: 'state', said: record.state, known: Object.keys(updateTransitions) };
-  yield { what: 'requested', said: record.requested ?? 'nothing', known: ['nothing', 'pause', 'abort', 'revert'] };
-  yield { what: 'options.onFailure', said: record.options.onFailure ?? 'abort', known: ['abort', 'revert'] };
+function* plannerFieldsOf(record: UpdateRecord): Generator<{ what: string; value: string; known: string[] }> {
+  yield { what: 'state', value: record.state, known: Object.keys(updateTransitions) };
+  yield { what: 'requested', value: record.requested ?? 'nothing', known: ['nothing', 'pause', 'abort', 'revert'] };
+  yield { what: 'options.onFailure', value: record.options.onFailure ?? 'abort', known: ['abort', 'revert'] };
   for (const { nodeId, phase, direction, role } of record.tasks) {
-    yield { what: `phase of ${nodeId}`, said: phase, known: Object.keys(taskTransitions) };
-    yield { what: `direction of ${nodeId}`, said: direction, known: ['forward', 'back'] };
-    yield { what: `role of ${nodeId}`, said: role, known: ['voter', 'worker'] };
+    yield { what: `phase of ${nodeId}`, value: phase, known: Object.keys(taskTransitions) };
+    yield { what: `direction of ${nodeId}`, value: direction, known: ['forward', 'back'] };
+    yield { what: `role of ${nodeId}`, value: role, known: ['voter', 'worker'] };
   }
 }
 
@@ -181,7 +181,7 @@ function* plannerFieldsOf(record: UpdateRecord): Generator<{ what: string; said:
  * @throws ClusterError 'operator-needed' with the unknown value
  */
 export function refuseNewerRecord(record: UpdateRecord, nodeId: string): void {
-  for (const { what, said, known } of plannerFieldsOf(record)) {
+  for (const { what, value: said, known } of plannerFieldsOf(record)) {
     if (known.includes(said)) continue;
     throw new ClusterError('operator-needed', `update ${record.id} was written by a newer build than ${nodeId} runs`, {
       nodeId,

@@ -165,7 +165,7 @@ function votersOf(observation: Observation): string[] {
 /** Chooses a healthy, caught-up voter to take over from `leaving`. Voters that already run the target come first. */
 function chooseNextLeader(observation: Observation, record: UpdateRecord, leaving: string): string | null {
   const isExternal = isEtcdExternal(observation);
-  const able = votersOf(observation).filter((nodeId) => {
+  const eligible = votersOf(observation).filter((nodeId) => {
     const node = findNode(observation, nodeId);
     if (nodeId === leaving || node?.health?.healthy !== true || node.status !== 'active') return false;
     if (isExternal) return true;
@@ -177,8 +177,8 @@ function chooseNextLeader(observation: Observation, record: UpdateRecord, leavin
     return task === undefined || task.phase === 'committed' || task.phase === 'skipped';
   };
   // Among equal candidates prefer the Raft leader, which saves a move.
-  const byUse = (nodeId: string): number => (isUpdated(nodeId) ? 0 : 2) + (observation.raftLeader === nodeId ? 0 : 1);
-  return able.sort((one, two) => byUse(one) - byUse(two) || (one < two ? -1 : 1))[0] ?? null;
+  const rankOf = (nodeId: string): number => (isUpdated(nodeId) ? 0 : 2) + (observation.raftLeader === nodeId ? 0 : 1);
+  return eligible.sort((one, two) => rankOf(one) - rankOf(two) || (one < two ? -1 : 1))[0] ?? null;
 }
 
 /** A voter counts as stalled if its lag has not decreased for this long, ms. */
@@ -191,11 +191,11 @@ export function planActive(observation: Observation, record: UpdateRecord, task:
   if (task.phase === 'draining') return planDraining(observation, record, task, node);
   if (task.phase === 'rolling-back') return planRollingBack(observation, record, task, node);
 
-  const gone = detectRollback(record, task, node);
-  if (gone !== null) {
+  const rollbackFailure = detectRollback(record, task, node);
+  if (rollbackFailure !== null) {
     // The reservation stays until the node is healthy again, so no other voter stops before that (P1).
-    if (isRollbackComplete(task, node)) return { kind: 'rolledBack', nodeId: task.nodeId, failure: gone };
-    return { kind: 'rollback', nodeId: task.nodeId, address: task.address, failure: gone };
+    if (isRollbackComplete(task, node)) return { kind: 'rolledBack', nodeId: task.nodeId, failure: rollbackFailure };
+    return { kind: 'rollback', nodeId: task.nodeId, address: task.address, failure: rollbackFailure };
   }
   if (record.requested === 'abort' && !isCommitted(record, task, node)) {
     return rollBack(task, 'operator', 'an operator aborted the update', 'the update to continue', []);
@@ -344,8 +344,8 @@ function planTrial(
     // The node committed, but that was not recorded. The record follows the node (P5). During a revert the node may
     // have rolled back automatically, and then it would refuse a commit for this update.
     const rolledBackAutomatically = node.health?.lastRollback?.updateId === record.id;
-    const there: Step = task.direction === 'back' && rolledBackAutomatically ? { ...commit, done: true } : commit;
-    if (node.health?.healthy === true || waited(observation, key) >= limit) return there;
+    const commitStep: Step = task.direction === 'back' && rolledBackAutomatically ? { ...commit, done: true } : commit;
+    if (node.health?.healthy === true || waited(observation, key) >= limit) return commitStep;
     return waitFor(observation, key, task.nodeId, reason, verdict.stable ? 'stable' : verdict.seen, limit);
   }
   if (verdict.stable) {
@@ -464,28 +464,29 @@ export function planRollingBack(
   const health = node?.health ?? null;
   // The release seemed not to start, but it runs and is healthy. The node was only unreachable (P10).
   const runsAfterAll = health?.healthy === true && health.release.buildHash === task.to && recorded.kind === 'start';
-  const remembered = detectRollback(record, task, node);
+  const reportedRollback = detectRollback(record, task, node);
   // The node was stopped externally, or its host went down. It reports that when it responds again.
   const interrupted =
     releaseFailureKinds.includes(recorded.kind) &&
-    (wasStoppedExternally(task, health) || remembered?.kind === 'operator');
-  const notItsFault = runsAfterAll
+    (wasStoppedExternally(task, health) || reportedRollback?.kind === 'operator');
+  const externalCauseAdvice = runsAfterAll
     ? `find out why ${task.nodeId} was unreachable, then update again`
     : `find out what restarted ${task.nodeId}, then update again`;
-  const failure: Failure = runsAfterAll || interrupted ? { ...recorded, kind: 'unknown', next: notItsFault } : recorded;
+  const failure: Failure =
+    runsAfterAll || interrupted ? { ...recorded, kind: 'unknown', next: externalCauseAdvice } : recorded;
   const key = `rollback:${task.nodeId}`;
   const limit = record.options.rollbackTimeoutMs;
   const overdue = waited(observation, key) >= limit;
   if (
     isRollbackComplete(task, node) ||
-    (overdue && remembered !== null && isRollbackComplete({ ...task, incarnationBefore: '' }, node))
+    (overdue && reportedRollback !== null && isRollbackComplete({ ...task, incarnationBefore: '' }, node))
   ) {
     // A release may log the same line at each start, so drop only the lines that both sources have.
-    const more = (remembered?.evidence ?? []).filter((line) => !failure.evidence.includes(line));
+    const more = (reportedRollback?.evidence ?? []).filter((line) => !failure.evidence.includes(line));
     const evidence = [...failure.evidence, ...more];
     return { kind: 'rolledBack', nodeId: task.nodeId, failure: { ...failure, evidence } };
   }
-  if (remembered === null && wasNeverSwitched(record, task, node)) {
+  if (reportedRollback === null && wasNeverSwitched(record, task, node)) {
     // The release never ran, so it is not to blame.
     const kind = ['start', 'health', 'join', 'stability'].includes(failure.kind) ? 'activate' : failure.kind;
     return { kind: 'failed', nodeId: task.nodeId, failure: { ...failure, kind, phase: 'activating' } };
@@ -612,8 +613,8 @@ export function failureOf(
 
 export function nextAfter(kind: FailureKind, nodeId: string): string {
   if (kind === 'operator') return 'start a new update when you are ready';
-  const ours = kind === 'activate' || kind === 'unknown' || kind === 'quorum';
-  return ours
+  const isReleaseBlameless = kind === 'activate' || kind === 'unknown' || kind === 'quorum';
+  return isReleaseBlameless
     ? `check the log of ${nodeId}, fix the cause, then start the update again`
     : 'fix the build, then update to the fixed release';
 }

@@ -25,9 +25,9 @@ export function plan(observation: Observation, record: UpdateRecord): Step {
   );
   const steps = active.filter((task) => !busy.has(task.nodeId)).map((task) => planActive(observation, record, task));
   // Plan each worker's wait once, so that all timers start now and not one after another.
-  const unbegun = steps.find((one) => one.kind === 'await' && waited(observation, one.key) === 0);
-  const acts = steps.find((one) => one.kind !== 'await') ?? planMoreWorkers(observation, record, active);
-  const step = acts ?? unbegun ?? steps[0];
+  const unstartedWait = steps.find((one) => one.kind === 'await' && waited(observation, one.key) === 0);
+  const actionStep = steps.find((one) => one.kind !== 'await') ?? planMoreWorkers(observation, record, active);
+  const step = actionStep ?? unstartedWait ?? steps[0];
   if (step !== undefined) return step;
   if (active.length > 0) return waitForAnswer(observation);
   // Check this even if the update is already stopping: the final record must be correct for every node.
@@ -64,7 +64,7 @@ function waitForAnswer(observation: Observation): Step {
 }
 
 function planAfterFailure(record: UpdateRecord): Step {
-  const wentForward = record.tasks.some((task) => task.direction === 'forward' && task.phase === 'committed');
+  const hasUpdatedNodes = record.tasks.some((task) => task.direction === 'forward' && task.phase === 'committed');
   const stuck = record.tasks.find((task) => task.phase === 'failed' && task.failure?.phase === 'rolling-back');
   // A node that failed to roll back may restart at any moment, so no other node is taken out of service (P1).
   if (stuck?.failure) {
@@ -73,7 +73,7 @@ function planAfterFailure(record: UpdateRecord): Step {
   // An abort keeps the updated nodes as they are, regardless of `onFailure`.
   const automatic = record.options.onFailure === 'revert' && record.requested !== 'abort';
   const asked = record.requested === 'revert' || automatic;
-  if (asked && wentForward && !record.revertBegun) return { kind: 'revert' };
+  if (asked && hasUpdatedNodes && !record.revertBegun) return { kind: 'revert' };
   if (record.revertBegun) {
     const stoppedAt = record.tasks.findLast((task) => task.failure !== null)?.nodeId ?? 'a node';
     return {
@@ -89,8 +89,8 @@ function planAfterFailure(record: UpdateRecord): Step {
 function planForward(observation: Observation, record: UpdateRecord): Step {
   if (record.requested === 'abort') return stopHere(observation, record, 'aborted by an operator');
   if (record.requested === 'revert' && !record.revertBegun) {
-    const wentForward = record.tasks.some((task) => task.phase === 'committed');
-    return wentForward ? { kind: 'revert' } : stopHere(observation, record, 'an operator requested a revert');
+    const hasUpdatedNodes = record.tasks.some((task) => task.phase === 'committed');
+    return hasUpdatedNodes ? { kind: 'revert' } : stopHere(observation, record, 'an operator requested a revert');
   }
 
   const unstaged = record.tasks.filter((task) => task.phase === 'pending');
@@ -116,8 +116,8 @@ function planForward(observation: Observation, record: UpdateRecord): Step {
   // after those that do.
   const reachable = others.filter(answers);
   const unhealthy = reachable.find((task) => task.direction === 'back' && !isNodeHealthy(observation, task.nodeId));
-  const inTurn = record.revertBegun ? (reachable[0] ?? others[0]) : others[0];
-  const next = unhealthy ?? inTurn ?? open[0];
+  const nextInOrder = record.revertBegun ? (reachable[0] ?? others[0]) : others[0];
+  const next = unhealthy ?? nextInOrder ?? open[0];
   return next === undefined ? stopHere(observation, record, 'no node left') : planNext(observation, record, next);
 }
 
@@ -138,8 +138,8 @@ function planProbationRollback(observation: Observation, record: UpdateRecord): 
 /** Starts another worker if only workers are in flight. A voter is always updated alone (P1). */
 function planMoreWorkers(observation: Observation, record: UpdateRecord, active: NodeTask[]): Step | null {
   const { canary, maxUnavailableWorkers } = record.options;
-  const calm = record.failure === null && record.requested === null && (!canary || record.canaryPassed);
-  if (!calm || active.length === 0 || active.length >= maxUnavailableWorkers) return null;
+  const mayContinue = record.failure === null && record.requested === null && (!canary || record.canaryPassed);
+  if (!mayContinue || active.length === 0 || active.length >= maxUnavailableWorkers) return null;
   if (active.some((task) => task.role !== 'worker')) return null;
   const next = record.tasks.find((task) => task.phase === 'staged' && !active.includes(task));
   if (next === undefined || next.role !== 'worker') return null;
@@ -284,12 +284,12 @@ function stageFrom(
   if (attempt === 1 && node !== undefined && hasIntactCopy(node, to)) return step(nodeId);
   const others = holders.filter((one) => one !== nodeId);
   if (others.length === 0) {
-    const sourceless = waited(observation, 'source') < patientMs;
-    return sourceless ? null : step(holders[0] ?? observation.self);
+    const waitsForSource = waited(observation, 'source') < patientMs;
+    return waitsForSource ? null : step(holders[0] ?? observation.self);
   }
   const fresh = others.filter((one) => waited(observation, `from:${one}:${mark}`) === 0);
-  const able = (fresh.length > 0 ? fresh : others).filter((one) => (served.get(one) ?? 0) < servedAtOnce);
-  const least = Math.min(...able.map((one) => served.get(one) ?? 0));
-  const source = able.find((one) => (served.get(one) ?? 0) === least);
+  const usableSources = (fresh.length > 0 ? fresh : others).filter((one) => (served.get(one) ?? 0) < servedAtOnce);
+  const least = Math.min(...usableSources.map((one) => served.get(one) ?? 0));
+  const source = usableSources.find((one) => (served.get(one) ?? 0) === least);
   return source === undefined ? null : step(source);
 }

@@ -344,14 +344,14 @@ describe("a plan's hash", () => {
   });
 
   it('matches by prefix, and a mismatch is refused with enough digits to show the difference', () => {
-    const whole = hashOf();
-    for (const planHash of [whole.slice(0, 8), whole.slice(0, 30), whole]) {
+    const fullHash = hashOf();
+    for (const planHash of [fullHash.slice(0, 8), fullHash.slice(0, 30), fullHash]) {
       expect(preflight(input(() => {}, { planHash })).refusals).toEqual([]);
     }
-    const other = `${whole.slice(0, 40)}${whole[40] === '0' ? '1' : '0'}`;
+    const other = `${fullHash.slice(0, 40)}${fullHash[40] === '0' ? '1' : '0'}`;
     const [refused] = preflight(input(() => {}, { planHash: other })).refusals;
     expect(refused).toMatchObject({ code: 'plan-changed', wanted: `plan ${other}` });
-    expect(refused?.seen).toBe(`plan ${whole.slice(0, 41)}`);
+    expect(refused?.seen).toBe(`plan ${fullHash.slice(0, 41)}`);
   });
 
   it("uses the release from a node's health check, not from its membership record", () => {

@@ -50,12 +50,13 @@ export function preflight(input: PreflightInput): UpdatePlan {
   const sizeBytes = 'invalid' in input.release ? 0 : input.release.sizeBytes;
   const order = selectNodes(input, invalid ? null : target.buildHash);
   const toDo = order.filter((one) => !one.skip && one.left === '');
-  const isLeft = (nodeId: string): boolean => order.some((one) => one.nodeId === nodeId && one.left === leftOffline);
+  const isSkippedOffline = (nodeId: string): boolean =>
+    order.some((one) => one.nodeId === nodeId && one.left === leftOffline);
   const all = quorumWithout(observation, null);
-  const leaderTurn = toDo.some((one) => one.nodeId === observation.self);
+  const includesLeader = toDo.some((one) => one.nodeId === observation.self);
   const perNode = options.heartbeats * observation.heartbeatMs;
   const workers = toDo.filter(({ role }) => role === 'worker').length;
-  const turns = toDo.length - workers + Math.ceil(workers / Math.max(1, options.maxUnavailableWorkers));
+  const rounds = toDo.length - workers + Math.ceil(workers / Math.max(1, options.maxUnavailableWorkers));
 
   const plan: UpdatePlan = {
     target,
@@ -65,10 +66,10 @@ export function preflight(input: PreflightInput): UpdatePlan {
     healthyVoters: all.healthyOthers,
     quorum: all.quorum,
     protocol: updateProtocol(observation.nodes, target),
-    leaderMoves: leaderTurn && all.voters > 2 ? [`from ${observation.self}, before it is updated`] : [],
+    leaderMoves: includesLeader && all.voters > 2 ? [`from ${observation.self}, before it is updated`] : [],
     bytesAtMost: sizeBytes * toDo.length,
-    bestMs: turns * (perNode + typicalRestartMs),
-    worstMs: turns * (options.drainTimeoutMs + options.trialMs) + options.rollbackTimeoutMs,
+    bestMs: rounds * (perNode + typicalRestartMs),
+    worstMs: rounds * (options.drainTimeoutMs + options.trialMs) + options.rollbackTimeoutMs,
     refusals: [],
     notes: [
       ...(input.notes ?? []),
@@ -82,9 +83,11 @@ export function preflight(input: PreflightInput): UpdatePlan {
     ...refuseCluster(input, target),
     ...refuseQuorum(input, toDo),
     ...refuseUnknown(input),
-    ...observation.nodes.filter((node) => !isLeft(node.nodeId)).flatMap((node) => refuseNode(node, input, sizeBytes)),
-    ...observation.nodes.filter((node) => !isLeft(node.nodeId)).flatMap(refuseCertificate),
-    ...observation.nodes.filter((node) => !isLeft(node.nodeId)).flatMap(refuseClock),
+    ...observation.nodes
+      .filter((node) => !isSkippedOffline(node.nodeId))
+      .flatMap((node) => refuseNode(node, input, sizeBytes)),
+    ...observation.nodes.filter((node) => !isSkippedOffline(node.nodeId)).flatMap(refuseCertificate),
+    ...observation.nodes.filter((node) => !isSkippedOffline(node.nodeId)).flatMap(refuseClock),
     ...refuseEtcdVersions(observation, toDo),
     ...refuseProtocol(input, target),
     ...refuseNeeds(observation.nodes, target), // P11

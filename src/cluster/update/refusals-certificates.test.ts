@@ -7,8 +7,11 @@ const node = (leftMs: number, lifeMs = 30 * dayMs) =>
   ({ nodeId: 'n1', certificate: { leftMs, lifeMs } }) as NodeObservation;
 
 it('preflight warns about a certificate that expires within seven days, and refuses one that expires within a day', () => {
-  const said = (leftMs: number) => [noteCertificates([node(leftMs)]).length, refuseCertificate(node(leftMs)).length];
-  expect([10, 6.9, 1.1, 0.9, -3].map((days) => said(days * dayMs))).toEqual([
+  const countFindings = (leftMs: number) => [
+    noteCertificates([node(leftMs)]).length,
+    refuseCertificate(node(leftMs)).length,
+  ];
+  expect([10, 6.9, 1.1, 0.9, -3].map((days) => countFindings(days * dayMs))).toEqual([
     [0, 0],
     [1, 0],
     [1, 0],

@@ -6,8 +6,8 @@ const node = (minutes?: number) =>
   ({ nodeId: 'n1', ...(minutes === undefined ? {} : { clockAheadMs: minutes * 60_000 }) }) as NodeObservation;
 
 it('preflight warns about clock skew, and refuses more than an hour because certificates would fail', () => {
-  const said = (minutes?: number) => [noteClocks([node(minutes)]).length, refuseClock(node(minutes)).length];
-  expect([undefined, -5, 60, -180, 1_440].map(said)).toEqual([
+  const countFindings = (minutes?: number) => [noteClocks([node(minutes)]).length, refuseClock(node(minutes)).length];
+  expect([undefined, -5, 60, -180, 1_440].map(countFindings)).toEqual([
     [0, 0],
     [1, 0],
     [1, 0],

@@ -85,8 +85,8 @@ export function refuseQuorum(input: PreflightInput, toDo: UpdatePlan['order']): 
       ),
     );
   }
-  const voterTurns = toDo.filter((one) => observation.peers.some((peer) => peer.nodeId === one.nodeId));
-  const unsafe = voterTurns
+  const votersToUpdate = toDo.filter((one) => observation.peers.some((peer) => peer.nodeId === one.nodeId));
+  const unsafe = votersToUpdate
     .map((one) => ({ nodeId: one.nodeId, view: quorumWithout(observation, one.nodeId) }))
     .find((one) => !one.view.safe);
   if (unsafe !== undefined && !(options.acceptDowntime && unsafe.view.voters < 3)) {
@@ -467,12 +467,12 @@ export function refuseTiming(options: UpdateOptions, heartbeatMs: number): Refus
       `use --trial ${needed}ms or more, or shorter --health-timeout and --stabilize-timeout`,
     );
   }
-  const beats = (options.heartbeats + 1) * heartbeatMs;
-  if (options.stabilizeTimeoutMs < beats) {
+  const heartbeatsMs = (options.heartbeats + 1) * heartbeatMs;
+  if (options.stabilizeTimeoutMs < heartbeatsMs) {
     refuse(
-      `stabilization ${options.stabilizeTimeoutMs} ms < (${options.heartbeats} heartbeats + 1) x ${heartbeatMs} = ${beats} ms`,
+      `stabilization ${options.stabilizeTimeoutMs} ms < (${options.heartbeats} heartbeats + 1) x ${heartbeatMs} = ${heartbeatsMs} ms`,
       'enough time for the required heartbeats',
-      `use --stabilize-timeout ${beats}ms or more, or fewer --heartbeats`,
+      `use --stabilize-timeout ${heartbeatsMs}ms or more, or fewer --heartbeats`,
     );
   }
   const rollbackMs = options.trialMs + options.healthTimeoutMs;

@@ -136,7 +136,7 @@ export function describeWait(waiting: StoredWait): string {
 export const isSameWait = (one: Waiting, other: Waiting): boolean => one.what === other.what;
 
 /** Steps that end a node's task. Its timers must not carry over to its next task (a revert). */
-const endsPart: readonly StepKind[] = ['commit', 'rolledBack', 'failed'];
+const taskEndingSteps: readonly StepKind[] = ['commit', 'rolledBack', 'failed'];
 const movesLeader: readonly StepKind[] = ['moveRaftLeader', 'handOver'];
 
 /** Waits for the result of a command. The result wakes the leader, so frequent polling is unnecessary. */
@@ -177,7 +177,7 @@ export function noteStep(since: Map<string, number>, step: Step, outcome: StepOu
   const nodeId = nodeOf(step);
   // A process that replaces another one gets the full stabilization timeout.
   if (step.kind === 'trial') since.delete(`stable:${nodeId}`);
-  if (nodeId !== null && endsPart.includes(step.kind) && outcome.kind === 'ok') {
+  if (nodeId !== null && taskEndingSteps.includes(step.kind) && outcome.kind === 'ok') {
     drop(since, (key) => key.endsWith(`:${nodeId}`));
   }
 }

@@ -27,14 +27,14 @@ function group({ ill = [] as string[], learner = false } = {}) {
   const { store, held } = memoryStore(names);
   const clock = jumpingClock();
   const done: string[] = [];
-  const told: string[] = [];
-  const say = (fields: object): void => void told.push((fields as { outcome?: string }).outcome ?? '');
+  const loggedOutcomes: string[] = [];
+  const logOutcome = (fields: object): void => void loggedOutcomes.push((fields as { outcome?: string }).outcome ?? '');
   const peerOf = ({ name, memberId }: RaftMember): RaftPeer =>
     ({ nodeId: name, memberId, kind: 'voter', healthy: !ill.includes(name), isRaftLeader: name === 'n3' }) as RaftPeer;
   const deps = {
     store,
     clock,
-    logger: { warn: say, debug: () => undefined } as unknown as Logger,
+    logger: { warn: logOutcome, debug: () => undefined } as unknown as Logger,
     admin: {
       members: async () => members,
       removeMember: async (id: string) => {
@@ -66,7 +66,7 @@ function group({ ill = [] as string[], learner = false } = {}) {
     };
     await finishVoterChanges({ ...deps, clock: bounded }, stop.signal);
   };
-  return { deps, held, done, told, hold, finishFor };
+  return { deps, held, done, told: loggedOutcomes, hold, finishFor };
 }
 
 describe('a voter change', () => {
@@ -137,12 +137,12 @@ describe('a voter that never started', () => {
   });
 
   it('is removed by the leader after a minute when it belongs to no node', async () => {
-    const { held, done, told, finishFor } = group({ learner: true });
+    const { held, done, told: loggedOutcomes, finishFor } = group({ learner: true });
     await finishFor(50_000);
     expect(done).toEqual([]);
     await finishFor(120_000);
     expect([done, held[keys.byHand]]).toEqual([['removed id-n4'], undefined]);
-    expect(told).toEqual(['learner removed']);
+    expect(loggedOutcomes).toEqual(['learner removed']);
   });
 
   it('stays while its node is known, while an update runs, and while a voter change is in progress', async () => {
@@ -180,21 +180,21 @@ describe('a voter that never started', () => {
 
 describe('an interrupted voter change', () => {
   it('is completed by the leader, but only after the timeout', async () => {
-    const { held, done, told, hold, finishFor } = group();
+    const { held, done, told: loggedOutcomes, hold, finishFor } = group();
     await hold('n3', 'voter-remove');
     await finishFor(30_000);
     expect(done).toEqual([]);
     await finishFor(60_000);
     expect(done).toEqual(['Raft leader to n1', 'removed id-n3']);
-    expect([held[keys.byHand], told]).toEqual([undefined, ['removed']]);
+    expect([held[keys.byHand], loggedOutcomes]).toEqual([undefined, ['removed']]);
   });
 
   it('is cancelled if it would now lose the quorum', async () => {
-    const { held, done, told, hold, finishFor } = group({ ill: ['n2'] });
+    const { held, done, told: loggedOutcomes, hold, finishFor } = group({ ill: ['n2'] });
     await hold('n3', 'voter-remove');
     await finishFor(60_000);
     expect([done, held[keys.byHand]]).toEqual([[], undefined]);
-    expect(told).toEqual(['cancelled: without n3 the cluster would have no quorum']);
+    expect(loggedOutcomes).toEqual(['cancelled: without n3 the cluster would have no quorum']);
   });
 
   it('has its learner removed if the host was never registered', async () => {

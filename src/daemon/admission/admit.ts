@@ -65,7 +65,7 @@ export async function admit(deps: AdmitDeps, request: JoinRequest, peer: string)
   if (deps.needsApproval && !(await isApproved(store, request, { role, leaseId }))) return { pending: true };
   const joins = { ...joining(peer), what: `${nodeId} at ${address}, ${role}, token ${request.id}` };
   await audit.write({ ...joins, outcome: 'begun' });
-  const certified = await issueJoinCertificates(deps, request, role);
+  const nodeCertificates = await issueJoinCertificates(deps, request, role);
   const activeVoters = nodes.filter((one) => one.role === 'voter' && one.status === 'active');
   const voters = { voters: activeVoters.map((one) => one.address), voterIds: activeVoters.map((one) => one.nodeId) };
   const register = async (): Promise<void> => {
@@ -77,7 +77,7 @@ export async function admit(deps: AdmitDeps, request: JoinRequest, peer: string)
     await registerMember(store, { nodeId, address, role, approved: true, protocol, release: null, ...more });
   };
   const trustedKeys = deps.trustedKeys();
-  const answer = { ...certified, ...voters, ...(trustedKeys !== null && { trustedKeys }) };
+  const answer = { ...nodeCertificates, ...voters, ...(trustedKeys !== null && { trustedKeys }) };
   if (etcd === null) await register();
   else Object.assign(answer, { group: await admitVoter(deps, { nodeId, peer: etcd.peer }, register) });
   audit.note({ ...joins, outcome: 'done' });
@@ -116,7 +116,7 @@ async function issueJoinCertificates(
   const addresses = [address, etcd?.client, etcd?.peer].flatMap((one) => (one === undefined ? [] : [one]));
   const own = role === 'worker' ? { node: requests.node } : requests;
   const now = await issuedAfter(store, clock, nodeId);
-  const certified = await issueNodeCertificates(data, { nodeId, addresses, requests: own, lifeMs, now });
+  const nodeCertificates = await issueNodeCertificates(data, { nodeId, addresses, requests: own, lifeMs, now });
   const operator = await issueCert(cas.nodes, {
     name: rootAt(nodeId),
     days: rootDays,
@@ -125,14 +125,14 @@ async function issueJoinCertificates(
     csr: requests.operator,
     now,
   });
-  const certificates = { ...certified, operator: operator.certPem };
+  const certificates = { ...nodeCertificates, operator: operator.certPem };
   if (role === 'worker') {
     // This record allows its renewal (certificates/clients.ts).
     await recordIssued(store, clock, rootAt(nodeId), operator.certPem);
     return { role, certificates };
   }
   const keyPems = { nodes: cas.nodes.keyPem, etcd: cas.etcd.keyPem, peers: cas.peers.keyPem };
-  return { role, certificates, issuing: seal(JSON.stringify(keyPems), certified.node) };
+  return { role, certificates, issuing: seal(JSON.stringify(keyPems), nodeCertificates.node) };
 }
 
 /**

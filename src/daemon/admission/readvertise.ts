@@ -23,7 +23,7 @@ export async function readvertise(
   { address, etcd, nextEtcd, requests }: ReadvertiseRequest,
 ): Promise<ReadvertiseAnswer> {
   const { store, admin, membership, logger, data, certificateLifeMs: lifeMs } = deps;
-  if ((await store.get(keys.update)) !== null) throw updateRuns(nodeId);
+  if ((await store.get(keys.update)) !== null) throw updateRunningError(nodeId);
   const [members, nodes] = await Promise.all([admin.members(), membership.getAllNodes()]);
   // The record and the Raft group must agree: a name alone grants nothing.
   const votes = nodes.some((one) => one.nodeId === nodeId && one.role === 'voter');
@@ -49,7 +49,7 @@ export async function readvertise(
   };
 }
 
-const updateRuns = (nodeId: string): ClusterError =>
+const updateRunningError = (nodeId: string): ClusterError =>
   new ClusterError('update-running', 'cannot change the address of a node while an update is running', {
     nodeId,
     next: 'wait for it, or abort it: claudecluster updates abort',

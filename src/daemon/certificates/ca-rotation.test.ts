@@ -71,14 +71,14 @@ async function node(nodeId: string, role: 'voter' | 'worker') {
   writeTrust(data, trust);
   if (role === 'voter') writeIssuingKeys(data, issuingKeysOf(old as Made));
   const etcd = { client: '10.0.0.1:1', peer: '10.0.0.1:2', tls: files('etcd'), peerTls: files('peers') };
-  const ways = role === 'voter' ? { etcd } : { voters: ['n1:1'] };
+  const clusterAccess = role === 'voter' ? { etcd } : { voters: ['n1:1'] };
   const value = {
     nodeId,
     role,
     listen: '10.0.0.1:3',
     tls: files('nodes'),
     certificates: { lifeMs: 86_400_000 },
-    ...ways,
+    ...clusterAccess,
   };
   writeFileSync(join(base, 'config.yaml'), JSON.stringify(value));
   const config = loadNodeConfig(join(base, 'config.yaml'));
@@ -220,10 +220,10 @@ describe('a CA rotation', () => {
     const voters = [await node('m1', 'voter'), await node('m2', 'voter')];
     const [first, second] = voters as [Node, Node];
     const mine = memoryStore({ [keys.member('m1')]: '{}', [keys.member('m2')]: '{}' }).store;
-    let isAway = false;
+    let isOffline = false;
     const infos = async (): Promise<NodeInfo[]> =>
       voters.map(({ nodeId, role, word }) => {
-        const status = isAway && nodeId === 'm2' ? 'offline' : 'active';
+        const status = isOffline && nodeId === 'm2' ? 'offline' : 'active';
         return { nodeId, role, status, certificate: { cas: word } } as unknown as NodeInfo;
       });
     const ask = (by: Node, step: CaStep, more: object = {}, asked = mine) => {
@@ -246,7 +246,7 @@ describe('a CA rotation', () => {
     const { id } = await begin();
     await expect.poll(() => [first.word, first.starts], { timeout: 20_000 }).toEqual([`${id} trust`, 2]);
     await expect(ask(first, 'people')).rejects.toMatchObject({ code: 'refused' });
-    isAway = true;
+    isOffline = true;
     // The leader dies before it responds, and the request is repeated on the next one.
     const dying: Store = {
       ...mine,
@@ -266,7 +266,7 @@ describe('a CA rotation', () => {
       expect(readAuthorities(config)).toEqual((old as Made).trust.authorities);
       expect(readIssuingCas(data).nodes.keyPem).toBe((old as Made).cas.nodes.keyPem);
     }
-    isAway = false;
+    isOffline = false;
     expect((await begin()).id).not.toBe(id);
     stop.abort();
     await Promise.all(running);

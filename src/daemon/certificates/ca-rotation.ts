@@ -132,9 +132,9 @@ function cancel(now: CaRotationRecord, data: string): CaRotationRecord {
   return { ...now, step: 'done', trust: old, trusted: old.authorities, issuing: '' };
 }
 
-function refuseOfflineVoters(away: readonly NodeInfo[]): void {
-  if (away.length === 0) return;
-  const names = away.map(({ nodeId }) => nodeId).join(', ');
+function refuseOfflineVoters(offlineVoters: readonly NodeInfo[]): void {
+  if (offlineVoters.length === 0) return;
+  const names = offlineVoters.map(({ nodeId }) => nodeId).join(', ');
   throw new ClusterError('refused', `${names} would miss the CA rotation`, {
     seen: `offline: ${names}`,
     wanted: 'all voters online',

@@ -36,8 +36,8 @@ it("etcd's revocation list exists from the start and is rewritten only when a se
 
 it.each([0, 40])("etcd's revocation list is rewritten if it was truncated to %i bytes", async (left) => {
   await writeEtcdRevoked(data, [], logger);
-  const whole = readFileSync(file);
-  writeFileSync(file, whole.subarray(0, left));
+  const intact = readFileSync(file);
+  writeFileSync(file, intact.subarray(0, left));
   await writeEtcdRevoked(data, [], logger);
   expect(readFileSync(file).length).toBeGreaterThan(100);
 });
@@ -47,24 +47,24 @@ it('a voter records the serial numbers of its etcd certificates and drops expire
   const clock = steppedClock();
   const ca = await createCa('c');
   const cert = join(data, 'n1.pem');
-  const certify = async (days: number): Promise<string> => {
+  const issueForEtcd = async (days: number): Promise<string> => {
     const { certPem } = await issueCert(ca, { role: 'node', name: 'n1', days, now: new Date(clock.wallIso()) });
     writeFileSync(cert, certPem);
     return new X509Certificate(certPem).serialNumber;
   };
   const config = { nodeId: 'n1', tls: { ca: '', key: '', cert } } as never;
   const over = new AbortController();
-  const first = await certify(1);
-  const noting = recordOwnSerials({ config, store, clock, logger, keepList: async () => undefined }, over.signal);
+  const first = await issueForEtcd(1);
+  const recording = recordOwnSerials({ config, store, clock, logger, keepList: async () => undefined }, over.signal);
   await clock.pass(0);
   expect(await etcdSerialsOf(store, 'n1')).toEqual([first]);
-  const second = await certify(3);
+  const second = await issueForEtcd(3);
   await clock.pass(10_000);
   expect(await etcdSerialsOf(store, 'n1')).toEqual([first, second]);
   await clock.pass(2 * 86_400_000);
-  const third = await certify(3);
+  const third = await issueForEtcd(3);
   await clock.pass(10_000);
   expect(await etcdSerialsOf(store, 'n1')).toEqual([second, third]);
   over.abort();
-  await noting;
+  await recording;
 });

@@ -90,13 +90,13 @@ export interface OwnSerials {
 
 /** Records this voter's serial numbers whenever they change, until `signal` aborts. Never rejects. */
 export async function recordOwnSerials(own: OwnSerials, signal: AbortSignal): Promise<void> {
-  let noted = '';
+  let recordedPems = '';
   while (!signal.aborted) {
     await own.keepList();
     try {
       const pems = readEtcdCertificates(own.config);
-      if (pems.join('') !== noted) await recordSerials(own, pems);
-      noted = pems.join('');
+      if (pems.join('') !== recordedPems) await recordSerials(own, pems);
+      recordedPems = pems.join('');
     } catch (thrown) {
       own.logger.debug(
         { error: asClusterError(thrown).message },

@@ -28,7 +28,7 @@ export interface FollowRotationDeps {
   logger: Logger;
   renew(): Promise<string>;
   /** Reports this node's progress in its heartbeat. */
-  reportProgress(word: string): void;
+  reportProgress(marker: string): void;
 }
 
 export interface VoterRotationDeps extends FollowRotationDeps {
@@ -98,8 +98,8 @@ function installIssuingKeys(data: string, { trust, issuing }: CaRotationRecord):
   if (readTrust(data).root === trust.root) return;
   const { nodes } = readIssuingCas(data);
   // After a crash between the two writes, the new keys are already there.
-  const isTaken = createPublicKey(nodes.keyPem).equals(new X509Certificate(trust.authorities.nodes).publicKey);
-  if (!isTaken) writeIssuingKeys(data, JSON.parse(unseal(issuing, nodes.keyPem)) as IssuingKeys);
+  const hasNewKeys = createPublicKey(nodes.keyPem).equals(new X509Certificate(trust.authorities.nodes).publicKey);
+  if (!hasNewKeys) writeIssuingKeys(data, JSON.parse(unseal(issuing, nodes.keyPem)) as IssuingKeys);
   writeTrust(data, trust);
 }
 

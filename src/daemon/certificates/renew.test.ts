@@ -34,9 +34,9 @@ beforeAll(async () => {
 }, 60_000);
 afterAll(() => removeDir(root));
 
-const said: string[] = [];
-const say = (_: object, message: string): void => void said.push(message);
-const logger = { debug: say, info: say, warn: say, error: say } as unknown as Logger;
+const loggedLines: string[] = [];
+const logMessage = (_: object, message: string): void => void loggedLines.push(message);
+const logger = { debug: logMessage, info: logMessage, warn: logMessage, error: logMessage } as unknown as Logger;
 
 /** A node on a disk of its own, with certificates that were issued at `now`. */
 async function node(role: 'voter' | 'worker', now: Date) {
@@ -57,7 +57,7 @@ async function node(role: 'voter' | 'worker', now: Date) {
     ])
       writeFileSync(join(data, dir, name as string), text as string);
   }
-  const ways =
+  const clusterAccess =
     role === 'voter'
       ? { etcd: { client: '10.0.0.1:1', peer: '10.0.0.1:2', tls: files('data/tls/etcd') } }
       : { voters: ['n9:1'] };
@@ -67,13 +67,13 @@ async function node(role: 'voter' | 'worker', now: Date) {
     listen: '10.0.0.1:3',
     tls: files('data/tls'),
     certificates: { lifeMs: 30 * dayMs },
-    ...ways,
+    ...clusterAccess,
   };
   writeFileSync(join(base, 'config.yaml'), JSON.stringify(value));
   return { data, config: loadNodeConfig(join(base, 'config.yaml')) };
 }
 
-async function letIssue(data: string): Promise<void> {
+async function installIssuingCas(data: string): Promise<void> {
   const top = await createCa('c');
   const [forNodes, forEtcd] = await Promise.all([crossSignCa(top, nodes as Ca), crossSignCa(top, etcd as Ca)]);
   const pems = (one: string, two: string) => ({ nodes: one, etcd: two, peers: two });
@@ -90,16 +90,16 @@ async function letIssue(data: string): Promise<void> {
 const later = (days: number): Pick<Clock, 'wallIso'> => ({
   wallIso: () => new Date(Date.now() + days * dayMs).toISOString(),
 });
-const endOf = (pem: string | Buffer): number => lifetimeOf(pem).endsMs;
+const expiryOf = (pem: string | Buffer): number => lifetimeOf(pem).endsMs;
 
 it('a voter that was off for two months renews its node and etcd certificates at startup and keeps its keys', async () => {
   const { data, config } = await node('voter', new Date(Date.now() - 60 * dayMs));
-  await letIssue(data);
+  await installIssuingCas(data);
   const key = readFileSync(config.tls.key);
   const clock = { ...steppedClock(), ...later(0) };
   await renewAtStart({ config, data, clock, logger });
   const [own, forEtcd] = [loadTls(config.tls), loadTls(join2(config))];
-  for (const { cert } of [own, forEtcd]) expect(endOf(cert)).toBeGreaterThan(Date.now() + 29 * dayMs);
+  for (const { cert } of [own, forEtcd]) expect(expiryOf(cert)).toBeGreaterThan(Date.now() + 29 * dayMs);
   expect(own.key).toEqual(key);
   // Once is enough.
   const before = readFileSync(config.tls.cert);
@@ -111,7 +111,7 @@ const join2 = ({ etcd: own }: Awaited<ReturnType<typeof node>>['config']) =>
 
 it('a running node renews its certificates between half and two thirds of their lifetime and uses them at once', async () => {
   const { data, config } = await node('voter', new Date());
-  await letIssue(data);
+  await installIssuingCas(data);
   const tls = loadTls(config.tls);
   const etcdTls = loadTls(join2(config));
   const shown = [tls.cert, etcdTls.cert];
@@ -133,7 +133,7 @@ it('a running node renews its certificates between half and two thirds of their 
 
 it('a certificate that is not yet valid is replaced after the local clock had time to synchronise', async () => {
   const { data, config } = await node('voter', new Date(Date.now() + 400 * dayMs));
-  await letIssue(data);
+  await installIssuingCas(data);
   const tls = loadTls(config.tls);
   const before = tls.cert;
   const clock = { ...steppedClock(), ...later(0) };
@@ -142,14 +142,14 @@ it('a certificate that is not yet valid is replaced after the local clock had ti
   await clock.pass(8 * 60_000);
   expect(tls.cert).toBe(before);
   await clock.pass(2 * 60_000);
-  await expect.poll(() => endOf(tls.cert)).toBeLessThan(Date.now() + 31 * dayMs);
+  await expect.poll(() => expiryOf(tls.cert)).toBeLessThan(Date.now() + 31 * dayMs);
   over.abort();
   await running;
 });
 
 it('a worker retries its renewal until a voter supports it, and gets no certificate for etcd', async () => {
   const { data } = await node('voter', new Date());
-  await letIssue(data);
+  await installIssuingCas(data);
   const { config } = await node('worker', new Date());
   const { store } = memoryStore({
     [keys.member('n1')]: JSON.stringify({
@@ -197,13 +197,13 @@ it('a failed renewal is logged once, and as a warning in the last quarter of the
     throw new ClusterError('unavailable', 'nobody');
   };
   const [info, warn] = [[] as string[], [] as string[]];
-  const telling = {
+  const recordingLogger = {
     ...logger,
     info: (_: object, text: string) => void info.push(text),
     warn: (_: object, text: string) => void warn.push(text),
   } as unknown as Logger;
   const over = new AbortController();
-  const running = createRenewal({ config, tls, issue, clock, logger: telling }).run(over.signal);
+  const running = createRenewal({ config, tls, issue, clock, logger: recordingLogger }).run(over.signal);
   await settledUntil(() => info.length > 0);
   for (let turn = 0; turn < 3; turn += 1) await clock.pass(60_000);
   expect([info.length, warn.length]).toEqual([1, 0]);

@@ -69,8 +69,10 @@ export async function recordIssued(
 }
 
 /** Reads the store directly, because nodes learn of a revocation slightly later. */
-async function isRevoked(store: Pick<Store, 'get'>, name: string, print: string): Promise<boolean> {
-  const asked = [keys.revocation(print), keyOfPerson(name), keys.certificate(print)].map((key) => store.get(key));
+async function isRevoked(store: Pick<Store, 'get'>, name: string, certFingerprint: string): Promise<boolean> {
+  const asked = [keys.revocation(certFingerprint), keyOfPerson(name), keys.certificate(certFingerprint)].map((key) =>
+    store.get(key),
+  );
   const [one, all, noted] = await Promise.all(asked);
   // Revoking a name affects only certificates that were issued before.
   return Boolean(one) || (Boolean(all && noted) && (all?.modRevision ?? 0) > (noted?.modRevision ?? 0));
@@ -79,36 +81,38 @@ async function isRevoked(store: Pick<Store, 'get'>, name: string, print: string)
 /** True if a user or program of that name has a recorded, valid certificate. Throws ClusterError 'unavailable'. */
 export async function hasPerson(store: Pick<Store, 'get' | 'list'>, name: string): Promise<boolean> {
   const own = (await readIssued(store)).filter((one) => one.name === name && one.of === '');
-  const revoked = await Promise.all(own.map(({ fingerprint: print }) => isRevoked(store, name, print)));
+  const revoked = await Promise.all(
+    own.map(({ fingerprint: certFingerprint }) => isRevoked(store, name, certFingerprint)),
+  );
   return revoked.includes(false);
 }
 
 /** Returns the record of that certificate, or null. Throws ClusterError 'unavailable'. */
 async function readIssuedRecord(
   store: Pick<Store, 'get'>,
-  print: string,
+  certFingerprint: string,
 ): Promise<z.infer<typeof issuedSchema> | null> {
-  const noted = parseAs((await store.get(keys.certificate(print)))?.value ?? '', issuedSchema);
+  const noted = parseAs((await store.get(keys.certificate(certFingerprint)))?.value ?? '', issuedSchema);
   return 'value' in noted ? noted.value : null;
 }
 
 /** True if the certificate belongs to a page session. Throws ClusterError 'unavailable'. */
-export const isSession = async (store: Pick<Store, 'get'>, print: string): Promise<boolean> =>
-  ((await readIssuedRecord(store, print))?.of ?? '') !== '';
+export const isSession = async (store: Pick<Store, 'get'>, certFingerprint: string): Promise<boolean> =>
+  ((await readIssuedRecord(store, certFingerprint))?.of ?? '') !== '';
 
 /**
  * Returns the expiry in wall-clock ms, or null for a session or an unrecorded certificate. Throws ClusterError
  * 'unavailable'.
  */
-export async function expiryOfIssued(store: Pick<Store, 'get'>, print: string): Promise<number | null> {
-  const noted = await readIssuedRecord(store, print);
+export async function expiryOfIssued(store: Pick<Store, 'get'>, certFingerprint: string): Promise<number | null> {
+  const noted = await readIssuedRecord(store, certFingerprint);
   return noted === null || noted.of !== '' ? null : Date.parse(noted.until);
 }
 
 /** Deletes the records of a name whose certificates are all out of use. Throws ClusterError 'unavailable'. */
 export async function forgetIssued(store: Pick<Store, 'list' | 'txn'>, name: string): Promise<void> {
-  const notes = (await readIssued(store)).filter((one) => one.name === name);
-  const gone = notes.slice(0, maxDeletions).map((one) => ({ remove: keys.certificate(one.fingerprint) }));
+  const ownRecords = (await readIssued(store)).filter((one) => one.name === name);
+  const gone = ownRecords.slice(0, maxDeletions).map((one) => ({ remove: keys.certificate(one.fingerprint) }));
   if (gone.length > 0) await store.txn([], gone);
 }
 
@@ -117,13 +121,13 @@ export async function forgetIssued(store: Pick<Store, 'list' | 'txn'>, name: str
  * revoking voter was ahead. Throws ClusterError 'unavailable'.
  */
 export async function issuedAfter(store: Pick<Store, 'get'>, clock: Clock, nodeId: string): Promise<Date> {
-  const taken = [keyOfNode(nodeId), keyOfPerson(rootAt(nodeId))].map(async (key) => {
+  const revokedAtMs = [keyOfNode(nodeId), keyOfPerson(rootAt(nodeId))].map(async (key) => {
     const parsed = parseAs((await store.get(key))?.value ?? '', revocationSchema);
     return 'value' in parsed ? Date.parse(parsed.value.at) : 0;
   });
   const nowMs = Date.parse(clock.wallIso());
   // Certificates count whole seconds. The upper bound ensures that the certificate is already valid.
-  const afterMs = Math.min(Math.max(...(await Promise.all(taken))) + 1_000, nowMs + maxAheadMs);
+  const afterMs = Math.min(Math.max(...(await Promise.all(revokedAtMs))) + 1_000, nowMs + maxAheadMs);
   return new Date(Math.max(nowMs, afterMs));
 }
 
@@ -151,36 +155,41 @@ export async function revoke(
   const at = clock.wallIso();
   const ofNode = nodeLifeMs !== undefined;
   const issued = ofNode ? [] : await readIssued(store);
-  const { fingerprint: print, noted } = resolveTarget(issued, who, isName || ofNode);
+  const { fingerprint: certFingerprint, noted } = resolveTarget(issued, who, isName || ofNode);
   const lifeMs = nodeLifeMs ?? longestMs;
   // A session expires long before its parent certificate.
-  const lasting = who.startsWith(rootAt('')) && print === '' ? [] : noted.filter(({ of }) => of === '' || print !== '');
+  const lasting =
+    who.startsWith(rootAt('')) && certFingerprint === ''
+      ? []
+      : noted.filter(({ of }) => of === '' || certFingerprint !== '');
   const endsMs =
     lasting.length === 0 ? Date.parse(at) + lifeMs : Math.max(...lasting.map((one) => Date.parse(one.until)));
-  const whom = { fingerprint: print, name: print === '' ? who : '', ofNode };
+  const subject = { fingerprint: certFingerprint, name: certFingerprint === '' ? who : '', ofNode };
   const serials = etcd.length === 0 ? {} : { etcd };
-  const revocation = { ...whom, ...serials, at, until: new Date(endsMs).toISOString(), by, why };
+  const revocation = { ...subject, ...serials, at, until: new Date(endsMs).toISOString(), by, why };
   await putUntil(
     store,
     clock,
-    print === '' ? (ofNode ? keyOfNode : keyOfPerson)(who) : keys.revocation(print),
+    certFingerprint === '' ? (ofNode ? keyOfNode : keyOfPerson)(who) : keys.revocation(certFingerprint),
     revocation,
   );
   // Read again, to include certificates that were derived from it just before the revocation was stored.
-  for (const { fingerprint: other, until } of print === '' ? [] : derivedFrom(await readIssued(store), print)) {
+  for (const { fingerprint: other, until } of certFingerprint === ''
+    ? []
+    : derivedFrom(await readIssued(store), certFingerprint)) {
     await putUntil(store, clock, keys.revocation(other), { ...revocation, fingerprint: other, until });
   }
   return { revocation, noted: noted.length };
 }
 
 /** Returns all page sessions and renewals that derive from that certificate, directly or indirectly. */
-function derivedFrom(issued: readonly Issued[], print: string): Issued[] {
-  const found = new Set([print]);
+function derivedFrom(issued: readonly Issued[], certFingerprint: string): Issued[] {
+  const found = new Set([certFingerprint]);
   // Iterating a set also visits the entries that are added meanwhile.
   for (const one of found) {
     for (const { fingerprint: other, of, renews } of issued) if (of === one || renews === one) found.add(other);
   }
-  return issued.filter((one) => one.fingerprint !== print && found.has(one.fingerprint));
+  return issued.filter((one) => one.fingerprint !== certFingerprint && found.has(one.fingerprint));
 }
 
 interface Issued {
@@ -207,11 +216,11 @@ function resolveTarget(
   const named = issued.filter(({ name }) => name === who);
   const digits = who.replaceAll(':', '').toLowerCase();
   if (isName || named.length > 0 || !/^[0-9a-f]{8,64}$/.test(digits)) return { fingerprint: '', noted: named };
-  const begun = issued.filter(({ fingerprint: one }) => one.startsWith(digits));
-  if (digits.length === 64) return { fingerprint: digits, noted: begun };
+  const prefixMatches = issued.filter(({ fingerprint: one }) => one.startsWith(digits));
+  if (digits.length === 64) return { fingerprint: digits, noted: prefixMatches };
   return {
-    fingerprint: begun.length === 1 ? (begun[0]?.fingerprint ?? '') : '',
-    noted: begun.length === 1 ? begun : [],
+    fingerprint: prefixMatches.length === 1 ? (prefixMatches[0]?.fingerprint ?? '') : '',
+    noted: prefixMatches.length === 1 ? prefixMatches : [],
   };
 }
 

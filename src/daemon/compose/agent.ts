@@ -55,7 +55,7 @@ export function composeAgent(
   const { config, clock, logger, incarnation, release } = context;
   const { nodeId, base, own, service, heartbeatMs } = config;
   const releases = composeReleases(config);
-  const wayBack = createRollbackReadinessCheck({
+  const checkRollbackReadiness = createRollbackReadinessCheck({
     base,
     clock,
     supervised: process.env.CLAUDECLUSTER_SUPERVISOR_PID !== undefined,
@@ -82,7 +82,7 @@ export function composeAgent(
         draining: self.isDraining,
         runningTasks: () => tasks.running(),
         diskSpace: releases.diskSpace,
-        wayBack,
+        wayBack: checkRollbackReadiness,
         looked: verifier.looked,
         waitsFor,
         needsVoter: config.etcd === undefined,

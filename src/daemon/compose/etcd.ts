@@ -42,8 +42,8 @@ export function composeStores({ config, managed, etcdTls: tls, clock, boot }: St
     requestTimeoutMs: heartbeatWriteMs,
   });
   const store = managed ? createEtcdStore({ endpoints, tls, clock }) : own;
-  const asked = createEtcdMaintenance({ endpoints, tls, clock });
-  const admin = 'endpoints' in etcd ? externalEtcdAdmin(asked, etcd.endpoints) : asked;
+  const etcdAdmin = createEtcdMaintenance({ endpoints, tls, clock });
+  const admin = 'endpoints' in etcd ? externalEtcdAdmin(etcdAdmin, etcd.endpoints) : etcdAdmin;
   const snapshots = createEtcdSnapshots(managed?.client ?? endpoints[0] ?? '', tls);
   const close = (): Promise<unknown> => {
     snapshots.close();

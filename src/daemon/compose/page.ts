@@ -63,12 +63,12 @@ async function openPage(
     revoked,
     connect: (session) => {
       const own = { addresses: [advertise], tls: session, logger, channel: { nodes: [nodeId] } };
-      const [asked, pool] = [createControlClient(own), new GrpcClientPool({ tls: session })];
+      const [sessionControl, pool] = [createControlClient(own), new GrpcClientPool({ tls: session })];
       return {
-        control: asked,
+        control: sessionControl,
         lastChanges: (node, count) => pool.getConnection(node.address, node.nodeId).lastChanges(count),
         close: () => {
-          asked.close();
+          sessionControl.close();
           pool.closeAll();
         },
       };
@@ -83,16 +83,16 @@ async function openPage(
 
 /** Returns the documents that the viewer role gets, without the log output of failed releases. */
 function forViewers(control: Control): Control {
-  const seen = async <T>(answer: Promise<T>): Promise<T> =>
+  const redacted = async <T>(answer: Promise<T>): Promise<T> =>
     JSON.parse(documentFor({ role: 'viewer' }, await answer)) as T;
   return {
     ...control,
-    status: () => seen(control.status()),
-    listUpdates: (limit) => seen(control.listUpdates(limit)),
-    getUpdate: (id) => seen(control.getUpdate(id)),
-    listReleases: () => seen(control.listReleases()),
+    status: () => redacted(control.status()),
+    listUpdates: (limit) => redacted(control.listUpdates(limit)),
+    getUpdate: (id) => redacted(control.getUpdate(id)),
+    listReleases: () => redacted(control.listReleases()),
     watch: async function* (id, after, signal) {
-      for await (const event of control.watch(id, after, signal)) yield await seen(Promise.resolve(event));
+      for await (const event of control.watch(id, after, signal)) yield await redacted(Promise.resolve(event));
     },
   };
 }

@@ -92,8 +92,8 @@ export function composeSelfStatus(
 /** Reports this node's progress in a CA rotation immediately, because the other nodes wait for it. */
 export const reportCaRotation =
   ({ state }: Pick<NodeContext, 'state'>, { touch }: { touch(): unknown }) =>
-  (word: string): void => {
-    if (state.cas === word) return;
-    state.cas = word;
+  (marker: string): void => {
+    if (state.cas === marker) return;
+    state.cas = marker;
     void touch();
   };

@@ -12,8 +12,8 @@ it('a voter that a recovery excluded shuts down cleanly even if it cannot record
   saveGeneration(data, '1');
   writeFileSync(join(data, 'fellows.json'), JSON.stringify({ voters: [{ nodeId: 'n2', address: '10.0.0.2:1' }] }));
   mkdirSync(join(data, 'stood-down.json', 'in the way'), { recursive: true });
-  const said: string[] = [];
-  const logger = { error: (_: object, text: string) => void said.push(text) };
+  const logged: string[] = [];
+  const logger = { error: (_: object, text: string) => void logged.push(text) };
   const context = { config: { heartbeatMs: 1_000 }, boot: { data }, clock: steppedClock(), logger };
   let ended = 0;
   const deps = {
@@ -29,5 +29,5 @@ it('a voter that a recovery excluded shuts down cleanly even if it cannot record
   );
   expect(await mayParticipate(new AbortController().signal)).toBe(false);
   await expect.poll(() => ended).toBe(1);
-  expect(said).toContain('cannot record that this voter is excluded');
+  expect(logged).toContain('cannot record that this voter is excluded');
 });

@@ -99,7 +99,7 @@ export function composeVoterServices(
         tls,
         agent,
         control,
-        placeOf: addressOf,
+        addressOf: addressOf,
         workers,
         rights,
         revoked,

@@ -35,8 +35,8 @@ import { composeSelfStatus, reportCaRotation } from './self.ts';
 export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: LocalWork): NodeLifecycle {
   const { config, clock, logger, tls, incarnation, state, audit, revoked } = context;
   const { nodeId, own: base, heartbeatMs, leaseMs } = config;
-  const book = createVoterList({ base, configured: config, clock, logger });
-  const link = composeLink(context, book, () => void heartbeat.touch());
+  const voterList = createVoterList({ base, configured: config, clock, logger });
+  const link = composeLink(context, voterList, () => void heartbeat.touch());
   link.onNews((news) => {
     if (news.revoked !== undefined) revoked.learn(news.revoked);
   });
@@ -95,7 +95,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
     listen: async () => {
       await nodeSocket.listen();
       void serveMetrics(context, self, null, context.ending.signal);
-      const control = workerControl(nodeId, book);
+      const control = workerControl(nodeId, voterList);
       const rights = { callers: callersFromVoters(questions.whoIs, clock), olderBuilds: !isInstalled(config) };
       const addressOf = (): Promise<never> => {
         throw new ClusterError('unavailable', `${nodeId} is a worker and does not relay connections`, {
@@ -107,7 +107,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
         tls,
         agent,
         control,
-        placeOf: addressOf,
+        addressOf: addressOf,
         rights,
         revoked,
         audit,
@@ -128,7 +128,11 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
   });
 }
 
-function composeLink(context: NodeContext, book: ReturnType<typeof createVoterList>, onWay: () => void): Link {
+function composeLink(
+  context: NodeContext,
+  voterList: ReturnType<typeof createVoterList>,
+  onConnected: () => void,
+): Link {
   const { config, clock, logger, tls } = context;
   const { leaseMs } = config;
   const proto = loadProto();
@@ -138,11 +142,11 @@ function composeLink(context: NodeContext, book: ReturnType<typeof createVoterLi
   return createLink({
     clock,
     logger,
-    book,
+    book: voterList,
     leaseMs,
-    dial: (address) => connectVoter(proto, address, tls, { ...settings, nodes: book.voterIds() }),
+    dial: (address) => connectVoter(proto, address, tls, { ...settings, nodes: voterList.voterIds() }),
     direct: config.etcd === undefined ? null : () => openDirectAccess(context),
-    onWay,
+    onDirectChange: onConnected,
   });
 }
 

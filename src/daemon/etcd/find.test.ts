@@ -9,7 +9,7 @@ const root = tempDir('find');
 let made = 0;
 
 /** A PATH whose last directory has programs of these names, each a shell script. */
-function placesWith(programs: Record<string, string>): ProgramSearchPaths & { bin: string } {
+function searchPathsWith(programs: Record<string, string>): ProgramSearchPaths & { bin: string } {
   made += 1;
   const cwd = join(root, String(made));
   const bin = join(cwd, 'bin');
@@ -21,10 +21,10 @@ function placesWith(programs: Record<string, string>): ProgramSearchPaths & { bi
   return { bin, path: `${join(cwd, 'empty')}:${bin}`, cwd };
 }
 
-const says = (version: string): string => `echo 'etcd Version: ${version}'; echo 'Git SHA: none'`;
+const versionScript = (version: string): string => `echo 'etcd Version: ${version}'; echo 'Git SHA: none'`;
 
 async function problemOf(script: string): Promise<ClusterError> {
-  const found = await findProgram({ name: 'etcd' }, placesWith({ etcd: script }));
+  const found = await findProgram({ name: 'etcd' }, searchPathsWith({ etcd: script }));
   if (!(found instanceof ClusterError)) throw new Error(`it was found: ${JSON.stringify(found)}`);
   return found;
 }
@@ -41,13 +41,17 @@ describe('the search for etcd and rsync', () => {
 
   it('accepts etcd 3.4 and later', async () => {
     for (const version of ['3.4.0', '3.5.21', '3.6.0-rc.1', '4.0.0', '10.1.0']) {
-      const { bin, ...places } = placesWith({ etcd: says(version) });
-      expect(await findProgram({ name: 'etcd' }, places)).toEqual({ name: 'etcd', path: join(bin, 'etcd'), version });
+      const { bin, ...searchPaths } = searchPathsWith({ etcd: versionScript(version) });
+      expect(await findProgram({ name: 'etcd' }, searchPaths)).toEqual({
+        name: 'etcd',
+        path: join(bin, 'etcd'),
+        version,
+      });
     }
   });
 
   it('reports an outdated etcd with the required version', async () => {
-    const error = await problemOf(says('3.3.27'));
+    const error = await problemOf(versionScript('3.3.27'));
     expect(error).toMatchObject({ code: 'operator-needed', message: 'etcd is too old' });
     expect(error.detail).toMatchObject({
       seen: expect.stringMatching(/bin\/etcd is 3\.3\.27$/),
@@ -57,7 +61,9 @@ describe('the search for etcd and rsync', () => {
   });
 
   it('accepts a program that prints no version', async () => {
-    expect(await findProgram({ name: 'etcd' }, placesWith({ etcd: 'echo hello' }))).toMatchObject({ version: null });
+    expect(await findProgram({ name: 'etcd' }, searchPathsWith({ etcd: 'echo hello' }))).toMatchObject({
+      version: null,
+    });
   });
 
   it('reports the output of a program that cannot run', async () => {
@@ -68,35 +74,37 @@ describe('the search for etcd and rsync', () => {
   });
 
   it('uses only the configured path, relative to the working directory', async () => {
-    const places = placesWith({ etcd: says('3.4.1'), other: says('3.5.1') });
-    const found = await findProgram({ name: 'etcd', binary: './bin/other' }, places);
-    expect(found).toMatchObject({ path: join(places.bin, 'other'), version: '3.5.1' });
-    const missing = await findProgram({ name: 'etcd', binary: '/no/such/etcd' }, places);
+    const searchPaths = searchPathsWith({ etcd: versionScript('3.4.1'), other: versionScript('3.5.1') });
+    const found = await findProgram({ name: 'etcd', binary: './bin/other' }, searchPaths);
+    expect(found).toMatchObject({ path: join(searchPaths.bin, 'other'), version: '3.5.1' });
+    const missing = await findProgram({ name: 'etcd', binary: '/no/such/etcd' }, searchPaths);
     expect(missing).toMatchObject({ detail: { seen: 'no program at /no/such/etcd' } });
   });
 
   it('skips directories and files that are not executable', async () => {
-    const places = placesWith({});
-    mkdirSync(join(places.bin, 'etcd'));
-    writeFileSync(join(places.bin, 'rsync'), '');
-    await expect(findPrograms([{ name: 'etcd' }], places)).rejects.toThrow('etcd is not installed on this host');
-    await expect(findPrograms([{ name: 'rsync' }], places)).rejects.toThrow('rsync is not installed on this host');
+    const searchPaths = searchPathsWith({});
+    mkdirSync(join(searchPaths.bin, 'etcd'));
+    writeFileSync(join(searchPaths.bin, 'rsync'), '');
+    await expect(findPrograms([{ name: 'etcd' }], searchPaths)).rejects.toThrow('etcd is not installed on this host');
+    await expect(findPrograms([{ name: 'rsync' }], searchPaths)).rejects.toThrow('rsync is not installed on this host');
   });
 
   it('detects a newly installed etcd and runs each binary once', async () => {
-    const places = placesWith({ etcd: `echo x >> "$0.asked"; ${says('3.5.16')}` });
-    const etcd = watchProgram({ name: 'etcd' }, places);
+    const searchPaths = searchPathsWith({ etcd: `echo x >> "$0.asked"; ${versionScript('3.5.16')}` });
+    const etcd = watchProgram({ name: 'etcd' }, searchPaths);
     expect([await etcd(), await etcd()]).toMatchObject([{ version: '3.5.16' }, { version: '3.5.16' }]);
-    expect(readFileSync(join(places.bin, 'etcd.asked'), 'utf8')).toBe('x\n');
-    writeFileSync(join(places.bin, 'new'), `#!/bin/sh\n${says('3.6.4')}\n`, { mode: 0o755 });
-    renameSync(join(places.bin, 'new'), join(places.bin, 'etcd'));
+    expect(readFileSync(join(searchPaths.bin, 'etcd.asked'), 'utf8')).toBe('x\n');
+    writeFileSync(join(searchPaths.bin, 'new'), `#!/bin/sh\n${versionScript('3.6.4')}\n`, { mode: 0o755 });
+    renameSync(join(searchPaths.bin, 'new'), join(searchPaths.bin, 'etcd'));
     expect(await etcd()).toMatchObject({ version: '3.6.4' });
-    rmSync(join(places.bin, 'etcd'));
+    rmSync(join(searchPaths.bin, 'etcd'));
     expect(await etcd()).toMatchObject({ message: 'etcd is not installed on this host' });
   });
 
   it('names everything that is missing in one error, each with how to install it', async () => {
-    const error = await findPrograms([{ name: 'etcd' }, { name: 'rsync' }], placesWith({})).catch((thrown) => thrown);
+    const error = await findPrograms([{ name: 'etcd' }, { name: 'rsync' }], searchPathsWith({})).catch(
+      (thrown) => thrown,
+    );
     expect(error).toMatchObject({ code: 'operator-needed' });
     expect(error.message).toBe('etcd is not installed on this host; rsync is not installed on this host');
     expect(error.detail.next).toMatch(/etcd-server.*apt-get install rsync/s);

@@ -55,22 +55,22 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
   let current: EtcdMemberState = { phase: 'idle', pid: null, restarts: 0, reason: 'etcd was not started' };
   let running: Promise<void> = Promise.resolve();
 
-  const become = (change: Partial<EtcdMemberState>): void => {
+  const setState = (change: Partial<EtcdMemberState>): void => {
     current = { ...current, ...change };
   };
 
-  const begun = (pid: number, life: AbortSignal): void => {
-    become({ phase: 'starting', pid, reason: 'etcd is starting and not serving yet' });
+  const onSpawned = (pid: number, life: AbortSignal): void => {
+    setState({ phase: 'starting', pid, reason: 'etcd is starting and not serving yet' });
     writePidFile(options, pid);
     prioritizeMember(pid);
     void probeEtcd(options.probe, clock, life).then(
       (serving) => {
         if (!serving || stopping.signal.aborted) return;
         prioritizeMember(pid); // threads that started during the first call
-        become({ phase: 'serving', reason: '' });
+        setState({ phase: 'serving', reason: '' });
       },
       // For example, certificate and key do not match. The daemon stays up and reports it in its health.
-      (thrown: unknown) => become({ reason: `cannot probe etcd: ${asClusterError(thrown).message}` }),
+      (thrown: unknown) => setState({ reason: `cannot probe etcd: ${asClusterError(thrown).message}` }),
     );
   };
 
@@ -85,7 +85,7 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
     }
     const ended = etcdExitReason(child, options.logFile);
     const life = new AbortController();
-    if (child.pid !== undefined) begun(child.pid, life.signal);
+    if (child.pid !== undefined) onSpawned(child.pid, life.signal);
     const trimming = trimLog(options, clock, life.signal);
     const why = await ended;
     life.abort();
@@ -102,11 +102,11 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
         ? `etcd exited ${often}: ${why}; see ${options.logFile}`
         : `etcd exited: ${why}; restarting it`;
       logger.error({ restarts: current.restarts, failing, pauseMs }, reason);
-      become({ phase: failing ? 'failing' : 'crashed', pid: null, reason });
+      setState({ phase: failing ? 'failing' : 'crashed', pid: null, reason });
       await clock.sleep(pauseMs, stopping.signal);
-      if (!stopping.signal.aborted) become({ restarts: current.restarts + 1 });
+      if (!stopping.signal.aborted) setState({ restarts: current.restarts + 1 });
     }
-    become({ phase: 'stopped', pid: null, reason: 'etcd was stopped' });
+    setState({ phase: 'stopped', pid: null, reason: 'etcd was stopped' });
   };
 
   return {
@@ -126,7 +126,7 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
     async stop() {
       const pid = current.pid;
       stopping.abort();
-      become({ phase: 'stopping', reason: 'etcd is being stopped' });
+      setState({ phase: 'stopping', reason: 'etcd is being stopped' });
       const id = pid === null ? null : identify(pid);
       if (id && !(await endProcess(id, clock, stopGraceMs))) logger.error({ pid }, 'etcd did not stop');
       await running;

@@ -16,13 +16,13 @@ it('a voter tracks the addresses of the other etcd members and falls back to the
   expect(otherMembers(data, configured)).toEqual(configured);
   const stop = new AbortController();
   const member = (name: string, ...addresses: string[]) => ({ name, addresses }) as RaftMember;
-  const looks = [
+  const pollResults = [
     [member('n1', '10.0.0.1:2379'), member('n2', '10.0.0.2:2379'), member('')],
     [member('n1', '10.0.0.1:2379'), member('n2', '10.0.0.7:2379'), member('n3', '10.0.0.3:2379')],
   ];
   const members = async (): Promise<RaftMember[]> => {
-    const seen = looks.shift() ?? [];
-    if (looks.length === 0) stop.abort();
+    const seen = pollResults.shift() ?? [];
+    if (pollResults.length === 0) stop.abort();
     return seen;
   };
   await followOtherMembers({ admin: { members }, nodeId: 'n1', data, clock: jumpingClock(), logger }, stop.signal);

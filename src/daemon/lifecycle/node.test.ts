@@ -37,7 +37,7 @@ function failing<T>(failures: { left: number; error?: ClusterError }, work: () =
   };
 }
 
-/** A voter with fake parts, and with an etcd member if `member` is given. `told` lists its calls in order. */
+/** A voter with fake parts, and with an etcd member if `member` is given. `callLog` lists its calls in order. */
 function setup(
   change: {
     member?: Partial<EtcdMember>;
@@ -50,11 +50,11 @@ function setup(
   const base = join(root, String(made));
   mkdirSync(join(base, 'data'), { recursive: true });
   mkdirSync(join(base, 'run'));
-  const told: string[] = [];
-  const tell =
+  const callLog: string[] = [];
+  const recordCall =
     <T>(what: string, value?: T) =>
     async (): Promise<T> => {
-      told.push(what);
+      callLog.push(what);
       return value as T;
     };
   const watch = {
@@ -72,7 +72,7 @@ function setup(
       failing(watch.failures, (): Watch => {
         watch.open.push(prefix);
         watch.hint.push(onChange);
-        return { close: tell('watch closed') as Watch['close'] };
+        return { close: recordCall('watch closed') as Watch['close'] };
       })(),
   } as unknown as Store;
   const logger = { debug: () => undefined, info: () => undefined, warn: () => undefined } as unknown as Logger;
@@ -105,27 +105,27 @@ function setup(
     logger,
     store,
     member: change.member
-      ? ({ stop: tell('etcd stopped'), ready: async () => undefined, ...change.member } as EtcdMember)
+      ? ({ stop: recordCall('etcd stopped'), ready: async () => undefined, ...change.member } as EtcdMember)
       : null,
     heartbeat: {
       start: () => {
         beats = 0;
       },
-      touch: tell('heartbeat: draining'),
+      touch: recordCall('heartbeat: draining'),
       written: () => ({ seq: 0, lastMsAgo: beats }),
-      stop: tell('lease revoked'),
+      stop: recordCall('lease revoked'),
     },
     membership: {
       start: () => undefined,
-      stop: tell('membership stopped'),
+      stop: recordCall('membership stopped'),
       onChange: (listener: () => void) => void watch.seen.push(listener),
       lastView: () => ({ nodes: watch.nodes, ageMs: 0 }),
     },
     leadership: {
       start: () => undefined,
       onChange: () => () => undefined,
-      resign: tell('resigned'),
-      stop: tell('leadership stopped'),
+      resign: recordCall('resigned'),
+      stop: recordCall('leadership stopped'),
       stepDown: async () => undefined,
     },
     verifier: { run: async () => undefined, damaged: () => '' },
@@ -133,7 +133,7 @@ function setup(
     repairReleases: async () => undefined,
     admission: async () => undefined,
     notifier: { ready: () => undefined, status: () => undefined },
-    raft: { isLeader: () => false, getPeers: tell('Raft leader looked for', []) },
+    raft: { isLeader: () => false, getPeers: recordCall('Raft leader looked for', []) },
     journal: { current: async () => null, get: async () => null },
     updater: {
       wake: () => {
@@ -143,18 +143,20 @@ function setup(
         watch.woken += 1;
       },
       lead: (signal: AbortSignal) =>
-        new Promise<void>((done) => signal.addEventListener('abort', () => done(told.push('updater ended') as never))),
+        new Promise<void>((done) =>
+          signal.addEventListener('abort', () => done(callLog.push('updater ended') as never)),
+        ),
     },
     tasks: {
-      drain: () => told.push('tasks drained'),
+      drain: () => callLog.push('tasks drained'),
       running: () => 0,
       endAll: async ({ nodeCommands = false } = {}) => {
-        told.push(nodeCommands ? 'node commands ended' : 'tasks ended');
+        callLog.push(nodeCommands ? 'node commands ended' : 'tasks ended');
         return [];
       },
-      nodeCommandsEnded: tell('node commands waited for'),
+      nodeCommandsEnded: recordCall('node commands waited for'),
     },
-    attached: { run: async () => undefined, sendAway: tell('workers sent away') },
+    attached: { run: async () => undefined, sendAway: recordCall('workers sent away') },
     workerNews: { run: async () => undefined, hint: () => undefined },
     hooks: { afterRestart: async () => undefined },
     ending: new AbortController(),
@@ -163,14 +165,17 @@ function setup(
     etcdUsable: failing(change.etcd ?? { left: 0 }, () => undefined),
     ownMemberId: async () => null,
     mayParticipate: async () => change.later !== true,
-    listen: async () => ({ setServing: (on: boolean) => told.push(`serving: ${on}`), stop: tell('server stopped') }),
+    listen: async () => ({
+      setServing: (on: boolean) => callLog.push(`serving: ${on}`),
+      stop: recordCall('server stopped'),
+    }),
     notifications: async () => undefined,
     upkeep: async () => undefined,
     backups: { run: async () => undefined },
     supersede: async () => undefined,
-    disconnect: tell('disconnected'),
+    disconnect: recordCall('disconnected'),
   } as unknown as VoterParts;
-  return { parts, state, watch, told };
+  return { parts, state, watch, told: callLog };
 }
 
 /** Runs the node, and stops it at the end of the test at the latest. */
@@ -197,18 +202,18 @@ describe('the cleanup of releases', () => {
   function following(record: UpdateRecord | null) {
     const made = setup();
     const { parts, watch } = made;
-    const says = { record, asked: 0, error: null as ClusterError | null };
+    const journalState = { record, asked: 0, error: null as ClusterError | null };
     parts.journal.current = async () => {
-      says.asked += 1;
-      if (says.error !== null) throw says.error;
-      return says.record;
+      journalState.asked += 1;
+      if (journalState.error !== null) throw journalState.error;
+      return journalState.record;
     };
     const change = (next: UpdateRecord | null): void => {
-      says.record = next;
+      journalState.record = next;
       for (const hint of watch.hint) hint();
     };
     Object.assign(parts, { clock: stillClock() });
-    return { ...made, says, change };
+    return { ...made, says: journalState, change };
   }
   const running = aRecord({}, { id: 'u-1' });
   running.target = { ...running.target, buildHash: target };
@@ -223,10 +228,10 @@ describe('the cleanup of releases', () => {
   });
 
   it('keeps the partial release of a running update until that update ends', async () => {
-    const { parts, says, change } = following(running);
+    const { parts, says: journalState, change } = following(running);
     make(parts, `${target}.partial`, `${other}.gone`);
     run(createVoterLifecycle(parts));
-    await expect.poll(() => says.asked).toBeGreaterThan(0);
+    await expect.poll(() => journalState.asked).toBeGreaterThan(0);
     await expect.poll(() => existsSync(at(parts, `${other}.gone`))).toBe(false);
     expect(existsSync(at(parts, `${target}.partial`))).toBe(true);
     change(null);
@@ -234,16 +239,16 @@ describe('the cleanup of releases', () => {
   });
 
   it('keeps the partial release of the next update, and everything while the store is unavailable', async () => {
-    const { parts, says, change } = following(running);
+    const { parts, says: journalState, change } = following(running);
     make(parts, `${target}.partial`, `${other}.partial`);
     run(createVoterLifecycle(parts));
-    await expect.poll(() => says.asked).toBeGreaterThan(0);
-    says.error = new ClusterError('unavailable', 'the store does not answer');
+    await expect.poll(() => journalState.asked).toBeGreaterThan(0);
+    journalState.error = new ClusterError('unavailable', 'the store does not answer');
     change(null);
-    const { asked } = says;
-    await expect.poll(() => says.asked).toBeGreaterThan(asked + 1);
+    const { asked } = journalState;
+    await expect.poll(() => journalState.asked).toBeGreaterThan(asked + 1);
     expect(existsSync(at(parts, `${target}.partial`))).toBe(true);
-    says.error = null;
+    journalState.error = null;
     change({ ...running, id: 'u-2', target: { ...running.target, buildHash: other } });
     await expect.poll(() => existsSync(at(parts, `${target}.partial`))).toBe(false);
     expect(existsSync(at(parts, `${other}.partial`))).toBe(true);
@@ -343,7 +348,7 @@ describe('the lifecycle of a voter', () => {
   });
 
   it('closes a watch that opens only after the shutdown began', async () => {
-    const { parts, state, told } = setup();
+    const { parts, state, told: callLog } = setup();
     let grant = (_: Watch): void => undefined;
     const granted = new Promise<Watch>((done) => {
       grant = done;
@@ -352,8 +357,8 @@ describe('the lifecycle of a voter', () => {
     const { stop } = run(createVoterLifecycle(parts));
     await expect.poll(() => state.notReady).toBe('');
     await stop();
-    grant({ close: async () => void told.push('late watch closed') });
-    await expect.poll(() => told).toContain('late watch closed');
+    grant({ close: async () => void callLog.push('late watch closed') });
+    await expect.poll(() => callLog).toContain('late watch closed');
   });
 
   it('retries the start of its etcd member and reports why it is unhealthy', async () => {
@@ -385,15 +390,15 @@ describe('the lifecycle of a voter', () => {
   });
 
   it('shuts down in the least disruptive order', async () => {
-    const { parts, state, watch, told } = setup({ member: { start: async () => undefined } });
+    const { parts, state, watch, told: callLog } = setup({ member: { start: async () => undefined } });
     bootstrapped(parts);
     const { stop } = run(createVoterLifecycle(parts));
     await expect.poll(() => watch.open.length).toBe(2);
-    await expect.poll(() => told).toContain('serving: true');
-    const before = told.length;
+    await expect.poll(() => callLog).toContain('serving: true');
+    const before = callLog.length;
     await stop();
     expect(state.stopping).toBe(true);
-    expect(told.slice(before)).toEqual([
+    expect(callLog.slice(before)).toEqual([
       'serving: false',
       'tasks drained',
       'updater ended',

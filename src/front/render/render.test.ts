@@ -78,8 +78,8 @@ n3    voter  healthy  0.1.0 09ab09ab09  -      400ms  127.0.0.1:21003
     const [some] = status.nodes;
     if (some === undefined) throw new Error('a status without nodes');
     status.nodes = Array.from({ length: 1000 }, (_, at) => ({ ...some, nodeId: `s${at + 1}` }));
-    const sick = status.nodes[700];
-    if (sick) Object.assign(sick, { healthy: false, reasons: ['its disk is full'] });
+    const unhealthyNode = status.nodes[700];
+    if (unhealthyNode) Object.assign(unhealthyNode, { healthy: false, reasons: ['its disk is full'] });
     const shown = text(statusLines(status, 12)).split('\n');
     expect(shown).toHaveLength(12 + 1);
     expect(shown[0]).toMatch(/^quorum 3 of 3/);
@@ -94,7 +94,7 @@ n3    voter  healthy  0.1.0 09ab09ab09  -      400ms  127.0.0.1:21003
     status.cluster.raftLeader = null;
     status.release = null;
     expect(text(statusLines(status))).toContain(
-      'leader none (epoch 3)   raft leader none (term 4)\nrelease none committed',
+      'leader none (epoch 3)   raft leader none (term 4)\nrelease as installed',
     );
   });
 });
@@ -260,7 +260,7 @@ out of service for this update: n2
 });
 
 describe('a terminal of 100 columns', () => {
-  const columnsMost = 100;
+  const maxColumns = 100;
   const widest = (rows: Line[]): number =>
     Math.max(
       ...text(rows)
@@ -286,20 +286,20 @@ describe('a terminal of 100 columns', () => {
       on.trial = { ...trial, bootsUsed: 2, bootsMax: 3, healthyInMs: 119_000, commitInMs: 119_000 };
       Object.assign(on, { healthy: false, reasons: ['its etcd does not serve yet'] });
     }
-    expect(widest(statusLines(status))).toBeLessThanOrEqual(columnsMost);
+    expect(widest(statusLines(status))).toBeLessThanOrEqual(maxColumns);
   });
 
   it('fits a report with every step', () => {
     const durations = { stage: 4800, drain: 73, activate: 829, health: 61_000, commit: 717, stability: 3700 };
     const tasks = seven.map((nodeId) => fakeTask(nodeId, { durations }));
-    expect(widest(reportLines(reportOf(fakeRecord({ tasks }), 5000, 30_000)))).toBeLessThanOrEqual(columnsMost);
+    expect(widest(reportLines(reportOf(fakeRecord({ tasks }), 5000, 30_000)))).toBeLessThanOrEqual(maxColumns);
   });
 
   it('fits the lists of updates and releases', () => {
     const { state, target, startedAt, endedAt } = fakeRecord();
     const update = { id: 'u-20260217150000-9871fc', kind: 'update' as const, state, outcome: 'rolled-back' as const };
     const of = { target, startedAt, endedAt, startedBy: 'operator/margarethe.lang@home (as root@vienna-1)', nodes: 7 };
-    expect(widest(updatesTable([{ ...update, ...of }]))).toBeLessThanOrEqual(columnsMost);
+    expect(widest(updatesTable([{ ...update, ...of }]))).toBeLessThanOrEqual(maxColumns);
     const on = {
       builtAt: '2026-02-17T14:30:00Z',
       onNodes: seven,
@@ -307,7 +307,7 @@ describe('a terminal of 100 columns', () => {
       committed: true,
       quarantine: null,
     };
-    expect(widest(releasesTable([{ ...newRelease, ...on }]))).toBeLessThanOrEqual(columnsMost);
+    expect(widest(releasesTable([{ ...newRelease, ...on }]))).toBeLessThanOrEqual(maxColumns);
   });
 });
 

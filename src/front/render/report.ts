@@ -88,8 +88,8 @@ const maxUserWidth = 11;
  * value.
  */
 const userOf = (by: string): string => {
-  const [, certified = by] = /^(\w+\/[^ ]+) \(as /.exec(by) ?? /\((\w+\/[^ )]+)\)$/.exec(by) ?? [];
-  return certified.replace(/^(operator|deployer|viewer)\//, '');
+  const [, identity = by] = /^(\w+\/[^ ]+) \(as /.exec(by) ?? /\((\w+\/[^ )]+)\)$/.exec(by) ?? [];
+  return identity.replace(/^(operator|deployer|viewer)\//, '');
 };
 
 export function updatesTable(updates: UpdateSummary[]): Line[] {

@@ -11,7 +11,7 @@ import { type Line, line, releaseText, type Span, short, span, table } from './t
 export function statusLines(status: ClusterStatus, maxRows = Number.POSITIVE_INFINITY): Line[] {
   const rows: Line[] = [
     clusterLine(status),
-    [span('release '), span(status.release === null ? 'none committed by an update yet' : short(status.release))],
+    [span('release '), span(status.release === null ? 'as installed (no update yet)' : short(status.release))],
   ];
   const store = storeLine(status);
   if (store !== null) rows.push(store);

@@ -27,9 +27,10 @@ export function clean(text: string): string {
 
 /** Removes all control characters from complete output, except newlines, tabs and our own colours. */
 export function cleanOutput(text: string): string {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern must match them
-  const obeyed = /(\u001b\[(?:0|1|2|31|32|33)m)|[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u202a-\u202e\u2066-\u2069]/g;
-  return text.replace(obeyed, (_, colour?: string) => colour ?? ' ');
+  const controlPattern =
+    // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern must match them
+    /(\u001b\[(?:0|1|2|31|32|33)m)|[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u202a-\u202e\u2066-\u2069]/g;
+  return text.replace(controlPattern, (_, colour?: string) => colour ?? ' ');
 }
 
 /** JSON that is safe for a terminal: it also escapes the control characters that JSON.stringify leaves as they are. */

@@ -31,10 +31,10 @@ function fakeControl(change: Partial<Control> = {}): Control {
 }
 
 export function fakeSession(control: Partial<Control> = {}, change: Partial<Session> = {}): Session {
-  const whole = fakeControl(control);
+  const fullControl = fakeControl(control);
   return {
-    control: whole,
-    watch: (id, after, signal) => whole.watch(id, after, signal),
+    control: fullControl,
+    watch: (id, after, signal) => fullControl.watch(id, after, signal),
     push: async () => ({ bytesTransferred: 5000 }),
     exec: async () => ({ exitCode: 0, signal: null, timedOut: false }),
     lastChanges: async () => [],

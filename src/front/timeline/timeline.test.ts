@@ -46,8 +46,10 @@ const events = [
 describe('the timeline of an update', () => {
   it('has the steps of each node with their times and last waits', () => {
     const { lanes, marks, totalMs } = timelineOf(record, events);
-    const told = lanes.map(({ stretches }) => stretches.map(({ part, fromMs, toMs }) => `${part} ${fromMs}-${toMs}`));
-    expect(told).toEqual([
+    const entries = lanes.map(({ stretches }) =>
+      stretches.map(({ part, fromMs, toMs }) => `${part} ${fromMs}-${toMs}`),
+    );
+    expect(entries).toEqual([
       [
         ...['stage 1000-4000', 'drain 5000-6000', 'activate 6000-7000', 'health 7000-9000'],
         ...['stability 9000-12000', 'commit 12000-13000'],
@@ -102,9 +104,9 @@ it('the HTML report escapes text from releases and operators', () => {
       evidence: [evil, 'b'],
     },
   });
-  const told = [event(1, evil, { ...step('activate'), text: evil }), event(2, evil, { ...waits(evil, evil) })];
-  const timeline = timelineOf(hostile, told);
-  const page = reportPage({ record: hostile, events: told, timeline, report: reportOf(hostile, 0, 1) });
+  const entries = [event(1, evil, { ...step('activate'), text: evil }), event(2, evil, { ...waits(evil, evil) })];
+  const timeline = timelineOf(hostile, entries);
+  const page = reportPage({ record: hostile, events: entries, timeline, report: reportOf(hostile, 0, 1) });
   expect(page).toContain("&lt;script>alert(1)&lt;/script>&quot; onload='x'");
   for (const bad of ['<script', `" onload`, '\u202e']) expect(page).not.toContain(bad);
   expect(page).toContain(`content="default-src 'none'; style-src 'unsafe-inline'"`);

@@ -100,8 +100,8 @@ export function timelineOf(record: UpdateRecord, events: readonly UpdateEvent[])
   };
 
   for (const [nodeId, phase] of phases) lanes.set(nodeId, { nodeId, phase, stretches: [] });
-  const whole: Lane = { nodeId: '', phase: '', stretches: [] };
-  lanes.set('', whole);
+  const updateLane: Lane = { nodeId: '', phase: '', stretches: [] };
+  lanes.set('', updateLane);
   for (const event of events) {
     // The clocks of two leaders may differ, so an event is never placed before its predecessor.
     lastMs = Math.max(lastMs, Date.parse(event.at) - beganMs || 0);
@@ -124,8 +124,8 @@ export function timelineOf(record: UpdateRecord, events: readonly UpdateEvent[])
   const endedMs = record.endedAt === '' ? lastMs : Math.max(lastMs, Date.parse(record.endedAt) - beganMs);
   for (const nodeId of [...open.keys()]) end(nodeId, endedMs);
   // Short gaps between two nodes do not count as waits.
-  whole.stretches = whole.stretches.filter(({ fromMs, toMs }) => toMs - fromMs >= minWaitMs);
-  if (whole.stretches.length === 0) lanes.delete('');
+  updateLane.stretches = updateLane.stretches.filter(({ fromMs, toMs }) => toMs - fromMs >= minWaitMs);
+  if (updateLane.stretches.length === 0) lanes.delete('');
   return { updateId: record.id, totalMs: Math.max(1, endedMs), lanes: [...lanes.values()], marks };
 }
 

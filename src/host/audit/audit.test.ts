@@ -43,8 +43,8 @@ const newest = async (): Promise<string> => (await auditFiles(dir)).at(-1)?.path
 const linesOf = (path: string): string[] => readFileSync(path, 'utf8').split('\n').slice(0, -1);
 
 it('the audit chain continues across daemon restarts and concurrent node commands', async () => {
-  const [daemon, verb] = [open(), open()];
-  await Promise.all([write(daemon, 5), write(verb, 5)]);
+  const [daemon, nodeCommand] = [open(), open()];
+  await Promise.all([write(daemon, 5), write(nodeCommand, 5)]);
   await write(open(), 1);
   expect(await checkAudit(dir, [])).toMatchObject({ first: 1, last: { seq: 11 }, torn: 0, broken: null });
 });
@@ -119,9 +119,9 @@ it('a rewritten audit chain is consistent but differs from the hashes in the sto
 
 it('a full disk fails only callers that wait for their audit line, and the chain continues afterwards', async () => {
   let full = false;
-  const said: unknown[] = [];
+  const warnings: unknown[] = [];
   const audit = open({
-    logger: { warn: (fields) => void said.push(fields) },
+    logger: { warn: (fields) => void warnings.push(fields) },
     append: async (path, text) => {
       if (!full) return appendDurably(path, text);
       appendFileSync(path, text.slice(0, 30)); // A partial write, as on a full disk.
@@ -136,7 +136,7 @@ it('a full disk fails only callers that wait for their audit line, and the chain
   });
   audit.note(event('a rollback'));
   await audit.close();
-  expect(said).toMatchObject([{ what: 'a rollback', seen: expect.stringContaining('ENOSPC') }]);
+  expect(warnings).toMatchObject([{ what: 'a rollback', seen: expect.stringContaining('ENOSPC') }]);
   full = false;
   await write(audit, 1);
   expect(await checkAudit(dir, [])).toMatchObject({ last: { seq: 3 }, torn: 1, broken: null });

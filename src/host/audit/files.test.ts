@@ -29,8 +29,8 @@ it('recent changes list each operator call once and omit command lines', async (
   await audit.write(event({ method: 'ExecuteTask', what: 'cat /srv/secret', call: 'c2' }));
   await audit.write(event({ outcome: 'refused', call: 'c1' }));
   const dir = join(base, 'audit');
-  const told = (await lastChanges(dir, 10)).map(({ what, outcome }) => `${what}: ${outcome}`);
-  expect(told).toEqual(['pause u-1: refused', 'a command: done']);
+  const listed = (await lastChanges(dir, 10)).map(({ what, outcome }) => `${what}: ${outcome}`);
+  expect(listed).toEqual(['pause u-1: refused', 'a command: done']);
   expect(await lastChanges(dir, 1)).toHaveLength(1);
 });
 

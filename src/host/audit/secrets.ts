@@ -19,8 +19,8 @@ export function withoutSecrets(text: string, instead: string): string {
       .replace(/\b[A-Z2-9]{4}(-[A-Z2-9]{4}){7}\b/g, instead) // The recovery key.
       .replace(/(:\/\/[^\s:/@]*:)[^\s/@]+@/g, `$1${instead}@`)
       .replace(/\b((?:basic|bearer|negotiate)\s+)[^\s'"\\,]+/gi, `$1${instead}`)
-      .replace(secretAssignment, (whole, name: string, value: string) => {
-        if (/^["']?(basic|bearer|negotiate)\b/i.test(value)) return whole; // Already redacted; keep the scheme.
+      .replace(secretAssignment, (match, name: string, value: string) => {
+        if (/^["']?(basic|bearer|negotiate)\b/i.test(value)) return match; // Already redacted; keep the scheme.
         const quote = /^(["']).*\1$/s.test(value) ? value[0] : '';
         return `${name}${quote}${instead}${quote}`;
       })
@@ -45,8 +45,8 @@ export function redactCommand(argv: readonly string[]): string {
 function redactArgument(word: string): string {
   const rest = word
     .replace(/-----BEGIN [\s\S]*/, hidden)
-    .replace(/([\w-]+)=("[^"]*"|'[^']*'|[^\s;&|]+)/g, (whole, name: string) =>
-      secretName.test(name) ? `${name}=${hidden}` : whole,
+    .replace(/([\w-]+)=("[^"]*"|'[^']*'|[^\s;&|]+)/g, (match, name: string) =>
+      secretName.test(name) ? `${name}=${hidden}` : match,
     );
   return withoutSecrets(rest, hidden);
 }

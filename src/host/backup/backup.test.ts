@@ -167,7 +167,7 @@ describe('the selected etcd snapshot tool', () => {
     vi.stubEnv('PATH', join(own, 'path'));
     const asked = snapshotTool({ path: join(own, 'beside/etcd'), version: etcd });
     const found = await asked.finally(() => vi.unstubAllEnvs());
-    const place = 'tool' in found && found.tool !== 'etcdutl' ? 'beside' : 'path';
-    expect('version' in found && `${place} ${found.version}`).toBe(wanted);
+    const location = 'tool' in found && found.tool !== 'etcdutl' ? 'beside' : 'path';
+    expect('version' in found && `${location} ${found.version}`).toBe(wanted);
   });
 });

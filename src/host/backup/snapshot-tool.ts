@@ -33,23 +33,23 @@ export async function snapshotTool(etcd?: {
   const names = ['etcdutl', 'etcdctl'];
   // If etcd is a symlink, also search the directory of its target.
   const dirs = etcd === undefined ? [] : [...new Set([etcd.path, realPath(etcd.path)].map((path) => dirname(path)))];
-  const beside = dirs.flatMap((place) => names.map((name) => join(place, name)));
-  const asked = await Promise.all([...beside, ...names].map(readToolVersion));
-  const found = asked.flatMap((one) => (one === null ? [] : [one]));
+  const beside = dirs.flatMap((dir) => names.map((name) => join(dir, name)));
+  const probed = await Promise.all([...beside, ...names].map(readToolVersion));
+  const found = probed.flatMap((one) => (one === null ? [] : [one]));
   if (found.length === 0) return { none: 'neither etcdutl nor etcdctl is installed on this host' };
   // Since 3.6, etcdctl prints its help for these commands and exits with code 0.
-  const able = found.filter(({ tool, version }) => !tool.endsWith('etcdctl') || !(minorOf(version) >= 3006));
-  const [first] = able;
+  const capable = found.filter(({ tool, version }) => !tool.endsWith('etcdctl') || !(minorOf(version) >= 3006));
+  const [first] = capable;
   if (first === undefined) {
     return { none: `etcdctl ${found[0]?.version} no longer handles snapshot files, and etcdutl is not installed` };
   }
   const own = minorOf(etcd?.version ?? '');
-  const fits = able.filter(({ version }) => !(minorOf(version) > own));
+  const fits = capable.filter(({ version }) => !(minorOf(version) > own));
   const newest = (one: SnapshotTool, other: SnapshotTool): SnapshotTool =>
     minorOf(other.version) > minorOf(one.version) ? other : one;
   const oldest = (one: SnapshotTool, other: SnapshotTool): SnapshotTool =>
     minorOf(other.version) < minorOf(one.version) ? other : one;
-  return fits.length > 0 ? fits.reduce(newest) : able.reduce(oldest);
+  return fits.length > 0 ? fits.reduce(newest) : capable.reduce(oldest);
 }
 
 function realPath(path: string): string {
@@ -61,8 +61,8 @@ function realPath(path: string): string {
 }
 
 async function readToolVersion(tool: string): Promise<SnapshotTool | null> {
-  const asked = promisify(execFile)(tool, ['version'], { env: toolEnv(), cwd: '/', timeout: versionMs });
-  return asked.then(
+  const probed = promisify(execFile)(tool, ['version'], { env: toolEnv(), cwd: '/', timeout: versionMs });
+  return probed.then(
     ({ stdout }) => ({ tool, version: /version: (\S+)/.exec(stdout)?.[1] ?? '' }),
     () => null,
   );

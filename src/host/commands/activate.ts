@@ -53,12 +53,12 @@ export async function activate(deps: NodeCommandDeps, request: ActivateRequest):
     refuseFailedBefore(deps, request);
     await deps.admit?.(join(nodePaths(deps.base).releases, release), release);
     const knownGood = requireRollbackTarget(deps);
-    const look = () => deps.quorumCheck({ updateId, acceptDowntime: request.acceptDowntime ?? false, epoch });
-    await look();
+    const checkQuorum = () => deps.quorumCheck({ updateId, acceptDowntime: request.acceptDowntime ?? false, epoch });
+    await checkQuorum();
     if (deps.hooks !== undefined) {
       await deps.hooks.beforeRestart({ updateId, release });
       // The hook may be slow, and the last quorum check must come right before the stop (P1).
-      await undoHookOnFailure(deps, look);
+      await undoHookOnFailure(deps, checkQuorum);
     }
     await deps.notifyUsers?.(`claudecluster: ${deps.nodeId} is restarting now for update ${updateId}.`);
     const { nodeId, service, clock } = deps;

@@ -32,7 +32,7 @@ const update = { release: next, updateId: 'u1', epoch: 5 };
 
 let base = '';
 let nowMs = 0;
-let said: string[] = [];
+let calls: string[] = [];
 let clusterEpoch = 5;
 let deps: NodeCommandDeps;
 
@@ -53,14 +53,16 @@ beforeEach(() => {
   base = mkdtempSync(join(tmpdir(), 'verbs-'));
   nowMs = 1_000_000;
   clusterEpoch = 5;
-  said = [];
+  calls = [];
   for (const hash of [good, next, other]) {
     mkdirSync(join(base, 'releases', hash), { recursive: true });
     for (const file of ['index.js', 'guard.js', 'version.json']) writeFileSync(join(base, 'releases', hash, file), '');
   }
   symlinkSync(`releases/${good}`, join(base, 'dist'));
   const note = (what: string) => async (): Promise<void> => {
-    said.push(`${what} ${lstatSync(join(base, 'dist')).isSymbolicLink() && installed() === next ? 'after' : 'before'}`);
+    calls.push(
+      `${what} ${lstatSync(join(base, 'dist')).isSymbolicLink() && installed() === next ? 'after' : 'before'}`,
+    );
   };
   deps = {
     base,
@@ -89,7 +91,7 @@ const healthy = (hash: string): void => writeHealthyMarker(base, 'i1', hash, clo
 const has = (name: string): boolean => existsSync(join(base, name));
 
 /** Creates a release whose tree matches its hash. */
-function addWhole(): string {
+function addIntactRelease(): string {
   const at = join(base, 'releases', 'new');
   mkdirSync(at);
   for (const file of ['index.js', 'guard.js']) writeFileSync(join(at, file), '// whole');
@@ -111,13 +113,13 @@ async function onTrial(): Promise<void> {
   await activate(deps, update);
   guard('start');
   healthy(next);
-  said = [];
+  calls = [];
 }
 
 describe('node activate', () => {
   it('verifies, checks the quorum and arms before the switch, and asks for the restart after it', async () => {
     const done = await activate(deps, { ...update, trialMs: 90_000, healthTimeoutMs: 30_000, bootsMax: 2 });
-    expect(said).toEqual(['verify before', 'quorum before', 'arm before', 'restart after']);
+    expect(calls).toEqual(['verify before', 'quorum before', 'arm before', 'restart after']);
     expect(done).toMatchObject({ ok: true, changed: true, installed: next });
     expect(done.trial).toEqual({
       updateId: 'u1',
@@ -144,14 +146,14 @@ describe('node activate', () => {
 
   it('when repeated, requests the restart until the release has started, then does nothing', async () => {
     await activate(deps, update);
-    said = [];
+    calls = [];
     expect(await activate(deps, update)).toMatchObject({ changed: false });
-    expect(said).toEqual(['verify after', 'arm after', 'restart after']);
+    expect(calls).toEqual(['verify after', 'arm after', 'restart after']);
     guard('start');
-    said = [];
+    calls = [];
     clusterEpoch = 6;
     expect(await activate(deps, { ...update, epoch: 6 })).toMatchObject({ changed: false, trial: { bootsUsed: 1 } });
-    expect(said).toEqual(['verify after']);
+    expect(calls).toEqual(['verify after']);
   });
 
   it('does nothing for the installed release', async () => {
@@ -213,10 +215,10 @@ describe('node activate', () => {
   });
 
   it('runs the hook before arming the trial, and checks the quorum again afterwards', async () => {
-    const note = (what: string) => async (): Promise<void> => void said.push(`${what} ${has('trial.json')}`);
+    const note = (what: string) => async (): Promise<void> => void calls.push(`${what} ${has('trial.json')}`);
     const hooks = { beforeRestart: note('hook'), afterRestart: note('after') };
     await activate({ ...deps, hooks, notifyUsers: note('wall') }, update);
-    expect(said).toEqual([
+    expect(calls).toEqual([
       'verify before',
       'quorum before',
       'hook false',
@@ -228,20 +230,20 @@ describe('node activate', () => {
   });
 
   it('changes nothing if the beforeRestart hook fails', async () => {
-    const hooks = { beforeRestart: failWith('refused'), afterRestart: async () => void said.push('after') };
+    const hooks = { beforeRestart: failWith('refused'), afterRestart: async () => void calls.push('after') };
     await expect(activate({ ...deps, hooks }, update)).rejects.toMatchObject({ code: 'refused' });
     expect([installed(), has('trial.json'), has('dist.bak')]).toEqual([good, false, false]);
-    expect(said).toEqual(['verify before', 'quorum before']);
+    expect(calls).toEqual(['verify before', 'quorum before']);
   });
 
   it('runs afterRestart if it fails after beforeRestart, unless the trial is open', async () => {
-    const hooks = { beforeRestart: async () => {}, afterRestart: async () => void said.push('after') };
+    const hooks = { beforeRestart: async () => {}, afterRestart: async () => void calls.push('after') };
     const unwatched = { ...deps.serviceManager, armTrial: failWith('service-manager') };
     await expect(activate({ ...deps, hooks, serviceManager: unwatched }, update)).rejects.toThrow();
-    expect(said.filter((what) => what === 'after')).toHaveLength(1);
+    expect(calls.filter((what) => what === 'after')).toHaveLength(1);
     const unasked = { ...deps.serviceManager, requestRestart: failWith('service-manager') };
     await expect(activate({ ...deps, hooks, serviceManager: unasked }, update)).rejects.toThrow();
-    expect([has('trial.json'), said.filter((what) => what === 'after').length]).toEqual([true, 1]);
+    expect([has('trial.json'), calls.filter((what) => what === 'after').length]).toEqual([true, 1]);
   });
 
   it('ends the probation of the running release, which becomes the known-good release', async () => {
@@ -308,7 +310,7 @@ describe('node commit', () => {
   it('removes the trial, cleans up, and does nothing when repeated', async () => {
     await onTrial();
     expect(await commit(deps, update)).toMatchObject({ changed: true, installed: next, trial: null });
-    expect(said).toEqual(['verify after', 'disarm after', 'prune after']);
+    expect(calls).toEqual(['verify after', 'disarm after', 'prune after']);
     for (const name of ['trial.json', 'dist.bak', 'trial.progress.json']) expect(has(name), name).toBe(false);
     expect(await commit(deps, update)).toMatchObject({ changed: false, installed: next });
   });
@@ -326,7 +328,7 @@ describe('node commit', () => {
 
   it('of a crashing release is rolled back after three starts, and a late command cannot reactivate it', async () => {
     // The tree must match its hash, or the guard would blame the disk.
-    const release = addWhole();
+    const release = addIntactRelease();
     const onIt = { ...update, release };
     await committedOn(onIt);
     for (let start = 0; start < 3; start += 1) expect(guard('start')).toMatchObject({ action: 'start', release });
@@ -338,7 +340,7 @@ describe('node commit', () => {
   });
 
   it('of a release that is damaged later is rolled back without blaming the release (P10)', async () => {
-    const release = addWhole();
+    const release = addIntactRelease();
     await committedOn({ ...update, release });
     writeFileSync(join(base, 'releases', release, 'index.js'), '#!');
     for (let start = 0; start < 3; start += 1) expect(guard('start')).toMatchObject({ action: 'start', release });
@@ -375,8 +377,8 @@ describe('node commit', () => {
 
   it('keeps the trial if the store cannot confirm a new leader, and succeeds on retry', async () => {
     await onTrial();
-    const silent = { ...deps, storeEpoch: failWith('unavailable') };
-    await expect(commit(silent, { updateId: 'u1', epoch: 6 })).rejects.toMatchObject({ code: 'unavailable' });
+    const storeDown = { ...deps, storeEpoch: failWith('unavailable') };
+    await expect(commit(storeDown, { updateId: 'u1', epoch: 6 })).rejects.toMatchObject({ code: 'unavailable' });
     expect([has('trial.json'), readEpoch(base)]).toEqual([true, 5]);
     clusterEpoch = 6;
     expect(await commit(deps, { updateId: 'u1', epoch: 6 })).toMatchObject({ changed: true, installed: next });
@@ -431,17 +433,17 @@ describe('node rollback', () => {
       changed: true,
       installed: good,
     });
-    expect(said).toEqual(['disarm before', 'restart before']);
+    expect(calls).toEqual(['disarm before', 'restart before']);
     expect(readLastRollback(base)).toMatchObject({
       cause: 'leader',
       why: expect.stringMatching(/^lag/),
       release: next,
       knownGood: good,
     });
-    said = [];
+    calls = [];
     healthy(good);
     expect(await rollback(deps, { updateId: 'u1', epoch: 6 })).toMatchObject({ changed: false });
-    expect(said).toEqual([]);
+    expect(calls).toEqual([]);
   });
 
   it('when repeated, requests the restart again while the health marker names the failed release', async () => {
@@ -450,7 +452,7 @@ describe('node rollback', () => {
     await expect(rollback({ ...deps, serviceManager }, {})).rejects.toMatchObject({ code: 'service-manager' });
     expect(installed()).toBe(good);
     await rollback(deps, { updateId: 'u1' });
-    expect(said).toContain('restart before');
+    expect(calls).toContain('restart before');
   });
 
   for (const [when, waitMs] of [
@@ -463,9 +465,9 @@ describe('node rollback', () => {
       nowMs += 500;
       healthy(good);
       nowMs += waitMs;
-      said = [];
+      calls = [];
       expect(await rollback(deps, { updateId: 'u1', epoch: 5 })).toMatchObject({ changed: true, installed: good });
-      expect(said).not.toContain('restart before');
+      expect(calls).not.toContain('restart before');
       expect(has('trial.json')).toBe(false);
     });
   }
@@ -474,9 +476,9 @@ describe('node rollback', () => {
     healthy(good);
     nowMs += 500;
     await activate(deps, update);
-    said = [];
+    calls = [];
     await rollback(deps, { updateId: 'u1', epoch: 5 });
-    expect(said).toContain('restart before');
+    expect(calls).toContain('restart before');
   });
 
   it('needs no update or epoch from an operator, and explains what to do without a trial', async () => {

@@ -87,7 +87,7 @@ function runsKnownGood(deps: NodeCommandDeps, armed: Trial | null): boolean {
   return marker.bootId === (deps.bootId ?? readBootId()) && (armed === null || marker.atMs > armed.startedAtMs);
 }
 
-interface Found {
+interface InitialGuardRun {
   /** The result of the guard's initial cleanup run. */
   first: GuardResult;
   /** The trial as it was before that run. */
@@ -97,7 +97,7 @@ interface Found {
 async function rollbackAgain(
   deps: NodeCommandDeps,
   updateId: string | undefined,
-  { first, armed }: Found,
+  { first, armed }: InitialGuardRun,
 ): Promise<NodeCommandResult> {
   const { nodeId, base } = deps;
   const last = readLastRollback(base);
@@ -118,7 +118,7 @@ async function rollbackAgain(
       nodeId,
       seen: `releases/${readInstalled(base) ?? '?'} is committed`,
       wanted: 'a trial',
-      next: 'to return to an earlier release: claudecluster updates revert',
+      next: 'to return to an earlier release: claudecluster releases list, then claudecluster update HASH',
     });
   }
   if (last?.updateId !== updateId && committedUpdate(base) === updateId) {
@@ -126,7 +126,7 @@ async function rollbackAgain(
       nodeId,
       seen: 'its trial has ended in a commit',
       wanted: 'a trial',
-      next: `to undo a committed update: claudecluster updates revert ${updateId}`,
+      next: `while the update runs: claudecluster updates revert ${updateId}; afterwards: claudecluster update PREVIOUS_HASH`,
     });
   }
   // The switch may have happened without its restart. The healthy process must run the installed release.

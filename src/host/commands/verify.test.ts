@@ -23,7 +23,7 @@ beforeEach(async () => {
 });
 afterEach(() => removeDir(base));
 
-const look = () => verifyNodeReleases({ base, nodeId: 'n1', clock: systemClock, verifyRelease });
+const runVerification = () => verifyNodeReleases({ base, nodeId: 'n1', clock: systemClock, verifyRelease });
 function write(hash: string, text: string): void {
   const path = join(base, 'releases', hash, 'x.txt');
   chmodSync(path, 0o644);
@@ -33,7 +33,7 @@ function write(hash: string, text: string): void {
 
 describe('verification of the known-good release', () => {
   it('records an intact release, including one that an older build committed', async () => {
-    expect(await look()).toMatchObject({ ok: true, whole: true, release: good, damaged: [] });
+    expect(await runVerification()).toMatchObject({ ok: true, whole: true, release: good, damaged: [] });
     expect(readLastVerification(base)).toMatchObject({ release: good });
     expect(committedHere(base)).toEqual([good]);
     expect(whyDamaged(base, good, null)).toBe('');
@@ -41,24 +41,24 @@ describe('verification of the known-good release', () => {
 
   it('marks a damaged release, names the file, and clears the mark after a repair', async () => {
     write(good, 'rot');
-    const seen = await look();
+    const seen = await runVerification();
     expect(seen).toMatchObject({ ok: false, whole: false, error: { code: 'verify-failed', detail: { nodeId: 'n1' } } });
     expect(seen.error?.detail.seen).toContain('x.txt');
     expect(damageOf(base, null)).toMatchObject([{ release: good, inUse: true }]);
     expect(whyDamaged(base, good, null)).toContain(`claudecluster node stage ${good} --from NODE`);
     write(good, '1');
-    expect(await look()).toMatchObject({ ok: true, damaged: [] });
+    expect(await runVerification()).toMatchObject({ ok: true, damaged: [] });
     expect(readDamage(base)).toEqual([]);
   });
 
   it('lists a damaged unused release without making the node unhealthy', async () => {
     markDamaged(base, { release: other, why: 'rot', at: 'x' });
     write(other, 'rot');
-    expect(await look()).toMatchObject({ ok: true, whole: true, damaged: [{ release: other }] });
+    expect(await runVerification()).toMatchObject({ ok: true, whole: true, damaged: [{ release: other }] });
     expect(damageOf(base, null)).toMatchObject([{ release: other, inUse: false }]);
     expect(whyDamaged(base, good, null)).toBe('');
     await removeTree(join(base, 'releases', other));
-    await look();
+    await runVerification();
     expect(damageOf(base, null)).toEqual([]);
   });
 
@@ -70,12 +70,12 @@ describe('verification of the known-good release', () => {
     const limits = { healthTimeoutMs: 1, trialMs: 2, bootsMax: 3 };
     const trial: Trial = { v: 1, ...of, ...limits, bootId: 'b', startedAtMs: 0, armedAt: 'x' };
     writeFileSync(join(base, 'trial.ending.json'), JSON.stringify(trial));
-    expect(await look()).toMatchObject({ whole: true, release: good });
+    expect(await runVerification()).toMatchObject({ whole: true, release: good });
     expect(committedHere(base)).toEqual([]);
   });
 
   it('ignores a result from another release or boot', async () => {
-    await look();
+    await runVerification();
     expect(readLastVerification(base, 'another boot')).toBeNull();
     rmSync(join(base, 'dist'));
     symlinkSync(`releases/${other}`, join(base, 'dist'));
@@ -85,7 +85,7 @@ describe('verification of the known-good release', () => {
   it('keeps a result that could not be written until a later one is on disk', async () => {
     const unwritten = { damaged: [{ release: good, why: 'told by the guard', at: 'x' }], atMs: systemClock.nowMs() };
     expect(whyDamaged(base, good, unwritten)).toContain('told by the guard');
-    await look();
+    await runVerification();
     expect(whyDamaged(base, good, unwritten)).toBe('');
     expect(readFileSync(join(base, 'data/last-look.json'), 'utf8')).toContain(good);
   });

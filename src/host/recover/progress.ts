@@ -77,12 +77,12 @@ export interface Swap {
  * entry is done once it has left `fresh`. Throws errno errors.
  */
 export function swapIn(
-  { target: place, fresh, aside }: Swap,
+  { target: targetDir, fresh, aside }: Swap,
   names: readonly string[],
   disk: Disk = createDisk(),
 ): void {
   for (const name of names) {
-    const [old, next, kept] = [place, fresh, aside].map((dir) => join(dir, name)) as [string, string, string];
+    const [old, next, kept] = [targetDir, fresh, aside].map((dir) => join(dir, name)) as [string, string, string];
     if (!existsSync(next)) continue;
     disk.mkdir(dirname(kept));
     disk.mkdir(dirname(old));

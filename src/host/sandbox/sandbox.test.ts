@@ -196,9 +196,9 @@ describe('a sandboxed command', () => {
   });
 
   it('is not started, or is stopped, if the client sends invalid frames', async () => {
-    const said = async (word: Buffer): Promise<string> => {
+    const replyTo = async (sentBytes: Buffer): Promise<string> => {
       const socket = connect(path);
-      socket.write(word);
+      socket.write(sentBytes);
       for await (const { kind, payload } of framesOf(socket, known)) {
         if (kind !== frameKinds.end) continue;
         socket.destroy();
@@ -206,9 +206,9 @@ describe('a sandboxed command', () => {
       }
       return 'nothing';
     };
-    expect(await said(Buffer.from('GET / HTTP/1.1\r\n\r\n'))).toContain('unknown frame kind 71');
-    expect(await said(frame(frameKinds.stdin, Buffer.from('first')))).toContain('it must be the first frame');
-    expect(await said(frame(frameKinds.request, Buffer.from('{}')))).toContain('it has no argv');
+    expect(await replyTo(Buffer.from('GET / HTTP/1.1\r\n\r\n'))).toContain('unknown frame kind 71');
+    expect(await replyTo(frame(frameKinds.stdin, Buffer.from('first')))).toContain('it must be the first frame');
+    expect(await replyTo(frame(frameKinds.request, Buffer.from('{}')))).toContain('it has no argv');
     const caller = begin({ argv: ['sh', '-c', 'echo $$; exec sleep 60'], stdin: false });
     const pid = await pidFrom(caller);
     caller.write(Buffer.from('rubbish rubbish'));

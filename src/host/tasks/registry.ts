@@ -63,15 +63,15 @@ export function createTaskRegistry(deps: RegistryDeps): TaskRegistry {
       });
     }
     if (nodeCommand && deps.sandbox !== undefined) requirePlainNodeCommand(request);
-    const ender = new AbortController();
-    const done = withSignals([io.signal, ender.signal], (signal) =>
+    const controller = new AbortController();
+    const done = withSignals([io.signal, controller.signal], (signal) =>
       nodeCommand ? runTask(deps, request, { ...io, signal }) : sandbox(request, { ...io, signal }),
     );
-    tasks.set(ender, { nodeCommand, program: request.argv[0] ?? '', done: done.catch(() => {}) });
+    tasks.set(controller, { nodeCommand, program: request.argv[0] ?? '', done: done.catch(() => {}) });
     try {
       return await done;
     } finally {
-      tasks.delete(ender);
+      tasks.delete(controller);
     }
   };
 
@@ -89,7 +89,7 @@ export function createTaskRegistry(deps: RegistryDeps): TaskRegistry {
     },
     endAll: async (options = {}) => {
       const ended = [...tasks].filter(([, task]) => options.nodeCommands === true || !task.nodeCommand);
-      for (const [ender] of ended) ender.abort();
+      for (const [controller] of ended) controller.abort();
       await Promise.all(ended.map(([, task]) => task.done));
       return ended.map(([, task]) => task.program);
     },

@@ -189,11 +189,11 @@ export async function within(done: Promise<unknown>, ms: number): Promise<boolea
 }
 
 /** Waits until the pipes close, or until they are idle for `quietMs` without a slow consumer being the cause. */
-export async function drained(pumps: Pump[], quietMs: number, given: () => boolean): Promise<void> {
+export async function drained(pumps: Pump[], quietMs: number, wasStopped: () => boolean): Promise<void> {
   const ended = Promise.all(pumps.map((one) => one.ended));
   const moves = (): number => pumps.reduce((sum, one) => sum + one.moves, 0);
   for (let before = moves(); !(await within(ended, quietMs)); before = moves()) {
-    const consumerIsSlow = pumps.some((one) => one.blocked) && !given();
+    const consumerIsSlow = pumps.some((one) => one.blocked) && !wasStopped();
     if (!consumerIsSlow && moves() === before) return;
   }
 }

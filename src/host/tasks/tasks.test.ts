@@ -75,8 +75,12 @@ describe('runTask', () => {
       delete process.env.TASKS_TEST_SECRET;
     }
     expect((await collect({ argv: ['pwd'] })).out.toString().trim()).toBe(base);
-    const told = await collect({ argv: ['sh', '-c', 'pwd; echo $GREETING'], cwd: '/', env: { GREETING: 'hello you' } });
-    expect(told.out.toString()).toBe('/\nhello you\n');
+    const overridden = await collect({
+      argv: ['sh', '-c', 'pwd; echo $GREETING'],
+      cwd: '/',
+      env: { GREETING: 'hello you' },
+    });
+    expect(overridden.out.toString()).toBe('/\nhello you\n');
   });
 
   it("runs the node's own release for 'claudecluster'", async () => {
@@ -215,35 +219,37 @@ describe('runTask', () => {
 });
 
 describe('createTaskRegistry', () => {
-  const silent = { onStdout: () => {}, onStderr: () => {} };
+  const discardOutput = { onStdout: () => {}, onStderr: () => {} };
 
   it('accepts only node commands while draining, and all tasks afterwards', async () => {
     const registry = createTaskRegistry({ ...deps, nodeId: 'n2' });
-    const running = registry.run({ argv: ['sleep', '60'] }, silent);
+    const running = registry.run({ argv: ['sleep', '60'] }, discardOutput);
     expect(registry.drain(true)).toBe(1);
-    await expect(registry.run({ argv: ['true'] }, silent)).rejects.toMatchObject({
+    await expect(registry.run({ argv: ['true'] }, discardOutput)).rejects.toMatchObject({
       code: 'draining',
       detail: { nodeId: 'n2', seen: 'draining, 1 tasks still running' },
     });
-    await expect(registry.run({ argv: ['claudecluster', 'update'] }, silent)).rejects.toMatchObject({
+    await expect(registry.run({ argv: ['claudecluster', 'update'] }, discardOutput)).rejects.toMatchObject({
       code: 'draining',
     });
-    expect(await registry.run({ argv: ['claudecluster', 'node', 'status'] }, silent)).toMatchObject({ exitCode: 0 });
+    expect(await registry.run({ argv: ['claudecluster', 'node', 'status'] }, discardOutput)).toMatchObject({
+      exitCode: 0,
+    });
     expect(await registry.endAll()).toEqual(['sleep']);
     expect(await running).toMatchObject({ signal: 'SIGTERM' });
     expect(registry.drain(false)).toBe(0);
-    expect(await registry.run({ argv: ['true'] }, silent)).toMatchObject({ exitCode: 0 });
+    expect(await registry.run({ argv: ['true'] }, discardOutput)).toMatchObject({ exitCode: 0 });
   });
 
   it('sandboxes everything except node commands, which accept only their own options', async () => {
-    const apart: string[] = [];
+    const sandboxed: string[] = [];
     const sandbox = async ({ argv }: TaskRequest): Promise<TaskStatus> => {
-      apart.push(argv.join(' '));
+      sandboxed.push(argv.join(' '));
       return { exitCode: 5, signal: null, timedOut: false, spawnError: '' };
     };
     const registry = createTaskRegistry({ ...deps, ownArgv: ['true'], nodeId: 'n2', sandbox });
     const argv = ['claudecluster', 'node', 'status'];
-    expect(await registry.run({ argv, cwd: '', env: {}, stdin: new Uint8Array() }, silent)).toMatchObject({
+    expect(await registry.run({ argv, cwd: '', env: {}, stdin: new Uint8Array() }, discardOutput)).toMatchObject({
       exitCode: 0,
     });
     const others: Partial<TaskRequest>[] = [
@@ -254,11 +260,11 @@ describe('createTaskRegistry', () => {
       { argv: [...argv, '--config=/dev/stdin'] },
     ];
     for (const more of others) {
-      await expect(registry.run({ argv, ...more }, silent)).rejects.toMatchObject({ code: 'denied' });
+      await expect(registry.run({ argv, ...more }, discardOutput)).rejects.toMatchObject({ code: 'denied' });
     }
-    expect(await registry.run({ argv: ['id'], cwd: '/tmp' }, silent)).toMatchObject({ exitCode: 5 });
-    expect(await registry.run({ argv: ['claudecluster', 'status'] }, silent)).toMatchObject({ exitCode: 5 });
-    expect(apart).toEqual(['id', 'claudecluster status']);
+    expect(await registry.run({ argv: ['id'], cwd: '/tmp' }, discardOutput)).toMatchObject({ exitCode: 5 });
+    expect(await registry.run({ argv: ['claudecluster', 'status'] }, discardOutput)).toMatchObject({ exitCode: 5 });
+    expect(sandboxed).toEqual(['id', 'claudecluster status']);
   });
 
   it('reports a stopped task as stopped even if it exits with code 0', async () => {
@@ -268,7 +274,7 @@ describe('createTaskRegistry', () => {
       started = resolve;
     });
     const polite = { argv: ['sh', '-c', 'trap "exit 0" TERM; echo ready; while :; do sleep 0.05; done'] };
-    const running = registry.run(polite, { ...silent, onStdout: () => started() });
+    const running = registry.run(polite, { ...discardOutput, onStdout: () => started() });
     await ready;
     expect(await registry.endAll()).toEqual(['sh']);
     expect(await running).toMatchObject({ exitCode: null, signal: 'SIGTERM', timedOut: false });
@@ -277,45 +283,50 @@ describe('createTaskRegistry', () => {
   it('leaves node commands running by default when it stops all tasks', async () => {
     deps = { ...deps, ownArgv: ['sleep', '60', '--'] };
     const registry = createTaskRegistry({ ...deps, ownArgv: ['sh', '-c', 'sleep 60'], nodeId: 'n2' });
-    const verb = registry.run({ argv: ['claudecluster', 'node', 'stage'] }, silent);
+    const nodeCommand = registry.run({ argv: ['claudecluster', 'node', 'stage'] }, discardOutput);
     expect(registry.running()).toBe(0);
     expect(await registry.endAll()).toEqual([]);
     expect(await registry.endAll({ nodeCommands: true })).toEqual(['claudecluster']);
-    expect(await verb).toMatchObject({ signal: 'SIGTERM' });
+    expect(await nodeCommand).toMatchObject({ signal: 'SIGTERM' });
   });
 
   it('waits only for node commands, and with a time limit', async () => {
     const registry = createTaskRegistry({ ...deps, ownArgv: ['sh', '-c', 'sleep 0.2; echo done'], nodeId: 'n2' });
-    const heard: string[] = [];
-    const other = registry.run({ argv: ['sleep', '60'] }, silent);
-    const onStdout = (chunk: Uint8Array): void => void heard.push(Buffer.from(chunk).toString());
-    const verb = registry.run({ argv: ['claudecluster', 'node', 'activate'] }, { ...silent, onStdout });
+    const received: string[] = [];
+    const other = registry.run({ argv: ['sleep', '60'] }, discardOutput);
+    const onStdout = (chunk: Uint8Array): void => void received.push(Buffer.from(chunk).toString());
+    const nodeCommand = registry.run({ argv: ['claudecluster', 'node', 'activate'] }, { ...discardOutput, onStdout });
     await registry.nodeCommandsEnded(1);
-    expect(heard).toEqual([]);
+    expect(received).toEqual([]);
     await registry.nodeCommandsEnded(60_000);
-    expect(heard).toEqual(['done\n']);
-    expect(await verb).toMatchObject({ exitCode: 0, signal: null });
+    expect(received).toEqual(['done\n']);
+    expect(await nodeCommand).toMatchObject({ exitCode: 0, signal: null });
     await registry.endAll();
     await other;
   });
 
   it('limits concurrent tasks, with a separate limit for node commands', async () => {
     const registry = createTaskRegistry({ ...deps, nodeId: 'n2', maxTasks: 2 });
-    const running = [registry.run({ argv: ['sleep', '60'] }, silent), registry.run({ argv: ['sleep', '60'] }, silent)];
-    await expect(registry.run({ argv: ['true'] }, silent)).rejects.toMatchObject({
+    const running = [
+      registry.run({ argv: ['sleep', '60'] }, discardOutput),
+      registry.run({ argv: ['sleep', '60'] }, discardOutput),
+    ];
+    await expect(registry.run({ argv: ['true'] }, discardOutput)).rejects.toMatchObject({
       code: 'unavailable',
       message: 'n2 is already running 2 tasks',
     });
-    expect(await registry.run({ argv: ['claudecluster', 'node', 'status'] }, silent)).toMatchObject({ exitCode: 0 });
+    expect(await registry.run({ argv: ['claudecluster', 'node', 'status'] }, discardOutput)).toMatchObject({
+      exitCode: 0,
+    });
     await registry.endAll();
     await Promise.all(running);
-    expect(await registry.run({ argv: ['true'] }, silent)).toMatchObject({ exitCode: 0 });
+    expect(await registry.run({ argv: ['true'] }, discardOutput)).toMatchObject({ exitCode: 0 });
   });
 
   it('forgets a task that could not start', async () => {
     const registry = createTaskRegistry({ ...deps, nodeId: 'n2' });
-    await registry.run({ argv: ['no-such-program-here'] }, silent);
-    await expect(registry.run({ argv: [] }, silent)).rejects.toMatchObject({ code: 'usage' });
+    await registry.run({ argv: ['no-such-program-here'] }, discardOutput);
+    await expect(registry.run({ argv: [] }, discardOutput)).rejects.toMatchObject({ code: 'usage' });
     expect(registry.running()).toBe(0);
   });
 });

@@ -25,10 +25,10 @@ function person() {
 
 it('users of one role share a poller, which continues for the others when one user is revoked', async () => {
   const clock = steppedClock();
-  const lives = createSharedFeeds(clock);
+  const feeds = createSharedFeeds(clock);
   const [ann, bob] = [person(), person()];
   for (const { control, response, about } of [ann, bob]) {
-    const { live } = lives.join('deployer', control);
+    const { live } = feeds.join('deployer', control);
     live.follow(
       response,
       () => ({ now: 'part\n' }),
@@ -42,7 +42,7 @@ it('users of one role share a poller, which continues for the others when one us
   await clock.pass(10_000);
   expect(bob.about.asked).toBeGreaterThan(1);
   expect(ann.said.at(-1)).toContain('event: over');
-  expect(lives.join('viewer', bob.control).live, 'a role with fewer permissions').not.toBe(
-    lives.join('deployer', bob.control).live,
+  expect(feeds.join('viewer', bob.control).live, 'a role with fewer permissions').not.toBe(
+    feeds.join('deployer', bob.control).live,
   );
 });

@@ -18,7 +18,7 @@ export interface PageSnapshot {
   timeline: Timeline | null;
   updates: UpdateSummary[];
   releases: ReleaseRow[];
-  notices: ClusterNotification[];
+  notifications: ClusterNotification[];
   /** Rendered sections, cached for all users with the same permissions. */
   rendered: Map<string, string>;
 }
@@ -83,10 +83,19 @@ export function createLiveFeed({ control }: { control: LiveControl }, clock: Clo
     const { updates, releases } = slow;
     const record = status.update ?? slow.record;
     const made = new Map<string, string>();
-    if (record === null) return { status, updates, notices, releases, record, timeline: null, rendered: made };
+    if (record === null)
+      return { status, updates, notifications: notices, releases, record, timeline: null, rendered: made };
     const events = await readUpdateEvents({ control }, record, eventCache.id === record.id ? eventCache.events : []);
     eventCache = { id: record.id, events };
-    return { status, updates, notices, releases, record, timeline: timelineOf(record, events), rendered: made };
+    return {
+      status,
+      updates,
+      notifications: notices,
+      releases,
+      record,
+      timeline: timelineOf(record, events),
+      rendered: made,
+    };
   };
 
   /** Triggers a poll at each event of the update. A broken watch restarts at the next poll. */
@@ -95,10 +104,10 @@ export function createLiveFeed({ control }: { control: LiveControl }, clock: Clo
     watched?.stop.abort();
     const own = { id, stop: new AbortController() };
     watched = own;
-    const hear = async (): Promise<void> => {
+    const wakeOnEvents = async (): Promise<void> => {
       for await (const _ of control.watch(id, lastEvent, own.stop.signal)) wake.abort();
     };
-    hear()
+    wakeOnEvents()
       .catch(() => undefined)
       .finally(() => {
         if (watched === own) watched = null;

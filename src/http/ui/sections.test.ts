@@ -21,8 +21,8 @@ describe('the list of required actions on the page', () => {
   });
 
   it('includes the action that the last update requires, until the nodes are repaired', () => {
-    const ill = { ...first, healthy: false, reasons: ['no quorum'] } as never;
-    const text = renderMarkup(statusSection(fakeStatus({ nodes: [ill, ...others] }), stuck));
+    const unhealthy = { ...first, healthy: false, reasons: ['no quorum'] } as never;
+    const text = renderMarkup(statusSection(fakeStatus({ nodes: [unhealthy, ...others] }), stuck));
     expect(text).toContain('the revert stopped at n2');
     expect(renderMarkup(statusSection(fakeStatus(), stuck))).toContain('All healthy. No action required');
   });

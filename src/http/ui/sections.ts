@@ -16,7 +16,7 @@ import { laneName, timelineChart } from '../../front/timeline/chart.ts';
 import type { Timeline } from '../../front/timeline/timeline.ts';
 
 /** A certificate that has fewer days left should have been renewed. */
-const lateDays = 7;
+const expiryWarningDays = 7;
 
 /**
  * The action that the last update requires, as long as a node is unhealthy or runs another release. It disappears after
@@ -53,7 +53,7 @@ function problemsOf(status: ClusterStatus): string[] {
     else if (is === 'offline') found.push(`${nodeId} is offline.`);
     else if (!healthy && node.trial === null)
       found.push(`${nodeId} is not healthy: ${reasons.join('; ') || 'no reason reported'}`);
-    if (certificate !== undefined && certificate.daysLeft < lateDays)
+    if (certificate !== undefined && certificate.daysLeft < expiryWarningDays)
       found.push(`The certificate of ${nodeId} has ${Math.floor(certificate.daysLeft)} days left.`);
   }
   if (byHand !== undefined)
@@ -71,7 +71,7 @@ export function statusSection(status: ClusterStatus, last: UpdateRecord | null):
       ? html`<p class="well">✓ All healthy. No action required.</p>`
       : html`<ul class="needs">${found.map((text) => html`<li>${text}</li>`)}</ul>`;
   return html`${list}
-<dl><dt>Quorum</dt><dd>${cluster.healthyVoters} of ${cluster.voters} voters healthy, ${cluster.quorum} needed</dd><dt>Leader</dt><dd>${cluster.leader ?? 'none'}</dd><dt>Raft leader</dt><dd>${cluster.raftLeader ?? 'none'}, term ${cluster.term}</dd><dt>Release</dt><dd>${release === null ? 'none committed by an update yet' : short(release)}</dd></dl>
+<dl><dt>Quorum</dt><dd>${cluster.healthyVoters} of ${cluster.voters} voters healthy, ${cluster.quorum} needed</dd><dt>Leader</dt><dd>${cluster.leader ?? 'none'}</dd><dt>Raft leader</dt><dd>${cluster.raftLeader ?? 'none'}, term ${cluster.term}</dd><dt>Release</dt><dd>${release === null ? 'as installed (no update yet)' : short(release)}</dd></dl>
 <div class="scroll" tabindex="0"><table><thead><tr><th scope="col">Node</th><th scope="col">Role</th><th scope="col">Status</th><th scope="col">Health</th><th scope="col">Release</th><th scope="col">Trial</th><th scope="col">Raft lag</th><th scope="col">Certificate</th><th scope="col">Last seen</th></tr></thead><tbody>${nodes.map((node) => nodeRow(node, cluster.leader))}</tbody></table></div>`;
 }
 
@@ -102,15 +102,15 @@ function nodeRow(node: NodeStatusView, leader: string | null): Tree {
   return html`<tr><th scope="row">${nodeId}${nodeId === leader ? ' ★' : ''}</th><td>${role}</td><td>${status}</td><td>${status === 'offline' ? '-' : health}</td><td>${releaseText(release)}</td><td>${trialCell(trial)}</td><td>${behind(node.lag)}</td><td>${certificate === undefined ? '-' : `${Math.floor(certificate.daysLeft)} days`}</td><td>${lastSeenText(lastSeenMsAgo)}</td></tr>`;
 }
 
-/** @param may the CSRF token if the user may control the update, otherwise null */
-export function updateSection(record: UpdateRecord | null, may: { token: string } | null): Tree {
+/** @param access the CSRF token if the user may control the update, otherwise null */
+export function updateSection(record: UpdateRecord | null, access: { token: string } | null): Tree {
   if (record === null) return html`<p>No updates recorded.</p>`;
   const { id, state, outcome, target, waiting, requested, endedAt } = record;
   const waits =
     waiting === null || endedAt !== ''
       ? null
       : html`<p>Waiting for ${describeWait(waiting)}: ${waiting.seen}${waiting.atMostMs === 0 ? '' : html`, at most <span data-left="${waiting.atMostMs - waiting.waitedMs}">${formatDuration(waiting.atMostMs - waiting.waitedMs)}</span> more`}.</p>`;
-  const buttons = may === null || endedAt !== '' ? null : controlButtons(id, may.token, requested);
+  const buttons = access === null || endedAt !== '' ? null : controlButtons(id, access.token, requested);
   return html`<p data-event="${record.lastEvent}"><strong>${id}</strong> to ${releaseText(target)}: ${outcome ?? state}${requested === null ? '' : `, ${requested} requested`}</p>${waits}${buttons}`;
 }
 
@@ -132,18 +132,18 @@ function gapOf({ writeGap }: UpdateRecord): Tree | null {
 /** The timeline as text for keyboards and screen readers: each node's steps, durations and waits. */
 function timelineText({ lanes, marks }: Timeline): Tree {
   const lane = ({ nodeId, phase, stretches }: Timeline['lanes'][number]): Tree => {
-    const did = stretches.map(({ part, fromMs, toMs, waitedFor }) => {
+    const segments = stretches.map(({ part, fromMs, toMs, waitedFor }) => {
       const waits = waitedFor.length === 0 ? '' : `, waited for ${waitedFor.join('; ')}`;
       return html`<li>${part}, ${formatDuration(toMs - fromMs)}${waits}</li>`;
     });
-    return html`<li>${[laneName(nodeId), phase].filter(Boolean).join(': ')}<ul>${did}</ul></li>`;
+    return html`<li>${[laneName(nodeId), phase].filter(Boolean).join(': ')}<ul>${segments}</ul></li>`;
   };
   const mark = ({ atMs, text }: Timeline['marks'][number]): Tree =>
     html`<li>after ${formatDuration(atMs)}: ${text}</li>`;
   return html`<details><summary>Timeline as text</summary><ul>${lanes.map(lane)}${marks.map(mark)}</ul></details>`;
 }
 
-const words = {
+const actionDescriptions = {
   pause: 'Pause before the next node',
   resume: 'Resume the update',
   abort: 'Stop now and roll back any node on trial',
@@ -151,13 +151,13 @@ const words = {
 } as const;
 
 function controlButtons(id: string, token: string, requested: UpdateRecord['requested']): Tree {
-  const able =
+  const availableActions =
     requested === 'pause'
       ? (['resume', 'abort', 'revert'] as const)
       : (['pause', 'resume', 'abort', 'revert'] as const);
-  const button = (action: keyof typeof words): Tree =>
-    html`<button name="action" value="${action}" title="${words[action]}" data-ask="${words[action]}?">${action}</button> `;
-  return html`<form method="post" action="/steer"><input type="hidden" name="token" value="${token}" /><input type="hidden" name="update" value="${id}" />${able.map(button)}</form>`;
+  const button = (action: keyof typeof actionDescriptions): Tree =>
+    html`<button name="action" value="${action}" title="${actionDescriptions[action]}" data-ask="${actionDescriptions[action]}?">${action}</button> `;
+  return html`<form method="post" action="/steer"><input type="hidden" name="token" value="${token}" /><input type="hidden" name="update" value="${id}" />${availableActions.map(button)}</form>`;
 }
 
 function failureOf({ failure }: UpdateRecord): Tree | null {
@@ -170,18 +170,18 @@ function failureOf({ failure }: UpdateRecord): Tree | null {
   return html`<h3>${nodeId} failed</h3><p>${kind}: ${seen}. ${next}</p>${lines}`;
 }
 
-/** @param may whether the user may read the audit log */
+/** @param access whether the user may read the audit log */
 export function historySection(
   updates: readonly UpdateSummary[],
   notices: readonly ClusterNotification[],
-  may: boolean,
+  access: boolean,
 ): Tree {
   const line = ({ at, text }: ClusterNotification): Tree => html`<li>${whenOf(at)} ${text}</li>`;
   const list =
     notices.length === 0
       ? null
       : html`<details><summary>Notifications</summary><ul>${notices.map(line)}</ul></details>`;
-  const who = may ? html`<p><a href="/changes">Audit log</a></p>` : null;
+  const who = access ? html`<p><a href="/changes">Audit log</a></p>` : null;
   return html`${updatesTable(updates)}${list}${who}`;
 }
 
@@ -221,8 +221,8 @@ function plotOf(updates: readonly UpdateSummary[]): Tree {
     ended.map((update) => tookMs(update) / 1_000),
     ended.map(({ writeGapMs }) => (writeGapMs === undefined ? null : writeGapMs / 1_000)),
   ];
-  const says = 'Duration of each update and its longest gap between store writes';
-  return html`<figure><figcaption>${says}</figcaption><div role="img" aria-label="${says}: same data as the table" data-points="${JSON.stringify(points)}"></div></figure>`;
+  const caption = 'Duration of each update and its longest gap between store writes';
+  return html`<figure><figcaption>${caption}</figcaption><div role="img" aria-label="${caption}: same data as the table" data-points="${JSON.stringify(points)}"></div></figure>`;
 }
 
 const evidenceSchema = z.looseObject({ evidence: z.array(z.string()).min(1) });
@@ -237,17 +237,17 @@ function quarantineOf({ why, by, evidence }: NonNullable<ReleaseRow['quarantine'
   return html`<span class="bad">✗ quarantined: ${why} (${by})</span>${words}`;
 }
 
-/** @param may whether the user may plan updates */
+/** @param access whether the user may plan updates */
 export function releasesSection(
   releases: readonly ReleaseRow[],
   { backup, release }: ClusterStatus,
-  may: boolean,
+  access: boolean,
 ): Tree {
   const row = (one: ReleaseRow): Tree => {
     const { buildHash, version, gitCommit, onNodes, runningOn, quarantine } = one;
     const why = quarantine === null ? null : quarantineOf(quarantine);
     const now = buildHash === release ? html`<span class="good">✓ current</span>` : null;
-    const plan = may && quarantine === null ? html`<a href="/plan/${buildHash}">show plan</a>` : null;
+    const plan = access && quarantine === null ? html`<a href="/plan/${buildHash}">show plan</a>` : null;
     return html`<tr><th scope="row">${version} ${short(buildHash)}</th><td>${gitCommit}</td><td>${runningOn.length}</td><td>${onNodes.length}</td><td>${why ?? now ?? '-'}</td><td>${plan}</td></tr>`;
   };
   return html`<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">Release</th><th scope="col">Commit</th><th scope="col">Running on</th><th scope="col">Stored on</th><th scope="col">State</th><th scope="col">Plan</th></tr></thead><tbody>${releases.map(row)}</tbody></table></div>${backupsOf(backup)}`;

@@ -29,7 +29,7 @@ it('two `claudecluster ui` pages in one browser keep separate logins', async () 
   };
   const urls: URL[] = [];
   for (const who of ['operator/ann', 'operator/ann']) {
-    const ui = await serveUi(session, systemClock, { port: 0, who, steers: true });
+    const ui = await serveUi(session, systemClock, { port: 0, who, mayControl: true });
     open.push(ui);
     const url = new URL(ui.url());
     expect(await go(url)).not.toContain('quorum');

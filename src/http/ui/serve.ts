@@ -17,7 +17,7 @@ export interface UiOptions {
   /** The identity from the certificate, such as "operator/ann". */
   who: string;
   /** Whether the user may control updates. The cluster checks this too. */
-  steers: boolean;
+  mayControl: boolean;
 }
 
 export interface Ui {
@@ -27,7 +27,11 @@ export interface Ui {
 }
 
 /** Throws ClusterError 'unavailable' when the port is taken. */
-export async function serveUi(session: Session, clock: Clock, { port, who, steers }: UiOptions): Promise<Ui> {
+export async function serveUi(
+  session: Session,
+  clock: Clock,
+  { port, who, mayControl: steers }: UiOptions,
+): Promise<Ui> {
   const logins = createLocalLogins(clock);
   const site = createSite(session, clock, { who });
   const ending = new AbortController();

@@ -6,14 +6,14 @@ import { type Ca, createCa, issueCert } from '../../grpc/ca.ts';
 import { tlsFromPem } from '../../grpc/tls.ts';
 import { cookieFor, openSession } from './session-cookie.ts';
 
-async function certify(ca: Ca, role: 'node' | 'viewer') {
+async function issueTls(ca: Ca, role: 'node' | 'viewer') {
   const { certPem: cert, keyPem: key } = await issueCert(ca, { role, name: 'ann', days: 1, now: new Date() });
   return tlsFromPem({ ca: ca.certPem, cert, key });
 }
 
 async function open() {
   const ca = await createCa('c');
-  const [tls, viewer] = [await certify(ca, 'node'), await certify(ca, 'viewer')];
+  const [tls, viewer] = [await issueTls(ca, 'node'), await issueTls(ca, 'viewer')];
   const revoked = new Set<string>();
   const refusal = ({ serialNumber }: PeerCertificate) =>
     revoked.has(serialNumber) ? new ClusterError('denied', 'revoked') : null;

@@ -42,16 +42,16 @@ export interface PageSession {
 export function openSession(cookie: string, { tls, revoked, clock }: SessionTrust): PageSession | null {
   try {
     const [certificate = '', key = ''] = cookie.split('.').map((part) => Buffer.from(part, 'base64url'));
-    const shown = new X509Certificate(certificate);
-    const cert = shown.toString();
+    const presented = new X509Certificate(certificate);
+    const cert = presented.toString();
     const own = createPrivateKey({ key: key as Buffer, format: 'der', type: 'pkcs8' });
     // TLS compares key and certificate only if their types match, and certificates are public.
-    if (!shown.checkPrivateKey(own)) return null;
+    if (!presented.checkPrivateKey(own)) return null;
     const pem = own.export({ format: 'pem', type: 'pkcs8' });
     const session = tlsFromPem({ ca: tls.ca, cert, key: pem });
     const { clusterId, role } = session.identity;
     if (clusterId !== tls.identity.clusterId || role === 'node') return null;
-    const peer = shown.toLegacyObject() as unknown as PeerCertificate;
+    const peer = presented.toLegacyObject() as unknown as PeerCertificate;
     const { endsMs } = lifetimeOf(cert);
     let trusted: { by: Tls['ca'] | null; is: boolean } = { by: null, is: false };
     const isValid = (): boolean => {

@@ -75,8 +75,8 @@ export function send(
 export function sendProblem(response: ServerResponse, thrown: unknown): void {
   const { message, detail, code } = asClusterError(thrown);
   if (response.headersSent) return void response.destroy();
-  const said = html`<p>${message}. ${detail.seen ?? ''}</p><p>${detail.next ?? ''}</p>`;
-  send(response, code === 'denied' ? 403 : 503, 'text/html', onePage('Request failed', said));
+  const body = html`<p>${message}. ${detail.seen ?? ''}</p><p>${detail.next ?? ''}</p>`;
+  send(response, code === 'denied' ? 403 : 503, 'text/html', onePage('Request failed', body));
 }
 
 /** Serves a static asset, which needs no login. Returns false if the path is not an asset. */
@@ -89,20 +89,20 @@ export function sendAsset(path: string, response: ServerResponse): boolean {
 /** The connection to the cluster that is used on behalf of the user. */
 export type PageClient = Pick<Session, 'control' | 'lastChanges'>;
 
-export function createSite(asks: PageClient, clock: Clock, options: SiteOptions): Site {
-  const { control } = asks;
+export function createSite(client: PageClient, clock: Clock, options: SiteOptions): Site {
+  const { control } = client;
   const { who, begins = true } = options;
   const own = createLiveFeed({ control }, clock);
   const live = options.live ?? own;
 
   const partsFor = (token: string | null) => {
-    const may = token === null ? null : { token };
-    return ({ status, record, timeline, updates, releases, notices }: PageSnapshot) => ({
+    const access = token === null ? null : { token };
+    return ({ status, record, timeline, updates, releases, notifications: notices }: PageSnapshot) => ({
       now: () => statusSection(status, record),
-      update: () => updateSection(record, may),
+      update: () => updateSection(record, access),
       story: () => timelineSection(record, timeline),
-      history: () => historySection(updates, notices, may !== null),
-      releases: () => releasesSection(releases, status, may !== null),
+      history: () => historySection(updates, notices, access !== null),
+      releases: () => releasesSection(releases, status, access !== null),
     });
   };
   /** Only the update section differs per user, because its buttons carry the CSRF token. */
@@ -150,7 +150,7 @@ export function createSite(asks: PageClient, clock: Clock, options: SiteOptions)
         return answerWith(overview(snapshot.status.cluster.id, options, parts));
       }
       if (path === '/changes' && token !== null) {
-        return answerWith(onePage('Audit log', auditSection(await lastChanges(asks, changesShown))));
+        return answerWith(onePage('Audit log', auditSection(await lastChanges(client, changesShown))));
       }
       const [, kind, id = ''] = /^\/(updates|plan)\/([\w-]+)$/.exec(path) ?? [];
       if (kind === 'plan' && token !== null) {

@@ -16,7 +16,7 @@ afterEach(() => {
   for (const one of open.splice(0).reverse()) one.close();
 });
 
-async function certify(ca: Ca, role: Role, { now = new Date(), days = 1 / 3 } = {}): Promise<Tls> {
+async function issueTls(ca: Ca, role: Role, { now = new Date(), days = 1 / 3 } = {}): Promise<Tls> {
   const { certPem: cert, keyPem: key } = await issueCert(ca, { role, name: 'ann', days, now });
   return tlsFromPem({ ca: ca.certPem, cert, key });
 }
@@ -31,14 +31,14 @@ async function visit({ anonymous = false } = {}) {
   const session = fakeSession({ status: async () => fakeStatus({ update: running }) });
   const page = createVoterPage({
     clock: systemClock,
-    tls: await certify(ca, 'node'),
+    tls: await issueTls(ca, 'node'),
     revoked: {
       refusal: ({ serialNumber }: PeerCertificate) =>
         revoked.includes(serialNumber) ? new ClusterError('denied', 'revoked') : null,
     },
     connect: ({ identity: { role, name } }) => {
-      const heard = async (...[, action, by]: unknown[]) => void asked.push(`${role}/${name} ${action} ${by}`);
-      const control = { ...session.control, controlUpdate: heard as never };
+      const recordAction = async (...[, action, by]: unknown[]) => void asked.push(`${role}/${name} ${action} ${by}`);
+      const control = { ...session.control, controlUpdate: recordAction as never };
       return { ...session, control, close: () => void asked.push('closed') };
     },
     refused: (_peer, why) => void asked.push(`refused: ${why}`),
@@ -81,7 +81,7 @@ it("a voter's page shows the cluster and accepts actions only between login and 
   expect(stranger.text).not.toContain('Quorum');
   expect((await go('/updates/u-1')).status).toBe(403);
 
-  const { code, status } = await logIn(await certify(ca, 'deployer'));
+  const { code, status } = await logIn(await issueTls(ca, 'deployer'));
   expect(status).toBe(303);
   const { text } = await go('/');
   expect(text).toContain('User: deployer/ann');
@@ -106,7 +106,7 @@ it("a voter's page shows the cluster and accepts actions only between login and 
 
 it('the session cookie is HttpOnly and SameSite, and Secure behind an HTTPS proxy', async () => {
   const { ca, logIn } = await visit();
-  const viewer = await certify(ca, 'viewer');
+  const viewer = await issueTls(ca, 'viewer');
   const plain = (await logIn(viewer)).rules;
   expect(plain).toMatch(/; HttpOnly; SameSite=Lax; Path=\/; Max-Age=28800$/);
   expect((await logIn(viewer, { 'x-forwarded-proto': 'https' })).rules).toMatch(/; Secure$/);
@@ -114,7 +114,7 @@ it('the session cookie is HttpOnly and SameSite, and Secure behind an HTTPS prox
 
 it("a viewer cannot control an update from a voter's page", async () => {
   const { ca, go, logIn, asked } = await visit();
-  await logIn(await certify(ca, 'viewer'));
+  await logIn(await issueTls(ca, 'viewer'));
   expect((await go('/')).text).toContain('User: viewer/ann');
   expect((await go('/steer', 'action=pause&update=u-1&token=')).status).toBe(403);
   expect(asked).toEqual([]);
@@ -122,27 +122,27 @@ it("a viewer cannot control an update from a voter's page", async () => {
 
 it("a voter's page rejects expired and revoked session certificates", async () => {
   const { ca, go, bring, logIn, revoked } = await visit();
-  const session = await certify(ca, 'deployer');
+  const session = await issueTls(ca, 'deployer');
   await logIn(session);
   expect((await go('/')).text).toContain('Quorum');
   const { X509Certificate } = await import('node:crypto');
   revoked.push(new X509Certificate(session.cert).serialNumber);
   expect((await go('/')).text).not.toContain('Quorum');
-  const old = await certify(ca, 'deployer', { now: new Date(Date.now() - 9 * 3_600_000) });
+  const old = await issueTls(ca, 'deployer', { now: new Date(Date.now() - 9 * 3_600_000) });
   expect((await bring(old)).status).toBe(403);
 });
 
 it("a voter's page accepts only user certificates of its own cluster", async () => {
   const { ca, go, bring } = await visit();
-  expect((await bring(await certify(ca, 'node'))).status, "a node's").toBe(403);
-  expect((await bring(await certify(await createCa('c'), 'deployer'))).status, 'of another CA').toBe(403);
+  expect((await bring(await issueTls(ca, 'node'))).status, "a node's").toBe(403);
+  expect((await bring(await issueTls(await createCa('c'), 'deployer'))).status, 'of another CA').toBe(403);
   expect((await go('/session', '{"certificate":"x","key":"y"}')).status, 'no certificate').toBe(403);
   expect((await go('/session', 'x'.repeat(9_000))).status, 'too much').toBe(403);
 });
 
 it("a tab that is older than the voter's release reloads", async () => {
   const { ca, go, logIn } = await visit();
-  await logIn(await certify(ca, 'viewer'));
+  await logIn(await issueTls(ca, 'viewer'));
   expect((await go('/live')).text).toContain('event: over');
 });
 

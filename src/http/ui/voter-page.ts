@@ -152,12 +152,12 @@ export interface SiteCache {
 export function createSiteCache(): SiteCache {
   const all = new Map<string, CachedSite>();
   const end = (key: string): void => {
-    const kept = all.get(key);
-    if (kept === undefined) return;
+    const entry = all.get(key);
+    if (entry === undefined) return;
     all.delete(key);
-    clearTimeout(kept.rest);
-    kept.ending.abort();
-    kept.close();
+    clearTimeout(entry.rest);
+    entry.ending.abort();
+    entry.close();
   };
   const add = (key: string, make: () => UserSite): CachedSite => {
     if (all.size >= maxSites) {
@@ -165,21 +165,21 @@ export function createSiteCache(): SiteCache {
         next: 'use the page of another voter',
       });
     }
-    const kept = { ...make(), open: 0, ending: new AbortController() };
-    void kept.site.run(kept.ending.signal);
-    all.set(key, kept);
-    return kept;
+    const entry = { ...make(), open: 0, ending: new AbortController() };
+    void entry.site.run(entry.ending.signal);
+    all.set(key, entry);
+    return entry;
   };
   return {
     use(key, make, response) {
-      const kept = all.get(key) ?? add(key, make);
-      kept.open += 1;
-      clearTimeout(kept.rest);
+      const entry = all.get(key) ?? add(key, make);
+      entry.open += 1;
+      clearTimeout(entry.rest);
       response.once('close', () => {
-        kept.open -= 1;
-        if (kept.open === 0) kept.rest = setTimeout(() => end(key), idleMs).unref();
+        entry.open -= 1;
+        if (entry.open === 0) entry.rest = setTimeout(() => end(key), idleMs).unref();
       });
-      return kept.site;
+      return entry.site;
     },
     end,
     close: () => [...all.keys()].forEach(end),

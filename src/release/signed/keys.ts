@@ -143,27 +143,27 @@ export function firstKeys(signed: Signed): KeySet {
   return keys;
 }
 
-/** Validates the direct successor of `held`. Throws ClusterError 'refused'. */
-export function nextKeys(held: KeySet, signed: Signed): KeySet {
+/** Validates the direct successor of `trustedSet`. Throws ClusterError 'refused'. */
+export function nextKeys(trustedSet: KeySet, signed: Signed): KeySet {
   const keys = readKeys(signed);
-  if (keys.version !== held.version + 1) {
+  if (keys.version !== trustedSet.version + 1) {
     throw refused(
       'this key set is not the next version of the trusted one',
       `version ${keys.version}`,
-      `version ${held.version + 1}`,
+      `version ${trustedSet.version + 1}`,
     );
   }
-  requireThreshold(signed, held, 'the previous keys');
+  requireThreshold(signed, trustedSet, 'the previous keys');
   requireThreshold(signed, keys, 'its own keys');
   return keys;
 }
 
 /**
- * Follows a chain from `held` to its newest version, skipping older ones. Throws ClusterError 'refused' at the first
+ * Follows a chain from `trustedSet` to its newest version, skipping older ones. Throws ClusterError 'refused' at the first
  * version that is not a valid successor.
  */
-export function followKeys(held: Signed, chain: Signed[]): Signed {
-  let newest = held;
+export function followKeys(trustedSet: Signed, chain: Signed[]): Signed {
+  let newest = trustedSet;
   for (const next of chain) {
     if (readKeys(next).version <= readKeys(newest).version) continue;
     nextKeys(readKeys(newest), next);

@@ -129,7 +129,7 @@ async function runOn(
     running.build(),
   ]);
   probes.push(probe);
-  const walks: WatchedUpdate[] = [];
+  const watchedUpdates: WatchedUpdate[] = [];
   const notes: string[] = [];
   const c: Case = {
     ...injector,
@@ -141,11 +141,11 @@ async function runOn(
     probe,
     build: running.build,
     update: async ({ build, only = [], flags = [] } = {}) => {
-      const made = build ?? (walks.length === 0 ? ready : await running.build());
+      const made = build ?? (watchedUpdates.length === 0 ? ready : await running.build());
       const named = only.length === 0 ? [] : ['--only', ...only];
-      const walk = startWatchedUpdate(cluster, made.dir, made.version.buildHash, [...named, ...flags]);
-      walks.push(walk);
-      return walk;
+      const watchedUpdate = startWatchedUpdate(cluster, made.dir, made.version.buildHash, [...named, ...flags]);
+      watchedUpdates.push(watchedUpdate);
+      return watchedUpdate;
     },
     base: (nodeId) => cluster.nodes.find((node) => node.nodeId === nodeId)?.base ?? '',
     pause: (ms) => sleep(ms),
@@ -155,9 +155,11 @@ async function runOn(
 
   injector.mend();
   const status = await waitForHealthyCluster(cluster);
-  const wellMs = nowMs();
+  const healthyAtMs = nowMs();
   await expectIntactReleases(cluster, status);
-  const record = walks.some((walk) => walk.events().length > 0) ? await cluster.record() : null;
+  const record = watchedUpdates.some((watchedUpdate) => watchedUpdate.events().length > 0)
+    ? await cluster.record()
+    : null;
   if (record !== null) expectRecordMatchesNodes(record, status, ran);
   const report = await probe.stop();
   expect(report.lost, `${report.lost} of ${report.acknowledged} acknowledged writes are lost`).toBe(0);
@@ -165,7 +167,7 @@ async function runOn(
   noteRow(running.section, {
     fault: running.title,
     happened: [...notes, ...(record === null ? [] : [summary(record)])].join('; '),
-    healthyMs: wellMs - (injector.firstFaultMs() ?? wellMs),
+    healthyMs: healthyAtMs - (injector.firstFaultMs() ?? healthyAtMs),
     gapMs: report.longestGapMs,
     writes: report.acknowledged,
     promises: running.promises,

@@ -19,9 +19,9 @@ export function waitForHealthyCluster(cluster: DevCluster, timeoutMs = 120_000):
       seen = describe(status);
       const { voters, healthyVoters, leader, raftLeader } = status.cluster;
       const voting = status.nodes.filter((node) => node.role === 'voter').length;
-      const whole = voters === voting && healthyVoters === voters && leader !== null && raftLeader !== null;
+      const allVotersUp = voters === voting && healthyVoters === voters && leader !== null && raftLeader !== null;
       const nodes = status.nodes.filter((node) => node.healthy && node.status === 'active' && node.trial === null);
-      return whole && nodes.length === cluster.nodes.length && status.update === null ? status : null;
+      return allVotersUp && nodes.length === cluster.nodes.length && status.update === null ? status : null;
     },
     { timeoutMs, everyMs: 200 },
   ).catch((thrown: Error) => {
@@ -61,12 +61,14 @@ export function expectRecordMatchesNodes(
   expect(record.endedAt).not.toBe('');
   expect(record.reservation).toBeNull();
   const last = new Map(record.tasks.map((task) => [task.nodeId, task]));
-  const said = Object.fromEntries([...last].map(([nodeId, task]) => [nodeId, recordedRelease(task) ?? ran[nodeId]]));
+  const recorded = Object.fromEntries(
+    [...last].map(([nodeId, task]) => [nodeId, recordedRelease(task) ?? ran[nodeId]]),
+  );
   const run = Object.fromEntries(
     status.nodes.filter(({ nodeId }) => last.has(nodeId)).map(({ nodeId, release }) => [nodeId, release?.buildHash]),
   );
   expect(run, `${record.outcome}: ${[...last.values()].map(({ nodeId, phase }) => `${nodeId} ${phase}`)}`).toEqual(
-    said,
+    recorded,
   );
   const committed = record.tasks.every(({ phase }) => phase === 'committed' || phase === 'skipped');
   if (record.outcome === 'committed') expect(committed).toBe(true);

@@ -18,7 +18,7 @@ export function startLoad(cluster: DevCluster, size: LoadSize): Load {
   const ctl = etcdctl(cluster);
   let stopping = false;
   let child: ChildProcess | null = null;
-  let said = '';
+  let output = '';
   const run = async (): Promise<void> => {
     while (!stopping) {
       // Each run needs a new prefix: etcdctl refuses one that has keys, and an interrupted run leaves its keys behind.
@@ -28,7 +28,7 @@ export function startLoad(cluster: DevCluster, size: LoadSize): Load {
         stdio: ['ignore', 'pipe', 'pipe'],
       });
       const note = (chunk: Buffer): void => {
-        said = `${said}${chunk.toString()}`.slice(-2_000);
+        output = `${output}${chunk.toString()}`.slice(-2_000);
       };
       child.stdout?.on('data', note);
       child.stderr?.on('data', note);
@@ -48,8 +48,8 @@ export function startLoad(cluster: DevCluster, size: LoadSize): Load {
       child?.kill('SIGKILL');
       await running;
       // Ignore etcdctl's verdict that the store is too slow. Only a failure to run is an error.
-      const wordless = performance.now() - beganMs > 5_000 && /Error|refused to|unknown/.test(said);
-      if (wordless) throw new Error(`etcdctl check perf --load=${size}: ${said}`);
+      const wordless = performance.now() - beganMs > 5_000 && /Error|refused to|unknown/.test(output);
+      if (wordless) throw new Error(`etcdctl check perf --load=${size}: ${output}`);
     },
   };
 }

@@ -16,8 +16,8 @@ export default function setUp(): () => void {
     const sections = readRows(file);
     removeDir(dir);
     process.stdout.write(`\n${[...sections].map(([name, rows]) => sectionText(name, rows)).join('\n')}\n`);
-    const whole = process.env.FAULTS_SHORT !== '1';
-    if (process.env.FAULTS_WRITE === '1' && whole)
+    const isFullRun = process.env.FAULTS_SHORT !== '1';
+    if (process.env.FAULTS_WRITE === '1' && isFullRun)
       writeFileSync(page, withSections(readFileSync(page, 'utf8'), sections));
   };
 }

@@ -67,7 +67,7 @@ export function startWatchedUpdate(
     config: cluster.config,
     ...(bundle === undefined ? {} : { bundle }),
   });
-  const heard: UpdateEvent[] = [];
+  const received: UpdateEvent[] = [];
   const lines: string[] = [];
   let stderr = '';
   child.stderr?.on('data', (chunk: Buffer) => {
@@ -77,7 +77,7 @@ export function startWatchedUpdate(
     createInterface({ input: child.stdout }).on('line', (line) => {
       lines.push(line);
       const { event } = parse(line) as { event?: UpdateEvent };
-      if (event !== undefined) heard.push(event);
+      if (event !== undefined) received.push(event);
     });
   }
   const exited = exitOf(child);
@@ -86,7 +86,7 @@ export function startWatchedUpdate(
   void exited.then((ended) => {
     code = ended;
   });
-  const said = (): string => `${lines.slice(-6).join('\n')}\n${stderr}`;
+  const output = (): string => `${lines.slice(-6).join('\n')}\n${stderr}`;
 
   const hear = async <T extends object | string>(what: string, look: () => T | undefined): Promise<T> => {
     const timeoutMs = 120_000;
@@ -95,52 +95,52 @@ export function startWatchedUpdate(
     const found = await waitFor(what, () => look() ?? over(), { timeoutMs, everyMs: 5 }).catch(() => 'over');
     if (found !== 'over') return found as T;
     const why = code === undefined ? `not within ${(timeoutMs * patience) / 1_000} s` : `the CLI ended (${code})`;
-    throw new Error(`waited for ${what}: ${why}\n${formatEvents(heard)}\n${said()}`);
+    throw new Error(`waited for ${what}: ${why}\n${formatEvents(received)}\n${output()}`);
   };
 
-  const id = (): Promise<string> => hear('the update to begin', () => heard[0]?.updateId);
+  const id = (): Promise<string> => hear('the update to begin', () => received[0]?.updateId);
   return {
     to,
     id,
-    events: () => heard,
+    events: () => received,
     reaches: (what, nodeId) =>
       hear(`${what}${nodeId === undefined ? '' : ` of ${nodeId}`}`, () =>
-        heard.find(
+        received.find(
           (event) =>
             (what in taskTransitions ? event.phase : event.step?.kind) === what &&
             (nodeId === undefined || event.nodeId === nodeId),
         ),
       ),
     hears: (kind, words) =>
-      hear(`${kind}: ${words}`, () => heard.find((event) => event.kind === kind && event.text.includes(words))),
+      hear(`${kind}: ${words}`, () => received.find((event) => event.kind === kind && event.text.includes(words))),
     nextLeader: () =>
       hear('another leader', () => {
-        const first = heard[0]?.epoch ?? 0;
-        return heard.find((event) => event.kind === 'leader' && event.epoch > first)?.by;
+        const first = received[0]?.epoch ?? 0;
+        return received.find((event) => event.kind === 'leader' && event.epoch > first)?.by;
       }),
     async ends(outcome, options = {}) {
       const withinMs = options.withinMs ?? 100_000;
       const updateId = await id();
       const untilMs = nowMs() + withinMs;
-      await waitFor(`the CLI to end\n${said()}`, () => code !== undefined, { timeoutMs: withinMs });
+      await waitFor(`the CLI to end\n${output()}`, () => code !== undefined, { timeoutMs: withinMs });
       // Exit code 6 means that the CLI lost contact while the update continued. The record is authoritative.
       const record = await waitFor(
-        `the update to end; heard:\n${formatEvents(heard)}`,
+        `the update to end; heard:\n${formatEvents(received)}`,
         async () => {
           const now = await cluster.record(updateId);
           return now.outcome === null ? null : now;
         },
         { timeoutMs: Math.max(1_000, untilMs - nowMs()), everyMs: 500 },
       );
-      const seen = `${formatEvents(heard)}\n${JSON.stringify(record.failure)} ${record.operatorMust ?? ''}`;
+      const seen = `${formatEvents(received)}\n${JSON.stringify(record.failure)} ${record.operatorMust ?? ''}`;
       const wanted = [outcome].flat();
       expect(wanted, seen).toContain(record.outcome);
       if (code !== 6 && !stopped) expect(code, seen).toBe(options.code ?? codes[record.outcome ?? 'failed']);
       return record;
     },
     async isRefused() {
-      expect(await exited, said()).toBe(3);
-      return said();
+      expect(await exited, output()).toBe(3);
+      return output();
     },
     stopWatching() {
       stopped = true;

@@ -36,8 +36,8 @@ export async function installedHosts(
 
 /** Runs `init` on the host. Returns the token for two more voters. */
 export async function initCluster(host: Host): Promise<string> {
-  const said = await host.ok(['claudecluster', 'init', '--advertise', host.address, '--json']);
-  return (JSON.parse(said) as { token: string }).token;
+  const output = await host.ok(['claudecluster', 'init', '--advertise', host.address, '--json']);
+  return (JSON.parse(output) as { token: string }).token;
 }
 
 export function joinCluster(host: Host, voter: Host, token: string, ...flags: string[]): Promise<Ran> {
@@ -127,8 +127,8 @@ export async function waitUntilHealthy(host: Host, count: number): Promise<void>
     `${count} healthy nodes`,
     async () => {
       const { nodes, cluster } = await statusOf(host);
-      const well = nodes.filter((node) => node.healthy && node.status === 'active').length;
-      return cluster.leader !== null && well === count && nodes.length === count;
+      const healthyCount = nodes.filter((node) => node.healthy && node.status === 'active').length;
+      return cluster.leader !== null && healthyCount === count && nodes.length === count;
     },
     // Each poll starts a process, which competes with the nodes for CPU.
     { timeoutMs: 90_000, everyMs: 1_500 },

@@ -24,9 +24,9 @@ export async function expectShownByBoth(c: VersionCase, updateId: string): Promi
   }
   const shown = (await ask(c, ['updates', 'show', updateId, '--json'])).map((lines) => lines.at(-1) as UpdateRecord);
   expect(shown[0]).toEqual(shown[1]);
-  const heard = await Promise.all(sides.map((whose) => eventsOf(c.cluster[whose], updateId)));
-  expect(heard[0]).toEqual(heard[1]);
-  expect(heard[0]?.map(({ number }) => number)).toEqual(
+  const received = await Promise.all(sides.map((whose) => eventsOf(c.cluster[whose], updateId)));
+  expect(received[0]).toEqual(received[1]);
+  expect(received[0]?.map(({ number }) => number)).toEqual(
     Array.from({ length: shown[0]?.lastEvent ?? 0 }, (_, index) => index + 1),
   );
   for (const whose of sides) {

@@ -111,13 +111,13 @@ function createRun(held: DevCluster, { old, oldBundle, build }: Rooms): Run {
   const oldBuild: Build = { dir: old, version: readVersion(old) };
   const hands = createFaultInjector(held.nodes);
   const agents: Agent[] = [];
-  const walks: WatchedUpdate[] = [];
+  const watchedUpdates: WatchedUpdate[] = [];
   let probe: WriteProbe | null = null;
 
   const update: VersionCase['update'] = async (whose, to, flags = []) => {
-    const walk = startWatchedUpdate(cluster.new, to.dir, to.version.buildHash, flags, bundles[whose]);
-    walks.push(walk);
-    return walk;
+    const watchedUpdate = startWatchedUpdate(cluster.new, to.dir, to.version.buildHash, flags, bundles[whose]);
+    watchedUpdates.push(watchedUpdate);
+    return watchedUpdate;
   };
 
   return {
@@ -128,10 +128,10 @@ function createRun(held: DevCluster, { old, oldBundle, build }: Rooms): Run {
       const isOld = (hash: string): boolean => hash === oldBuild.version.buildHash;
       const there = Object.values(runsOf(status)).every((hash) => isOld(hash) === (begins === 'old'));
       if (begins === 'any' || there) return;
-      const walk = await update('new', begins === 'old' ? oldBuild : await build());
-      await walk.ends('committed');
+      const watchedUpdate = await update('new', begins === 'old' ? oldBuild : await build());
+      await watchedUpdate.ends('committed');
       await waitForHealthyCluster(cluster.new);
-      walks.length = 0;
+      watchedUpdates.length = 0;
     },
 
     async around(body) {
@@ -163,7 +163,7 @@ function createRun(held: DevCluster, { old, oldBundle, build }: Rooms): Run {
       const status = await waitForHealthyCluster(cluster.new);
       await expectIntactReleases(held, status);
       // The record of the last update must match the releases that the nodes run.
-      const record = walks.length === 1 ? await cluster.new.record() : null;
+      const record = watchedUpdates.length === 1 ? await cluster.new.record() : null;
       if (record !== null && record.kind === 'update') expectRecordMatchesNodes(record, status, ran);
       const report = await probe.stop();
       expect(report.lost, `${report.lost} of ${report.acknowledged} acknowledged writes are lost`).toBe(0);

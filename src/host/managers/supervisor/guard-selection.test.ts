@@ -28,7 +28,7 @@ beforeEach(async () => {
 afterEach(() => removeDir(base));
 
 const file = (hash: string, name: string): string => join(base, 'releases', hash, name);
-function spoil(hash: string, name: string): void {
+function damageFile(hash: string, name: string): void {
   chmodSync(file(hash, name), 0o644);
   appendFileSync(file(hash, name), ' ');
   chmodSync(file(hash, name), 0o644);
@@ -48,20 +48,20 @@ describe('guard selection', () => {
 
   it('skips a damaged release during a trial and uses the one committed before it', async () => {
     onTrial();
-    spoil(good, 'x.txt');
+    damageFile(good, 'x.txt');
     expect(await asked()).toBe('old');
   });
 
   it('uses the built-in guard rather than a release that was never committed here', async () => {
     onTrial();
-    for (const hash of [good, old]) spoil(hash, 'guard.js');
+    for (const hash of [good, old]) damageFile(hash, 'guard.js');
     const { by } = await guardRun(base, 'check', 20_000, silent);
     expect(by).toBe('the supervisor itself');
     expect(guardCandidates(base).map((one) => one.hash)).toEqual([good, old]);
   });
 
   it('verifies only guard.js outside a trial or probation, and detects a truncated one', async () => {
-    spoil(good, 'x.txt');
+    damageFile(good, 'x.txt');
     const candidate = { file: file(good, 'guard.js'), hash: good };
     expect(await whyNotTrusted(base, candidate)).toBe('');
     chmodSync(candidate.file, 0o644);

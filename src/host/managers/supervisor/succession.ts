@@ -177,10 +177,11 @@ async function monitorSuccessor(state: SupervisorState, successor: Successor): P
 /** Reclaims the lock, the socket and the daemon, in whatever state the successor left them. */
 async function resumeControl(state: SupervisorState, successor: Successor): Promise<void> {
   const { base, clock, logger } = state;
-  const note = daemonLeftBy(base, successor.daemon(), clock);
+  const daemonRecord = daemonLeftBy(base, successor.daemon(), clock);
   const child = state.child;
-  const isChild = child !== null && note?.pid === child.pid && note.startTime === child.identity.startTime;
-  state.daemon = isChild ? child : note === null ? null : adoptDaemon(note, clock, null);
+  const isChild =
+    child !== null && daemonRecord?.pid === child.pid && daemonRecord.startTime === child.identity.startTime;
+  state.daemon = isChild ? child : daemonRecord === null ? null : adoptDaemon(daemonRecord, clock, null);
   state.starts = Math.max(state.starts, successor.starts());
   if (!stopping(state)) state.order = null;
   // Taking the lock must not recreate a deleted base directory.
@@ -227,11 +228,11 @@ const exitReportPollMs = 20;
  * identity. If `reportedExit` does not provide the status within a second of the exit, exitCode and signal are null.
  */
 export function adoptDaemon(
-  note: DaemonRecord,
+  daemonRecord: DaemonRecord,
   clock: Clock,
   reportedExit: ((pid: number) => Exit | null) | null,
 ): Daemon {
-  const { pid, startTime, bootId, release, run, startedAtMs } = note;
+  const { pid, startTime, bootId, release, run, startedAtMs } = daemonRecord;
   const identity = { pid, startTime, bootId };
   const detached = new AbortController();
   const exited = untilGone();
@@ -271,6 +272,6 @@ function readDaemonRecord(base: string, clock: Clock): DaemonRecord | null {
  * because it may have started after the last message. Otherwise it is the daemon from that message, dead or alive.
  */
 export function daemonLeftBy(base: string, reported: DaemonRecord | null, clock: Clock): DaemonRecord | null {
-  const noted = readDaemonRecord(base, clock);
-  return noted !== null && isSameProcess(noted) ? noted : reported;
+  const onDisk = readDaemonRecord(base, clock);
+  return onDisk !== null && isSameProcess(onDisk) ? onDisk : reported;
 }

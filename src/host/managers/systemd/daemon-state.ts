@@ -26,9 +26,9 @@ export interface StartRecord {
 }
 
 /** `run` is the host's runtime directory. Throws errno errors. */
-export function recordDaemonStart(run: string, note: StartRecord, disk: Disk): void {
+export function recordDaemonStart(run: string, startRecord: StartRecord, disk: Disk): void {
   disk.mkdir(run);
-  writeJsonAtomic(startedFile(run), note, disk);
+  writeJsonAtomic(startedFile(run), startRecord, disk);
 }
 
 /** Returns null if no start is recorded. Never throws. */

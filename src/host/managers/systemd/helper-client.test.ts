@@ -36,13 +36,20 @@ const settle = { verb: 'settle', updateId: 'u-1' } as const;
 
 /** Runs the root helper as this user on an empty base directory, and returns its log. */
 async function serve(): Promise<string[]> {
-  const said: string[] = [];
+  const logged: string[] = [];
   const base = join(dirname(own), 'base');
   mkdirSync(join(base, 'data'), { recursive: true });
-  const verbs = { base, clock: systemClock, disk: createDisk() } as unknown as HelperDeps['commands'];
+  const commandDeps = { base, clock: systemClock, disk: createDisk() } as unknown as HelperDeps['commands'];
   const owner = { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
-  await serveRequests({ commands: verbs, own, run, owner, releaseBytesMax: 1, log: (text) => void said.push(text) });
-  return said;
+  await serveRequests({
+    commands: commandDeps,
+    own,
+    run,
+    owner,
+    releaseBytesMax: 1,
+    log: (text) => void logged.push(text),
+  });
+  return logged;
 }
 
 it('a request is withdrawn if the root helper does not start it in time', async () => {

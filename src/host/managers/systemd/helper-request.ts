@@ -42,7 +42,7 @@ export function whyStale({ writtenMs, nowMs, upMs }: { writtenMs: number; nowMs:
     : "the host's clock was set back after it was written";
 }
 
-const isWord = (value: unknown): boolean =>
+const isIdentifier = (value: unknown): boolean =>
   typeof value === 'string' && /^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$/.test(value);
 const isNumber = (value: unknown): boolean => typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
 
@@ -50,9 +50,9 @@ const fields: Record<keyof RootRequest, (value: unknown) => boolean> = {
   verb: (value) => rootCommands.some((one) => one === value),
   release: isBuildHash,
   runtime: isBuildHash,
-  updateId: isWord,
+  updateId: isIdentifier,
   epoch: isNumber,
-  incarnation: isWord,
+  incarnation: isIdentifier,
   trialMs: isNumber,
   healthTimeoutMs: isNumber,
   bootsMax: isNumber,

@@ -110,11 +110,11 @@ it("the guard's log names the open update, even if the guard just ended its tria
   const of = { id: 't1', service: 's', updateId: 'u-7', release: bad, knownGood: good, epoch: 4 };
   const trial: Trial = { v: 1, ...of, bootId: readBootId(), startedAtMs: 0, ...limits, armedAt: 'x' };
   writeFileSync(nodePaths(base).trial, JSON.stringify(trial));
-  const said: Parameters<RootLog>[] = [];
-  const log: RootLog = (...line) => void said.push(line);
+  const logged: Parameters<RootLog>[] = [];
+  const log: RootLog = (...line) => void logged.push(line);
   const restart = async (): Promise<void> => void beforeStart(deps());
   await watchTrial({ ...deps(), log, restart });
-  expect(said).toEqual([[expect.stringContaining('rolled-back: '), { updateId: 'u-7', epoch: 4 }]]);
+  expect(logged).toEqual([[expect.stringContaining('rolled-back: '), { updateId: 'u-7', epoch: 4 }]]);
   expect(openUpdate(base)).toEqual({});
   writeFileSync(nodePaths(base).trial, 'half a tri');
   expect(openUpdate(base)).toEqual({});

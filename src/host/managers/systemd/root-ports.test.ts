@@ -13,11 +13,11 @@ beforeEach(() => {
 afterEach(() => removeDir(dir));
 
 /** Returns the journal output of a host with this configuration. */
-function written(config: string | null, say: (log: ReturnType<typeof createRootLog>) => void): string {
+function written(config: string | null, emit: (log: ReturnType<typeof createRootLog>) => void): string {
   if (config !== null) writeFileSync(join(dir, 'config.yaml'), config);
   const file = join(dir, 'journal');
   const fd = openSync(file, 'w');
-  say(createRootLog(join(dir, 'config.yaml'), () => 'now', fd));
+  emit(createRootLog(join(dir, 'config.yaml'), () => 'now', fd));
   closeSync(fd);
   return readFileSync(file, 'utf8');
 }

@@ -18,7 +18,7 @@ export async function runSandboxedSelfTest(
   dir: string,
   run: string,
   node: string,
-  ask: Systemctl = systemctl,
+  runSystemctl: Systemctl = systemctl,
 ): Promise<void> {
   const kept = createTail(keptBytes);
   const argv = [node, join(dir, 'index.js'), 'self-test'];
@@ -34,7 +34,7 @@ export async function runSandboxedSelfTest(
     // The units that this process connected to have its pid in their names. A unit remains if the build suspended its
     // sandbox server. If this stop fails, the unit's time limit stops it.
     const units = ['-0', '_*-0'].map((rest) => `claudecluster-self-test@*-${process.pid}${rest}.service`);
-    await ask(['stop', ...units]).catch(() => undefined);
+    await runSystemctl(['stop', ...units]).catch(() => undefined);
   }
 }
 

@@ -52,8 +52,8 @@ describe("the guard's script", () => {
   afterAll(() => removeDir(dir));
 
   /** Runs the script with a hanging guard and a `timeout` that expires immediately. Returns the calls in order. */
-  function run(verb: string): { code: number | null; called: string[] } {
-    const [home, bin, log] = [join(dir, verb), join(dir, 'bin'), join(dir, `${verb}.log`)];
+  function run(subcommand: string): { code: number | null; called: string[] } {
+    const [home, bin, log] = [join(dir, subcommand), join(dir, 'bin'), join(dir, `${subcommand}.log`)];
     const program = (path: string, text: string): void => {
       writeFileSync(path, `#!/bin/sh\n${text}\n`);
       chmodSync(path, 0o755);
@@ -65,12 +65,14 @@ describe("the guard's script", () => {
     const script = readFileSync(join(files, 'lib/guard'), 'utf8')
       .replaceAll('/usr/lib/claudecluster', home)
       .replaceAll('/run/claudecluster', home);
-    const { status: code } = spawnSync('sh', ['-c', script, 'guard', verb], { env: { PATH: `${bin}:/usr/bin:/bin` } });
+    const { status: code } = spawnSync('sh', ['-c', script, 'guard', subcommand], {
+      env: { PATH: `${bin}:/usr/bin:/bin` },
+    });
     return { code, called: readFileSync(log, 'utf8').trim().split('\n') };
   }
 
-  it.each(['start', 'ended'])('kills a hanging guard and runs the previous one: %s', (verb) => {
-    expect(run(verb)).toEqual({ code: 0, called: ['current yes', 'previous yes'] });
+  it.each(['start', 'ended'])('kills a hanging guard and runs the previous one: %s', (subcommand) => {
+    expect(run(subcommand)).toEqual({ code: 0, called: ['current yes', 'previous yes'] });
   });
 
   it('sets no time limit for watching a trial', () => {
