@@ -3,12 +3,12 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { hashRelease } from '../../src/release/hash.ts';
+import { installGuide, missingLines } from '../support/manual.ts';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
 import { makeArchive } from './support/archive.ts';
 import {
   etcdMembers,
-  initCluster,
   installedOn,
   joinCluster,
   property,
@@ -23,15 +23,23 @@ import { nextVersion } from './support/packages.ts';
 
 const { hosts, at, roles, logs, fleet } = useHosts(3, { voters: 0 });
 
+/** Runs the command that docs/install.md shows on this host, and expects the output that it shows. */
+async function runAsDocumented(host: Host, command: string, input = ''): Promise<string> {
+  const shown = installGuide().find((one) => one.host === host.name && one.argv[1] === command);
+  if (shown === undefined) throw new Error(`docs/install.md does not show ${command} on ${host.name}`);
+  const argv = ['sh', '-c', 'cd /root && exec "$@" 2>&1', 'sh', ...shown.argv];
+  const { code, stdout } = await host.run(argv, { input, timeoutMs: 230_000 });
+  expect([code, missingLines(shown.output, stdout)], stdout + (await logs())).toEqual([0, []]);
+  return stdout;
+}
+
 describe('a cluster of hosts', () => {
   it('is created on one host, and two more join with its token', async () => {
     const [one, two, three] = hosts as [Host, Host, Host];
-    const token = await initCluster(one);
-    for (const next of [two, three]) {
-      const { code, stderr } = await joinCluster(next, one, token);
-      expect([code, stderr], await logs()).toMatchObject([0, expect.stringContaining('was admitted as a voter')]);
-    }
+    const token = /CC1\.\S+/.exec(await runAsDocumented(one, 'init'))?.[0] ?? '';
+    for (const next of [two, three]) await runAsDocumented(next, 'join', token);
     await waitUntilHealthy(one, 3);
+    await runAsDocumented(one, 'status');
     expect(await etcdMembers(two)).toEqual(
       expect.arrayContaining(hosts.map(({ name }) => expect.objectContaining({ name, isLearner: false }))),
     );
@@ -67,9 +75,12 @@ describe('a cluster of hosts', () => {
     const files = { ca: join(tls, 'ca.pem'), cert: join(tls, 'etcd.pem'), key: join(tls, 'etcd.key') };
     const probe = await startWriteProbe({ endpoints, tls: files }, {}, fleet().nodeInLan);
     const before = installedOn(at(0));
-    const { outcome, ran } = await update(at(0), 'good-1');
+    await at(0).ok(['cp', '/packages/good-1.tar.gz', '/root/claudecluster-0.5.0-release.tar.gz']);
+    const updated = runAsDocumented(at(0), 'update');
+    await Promise.allSettled([updated]);
     const { acknowledged, lost } = await probe.stop();
-    expect(outcome, ran.stderr + (await logs())).toBe('committed');
+    expect(await updated).toContain('committed: every node runs the new release');
+    await runAsDocumented(at(0), 'releases');
     expect({ lost, wrote: acknowledged > 100 }).toEqual({ lost: 0, wrote: true });
     const now = new Set(hosts.map(installedOn));
     expect(now.size).toBe(1);
