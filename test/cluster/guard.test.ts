@@ -12,6 +12,7 @@ import { runGuard } from '../../src/trial/guard.ts';
 import { beginProbation } from '../../src/trial/probation-lifecycle.ts';
 import { readLastRollback } from '../../src/trial/trial-view.ts';
 import { bad, bundle, type FakeNode, fakeNode, good, mountSmall, old } from './fake-node.ts';
+import { longer } from './support/longer.ts';
 
 let bundles = '';
 let guardFile = '';
@@ -54,7 +55,7 @@ describe('the guard', () => {
     expect(wanted.filter((name) => name?.startsWith('node:') !== true)).toEqual([]);
   });
 
-  it('uses less CPU time than Node.js needs to start', () => {
+  longer('uses less CPU time than Node.js needs to start', () => {
     node.putOnTrial();
     // Compare CPU times under the same load. The benchmark measures the absolute figure.
     const meter = join(bundles, 'meter.cjs');

@@ -19,7 +19,10 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
   afterAll(() => etcd?.stop());
 
   const startAll = async (indexes: number[], options: Parameters<typeof startTestNode>[2]): Promise<TestNode[]> => {
-    nodes = await Promise.all(indexes.map((index) => startTestNode(etcd, index, options)));
+    const starting = indexes.map((index) => startTestNode(etcd, index, options));
+    // If one start fails, the other nodes must still be stopped, or they keep the leadership in later cases.
+    nodes = (await Promise.allSettled(starting)).flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
+    await Promise.all(starting);
     await until('a leader', () => nodes.some((node) => node.leadership.isLeader()));
     return nodes;
   };

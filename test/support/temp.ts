@@ -2,10 +2,15 @@ import { chmodSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
+const created: string[] = [];
+process.once('exit', () => {
+  for (const dir of created) removeDir(dir);
+});
+
 /** Creates a temporary directory, which is removed at the latest when the process exits. */
 export function tempDir(name: string): string {
   const dir = mkdtempSync(join(tmpdir(), `claudecluster-${name}-`));
-  process.once('exit', () => removeDir(dir));
+  created.push(dir);
   return dir;
 }
 

@@ -1,0 +1,23 @@
+/** Files and limits that `npm test` and the main vitest configuration share. */
+import { patience } from './patience.ts';
+
+export const unitOptions = {
+  include: ['src/**/*.test.ts', 'scripts/**/*.test.ts', 'sim/*/*.test.ts', 'test/{scenarios,support}/**/*.test.ts'],
+  testTimeout: 60_000 * patience,
+  hookTimeout: 60_000 * patience,
+  expect: { poll: { timeout: 10_000 * patience } },
+  // The default leaves one core unused, which is half of a small machine.
+  maxWorkers: '100%',
+  sequence: { groupOrder: 0 },
+};
+
+/** Tests with real daemons, etcd and rsync run after the unit tests, at most two files at once. */
+export const clusterOptions = {
+  testTimeout: 240_000 * patience,
+  hookTimeout: 120_000 * patience,
+  maxWorkers: 2,
+  sequence: { groupOrder: 1 },
+};
+
+/** The part of test/cluster in `npm test`: an update and a rollback of three nodes, etcd, and mutual TLS. */
+export const quickClusterFiles = ['rolling-updater', 'store', 'grpc'].map((name) => `test/cluster/${name}.test.ts`);
