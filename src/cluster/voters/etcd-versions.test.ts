@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { canLoseData, refuseEtcd, refuseNextStart } from './etcd-versions.ts';
+import { canLoseData, etcdWarnings, refuseEtcd, refuseNextStart } from './etcd-versions.ts';
 
 const voters = (...versions: string[]) => versions.map((version, at) => ({ nodeId: `n${at + 1}`, version }));
 
@@ -47,6 +47,17 @@ describe('the next start of a voter', () => {
 
   it('is allowed if it already runs 3.6', () => {
     expect(refuseNextStart('n1', { version: '3.6.4' }, voters('3.6.4', '3.5.16'))).toBeNull();
+  });
+
+  it('is refused if it skips a minor version after 3.6', () => {
+    expect(refuseNextStart('n1', { version: '3.8.0' }, voters('3.6.4'))?.wanted).toBe('one minor version at a time');
+  });
+
+  it('gets a warning in status if it would fail, or if the running etcd can lose data', () => {
+    const warnings = (next: string, running: string) => etcdWarnings('n1', { version: next }, voters(running));
+    expect(warnings('3.6.4', '3.5.16')).toEqual([expect.stringContaining('do not restart this host')]);
+    expect(warnings('3.5.16', '3.5.1')).toEqual([expect.stringContaining('3.5.1 ')]);
+    expect(warnings('3.5.16', '3.5.16')).toEqual([]);
   });
 
   it('is refused without an etcd on its host', () => {

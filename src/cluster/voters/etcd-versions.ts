@@ -74,8 +74,8 @@ export function refuseEtcd(
     const wanted = `etcd ${minorText(oldestMinor)} or newer, to match the cluster`;
     return { seen, wanted, next: `install that version on ${nodeId}: docs/troubleshooting.md, "Versions of etcd"` };
   }
-  if (isBefore(own, readsNewMembers) || isServed) return null;
-  if (isBefore(oldest.parsed, keepsNewMembers)) {
+  if (isBefore(own, readsNewMembers)) return null;
+  if (!isServed && isBefore(oldest.parsed, keepsNewMembers)) {
     const wanted = 'every voter on etcd 3.5.26 or newer before one starts 3.6';
     return { seen, wanted, next: first('etcd 3.5.26 or a newer 3.5') };
   }

@@ -48,10 +48,14 @@ export const etcdVariables = {
 };
 
 /**
- * Makes a member compare its data with the others before it serves, and exit on a mismatch. 3.6 is the last version
- * that knows this name.
+ * Makes a member compare its data with the others before it serves, and exit on a mismatch. 3.7 knows only the feature
+ * gate, 3.5 only the experimental option, and 3.6 refuses to start with both. An unknown version gets the older one.
  */
-export const comparingVariables = { ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK: 'true' };
+export function corruptionCheckVariables(version: string | null): Record<string, string> {
+  return version === null || /^3\.[45]\./.test(version)
+    ? { ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK: 'true' }
+    : { ETCD_FEATURE_GATES: 'InitialCorruptCheck=true' };
+}
 
 /** etcd binds only addresses, so for a host name it listens on all interfaces. Both ports require a certificate. */
 function listenUrl(hostPort: string): string {

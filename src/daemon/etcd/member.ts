@@ -10,6 +10,7 @@ import { identify } from '../../base/boot.ts';
 import { prioritizeMember } from '../../base/priority.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
+import { findNextEtcd } from './find.ts';
 import {
   type EtcdProgram,
   endProcess,
@@ -78,7 +79,10 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
   const runOnce = async (): Promise<string> => {
     let child: ChildProcess;
     try {
-      child = spawnEtcd(options);
+      // The host may have upgraded etcd since the last start.
+      const version = options.comparesData?.() ? (await findNextEtcd(options.binary)).version : null;
+      if (stopping.signal.aborted) return 'stopped';
+      child = spawnEtcd(options, version);
     } catch (error) {
       // `argv` throws if the data is gone, so that etcd never starts on what remains.
       return asClusterError(error).message;

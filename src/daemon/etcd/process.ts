@@ -20,7 +20,7 @@ import { parseAs } from '../../base/parse-as.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { comparingVariables, etcdVariables } from './argv.ts';
+import { corruptionCheckVariables, etcdVariables } from './argv.ts';
 
 export interface EtcdProgram {
   binary: string;
@@ -45,12 +45,15 @@ export interface EtcdProgram {
 const isStray = (name: string): boolean =>
   /^ETCD_(?!UNSUPPORTED_ARCH$)/.test(name) || /^(https?|all|no|grpc)_proxy$/i.test(name);
 
-/** Starts etcd in the daemon's process group, so that killing the group kills it too. */
-export function spawnEtcd(options: EtcdProgram): ChildProcess {
+/**
+ * Starts etcd in the daemon's process group, so that killing the group kills it too.
+ * @param version of the binary, which decides how the corruption check is enabled
+ */
+export function spawnEtcd(options: EtcdProgram, version: string | null = null): ChildProcess {
   const log = openSync(options.logFile, 'a', 0o600);
   try {
     const kept = Object.entries(process.env).filter(([name]) => !isStray(name));
-    const compares = options.comparesData?.() ? comparingVariables : {};
+    const compares = options.comparesData?.() ? corruptionCheckVariables(version) : {};
     const env = { ...Object.fromEntries(kept), ...etcdVariables, ...compares };
     return spawn(options.binary, options.argv(), { stdio: ['ignore', log, log], env });
   } finally {
