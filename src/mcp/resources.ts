@@ -29,7 +29,8 @@ export function registerResources(server: McpServer, ctx: Context, config: strin
     const resources = updates.map(({ id, outcome, state, target }) => ({
       uri: updateUri(id),
       name: id,
-      description: `to ${target.version} ${target.buildHash.slice(0, 12)}: ${outcome ?? state}`,
+      // The version is left out: a release chooses it freely, and a description cannot mark it as data.
+      description: `to ${target.buildHash.slice(0, 12)}: ${outcome ?? state}`,
       ...json,
     }));
     return { resources };
