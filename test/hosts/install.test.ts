@@ -230,6 +230,13 @@ it('installing etcd with the package silently masks etcd.service until a purge',
   await host.ok(['dpkg', '--force-depends', '--purge', 'etcd-server']);
   // The base tree of the test hosts already masks the unit.
   await host.ok(['rm', '-f', '/etc/systemd/system/etcd.service']);
+  // An aborted installation must leave the unit as it was.
+  const dropIns = join(host.root, 'etc/systemd/system/etcd.service.d');
+  await host.ok(['dpkg-deb', '--control', '/packages/this.deb', '/root/control']);
+  await host.ok(['/root/control/preinst', 'install']);
+  expect(existsSync(dropIns)).toBe(true);
+  await host.ok(['/root/control/postrm', 'abort-install']);
+  expect(existsSync(dropIns)).toBe(false);
   const { code, stdout, stderr } = await host.run(['dpkg', '--install', '/packages/this.deb', etcdPackage]);
   expect([code, stderr + stdout]).toEqual([0, expect.not.stringMatching(/mask|fail|error|could not|disabled/i)]);
   expect(stdout).toMatch(/Next, on the first host: claudecluster init --advertise 10\.77\.0\.2\n.*claudecluster join/);

@@ -249,11 +249,17 @@ describe('a node', () => {
     expect([code, stderr]).toEqual([3, expect.stringContaining('host3 is alive')]);
   });
 
-  it('that is a voter cannot be purged before it leaves', async () => {
-    const { code, stdout, stderr } = await at(2).run(['apt-get', 'purge', '-y', 'claudecluster']);
-    expect([code === 0, stdout + stderr]).toEqual([false, expect.stringContaining('Run "claudecluster leave" first')]);
-    expect(await property(at(2), 'claudecluster.service', 'ActiveState')).toBe('active');
-  });
+  it.each(['purge', 'autopurge', 'remove -o APT::Get::Purge=true'])(
+    'that is a voter refuses apt-get %s before it leaves',
+    async (how) => {
+      const { code, stdout, stderr } = await at(2).run(['apt-get', ...how.split(' '), '-y', 'claudecluster']);
+      expect([code === 0, stdout + stderr]).toEqual([
+        false,
+        expect.stringContaining('Run "claudecluster leave" first'),
+      ]);
+      expect(await property(at(2), 'claudecluster.service', 'ActiveState')).toBe('active');
+    },
+  );
 
   it('that leaves is removed from etcd and the node list, and can join again', async () => {
     await at(2).ok(['claudecluster', 'leave']);
