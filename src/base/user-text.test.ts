@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { decodeText, findPasteArtifact, readPemText } from './user-text.ts';
+import { decodeText, findPasteArtifact, readPemFile, readPemText } from './user-text.ts';
 
 const root = tempDir('written');
 afterAll(() => removeDir(root));
@@ -48,5 +48,25 @@ describe('text from any editor', () => {
       'utf16le',
     );
     expect(readPemText(file)).toBe('-----BEGIN PRIVATE KEY-----\r\nAAAA\r\n-----END PRIVATE KEY-----\r\n');
+  });
+});
+
+describe('a pasted PEM file', () => {
+  const pem = '-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----\n';
+  const read = (content: string): string => {
+    writeFileSync(join(root, 'pasted.pem'), content);
+    return readPemFile(join(root, 'pasted.pem'));
+  };
+
+  it('is read despite non-breaking spaces and invisible characters', () => {
+    expect(read(pem.replaceAll(' ', '\u00a0').replace('AAAA', 'AA\u200bAA'))).toBe(pem);
+  });
+
+  it.each([
+    ['', 'the file is empty'],
+    ['```\nAAAA\n```', 'line 1 is a Markdown code fence'],
+    [pem.slice(0, 30), 'no complete block'],
+  ])('is refused with the cause if it is %j', (content, cause) => {
+    expect(() => read(content)).toThrow(`pasted.pem is not PEM: ${cause}`);
   });
 });

@@ -36,8 +36,19 @@ export function readUserTextOrNull(file: string): string | null {
   }
 }
 
-/** Reads PEM text and removes indentation, which OpenSSL rejects and pasted text often has. */
-export const readPemText = (file: string): string => readUserText(file).replace(/^[^\S\r\n]+/gm, '');
+/** Reads PEM text without what pasting adds and OpenSSL rejects: indentation, special spaces, invisible characters. */
+export const readPemText = (file: string): string =>
+  readUserText(file)
+    .replace(/\p{Cf}/gu, '')
+    .replace(/\p{Zs}/gu, ' ')
+    .replace(/^[^\S\r\n]+/gm, '');
+
+/** Like `readPemText`, but also throws an Error with the cause if the file has no complete PEM block. */
+export function readPemFile(file: string): string {
+  const text = readPemText(file);
+  if (text.includes('-----BEGIN ') && text.includes('-----END ')) return text;
+  throw new Error(`${file} is not PEM: ${findPasteArtifact(text) ?? 'no complete block from -----BEGIN to -----END'}`);
+}
 
 /** Artifacts of copying from a web page or word processor, each with its remedy. */
 const pasteArtifacts: readonly [RegExp, string][] = [

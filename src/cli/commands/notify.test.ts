@@ -74,3 +74,9 @@ it.each(['update.action-required', 'update.needs-somebody'])(
     expect(asked).toMatchObject([{ types: ['update.needs-somebody'] }]);
   },
 );
+
+it('notify add names the Markdown fence around a pasted secret', async () => {
+  const world = fakeWorld(undefined, { readInput: async () => Buffer.from('```\nwhsec_AAAA\n```') });
+  const { code, err } = await run(['notify', 'add', 'chat', 'http://127.0.0.1:1/', '--secret-file', '-'], world);
+  expect([code, err()]).toEqual([2, expect.stringContaining('line 1 is a Markdown code fence')]);
+});

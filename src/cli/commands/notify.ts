@@ -1,5 +1,6 @@
 /** `claudecluster notify …`: manages the webhooks that receive notifications. */
 import { Option } from 'commander';
+import { findPasteArtifact } from '../../base/user-text.ts';
 import {
   type ChatFormat,
   chatFormats,
@@ -110,11 +111,17 @@ async function add(ctx: Context, name: string, url: string, options: AddOptions)
     waits === undefined ? parseDuration(waitThreshold, '--wait-threshold') : parseDuration(waits, '--waits');
   const waitMinutes = Math.max(1, Math.round(waitMs / 60_000));
   // The secret is never an argument, because other users of the host can read command lines.
-  const given = { what: 'secret', flag: '--secret-file', file: secretFile ?? '' };
-  const secret = secretFile === undefined ? {} : { secret: await readSecretInput(ctx, given) };
+  const secret = secretFile === undefined ? {} : { secret: await readWebhookSecret(ctx, secretFile) };
   const format = options.format ?? formatFor(url);
   const request: NotificationRequest = { do: 'add', name, url, types, waitMinutes, ...secret };
   return change(ctx, options, format === undefined ? request : { ...request, format });
+}
+
+async function readWebhookSecret(ctx: Context, file: string): Promise<string> {
+  const secret = await readSecretInput(ctx, { what: 'secret', flag: '--secret-file', file });
+  const seen = findPasteArtifact(secret);
+  if (seen !== null) throw new ClusterError('usage', 'the secret is not valid', { seen });
+  return secret;
 }
 
 /** Slack and Discord accept only their own message formats. */

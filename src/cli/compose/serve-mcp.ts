@@ -2,7 +2,7 @@
 import { resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
-import { readPemText } from '../../base/user-text.ts';
+import { readPemFile } from '../../base/user-text.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Context, McpListening } from '../../front/context.ts';
@@ -14,7 +14,7 @@ export async function serveMcpHere(ctx: Context, file: string, http: McpListenin
   const stop = ctx.interrupts();
   const read = (path: string): string => {
     try {
-      return readPemText(resolve(ctx.cwd, path));
+      return readPemFile(resolve(ctx.cwd, path));
     } catch (cause) {
       throw new ClusterError('usage', `cannot read ${path}`, { seen: errno(cause) || String(cause) }, cause);
     }

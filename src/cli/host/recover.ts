@@ -20,7 +20,7 @@ import { parse, parseDocument, stringify } from 'yaml';
 import { writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { unsealChunks } from '../../base/sealed.ts';
-import { readPemText, readUserText } from '../../base/user-text.ts';
+import { readPemFile, readUserText } from '../../base/user-text.ts';
 import type { ManagedEtcd } from '../../daemon/compose/context.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -315,7 +315,7 @@ async function onlyInLog({ config, report }: PrepareRecoveryDeps): Promise<LogEn
 function openSource({ file, key }: { file: string; key?: string | undefined }): AsyncIterable<Uint8Array> {
   try {
     const chunks = createReadStream('', { fd: openSync(file, 'r') });
-    return key === undefined ? chunks : unsealChunks(chunks, readPemText(key));
+    return key === undefined ? chunks : unsealChunks(chunks, readPemFile(key));
   } catch (cause) {
     throw new ClusterError('usage', `cannot read ${file}`, { seen: asClusterError(cause).message }, cause);
   }

@@ -3,7 +3,7 @@
  */
 import { createReadStream, existsSync } from 'node:fs';
 import { unsealChunks } from '../../base/sealed.ts';
-import { readPemText } from '../../base/user-text.ts';
+import { readPemFile } from '../../base/user-text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { writeSnapshotFile } from './files.ts';
 import { readSnapshot } from './verify.ts';
@@ -14,7 +14,7 @@ export async function openBackup(file: string, keyFile: string, to: string): Pro
     throw new ClusterError('refused', `${to} already exists`, { next: 'choose another file with --to FILE' });
   // Open the source only when it is read. An earlier stream error would have no listener.
   async function* decrypted(): AsyncIterable<Uint8Array> {
-    const key = readPemText(keyFile);
+    const key = readPemFile(keyFile);
     yield* unsealChunks(createReadStream(file), key);
   }
   try {

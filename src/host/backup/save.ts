@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { writeJsonAtomic } from '../../base/files.ts';
 import { sealChunks } from '../../base/sealed.ts';
 import { keys } from '../../base/store-keys.ts';
-import { readPemText } from '../../base/user-text.ts';
+import { readPemFile } from '../../base/user-text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ReleaseRef } from '../../ports/releases.ts';
@@ -79,7 +79,7 @@ function clusterIdOf(value = '{}'): string {
 function readKey(given: string): string {
   if (given.includes('-----BEGIN')) return given;
   try {
-    return readPemText(given);
+    return readPemFile(given);
   } catch (cause) {
     throw badKey(cause);
   }
