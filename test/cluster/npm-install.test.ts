@@ -55,13 +55,15 @@ it(
       pack().then((archive) => install('archive', archive)),
     ]);
     const next = await makeBuild({ from: fromArchive.dist, to: join(dir, 'next'), note: 'next' });
-    await cliOk(['dev', 'up', '--dir', cluster, '--nodes', '1', '--heartbeat', '1s', '--detach'], fromClone.options);
-    try {
-      await cliOk(['update', next.dir, '--yes', '--accept-downtime'], fromArchive.options);
-      const { json } = await cliOk(['status', '--json'], fromClone.options);
-      expect(json[0]).toMatchObject({ release: next.version.buildHash });
-    } finally {
-      await cliOk(['dev', 'down', '--dir', cluster, '--purge'], fromArchive.options);
+    for (const { options } of [fromClone, fromArchive]) {
+      await cliOk(['dev', 'up', '--dir', cluster, '--nodes', '1', '--heartbeat', '1s', '--detach'], options);
+      try {
+        await cliOk(['update', next.dir, '--yes', '--accept-downtime'], options);
+        const { json } = await cliOk(['status', '--json'], options);
+        expect(json[0]).toMatchObject({ release: next.version.buildHash });
+      } finally {
+        await cliOk(['dev', 'down', '--dir', cluster, '--purge'], options);
+      }
     }
   },
   installMs,

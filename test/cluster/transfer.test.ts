@@ -178,6 +178,13 @@ describe('staging from another node', () => {
     expect(existsSync(releasePath(target, hash))).toBe(false);
   });
 
+  it('blames the host, not the build, if the running release fails its self-test too', async () => {
+    const running = await storeRelease(target, join(scratch, `running ${runs}`), { 'index.js': 'process.exit(6);' });
+    symlinkSync(`releases/${running}`, join(target, 'dist'));
+    const hash = await storeRelease(source, join(scratch, `build ${runs}`), { 'index.js': 'process.exit(7);' });
+    await expect(stage(hash)).rejects.toMatchObject({ code: 'service-manager' });
+  });
+
   it('refuses a build that changes itself when it is run', async () => {
     const files = { 'index.js': "require('fs').writeFileSync(__dirname + '/lib/cache', 'x');\n", 'lib/a': '' };
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), files);
