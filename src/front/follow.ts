@@ -17,7 +17,7 @@ import {
   type View,
   viewLines,
 } from './live-view.ts';
-import { createProgressLog } from './progress-log.ts';
+import { createHeldLine, createProgressLog } from './progress-log.ts';
 import { reportLines } from './render/report.ts';
 import { line, paintAll } from './render/text.ts';
 import { reportOf } from './report.ts';
@@ -96,20 +96,29 @@ const showJson: Show = (ctx, session, { updateId, after }, signal) =>
 
 const showLog: Show = (ctx, session, { updateId, after, record, startedMs, verbose }, signal) => {
   const lineOf = verbose ? eventText : createProgressLog(record, after);
+  const omitted = createHeldLine(ctx.clock);
+  const print = (text: string): Promise<void> => {
+    const elapsed = formatDuration(ctx.clock.nowMs() - startedMs).padStart(8);
+    return ctx.stdout.write(paintAll([line(`${elapsed}  ${text}`)], false));
+  };
   let isReconnecting = false;
   return followUpdate(ctx, session, updateId, after, signal, {
     event: async (event) => {
       isReconnecting = false;
       const text = lineOf(event);
-      if (text === null) return;
-      const elapsed = formatDuration(ctx.clock.nowMs() - startedMs).padStart(8);
-      await ctx.stdout.write(paintAll([line(`${elapsed}  ${text}`)], false));
+      if (text === null) return omitted.hold(() => print(eventText(event)));
+      omitted.drop();
+      await print(text);
     },
     reconnecting: (why) => {
-      if (verbose && !isReconnecting) void ctx.stderr.write(paintAll([line(`looking for the leader: ${why}`)], false));
+      if (isReconnecting) return;
       isReconnecting = true;
+      const warn = (): Promise<void> => ctx.stderr.write(paintAll([line(`looking for the leader: ${why}`)], false));
+      omitted.drop();
+      if (verbose) void warn();
+      else omitted.hold(warn);
     },
-  });
+  }).finally(omitted.drop);
 };
 
 const showLive: Show = async (ctx, session, request, signal) => {

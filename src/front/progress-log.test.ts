@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
+import { steppedClock } from '../../test/support/stepped-clock.ts';
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
-import { createProgressLog } from './progress-log.ts';
+import { createHeldLine, createProgressLog } from './progress-log.ts';
 import { fakeEvent, fakeRecord, fakeTask } from './testing/documents.ts';
 
 type Draft = Partial<UpdateEvent>;
@@ -36,6 +37,21 @@ describe('the progress log of an update', () => {
       'n3: waiting for health',
       'n3: committed (3 of 3 done)',
     ]);
+  });
+
+  it('prints the latest omitted line after 20 s of silence, once, and none after a newer line', async () => {
+    const clock = steppedClock();
+    const printed: string[] = [];
+    const omitted = createHeldLine(clock);
+    for (const text of ['drain n2', 'activate n2']) {
+      expect(printed).toEqual([]);
+      omitted.hold(async () => void printed.push(text));
+      await clock.pass(10_000);
+    }
+    omitted.hold(async () => void printed.push('commit n2'));
+    omitted.drop();
+    await clock.pass(60_000);
+    expect(printed).toEqual(['activate n2']);
   });
 
   it('prints operator requests, and the wait of a second pause', () => {

@@ -4,6 +4,7 @@
  */
 import type { UpdateEvent, UpdateRecord, Waiting } from '../cluster/update/record.ts';
 import { describeWait, waitCode } from '../cluster/update/waits.ts';
+import type { Clock } from '../ports/clock.ts';
 import { eventText } from './live-view.ts';
 
 /** In a larger update, workers get lines of their own only if they fail or are slow. */
@@ -48,6 +49,40 @@ export function createProgressLog(record: UpdateRecord | null, after: number): (
     if (phase !== 'committed') return text;
     if (!unnamed.has(nodeId)) return progress ? `${text} (${progress.text})` : text;
     return progress?.isMilestone ? progress.text : null;
+  };
+}
+
+/** Longer than a node's stabilization with default settings, so that a healthy update rarely reaches it. */
+const silenceMs = 20_000;
+
+export interface HeldLine {
+  /** Holds back a line, in place of the previous one. */
+  hold(print: () => Promise<void>): void;
+  /** Drops the line, because a newer one was printed or the log has ended. */
+  drop(): void;
+}
+
+/** Prints the latest omitted line when the log has been silent for a while, so that a stuck step is visible. */
+export function createHeldLine(clock: Pick<Clock, 'sleep'>): HeldLine {
+  let held: { print: () => Promise<void>; timer: AbortController } | null = null;
+  const drop = (): void => {
+    held?.timer.abort();
+    held = null;
+  };
+  const printLater = async (signal: AbortSignal): Promise<void> => {
+    await clock.sleep(silenceMs, signal);
+    if (signal.aborted) return;
+    const due = held;
+    drop();
+    await due?.print();
+  };
+  return {
+    hold(print) {
+      const isFirst = held === null;
+      held = { print, timer: held?.timer ?? new AbortController() };
+      if (isFirst) void printLater(held.timer.signal);
+    },
+    drop,
   };
 }
 

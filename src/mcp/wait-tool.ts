@@ -3,6 +3,7 @@
 import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server';
 import { withSignals } from '../base/signals.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
+import { waitCode } from '../cluster/update/waits.ts';
 import type { Context } from '../front/context.ts';
 import { startView, type View, waitingLeftMs, waitingText } from '../front/live-view.ts';
 import { recordHead, reportLines } from '../front/render/report.ts';
@@ -83,7 +84,7 @@ function outputOf(record: UpdateRecord, view: Pick<View, 'waiting'> | null, nowM
     ended,
     outcome,
     waitsFor: view?.waiting?.what.what ?? null,
-    waitCode: view?.waiting?.what.code,
+    waitCode: view?.waiting ? waitCode(view.waiting.what) : undefined,
     seen: view?.waiting?.what.seen ?? null,
     atMostSecondsMore: leftMs === null ? null : Math.ceil(leftMs / 1000),
     nodes: tasks.map(({ nodeId, phase }) => ({ nodeId, phase })),
