@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { Context } from '../../front/context.ts';
 import { fakeRecord, fakeStatus } from '../../front/testing/documents.ts';
 import { fakeWorld } from '../../front/testing/world.ts';
+import { leaveCluster } from '../host/leave-cluster.ts';
 import { canStopBeforeRemoval, confirmLeave, faultToleranceWarning, refuseDuringUpdate } from './leave.ts';
 
 it('leave is refused during an update or a trial', () => {
@@ -46,5 +47,14 @@ describe('leave with fewer than three remaining voters', () => {
     expect(await asked({ canAsk: true })).toEqual([false, warning]);
     expect(await asked({ canAsk: true, ask: async () => true })).toEqual([true, warning]);
     expect(await asked({ canAsk: true }, { yes: true })).toEqual([true, warning]);
+  });
+});
+
+it('leave suggests a purge only to the last voter, not while other voters are offline', async () => {
+  const leave = (nodes: object[]) =>
+    leaveCluster({} as never, {} as never, { nodeId: 'n1' } as never, { nodes } as never);
+  await expect(leave([])).rejects.toMatchObject({ detail: { next: expect.stringContaining('apt purge') } });
+  await expect(leave([{ nodeId: 'n2', role: 'voter', status: 'offline' }])).rejects.toMatchObject({
+    detail: { next: 'bring the other voters back first' },
   });
 });

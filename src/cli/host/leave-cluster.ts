@@ -62,16 +62,17 @@ export async function leaveCluster(
   { nodes }: Pick<ClusterStatus, 'nodes'>,
 ): Promise<boolean> {
   const { nodeId } = config;
-  const voters = nodes.filter((one) => one.nodeId !== nodeId && one.role === 'voter' && one.status === 'active');
+  const others = nodes.filter((one) => one.nodeId !== nodeId && one.role === 'voter');
+  const voters = others.filter(({ status }) => status === 'active');
   if (voters.length === 0) {
-    throw new ClusterError(
-      'refused',
-      `${nodeId} is the last voter and cannot leave: no other active voter can record its removal`,
-      {
-        nodeId,
-        next: 'to delete the cluster: apt purge claudecluster',
-      },
-    );
+    const next =
+      others.length === 0
+        ? 'this is the last voter; to delete the cluster: apt purge claudecluster'
+        : 'bring the other voters back first';
+    throw new ClusterError('refused', `${nodeId} cannot leave: no other active voter can record its removal`, {
+      nodeId,
+      next,
+    });
   }
   const target = { addresses: voters.map(({ address }) => address), nodes: voters.map((one) => one.nodeId) };
   try {
