@@ -58,20 +58,14 @@ export async function stage(ctx: Context, options: NodeCommandOptions, given: st
 }
 
 export async function rehearse(ctx: Context, options: NodeCommandOptions, given: string): Promise<object> {
-  const { config, deps, host, serviceManagerAnswers } = await loadNodeCommandDeps(
-    configFile(ctx, options, 'node'),
-    ctx,
-  );
+  const { config, deps, host, probeServiceManager } = await loadNodeCommandDeps(configFile(ctx, options, 'node'), ctx);
   const [commands, { diskFreeBytes }] = await Promise.all([
     import('../host/commands/node-commands.ts'),
     import('../release/disk-space.ts'),
   ]);
   const release = await resolveLocalHash(deps.base, given);
   const installed = host === null ? {} : { own: config.own, guardFile: join(hostPaths().package, 'host-guard.js') };
-  return commands.rehearse(
-    { ...deps, ...installed, diskFreeBytes, probeServiceManager: serviceManagerAnswers },
-    { release },
-  );
+  return commands.rehearse({ ...deps, ...installed, diskFreeBytes, probeServiceManager }, { release });
 }
 
 export async function verify(ctx: Context, options: NodeCommandOptions): Promise<object> {

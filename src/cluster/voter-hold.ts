@@ -191,7 +191,7 @@ export function voterHoldRemedy(held: VoterHold): string {
   }
   return (
     `end its trial on ${nodeId}: \`claudecluster node commit\` or \`rollback\`; ` +
-    `if ${nodeId} is permanently lost, run on any voter: \`claudecluster node clear-hold ${nodeId}\``
+    `if ${nodeId} is permanently lost, run on any voter: \`claudecluster node clear-hold ${nodeId}\` (release-hold in 0.4.0)`
   );
 }
 

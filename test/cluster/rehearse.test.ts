@@ -108,7 +108,7 @@ describe('a rehearsal', () => {
     const no = (seen: string) => async (): Promise<never> => {
       throw new ClusterError('verify-failed', 'no', { seen });
     };
-    const gone = { ...deps, verifyRelease: no('another hash'), serviceManagerAnswers: no('ECONNREFUSED') };
+    const gone = { ...deps, verifyRelease: no('another hash'), probeServiceManager: no('ECONNREFUSED') };
     const result = await rehearse({ ...gone, diskFreeBytes: async () => 5 }, { release: bad });
     expect(failed(result)).toEqual(['known-good', 'space', 'service-manager']);
     expect(result.error?.detail.seen).toBe(

@@ -11,7 +11,7 @@ export interface HostTools {
   deps: NodeCommandDeps;
   /** Runs the commands through the root helper when root owns the releases. null: this process runs them itself. */
   host: HostNodeCommands | null;
-  serviceManagerAnswers(): Promise<string>;
+  probeServiceManager(): Promise<string>;
 }
 
 export async function loadNodeCommandDeps(
@@ -51,13 +51,13 @@ export async function loadNodeCommandDeps(
       import('../../host/managers/systemd/systemctl.ts'),
     ]);
     const host = createHostNodeCommands({ ...deps, own, run: hostPaths().run });
-    return { config, deps, host, serviceManagerAnswers: () => probeSystemd() };
+    return { config, deps, host, probeServiceManager: () => probeSystemd() };
   }
-  const serviceManagerAnswers = async (): Promise<string> => {
+  const probeServiceManager = async (): Promise<string> => {
     const { pid, state } = await createSupervisorClient(base).status();
     return `supervisor ${pid}: ${state}`;
   };
-  return { config, deps, host: null, serviceManagerAnswers };
+  return { config, deps, host: null, probeServiceManager };
 }
 
 /**
