@@ -99,7 +99,7 @@ describe('a build that truncates guard.js beside it and exits', () => {
 });
 
 describe('a known-good release that is damaged during a trial', () => {
-  it('runs marked as damaged if no other release was committed, and is repaired automatically', async () => {
+  longer('runs marked as damaged if no other release was committed, and is repaired automatically', async () => {
     const good = readVersion(dist).buildHash;
     const { dir } = await build('crash');
     const node = await damageDuringTrial(dir, (on, knownGood) => {

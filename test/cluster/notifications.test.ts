@@ -9,6 +9,7 @@ import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { daemonOf, killHard } from '../support/processes.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
+import { longer } from './support/longer.ts';
 
 interface Received {
   id: string;
@@ -70,7 +71,7 @@ describe('notifications', () => {
     expect(listed.json[0]).toEqual([expect.objectContaining({ name: 'chat', secrets: 1 })]);
   });
 
-  it('of an update survive a leader crash and a failing receiver', { timeout: 300_000 }, async () => {
+  longer('of an update survive a leader crash and a failing receiver', { timeout: 300_000 }, async () => {
     received.length = 0;
     trouble.push(
       (response) => void response.writeHead(503).end(),

@@ -3,11 +3,12 @@ import { execFile } from 'node:child_process';
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, expect, it } from 'vitest';
+import { afterAll, expect } from 'vitest';
 import { makeBuild } from '../support/builds.ts';
 import { type CliOptions, cliOk, repoRoot } from '../support/cli.ts';
 import { patience } from '../support/patience.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
+import { longer } from './support/longer.ts';
 
 const run = promisify(execFile);
 /** The time for npm to fetch and unpack all build dependencies, in ms. */
@@ -47,7 +48,7 @@ async function install(name: string, source: string): Promise<{ dist: string; op
   return { dist: join(app, 'node_modules/claudecluster/dist'), options };
 }
 
-it(
+longer(
   'installed from a clone, or from the archive of npm pack, the command starts a cluster, updates it and ends it',
   async () => {
     const [fromClone, fromArchive] = await Promise.all([

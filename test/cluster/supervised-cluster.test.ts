@@ -13,6 +13,7 @@ import { itWithOwnEtcd } from '../support/own-etcd.ts';
 import { processesUsing } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
+import { longer } from './support/longer.ts';
 
 const work = tempDir('supervised');
 let cluster: DevCluster | null = null;
@@ -69,7 +70,7 @@ describe('a node', () => {
     cluster = null;
   });
 
-  it('has the supervisor of its new release once the probation is over, and its daemon runs on', async () => {
+  longer('has the supervisor of its new release once the probation is over, and its daemon runs on', async () => {
     const next = await makeBuild({ to: join(work, 'next'), note: 'next' });
     cluster = await startDevCluster({ nodes: 1 });
     const base = cluster.nodes[0]?.base ?? '';

@@ -161,21 +161,24 @@ describe('a bad build', () => {
     await expectHealthy(allGood());
   });
 
-  it('fails on the leader: the leader rolls back automatically, and the other nodes keep the new release', async () => {
-    const { leader } = (await cluster.status()).cluster;
-    const { dir } = await build();
-    failOnlyOn(dir, `/${leader}/`);
-    const version = await stamp(dir);
-    const result = await update(dir);
-    expect([outcomeOf(result).outcome, result.code]).toEqual(['rolled-back', 4]);
-    const record = await recordOf(result);
-    expect(record.failure).toMatchObject({ nodeId: leader, kind: 'start' });
-    expect(await quarantined(version.buildHash)).toBe(true);
-    const expected = Object.fromEntries(
-      cluster.nodes.map(({ nodeId }) => [nodeId, nodeId === leader ? good : version.buildHash]),
-    );
-    await expectHealthy(expected);
-  });
+  longer(
+    'fails on the leader: the leader rolls back automatically, and the other nodes keep the new release',
+    async () => {
+      const { leader } = (await cluster.status()).cluster;
+      const { dir } = await build();
+      failOnlyOn(dir, `/${leader}/`);
+      const version = await stamp(dir);
+      const result = await update(dir);
+      expect([outcomeOf(result).outcome, result.code]).toEqual(['rolled-back', 4]);
+      const record = await recordOf(result);
+      expect(record.failure).toMatchObject({ nodeId: leader, kind: 'start' });
+      expect(await quarantined(version.buildHash)).toBe(true);
+      const expected = Object.fromEntries(
+        cluster.nodes.map(({ nodeId }) => [nodeId, nodeId === leader ? good : version.buildHash]),
+      );
+      await expectHealthy(expected);
+    },
+  );
 });
 
 /** The daemon of a node whose configuration has `where` in its path crashes at start. */

@@ -18,6 +18,7 @@ import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-c
 import { daemonOf, processesUsing } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
+import { longer } from './support/longer.ts';
 import { storeOptionsOf } from './support/store-access.ts';
 
 const long = { timeoutMs: 60_000, everyMs: 100 };
@@ -160,7 +161,7 @@ describe('a worker', () => {
     expect(await cli(['exec', 'n2', '--', 'echo', 'there'], { config })).toMatchObject({ code: 0, stdout: 'there\n' });
   });
 
-  it('is updated with the other nodes, based on heartbeats that a voter records', async () => {
+  longer('is updated with the other nodes, based on heartbeats that a voter records', async () => {
     const build = await makeBuild({ to: join(scratch, 'next'), note: 'next' });
     const { code, stderr } = await cluster.cli(['update', build.dir, '--yes', '--json']);
     expect(code, `${stderr}\n${cluster.logs()}`).toBe(0);

@@ -40,7 +40,7 @@ async function cutHalfWay(c: Case, nodeId: string, build: Build): Promise<void> 
   expect(killRsync(partial), 'rsync had already finished').toBeGreaterThan(0);
 }
 
-fault('rsync killed at 50 %, once', 'P2 P7', async (c) => {
+variant('rsync killed at 50 %, once', 'P2 P7', async (c) => {
   const build = await heavy(c);
   const update = await c.update({ build, only: [c.follower] });
   await update.reaches('stage');

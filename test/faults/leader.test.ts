@@ -11,7 +11,7 @@ variant('leader killed while it stages', 'P5', async (c) => {
   await update.ends('committed');
 });
 
-fault('leader without power while it stages; it alone has the build', 'P5', async (c) => {
+variant('leader without power while it stages; it alone has the build', 'P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('stage');
   c.powerOff(c.leader);

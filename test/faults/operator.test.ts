@@ -6,7 +6,7 @@ import { type Build, stamp } from '../support/builds.ts';
 import { cliOk } from '../support/cli.ts';
 import { type Case, faultSuite } from './support/case.ts';
 
-const { fault, variant } = faultSuite({ section: 'Operators and bad builds' });
+const { variant } = faultSuite({ section: 'Operators and bad builds' });
 
 const steer = (c: Case, action: 'pause' | 'resume' | 'abort' | 'revert', id: string): Promise<unknown> =>
   cliOk(['updates', action, id], { config: c.cluster.config });
@@ -44,7 +44,7 @@ variant('aborted during a trial', 'P3', async (c) => {
   expect(record.failure?.kind).toBe('operator');
 });
 
-fault('reverted in the middle, leader killed during the revert', 'P5', async (c) => {
+variant('reverted in the middle, leader killed during the revert', 'P5', async (c) => {
   const update = await c.update({ only: [c.follower, c.other] });
   await update.reaches('committed', c.follower);
   await steer(c, 'revert', await update.id());
@@ -69,7 +69,7 @@ variant('a build that crashes only on the leader', 'P3 P10', async (c) => {
   expect(record.failure).toMatchObject({ nodeId: c.leader, kind: 'start' });
 });
 
-fault('a build that gets healthy and dies, and the leader killed before it does', 'P3 P4 P5', async (c) => {
+variant('a build that gets healthy and dies, and the leader killed before it does', 'P3 P4 P5', async (c) => {
   const update = await c.update({ build: await c.build({ behaviour: 'dies-after=2500' }), only: [c.follower] });
   await update.reaches('trial');
   c.kill(c.leader);

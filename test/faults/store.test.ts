@@ -6,7 +6,7 @@ import { removeDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 import { type Case, faultSuite } from './support/case.ts';
 
-const { fault, variant } = faultSuite({ section: 'The store' });
+const { variant } = faultSuite({ section: 'The store' });
 
 variant('etcd of a follower killed while another node is staged', 'P1', async (c) => {
   const update = await c.update({ only: [c.follower] });
@@ -23,7 +23,7 @@ variant('etcd of the node on trial killed', 'P4', async (c) => {
   await update.ends('committed');
 });
 
-fault('etcd of the leader killed while a follower is on trial', 'P4 P5', async (c) => {
+variant('etcd of the leader killed while a follower is on trial', 'P4 P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('trial');
   c.killEtcd(c.leader);
@@ -44,7 +44,7 @@ function loseData(c: Case, nodeId: string): () => void {
   };
 }
 
-fault('data directory of etcd removed: no update begins', 'P1 P8', async (c) => {
+variant('data directory of etcd removed: no update begins', 'P1 P8', async (c) => {
   const restore = loseData(c, c.follower);
   const reason = await waitFor(
     'the node to say that its data is gone',

@@ -14,6 +14,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { parse } from 'yaml';
 import { inspectorFile, simulationNode } from '../../scripts/lib/setup.js';
 import type { UpdatePlan } from '../../src/cluster/update/request.ts';
+import { longer } from '../cluster/support/longer.ts';
 import { makeBuild } from '../support/builds.ts';
 import { repoRoot, spawnCli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
@@ -138,38 +139,42 @@ describe('MCP over HTTP', () => {
     await client.close();
   }, 300_000);
 
-  it('returns a task to a client that supports tasks, and the result later', async () => {
-    const { StreamableHTTPClientTransport } = await import('@modelcontextprotocol/client');
-    const { createTaskSessionFromClient, resultFromTaskOutcome } = await import(
-      '@modelcontextprotocol/ext-tasks/client'
-    );
-    const clientInfo = { name: 'test', version: '1' };
-    const client = new Client(clientInfo, { versionNegotiation: { mode: 'auto' } });
-    await client.connect(new StreamableHTTPClientTransport(new URL(plain)));
-    const asked: string[] = [];
-    const session = createTaskSessionFromClient(client, {
-      endpointId: 'cluster',
-      rawDispatch: (request) => {
-        const { method, params } = request as { method: string; params: { name?: string } };
-        asked.push(method);
-        return post(method, params);
-      },
-      v2RequestFraming: { protocolVersion, clientInfo, clientCapabilities: {} },
-    });
-    const { dir } = await makeBuild({ to: join(work, 'task'), note: 'as a task' });
-    const name = 'initiate_rolling_update';
-    const call = async (input: Record<string, string | boolean>) => {
-      const { outcome } = await (await session.callTool(name, input)).settle();
-      return (resultFromTaskOutcome(outcome) as { structuredContent: object }).structuredContent;
-    };
-    const { plan } = (await call({ release: dir, dryRun: true })) as { plan: UpdatePlan };
-    expect(asked).toEqual(['tools/call']);
-    const ended = await call({ release: plan.target.buildHash, plan: plan.planHash });
-    expect(ended).toMatchObject({ outcome: 'committed', running: false });
-    expect(asked.filter((method) => method === 'tasks/get').length).toBeGreaterThan(2);
-    await session.close();
-    await client.close();
-  }, 300_000);
+  longer(
+    'returns a task to a client that supports tasks, and the result later',
+    async () => {
+      const { StreamableHTTPClientTransport } = await import('@modelcontextprotocol/client');
+      const { createTaskSessionFromClient, resultFromTaskOutcome } = await import(
+        '@modelcontextprotocol/ext-tasks/client'
+      );
+      const clientInfo = { name: 'test', version: '1' };
+      const client = new Client(clientInfo, { versionNegotiation: { mode: 'auto' } });
+      await client.connect(new StreamableHTTPClientTransport(new URL(plain)));
+      const asked: string[] = [];
+      const session = createTaskSessionFromClient(client, {
+        endpointId: 'cluster',
+        rawDispatch: (request) => {
+          const { method, params } = request as { method: string; params: { name?: string } };
+          asked.push(method);
+          return post(method, params);
+        },
+        v2RequestFraming: { protocolVersion, clientInfo, clientCapabilities: {} },
+      });
+      const { dir } = await makeBuild({ to: join(work, 'task'), note: 'as a task' });
+      const name = 'initiate_rolling_update';
+      const call = async (input: Record<string, string | boolean>) => {
+        const { outcome } = await (await session.callTool(name, input)).settle();
+        return (resultFromTaskOutcome(outcome) as { structuredContent: object }).structuredContent;
+      };
+      const { plan } = (await call({ release: dir, dryRun: true })) as { plan: UpdatePlan };
+      expect(asked).toEqual(['tools/call']);
+      const ended = await call({ release: plan.target.buildHash, plan: plan.planHash });
+      expect(ended).toMatchObject({ outcome: 'committed', running: false });
+      expect(asked.filter((method) => method === 'tasks/get').length).toBeGreaterThan(2);
+      await session.close();
+      await client.close();
+    },
+    300_000,
+  );
 
   it("passes the conformance suite, except for tests that need the suite's own tools", async () => {
     const main = join(repoRoot, 'node_modules/@modelcontextprotocol/conformance/dist/index.js');

@@ -12,6 +12,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { findProgram } from '../../scripts/lib/setup.js';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { freePorts } from '../../src/cli/dev/create.ts';
+import { longer } from '../cluster/support/longer.ts';
 import { makeBuild } from '../support/builds.ts';
 import { repoRoot, spawnCli } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
@@ -171,18 +172,22 @@ describe('monitoring a real cluster', () => {
     expect([...fired]).toEqual(['UpdateFailed']);
   }, 200_000);
 
-  it('an offline voter fires exactly the expected alerts', async () => {
-    const { leader } = (await cluster.status()).cluster;
-    const { nodeId, base } = cluster.nodes.find((node) => node.nodeId !== leader) ?? { nodeId: '', base: '?' };
-    for (let round = 0; round < 5; round += 1) {
-      for (const { pid } of processesUsing(`${base}/`)) process.kill(pid, 'SIGKILL');
-    }
-    await page.getByText(`${nodeId} is offline`).first().waitFor({ timeout: 60_000 });
-    const both = async () => {
-      const names = await alerts();
-      return names.length >= 3 && names;
-    };
-    const names = await waitFor('both alerts', both, { timeoutMs: 120_000, everyMs: 500 });
-    expect(names).toEqual(['NoMargin', 'NodeAway', 'UpdateFailed']);
-  }, 200_000);
+  longer(
+    'an offline voter fires exactly the expected alerts',
+    async () => {
+      const { leader } = (await cluster.status()).cluster;
+      const { nodeId, base } = cluster.nodes.find((node) => node.nodeId !== leader) ?? { nodeId: '', base: '?' };
+      for (let round = 0; round < 5; round += 1) {
+        for (const { pid } of processesUsing(`${base}/`)) process.kill(pid, 'SIGKILL');
+      }
+      await page.getByText(`${nodeId} is offline`).first().waitFor({ timeout: 60_000 });
+      const both = async () => {
+        const names = await alerts();
+        return names.length >= 3 && names;
+      };
+      const names = await waitFor('both alerts', both, { timeoutMs: 120_000, everyMs: 500 });
+      expect(names).toEqual(['NoMargin', 'NodeAway', 'UpdateFailed']);
+    },
+    200_000,
+  );
 });

@@ -38,7 +38,13 @@ export interface CliResult {
 export function spawnCli(args: string[], options: CliOptions = {}): ChildProcess {
   return spawn(process.execPath, [options.bundle ?? join(dist, 'index.js'), ...args], {
     cwd: options.cwd ?? repoRoot,
-    env: { ...process.env, ...(options.config ? { CLAUDECLUSTER_CONFIG: options.config } : {}), ...options.env },
+    env: {
+      ...process.env,
+      // Test clusters trust only their own CAs, and loading further ones triples the start time of Node.js 20.
+      NODE_EXTRA_CA_CERTS: undefined,
+      ...(options.config ? { CLAUDECLUSTER_CONFIG: options.config } : {}),
+      ...options.env,
+    },
     stdio: options.stdio ?? 'pipe',
     ...(options.signal ? { signal: options.signal } : {}),
   });

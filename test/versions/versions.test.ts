@@ -44,7 +44,7 @@ for (const release of chosenReleases()) {
       await back.ends('committed');
     });
 
-    version('onFailure: revert returns the updated nodes to the old release', 'old', async (c) => {
+    longer('onFailure: revert returns the updated nodes to the old release', 'old', async (c) => {
       const update = await c.update('old', await failingOn(c, c.worker), ['--on-failure', 'revert']);
       await update.reaches('committed', c.other);
       await expectSeenByBoth(c);
@@ -71,7 +71,7 @@ for (const release of chosenReleases()) {
       await expectShownByBoth(c, forward);
     });
 
-    version('a downgrade by the old CLI survives a leader killed half-way', 'new', async (c) => {
+    longer('a downgrade by the old CLI survives a leader killed half-way', 'new', async (c) => {
       const update = await c.update('old', c.old);
       await update.reaches('committed', c.follower);
       c.kill(c.leader);
@@ -87,7 +87,7 @@ for (const release of chosenReleases()) {
       await expectShownByBoth(c, await update.id());
     });
 
-    version('a worker is upgraded before all voters and downgraded after them', 'old', async (c) => {
+    longer('a worker is upgraded before all voters and downgraded after them', 'old', async (c) => {
       const next = await c.build();
       const first = await c.update('old', next, ['--only', c.worker]);
       await first.ends('committed');
@@ -102,7 +102,7 @@ for (const release of chosenReleases()) {
       expect(new Set(Object.values(await c.runs()))).toEqual(new Set([c.old.version.buildHash]));
     });
 
-    version('a leader of this build updates a straggler that runs the old release', 'old', async (c) => {
+    longer('a leader of this build updates a straggler that runs the old release', 'old', async (c) => {
       c.powerOff(c.worker);
       await offline(c, c.worker);
       const next = await c.build();

@@ -100,10 +100,8 @@ export function faultSuite(suite: FaultSuiteOptions): { fault: FaultTest; rootFa
     ? fault
     : (title) => void it(title, (context) => context.skip('it takes root: namespaces and mounts'));
   const own = suite.root === true ? rootFault : fault;
-  const variant: FaultTest =
-    process.env.FAULTS_SHORT === '1'
-      ? (title) => void it(title, (context) => context.skip('a variant of another case: left out by FAULTS_SHORT'))
-      : own;
+  // A statically skipped case does not start the suite's cluster.
+  const variant: FaultTest = process.env.FAULTS_SHORT === '1' ? (title) => void it.skip(title) : own;
   return { fault: own, rootFault, variant };
 }
 
