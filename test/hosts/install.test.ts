@@ -199,9 +199,9 @@ it('a new guard becomes active only after its rehearsal, even if the upgrade is 
   await host.ok(['dpkg', '--configure', 'claudecluster']);
   expect(existsSync(former)).toBe(false);
   // dpkg removes the old package's files below /lib, which links to /usr/lib. The new units must survive that.
-  expect(await property(host, 'claudecluster.service', 'FragmentPath')).toBe(
-    '/usr/lib/systemd/system/claudecluster.service',
-  );
+  // Debian 12's systemd reports the unit through that link.
+  const unit = await property(host, 'claudecluster.service', 'FragmentPath');
+  expect(await host.ok(['realpath', '-e', unit])).toBe('/usr/lib/systemd/system/claudecluster.service\n');
 });
 
 /** Repacks this package with its units below /lib, as in 0.4.0. Returns the file name. */
