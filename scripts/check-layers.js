@@ -17,7 +17,7 @@ const layerOrder = [
   ['daemon'],
   ['grpc'],
   ['cluster'],
-  ['members'],
+  ['members', 'services'],
   ['host'],
   ['service'],
   ['trial'],

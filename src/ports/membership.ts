@@ -1,4 +1,5 @@
 import type { ReleaseRef } from './releases.ts';
+import type { InstanceSummary } from './services.ts';
 
 export type NodeRole = 'voter' | 'worker';
 export type NodeStatus = 'active' | 'draining' | 'offline' | 'pending_approval';
@@ -58,6 +59,8 @@ export interface NodeInfo {
    * unknown.
    */
   clockAheadMs?: number;
+  /** Its instances, by service. Absent if it has none or is offline, and in older releases. */
+  services?: Record<string, InstanceSummary>;
   protocol: { min: number; max: number };
 }
 

@@ -5,6 +5,7 @@
  */
 import type { NodeRole } from '../../ports/membership.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/releases.ts';
+import type { InstanceState, Placement } from '../../ports/services.ts';
 import type { UpdateOptions } from './options.ts';
 
 export interface UpdateRecord {
@@ -57,6 +58,18 @@ export interface UpdateRecord {
   writeGap?: WriteGap;
   /** Whether a revert has begun. It runs once, and a failed revert is not reverted. */
   revertBegun: boolean;
+  /** Present in the record of a service's deployment, and absent in that of an update. */
+  deployment?: Deployment;
+}
+
+export interface Deployment {
+  action: 'deploy' | 'rollback' | 'restart' | 'stop' | 'start' | 'remove';
+  /** No release of the service had been committed before. */
+  isFirst: boolean;
+  hosts: Placement;
+  soakMs: number;
+  /** The target was quarantined by this deployment. */
+  blocked?: true;
 }
 
 /** The longest gap between store writes that any voter's probe measured during the update. */
@@ -86,6 +99,8 @@ export interface NodeTask {
   durations: Record<string, number>;
   bytesTransferred: number;
   failure: Failure | null;
+  /** In a deployment: the state of the instance before this task changed it. */
+  stateBefore?: InstanceState;
 }
 
 /** Returns the node's latest task. A revert task follows the forward task. */

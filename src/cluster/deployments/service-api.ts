@@ -1,0 +1,117 @@
+/**
+ * The cluster's API for services. A deployment has the record and the events of an update, so `Control` watches, shows,
+ * pauses and aborts it by its id.
+ */
+import type { ReleaseRef } from '../../ports/releases.ts';
+import type { InstanceState, Placement } from '../../ports/services.ts';
+import type { UpdateSummary } from '../control/control-api.ts';
+import type { Deployment, Failure, UpdateRecord } from '../update/record.ts';
+import type { Refusal } from '../update/request.ts';
+
+export interface DeployOptions {
+  /** Default 'revert'. */
+  onFailure?: 'abort' | 'revert';
+  /** As for an update. Default: no canary. */
+  canary?: boolean;
+  canaryMs?: number;
+  /** Deploys a blocked release once more. Default false. */
+  again?: boolean;
+}
+
+export interface DeployRequest {
+  service: string;
+  action: Deployment['action'];
+  /**
+   * For 'deploy': the buildHash of a release that was pushed to the leader. For 'rollback': a version or a prefix of a
+   * buildHash; by default the previous release.
+   */
+  release?: string;
+  options?: DeployOptions;
+  /** Start only if the plan's hash begins with this. */
+  planHash?: string;
+  /** The caller, for the record. */
+  by: string;
+  /** Only operators create and remove services. The server sets this from the certificate. Default false. */
+  isOperator?: boolean;
+}
+
+export interface PlannedHost {
+  nodeId: string;
+  /** null if the service does not run there yet. */
+  from: ReleaseRef | null;
+  state: InstanceState | 'offline';
+  /** 'retire': it stops running the service. 'later': it is offline and follows when it returns. */
+  does: 'change' | 'retire' | 'nothing' | 'later';
+}
+
+export interface DeployPlan {
+  service: string;
+  action: Deployment['action'];
+  /** No release of this service has been committed yet. */
+  isNew: boolean;
+  target: ReleaseRef;
+  planHash: string;
+  order: PlannedHost[];
+  atOnce: number;
+  /** How many healthy instances keep serving at any time. */
+  keepServing: number;
+  sizeBytes: number;
+  expectedMs: number;
+  refusals: Refusal[];
+  /** Warnings, such as the interruption on a single host. */
+  notes: string[];
+}
+
+export interface InstanceView {
+  nodeId: string;
+  healthy: boolean;
+  state: InstanceState | 'offline';
+  /** null without a port. */
+  url: string | null;
+  /** Why it is not healthy; '' if it is. */
+  reason: string;
+  release: ReleaseRef | null;
+  onTrial: boolean;
+}
+
+export interface ServiceView {
+  name: string;
+  /** The committed release, or null if there is none yet. */
+  release: ReleaseRef | null;
+  hosts: Placement;
+  /** It was stopped with `claudecluster stop`. */
+  stopped: boolean;
+  /** The nodes that run it or should. */
+  nodes: InstanceView[];
+  /** The running deployment, or else the last one. */
+  deployment: DeploymentSummary | null;
+}
+
+export interface DeploymentSummary extends UpdateSummary {
+  action: Deployment['action'];
+}
+
+export interface ServiceReleaseRow extends ReleaseRef {
+  role: 'current' | 'previous' | 'other';
+  blocked: { why: string; at: string } | null;
+  /** How its last deployment failed, with the application's last lines as evidence. */
+  failure: Failure | null;
+}
+
+export interface ServiceDetail extends ServiceView {
+  /** Both lists have the newest entry first. */
+  releases: ServiceReleaseRow[];
+  deployments: DeploymentSummary[];
+}
+
+/** All methods throw ClusterError. Only the leader serves `plan` and `start`; other voters throw 'not-leader'. */
+export interface ServiceControl {
+  list(): Promise<ServiceView[]>;
+  /** Throws 'not-found'. */
+  show(name: string): Promise<ServiceDetail>;
+  /** Lets deployers deploy a service of this name. Repeating it has no effect. */
+  create(name: string, by: string): Promise<void>;
+  plan(request: DeployRequest): Promise<DeployPlan>;
+  /** Throws 'refused' or 'update-running'. */
+  start(request: DeployRequest): Promise<UpdateRecord>;
+}

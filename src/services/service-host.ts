@@ -1,0 +1,67 @@
+/**
+ * The boundary between the daemon and the program that runs services: systemd with the package's root programs
+ * (systemd/), or the service supervisor of `dev up` (supervisor/). Services run and roll back without the daemon.
+ */
+import type { Fenced, HostFacts, LogPage, LogQuery } from '../ports/services.ts';
+
+/** A change of one service's base directory. It has only names, hashes and numbers, because root may read it. */
+export type HostRequest =
+  /** Imports a release from the service's inbox. The first import creates the base directory. */
+  | { verb: 'import'; release: string }
+  | ({ verb: 'activate'; release: string; trialMs: number; healthTimeoutMs: number; bootsMax: number } & Fenced)
+  | ({ verb: 'commit'; incarnation: string } & Fenced)
+  | ({ verb: 'rollback' | 'restart' | 'stop' | 'start' } & Fenced)
+  | { verb: 'remove' };
+
+/** The daemon's latest health check of a release on trial. The guard reads it as untrusted data. */
+export interface CheckNote {
+  incarnation: string;
+  release: string;
+  bootId: string;
+  /** When the check ended, and since when this daemon has been checking without a gap: CLOCK_MONOTONIC, ms. */
+  atMs: number;
+  watchingSinceMs: number;
+  healthy: boolean;
+  /** Why the check failed; '' if it passed. */
+  seen: string;
+  /** Another program listens on the service's port. */
+  portTaken: boolean;
+}
+
+/** The latest start of a service. */
+export interface ServiceProcess {
+  /** As in `InstanceReport`. */
+  incarnation: string;
+  /** buildHash. */
+  release: string;
+  /** 'exited': it ended on its own and will be started again. 'stopped': it will not. */
+  state: 'running' | 'exited' | 'stopped';
+  /** Why it is not running, such as "exit code 1"; '' if it is. */
+  why: string;
+  /** CLOCK_MONOTONIC, ms. */
+  startedAtMs: number;
+  /** The value of PORT. */
+  port: number | null;
+}
+
+/** All methods that return a promise throw ClusterError. */
+export interface ServiceHost {
+  /** The services that have a base directory. */
+  names(): string[];
+  /** The base directory, which the daemon can read. */
+  baseOf(name: string): string;
+  /** Creates and returns the base directory that the daemon fetches releases into. It may equal `baseOf`. */
+  inboxOf(name: string): string;
+  /** Requests for one service run in order, and never delay those for another service. */
+  request(name: string, request: HostRequest): Promise<void>;
+  /** Returns null if the service has not started in this boot. Reads only a few small files. */
+  process(name: string): ServiceProcess | null;
+  /** Passes a health check on to the guard. Never throws. */
+  note(name: string, note: CheckNote): void;
+  /** Who listens on the TCP port, and which ports the service itself listens on. */
+  listener(name: string, port: number): Promise<{ owner: 'service' | 'other' | 'nobody'; ownPorts: number[] }>;
+  /** Runs the release's `exec` check with the service's user and environment. Returns '' or why it failed. */
+  execCheck(name: string, timeoutMs: number): Promise<string>;
+  facts(name: string, requires: string[]): Promise<HostFacts>;
+  logs(query: LogQuery): Promise<LogPage>;
+}
