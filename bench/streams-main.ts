@@ -64,7 +64,7 @@ async function main({ ca: dir, voters, workers, heartbeatMs, leaseMs, release }:
       trial: null,
       healthy: true,
       needsVoter: true,
-      protocol: { min: 1, max: 2 },
+      protocol: { min: 1, max: 3 },
       leaseId: '',
       heartbeatMs,
       leaseMs,

@@ -1,4 +1,4 @@
-/** Implements a session over gRPC: control, watch, push and exec, with the certificate from the configuration. */
+/** Implements a session over gRPC: control, services, watch, push and exec, with the configured certificate. */
 
 import { type ClientConfig, loadClientConfig } from '../daemon/config.ts';
 import { ClusterError } from '../errors.ts';
@@ -17,6 +17,8 @@ import type { NodeEndpoint, Session } from './session.ts';
 
 /** Long enough for a complete release over a slow connection. */
 const pushTimeoutMs = 3_600_000;
+/** Each open tunnel counts against the caller's quota on the voter, so only this many stay open between log pages. */
+const maxLogTunnels = 8;
 
 /** The local dependencies of a session. */
 export interface SessionDeps {
@@ -79,16 +81,28 @@ function sessionOf(config: ClientConfig, { program, clock, transfer }: SessionDe
   const asked = first ? { addresses: [first.address], channel: { nodes: [first.nodeId] } } : configured(config);
   const control = createControlClient({ ...asked, tls, proto, reach: reach.to });
   const pool = new GrpcClientPool({ tls, proto });
+  const keptOpen = new Set<string>();
+  const serviceLogs: Session['serviceLogs'] = async (node, query) => {
+    if (first === undefined || keptOpen.size < maxLogTunnels) keptOpen.add(node.nodeId);
+    const temporary = keptOpen.has(node.nodeId) ? null : new GrpcClientPool({ tls, proto });
+    try {
+      return await (temporary ?? pool).getConnection(await reach.to(node), node.nodeId).serviceLogs(query);
+    } finally {
+      temporary?.closeAll();
+    }
+  };
   return {
     control,
+    services: control.services,
+    serviceLogs,
     watch: (updateId, after, signal, onReconnect) =>
       watchResilient(control, updateId, signal, { clock, after, onLost: ({ message }) => onReconnect(message) }),
-    push: async (node, dir, hash) =>
+    push: async (node, dir, hash, service) =>
       pushRelease({
         transfer,
         dir,
         hash,
-        rshCommand: rshCommand(program, config.file, `${node.nodeId}@${await reach.to(node)}`),
+        rshCommand: rshCommand(program, config.file, `${node.nodeId}@${await reach.to(node)}`, service),
         timeoutMs: pushTimeoutMs,
       }),
     exec: async (node, task, sinks, signal) =>

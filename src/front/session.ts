@@ -1,9 +1,11 @@
 /** The connection of the CLI or MCP server to a cluster: the control API, event streams, transfers and tasks. */
 
 import type { Control } from '../cluster/control/control-api.ts';
+import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import type { UpdateEvent } from '../cluster/update/record.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import type { Task } from '../ports/agent.ts';
+import type { LogPage, LogQuery } from '../ports/services.ts';
 
 /** A node and its address. No other node is accepted at that address. */
 export interface NodeEndpoint {
@@ -27,6 +29,7 @@ interface TaskSinks {
 
 export interface Session {
   control: Control;
+  services: ServiceControl;
   /**
    * Streams the events of an update ('' = the running or latest one) after number `after`, across leader changes and
    * reconnects. Ends after the 'ended' event, or when `signal` aborts. `onReconnect` receives the reason for each
@@ -41,11 +44,14 @@ export interface Session {
   /**
    * Uploads a verified release directory, or a Node.js runtime named by its SHA-256, to the node. Throws ClusterError
    * 'transfer-failed', 'verify-failed', …
+   * @param service the service that the release belongs to; by default claudecluster itself
    */
-  push(node: NodeEndpoint, dir: string, hash: string): Promise<{ bytesTransferred: number }>;
+  push(node: NodeEndpoint, dir: string, hash: string, service?: string): Promise<{ bytesTransferred: number }>;
   /** Runs a task on that node. Throws ClusterError when it could not be run or its end is not known. */
   exec(node: NodeEndpoint, task: Task, sinks: TaskSinks, signal: AbortSignal): Promise<TaskEnd>;
   /** The last `count` audit entries of the node, oldest first. */
   lastChanges(node: NodeEndpoint, count: number): Promise<AuditLine[]>;
+  /** One page of a service's log on that node. Throws ClusterError 'refused' if the node's release has no services. */
+  serviceLogs(node: NodeEndpoint, query: LogQuery): Promise<LogPage>;
   close(): Promise<void>;
 }

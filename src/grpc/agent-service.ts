@@ -2,6 +2,7 @@
 import { PassThrough, type Readable, Writable } from 'node:stream';
 import type { ServerDuplexStream, UntypedServiceImplementation } from '@grpc/grpc-js';
 import { errorLine } from '../base/process-output.ts';
+import { checkServiceName } from '../base/service-names.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import type { TaskRegistry } from '../host/tasks/registry.ts';
@@ -9,7 +10,10 @@ import { requireUpdateCommand } from '../host/tasks/request.ts';
 import type { TaskStatus } from '../host/tasks/run.ts';
 import type { NodeHealth } from '../ports/agent.ts';
 import type { Logger } from '../ports/logger.ts';
+import type { Direction } from '../ports/transfer.ts';
 import { callerGone, callerOf, fail, send, serverStream, unary } from './calls.ts';
+import type { Identity } from './identity.ts';
+import { createInstanceHandlers, type NodeServices, needTransferRight } from './instance-service.ts';
 import type {
   DocumentMessage,
   DrainReplyMessage,
@@ -51,6 +55,7 @@ export interface AgentDeps {
   serveRsync: ServeRsync;
   /** After a push: verifies the tree that arrived and installs it (P7). */
   finishPush: (hash: string) => Promise<void>;
+  services: NodeServices;
   logger: Logger;
 }
 
@@ -180,25 +185,57 @@ function checkOpen(message: TransferChunkMessage): { direction: 'pull' | 'push';
   };
 }
 
-async function serveTransfer(deps: AgentDeps, call: TransferCall): Promise<void> {
+/** The releases that a transfer reads or adds to: those of claudecluster, or those of one service. */
+interface Releases {
+  needRight(caller: Identity, direction: Direction, hash: string): Promise<void>;
+  serve(options: Omit<Parameters<ServeRsync>[0], 'base'>): Promise<TransferEndMessage>;
+  finishPush(hash: string): Promise<void>;
+}
+
+/** Throws ClusterError 'usage' if the method does not serve this `service`. */
+type SelectReleases = (deps: AgentDeps, service: string) => Releases;
+
+const ownReleases: SelectReleases = (deps, service) => {
+  if (service !== '') throw new ClusterError('usage', 'the release of a service requires TransferService');
+  return {
+    needRight: async ({ role, name }, _direction, hash) => {
+      if (role === 'node') await deps.needFetchRight(name, hash);
+    },
+    serve: (options) => deps.serveRsync({ ...options, base: deps.base }),
+    finishPush: deps.finishPush,
+  };
+};
+
+const serviceReleases: SelectReleases = ({ services }, service) => {
+  checkServiceName(service);
+  return {
+    needRight: (caller, direction) => needTransferRight(services, caller, service, direction),
+    serve: (options) => services.serveRsync(service, options),
+    finishPush: (hash) => services.finishPush(service, hash),
+  };
+};
+
+async function serveTransfer(deps: AgentDeps, select: SelectReleases, call: TransferCall): Promise<void> {
   const signal = callerGone(call);
   const { input, opened } = receive(call);
   const output = sendingStream(call);
   // The users of these streams handle their errors. Without a listener, an error would crash the process.
   input.on('error', () => {});
   output.on('error', () => {});
-  const wanted = checkOpen(await opened);
+  const first = await opened;
+  const wanted = checkOpen(first);
+  const releases = select(deps, first.open?.service ?? '');
   const caller = callerOf(call);
   if (wanted.direction === 'push' && caller.role === 'node') {
     const next = 'use the certificate of an operator or a deployer';
     throw new ClusterError('denied', `node ${caller.name} may not push releases; nodes may only fetch them`, { next });
   }
-  if (wanted.direction === 'pull' && caller.role === 'node') await deps.needFetchRight(caller.name, wanted.hash);
-  let end: TransferEndMessage = await deps.serveRsync({ ...wanted, base: deps.base, input, output, signal });
+  await releases.needRight(caller, wanted.direction, wanted.hash);
+  let end = await releases.serve({ ...wanted, input, output, signal });
   if (signal.aborted) return;
   if (wanted.direction === 'push' && end.exitCode === 0) {
     try {
-      await deps.finishPush(wanted.hash);
+      await releases.finishPush(wanted.hash);
     } catch (error) {
       end = { exitCode: 1, stderr: errorLine(asClusterError(error)) };
     }
@@ -207,9 +244,9 @@ async function serveTransfer(deps: AgentDeps, call: TransferCall): Promise<void>
   call.end();
 }
 
-function transfer(deps: AgentDeps): (call: TransferCall) => void {
+function transfer(deps: AgentDeps, select: SelectReleases): (call: TransferCall) => void {
   return (call) => {
-    serveTransfer(deps, call).catch((error: unknown) => {
+    serveTransfer(deps, select, call).catch((error: unknown) => {
       deps.logger.warn({ error: String(error) }, 'transfer failed');
       fail(call, error);
     });
@@ -223,6 +260,8 @@ export function createAgentService(deps: AgentDeps): UntypedServiceImplementatio
     HealthCheck: healthCheck(deps),
     Drain: drain(deps),
     ListChanges: listChanges(deps),
-    Transfer: transfer(deps),
+    Transfer: transfer(deps, ownReleases),
+    TransferService: transfer(deps, serviceReleases),
+    ...createInstanceHandlers(deps.services, deps.logger),
   } as UntypedServiceImplementation;
 }

@@ -27,15 +27,18 @@ import {
   type ApproveRequestMessage,
   agentServiceName,
   type ControlRequestMessage,
+  type CreateServiceRequestMessage,
   clusterServiceName,
   type DocumentMessage,
   type DrainRequestMessage,
+  type InstanceRequestMessage,
   type QuarantineRequestMessage,
   type TaskRequestMessage,
   type TransferChunkMessage,
   type UpdateRequestMessage,
   workerServiceName,
 } from './proto.ts';
+import { deployRequestSchema, parseCommand } from './service-requests.ts';
 
 /** The result in the last message of a task or transfer. */
 interface FinalMessage {
@@ -198,6 +201,28 @@ function describeNodeRequest({ json }: DocumentMessage): Change | null {
   return 'value' in parseAs(json, renewRequestSchema) ? { what: 'renew node certificate' } : null;
 }
 
+function describeDeployment({ json }: DocumentMessage): Change {
+  const parsed = parseAs(json, deployRequestSchema);
+  if ('problem' in parsed) return { what: 'invalid deployment request' };
+  const { service, action, release, options, by } = parsed.value;
+  const target = release === undefined ? '' : ` ${release}`;
+  return {
+    what: `service ${service}: ${action}${target}, by ${by || 'unknown'} ${JSON.stringify(options) ?? ''}`.trim(),
+    stopsOrRollsBack: action === 'stop' || action === 'rollback',
+  };
+}
+
+function describeInstanceCommand(message: InstanceRequestMessage): Change | null {
+  if (['report', 'facts', 'inspect'].includes(message.command)) return null;
+  try {
+    const { command, request } = parseCommand(message);
+    return { what: `service ${message.service}: ${command} ${JSON.stringify(request)}` };
+  } catch {
+    // The handler refuses it, and the outcome has the reason.
+    return { what: `service ${message.service}: invalid command` };
+  }
+}
+
 /** The methods that can change something. */
 export const changes: ReadonlyMap<string, Describe> = new Map<string, Describe>([
   [`/${agentServiceName}/ExecuteTask`, describeTask],
@@ -241,6 +266,17 @@ export const changes: ReadonlyMap<string, Describe> = new Map<string, Describe>(
       return { what: renews ? 'renew own certificate' : 'open a page session for eight hours' };
     },
   ],
+  [
+    `/${agentServiceName}/TransferService`,
+    ({ open }: TransferChunkMessage) =>
+      open?.direction === 'PUSH' ? { what: `service ${open.service}: push of ${open.buildHash}` } : null,
+  ],
+  [`/${agentServiceName}/CommandInstance`, describeInstanceCommand],
+  [
+    `/${clusterServiceName}/CreateService`,
+    ({ service }: CreateServiceRequestMessage) => ({ what: `service ${service}: create` }),
+  ],
+  [`/${clusterServiceName}/StartDeployment`, describeDeployment],
   [`/${workerServiceName}/Ask`, describeNodeRequest],
 ]);
 

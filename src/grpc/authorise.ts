@@ -30,6 +30,10 @@ export const methodRoles: ReadonlyMap<string, readonly Role[]> = new Map([
   [`/${agentServiceName}/Drain`, nodes],
   [`/${agentServiceName}/ListChanges`, deployers],
   [`/${agentServiceName}/Transfer`, ['node', ...deployers]],
+  [`/${agentServiceName}/TransferService`, ['node', ...deployers]],
+  [`/${agentServiceName}/ReportInstance`, nodes],
+  [`/${agentServiceName}/CommandInstance`, nodes],
+  [`/${agentServiceName}/ReadServiceLog`, deployers],
   [`/${clusterServiceName}/GetStatus`, allRoles],
   [`/${clusterServiceName}/PlanUpdate`, ['node', ...deployers]],
   [`/${clusterServiceName}/StartUpdate`, ['node', ...deployers]],
@@ -46,6 +50,11 @@ export const methodRoles: ReadonlyMap<string, readonly Role[]> = new Map([
   [`/${clusterServiceName}/OpenSession`, userRoles],
   [`/${clusterServiceName}/CheckCertificate`, userRoles],
   [`/${clusterServiceName}/Tunnel`, deployers],
+  [`/${clusterServiceName}/ListServices`, allRoles],
+  [`/${clusterServiceName}/GetService`, allRoles],
+  [`/${clusterServiceName}/CreateService`, ['operator']],
+  [`/${clusterServiceName}/PlanDeployment`, deployers],
+  [`/${clusterServiceName}/StartDeployment`, deployers],
   [`/${workerServiceName}/Attach`, nodes],
   [`/${workerServiceName}/Ask`, nodes],
   ['/grpc.health.v1.Health/Check', allRoles],
@@ -63,6 +72,8 @@ const pageMethods: ReadonlySet<string> = new Set([
     (method) => `/${clusterServiceName}/${method}`,
   ),
   `/${clusterServiceName}/ListNotices`,
+  `/${clusterServiceName}/ListServices`,
+  `/${clusterServiceName}/GetService`,
 ]);
 
 /**

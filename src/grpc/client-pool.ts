@@ -1,13 +1,15 @@
-/** A pool of connections to the cluster's nodes, used by the updater and by `exec`. */
+/** A pool of connections to the cluster's nodes, used by the updater, by deployments and by `exec`. */
 import type { ClientReadableStream } from '@grpc/grpc-js';
 import { createTail } from '../base/process-output.ts';
 import { ClusterError } from '../errors.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import { defaultTaskTimeoutMs } from '../host/tasks/request.ts';
 import type { AgentClient, ClientPool, NodeHealth, Task, TaskResult } from '../ports/agent.ts';
+import type { LogPage, LogQuery, ServiceAgents } from '../ports/services.ts';
 import { type Channel, type ChannelSettings, createChannel } from './channel.ts';
 import { readAuditLines, readNodeHealth } from './documents.ts';
 import { fromStatus } from './errors.ts';
+import { createInstanceClient, readServiceLog } from './instance-client.ts';
 import { loadProto, type Proto, type TaskEventMessage, type TaskStatusMessage } from './proto.ts';
 import type { Tls } from './tls.ts';
 
@@ -34,11 +36,15 @@ export interface NodeConnection extends AgentClient {
   executeTaskStream(task: Task, output: TaskOutput): Promise<Omit<TaskResult, 'stdout' | 'stderr'>>;
   /** Returns at most `count` of the latest changes that users made on the node. */
   lastChanges(count: number): Promise<AuditLine[]>;
+  /** Returns one page of a service's log on the node. */
+  serviceLogs(query: LogQuery): Promise<LogPage>;
 }
 
 const defaultCallTimeoutMs = 10_000;
 /** How much of stdout and of stderr executeTask keeps. It keeps the end, where errors are. */
 const maxCollectedBytes = 4 * 1024 * 1024;
+/** Limits how much a node can make the leader parse for one command. */
+const maxInstanceAnswerBytes = 2 * 1024 * 1024;
 
 function resultOf(
   status: TaskStatusMessage | undefined,
@@ -87,6 +93,8 @@ export class GrpcClientPool implements ClientPool {
   readonly #proto: Proto;
   /** Channels by address, then by expected nodeId. */
   readonly #channels = new Map<string, Map<string | undefined, Channel>>();
+  /** The channels of deployments, by nodeId and address. */
+  readonly #serviceChannels = new Map<string, Channel>();
 
   constructor(options: GrpcClientPoolOptions) {
     this.#options = options;
@@ -113,12 +121,20 @@ export class GrpcClientPool implements ClientPool {
         );
         return readAuditLines(json, address);
       },
+      serviceLogs: (query) => readServiceLog(channel(), this.#proto, nodeId ?? address, query),
       drain: async (draining, updateId, epoch) => {
         const limits = { timeoutMs: this.#callTimeoutMs() };
         return channel().unary(this.#proto.agent.Drain, { draining, updateId, epoch }, limits);
       },
     };
   }
+
+  /**
+   * All services of a node share one channel, which reconnects automatically. `closeConnection` leaves it open, so that
+   * an update of claudecluster does not cancel the calls of a deployment.
+   */
+  readonly serviceAgents: ServiceAgents = ({ nodeId, address }) =>
+    createInstanceClient(() => this.#serviceChannel(address, nodeId), this.#proto, nodeId);
 
   /** Fails the active calls to this address with 'unavailable' and closes the connection. */
   closeConnection(address: string): void {
@@ -128,6 +144,16 @@ export class GrpcClientPool implements ClientPool {
 
   closeAll(): void {
     for (const address of [...this.#channels.keys()]) this.closeConnection(address);
+    for (const channel of this.#serviceChannels.values()) channel.close();
+    this.#serviceChannels.clear();
+  }
+
+  #serviceChannel(address: string, nodeId: string): Channel {
+    const key = `${nodeId}@${address}`;
+    const settings = { ...this.#options.channel, nodes: [nodeId], maxReceiveBytes: maxInstanceAnswerBytes };
+    const channel = this.#serviceChannels.get(key) ?? createChannel(address, this.#options.tls, settings);
+    this.#serviceChannels.set(key, channel);
+    return channel;
   }
 
   #channel(address: string, nodeId: string | undefined): Channel {

@@ -1,6 +1,5 @@
 /** The gRPC handlers of ClusterService, which exposes the Control port. Documents are sent as JSON. */
 import { Metadata, type UntypedServiceImplementation } from '@grpc/grpc-js';
-import type { z } from 'zod';
 import { checkHashPrefix } from '../base/build-hash.ts';
 import { withSignals } from '../base/signals.ts';
 import type { Control, ControlAction, StartRequest } from '../cluster/control/control-api.ts';
@@ -25,7 +24,15 @@ import type {
   WatchRequestMessage,
 } from './proto.ts';
 import { documentFor } from './redact.ts';
-import { checkHash, checkNodeId, checkSafeInteger, checkText, checkUpdateId, parseObject } from './request-checks.ts';
+import {
+  checkHash,
+  checkNodeId,
+  checkSafeInteger,
+  checkText,
+  checkUpdateId,
+  parseObject,
+  parseRequest,
+} from './request-checks.ts';
 import { type NodeAddressLookup, tunnel } from './tunnel-service.ts';
 
 const actions: readonly ControlAction[] = ['pause', 'resume', 'abort', 'revert'];
@@ -76,14 +83,6 @@ function actionOf(text: string): ControlAction {
     });
   }
   return action;
-}
-
-/** Throws ClusterError 'usage'. */
-function parseRequest<T>(json: string, schema: z.ZodType<T>, of: string): T {
-  const parsed = schema.safeParse(parseObject('the request', json, maxOptionsLength));
-  if (parsed.success) return parsed.data;
-  const [issue] = parsed.error.issues;
-  throw new ClusterError('usage', `invalid ${of} request`, { seen: `${issue?.path.join('.')}: ${issue?.message}` });
 }
 
 function listLimit(limit: number): number {

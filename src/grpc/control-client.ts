@@ -3,9 +3,9 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { linkSignals } from '../base/signals.ts';
 import type { Control, StartRequest } from '../cluster/control/control-api.ts';
+import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import type { NotificationResponse } from '../cluster/notifications/request.ts';
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
-import { asClusterError, ClusterError } from '../errors.ts';
 import { type MemberAnswer, type SessionAnswer, verdictSchema } from '../members/client-requests.ts';
 import {
   readClusterStatus,
@@ -17,7 +17,13 @@ import {
   readUpdateSummaries,
 } from './documents.ts';
 import { fromStatus } from './errors.ts';
-import { createFailoverClient, type FailoverClient, type FailoverOptions, shouldFailOver } from './failover-client.ts';
+import {
+  askLeaderOnce,
+  createFailoverClient,
+  type FailoverClient,
+  type FailoverOptions,
+  shouldFailOver,
+} from './failover-client.ts';
 import {
   type DocumentMessage,
   loadProto,
@@ -25,6 +31,7 @@ import {
   type UpdateEventMessage,
   type UpdateRequestMessage,
 } from './proto.ts';
+import { createServiceClient } from './service-client.ts';
 
 export interface ControlClientOptions extends FailoverOptions {
   proto?: Proto;
@@ -35,6 +42,7 @@ export interface ControlClientOptions extends FailoverOptions {
 }
 
 export interface ControlClient extends Control {
+  services: ServiceControl;
   /** Like Control.watch. `onOpen` is called when the node accepts the watch, before any event. */
   watch(updateId: string, after: number, signal: AbortSignal, onOpen?: () => void): AsyncIterable<UpdateEvent>;
   close(): void;
@@ -65,22 +73,17 @@ export function createControlClient(options: ControlClientOptions): ControlClien
     read: (json: string, address: string) => T,
     timeoutMs: number = callTimeoutMs,
   ): Promise<T> => failover.ask({ method, request, read, timeoutMs });
+  const status: Control['status'] = () => ask(proto.cluster.GetStatus, {}, readClusterStatus);
 
   /**
    * Never retries, because the update may have started even if the response was lost. A status query first finds a node
    * that responds.
    */
   const start = async (request: StartRequest): Promise<UpdateRecord> => {
-    await ask(proto.cluster.GetStatus, {}, readClusterStatus);
+    await status();
     const question = { request: updateRequest(request), read: readUpdateRecord, timeoutMs: planTimeoutMs };
-    try {
-      return await failover.askLeader({ method: proto.cluster.StartUpdate, ...question });
-    } catch (thrown) {
-      const error = asClusterError(thrown);
-      if (error.code !== 'unavailable') throw error;
-      const next = 'check with `claudecluster status` whether the update started before you try again';
-      throw new ClusterError('unavailable', error.message, { ...error.detail, next }, error);
-    }
+    const next = 'check with `claudecluster status` whether the update started before you try again';
+    return askLeaderOnce(failover, { method: proto.cluster.StartUpdate, ...question }, next);
   };
 
   /**
@@ -91,14 +94,15 @@ export function createControlClient(options: ControlClientOptions): ControlClien
     method: MethodDefinition<{ json: string }, DocumentMessage>,
     request: object,
   ): Promise<Answer> => {
-    await ask(proto.cluster.GetStatus, {}, readClusterStatus);
+    await status();
     const question = { request: { json: JSON.stringify(request) }, timeoutMs: 3 * callTimeoutMs };
     return failover.askLeader({ method, ...question, read: (json) => JSON.parse(json) as Answer });
   };
 
   const nothing = (): void => {};
   return {
-    status: () => ask(proto.cluster.GetStatus, {}, readClusterStatus),
+    services: createServiceClient({ ...options, failover, proto, status, callTimeoutMs, planTimeoutMs }),
+    status,
     plan: (request) => ask(proto.cluster.PlanUpdate, updateRequest(request), readUpdatePlan, planTimeoutMs),
     start,
     watch: (updateId, after, signal, onOpen) => watchUpdate(failover, proto, updateId, after, signal, onOpen),

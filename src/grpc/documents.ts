@@ -5,6 +5,7 @@
 import { z } from 'zod';
 import type { ReleaseRow, UpdateSummary } from '../cluster/control/control-api.ts';
 import type { ClusterStatus } from '../cluster/control/status.ts';
+import type { DeployPlan, ServiceDetail, ServiceView } from '../cluster/deployments/service-api.ts';
 import { type ClusterNotification, notificationSchema } from '../cluster/notifications/notification.ts';
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
@@ -29,6 +30,7 @@ const nodeHealth = z.looseObject({
   appliedIndex: z.number().nullable(),
   draining: z.boolean(),
   runningTasks: z.number(),
+  heldBy: z.looseObject({ service: z.string().max(200), updateId: z.string().max(200) }).optional(),
 });
 
 const updateRecord = z.looseObject({
@@ -76,28 +78,56 @@ const releaseRows = z.array(
   z.looseObject({ buildHash: z.string(), onNodes: z.array(z.string()), committed: z.boolean() }),
 );
 
-/** Creates a parser for JSON from `address`. It throws ClusterError 'internal' with the name of the invalid field. */
+const deployPlan = updatePlan.extend({
+  service: z.string(),
+  action: z.string(),
+  order: z.array(z.looseObject({ nodeId: z.string(), from: releaseRef.nullable(), does: z.string() })),
+});
+
+const serviceView = z.looseObject({
+  name: z.string(),
+  release: releaseRef.nullable(),
+  hosts: z.looseObject({ names: z.array(z.string()), roles: z.array(z.string()) }),
+  nodes: z.array(
+    z.looseObject({
+      nodeId: z.string(),
+      healthy: z.boolean(),
+      url: textOrNull,
+      reason: z.string(),
+      release: releaseRef.nullable(),
+    }),
+  ),
+  deployment: updateSummaries.element.nullable(),
+});
+const serviceDetail = serviceView.extend({ releases: z.array(releaseRef), deployments: updateSummaries });
+
+/**
+ * Parses JSON from `address`, and returns it both as it was sent and as the schema reads it. Throws ClusterError
+ * 'internal' with the name of the invalid field.
+ */
+export function parseDocument<T>(
+  schema: z.ZodType<T>,
+  what: string,
+  json: string,
+  address: string,
+): { sent: unknown; checked: T } {
+  let sent: unknown;
+  try {
+    sent = JSON.parse(json);
+  } catch (cause) {
+    throw new ClusterError('internal', `${address} sent ${what} that is not JSON`, { seen: json.slice(0, 80) }, cause);
+  }
+  const parsed = schema.safeParse(sent);
+  if (parsed.success) return { sent, checked: parsed.data };
+  const issue = parsed.error.issues[0];
+  throw new ClusterError('internal', `${address} sent ${what} that cannot be read`, {
+    seen: `${issue?.path.join('.') || '(top)'}: ${issue?.message ?? 'not as expected'}`.slice(0, 300),
+    next: 'the two builds may be incompatible: compare `claudecluster version` on both hosts',
+  });
+}
+
 function reader<T>(schema: z.ZodType, what: string): (json: string, address: string) => T {
-  return (json, address) => {
-    let value: unknown;
-    try {
-      value = JSON.parse(json);
-    } catch (cause) {
-      throw new ClusterError(
-        'internal',
-        `${address} sent ${what} that is not JSON`,
-        { seen: json.slice(0, 80) },
-        cause,
-      );
-    }
-    const checked = schema.safeParse(value);
-    if (checked.success) return value as T;
-    const issue = checked.error.issues[0];
-    throw new ClusterError('internal', `${address} sent ${what} that cannot be read`, {
-      seen: `${issue?.path.join('.') || '(top)'}: ${issue?.message ?? 'not as expected'}`,
-      next: 'the two builds may be incompatible: compare `claudecluster version` on both hosts',
-    });
-  };
+  return (json, address) => parseDocument(schema, what, json, address).sent as T;
 }
 
 export const readNodeHealth = reader<NodeHealth>(nodeHealth, "a node's health");
@@ -109,3 +139,6 @@ export const readUpdateSummaries = reader<UpdateSummary[]>(updateSummaries, 'a l
 export const readNotifications = reader<ClusterNotification[]>(z.array(notificationSchema), 'a list of notifications');
 export const readAuditLines = reader<AuditLine[]>(z.array(auditLineSchema), 'an audit log excerpt');
 export const readReleaseRows = reader<ReleaseRow[]>(releaseRows, 'a list of releases');
+export const readDeployPlan = reader<DeployPlan>(deployPlan, "a deployment's plan");
+export const readServiceViews = reader<ServiceView[]>(z.array(serviceView), 'a list of services');
+export const readServiceDetail = reader<ServiceDetail>(serviceDetail, 'a service');

@@ -165,6 +165,24 @@ function describeStatus(like: StatusLike, name: string): string {
 export const isUnknownCall = ({ cause }: ClusterError): boolean =>
   isStatusLike(cause) && cause.code === status.UNIMPLEMENTED;
 
+const maxNamedNodes = 20;
+
+/**
+ * Explains a call about services that a node did not know.
+ * @param nodes the nodes whose release has no services; empty if they are unknown
+ */
+export function olderNodesError(nodes: string[], unknownCall: ClusterError): ClusterError {
+  const more = nodes.length > maxNamedNodes ? ` and ${nodes.length - maxNamedNodes} more` : '';
+  const who = `${nodes.slice(0, maxNamedNodes).join(', ') || 'a node'}${more}`;
+  const message = `${who} ${nodes.length > 1 ? 'run' : 'runs'} a release of claudecluster that does not support services`;
+  const detail = {
+    seen: nodes.length === 0 ? unknownCall.message : 'protocol 2 or older',
+    wanted: 'protocol 3 on all nodes',
+    next: 'update the cluster to a newer release with `claudecluster update`, then try again',
+  };
+  return new ClusterError('refused', message, detail, unknownCall.cause);
+}
+
 function isStatusLike(value: unknown): value is StatusLike {
   return (
     typeof value === 'object' &&

@@ -67,6 +67,24 @@ export function shouldFailOver(error: ClusterError): boolean {
 
 const namesLeader = ({ code, detail }: ClusterError): boolean => code === 'not-leader' && detail.leader !== undefined;
 
+/**
+ * Sends a request that must not run twice.
+ * @param next tells the user how to find out whether it ran, if its response is lost
+ */
+export async function askLeaderOnce<Request, T>(
+  failover: FailoverClient,
+  question: FailoverRequest<Request, T>,
+  next: string,
+): Promise<T> {
+  try {
+    return await failover.askLeader(question);
+  } catch (thrown) {
+    const error = asClusterError(thrown);
+    if (error.code !== 'unavailable') throw error;
+    throw new ClusterError('unavailable', error.message, { ...error.detail, next }, error);
+  }
+}
+
 /** Maximum number of attempts while the leadership keeps moving. */
 const maxLeaderAttempts = 4;
 

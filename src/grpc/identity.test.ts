@@ -74,7 +74,8 @@ describe('a page session', () => {
       });
     expect(refusedTo(own)).toEqual([]);
     expect(refusedTo(session)).toEqual([
-      ...['Transfer', 'StartUpdate', 'SetQuarantine', 'OpenSession', 'CheckCertificate', 'Tunnel'],
+      ...['Transfer', 'TransferService', 'ReadServiceLog', 'StartUpdate', 'SetQuarantine', 'OpenSession'],
+      ...['CheckCertificate', 'Tunnel', 'PlanDeployment', 'StartDeployment'],
       // These methods are for monitoring tools, not for the page.
       ...['Check', 'Watch', 'List', 'ServerReflectionInfo', 'ServerReflectionInfo'],
     ]);
@@ -186,13 +187,22 @@ describe('authorise', () => {
       `${cluster}/ListNotices`,
       `${cluster}/OpenSession`,
       `${cluster}/CheckCertificate`,
+      `${cluster}/ListServices`,
+      `${cluster}/GetService`,
     ]);
     const denied = [...methodRoles.keys()].filter((path) => !may('operator', path));
     const worker = '/claudecluster.v1.WorkerService';
-    expect(denied).toEqual([`${agent}/Drain`, `${worker}/Attach`, `${worker}/Ask`]);
+    expect(denied).toEqual([
+      `${agent}/Drain`,
+      `${agent}/ReportInstance`,
+      `${agent}/CommandInstance`,
+      `${worker}/Attach`,
+      `${worker}/Ask`,
+    ]);
     // Only users call these methods. Nodes never forward them.
     expect([...methodRoles.keys()].filter((path) => !may('node', path))).toEqual([
       `${agent}/ListChanges`,
+      `${agent}/ReadServiceLog`,
       ...[
         'ControlUpdate',
         'SetQuarantine',
@@ -203,6 +213,9 @@ describe('authorise', () => {
         'OpenSession',
         'CheckCertificate',
         'Tunnel',
+        'CreateService',
+        'PlanDeployment',
+        'StartDeployment',
       ].map((name) => `${cluster}/${name}`),
     ]);
   });

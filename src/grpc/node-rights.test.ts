@@ -58,23 +58,35 @@ const readCalls = {
   ListUpdates: 'yes',
   GetUpdate: 'yes',
   ListReleases: 'yes',
+  ListServices: 'yes',
+  GetService: 'yes',
 };
-const reports = { Transfer: 'yes', Attach: 'yes', Ask: 'yes' };
+const reports = { Transfer: 'yes', TransferService: 'yes', Attach: 'yes', Ask: 'yes' };
 const userCalls = { PlanUpdate: 'denied', StartUpdate: 'denied' };
 
 describe('node permissions', () => {
   it('the leader may read status, fetch releases and send update commands', async () => {
-    const commandCalls = { ExecuteTask: 'yes', Drain: 'yes' };
+    const commandCalls = { ExecuteTask: 'yes', Drain: 'yes', CommandInstance: 'yes', ReportInstance: 'yes' };
     expect(await allowed('n1', rightsBy(cluster))).toEqual({ ...readCalls, ...reports, ...userCalls, ...commandCalls });
   });
 
   it("another voter's update commands are refused like those of a former leader (P6)", async () => {
-    const commandCalls = { ExecuteTask: 'stale-epoch', Drain: 'stale-epoch' };
+    const commandCalls = {
+      ExecuteTask: 'stale-epoch',
+      Drain: 'stale-epoch',
+      CommandInstance: 'stale-epoch',
+      ReportInstance: 'yes',
+    };
     expect(await allowed('n2', rightsBy(cluster))).toEqual({ ...readCalls, ...reports, ...userCalls, ...commandCalls });
   });
 
   it('a worker may only report its state, fetch releases and read status', async () => {
-    const commandCalls = { ExecuteTask: 'denied', Drain: 'denied' };
+    const commandCalls = {
+      ExecuteTask: 'denied',
+      Drain: 'denied',
+      CommandInstance: 'denied',
+      ReportInstance: 'denied',
+    };
     expect(await allowed('w1', rightsBy(cluster))).toEqual({ ...readCalls, ...reports, ...userCalls, ...commandCalls });
   });
 
@@ -144,7 +156,7 @@ describe('node permissions over gRPC', () => {
     const call = await channel.duplex(proto.agent.Transfer, limits);
     const ended = new Promise((done) => call.once('error', done));
     call.on('data', () => undefined);
-    call.write({ open: { direction: 'PUSH', buildHash: 'a'.repeat(64), rsyncCapabilities: '' } });
+    call.write({ open: { direction: 'PUSH', buildHash: 'a'.repeat(64), rsyncCapabilities: '', service: '' } });
     expect(String(await ended)).toContain('node w1 may not push');
   });
 
@@ -212,8 +224,11 @@ describe('a node without a store', () => {
   it('answers health checks before its first membership read, and checks commands against the store', async () => {
     const { store } = memoryStore(cluster);
     const callers = callersFromStore({ store, membership: { member: () => null }, lastLeader: () => null });
-    const { HealthCheck, ExecuteTask, Drain, ...others } = await allowed('n1', { callers, olderBuilds: false });
-    expect([HealthCheck, ExecuteTask, Drain]).toEqual(['yes', 'yes', 'yes']);
+    const { HealthCheck, ExecuteTask, Drain, CommandInstance, ...others } = await allowed('n1', {
+      callers,
+      olderBuilds: false,
+    });
+    expect([HealthCheck, ExecuteTask, Drain, CommandInstance]).toEqual(['yes', 'yes', 'yes', 'yes']);
     expect(new Set(Object.values(others))).toEqual(new Set(['unavailable', 'denied']));
   });
 
@@ -224,6 +239,12 @@ describe('a node without a store', () => {
       checkNode('n1', '/claudecluster.v1.AgentService/Drain', { callers, olderBuilds });
     await expect(sendCommand(false)).rejects.toMatchObject({ code: 'unavailable' });
     await expect(sendCommand(true)).resolves.toBeUndefined();
+  });
+
+  it('refuses calls about services from an unverified caller, even if its voters may run 0.1.0', async () => {
+    const callers = { member: async () => null, now: async () => null };
+    const refused = { CommandInstance: 'unavailable', ReportInstance: 'unavailable', TransferService: 'unavailable' };
+    expect(await allowed('n1', { callers, olderBuilds: true })).toMatchObject(refused);
   });
 
   it("detects a node's removal within two seconds, and caches lookups between health checks", async () => {

@@ -20,10 +20,16 @@ export interface NodeRights {
   founding?: (() => string | undefined) | undefined;
 }
 
-/** The update commands, which only the leader may send. */
-const updateCommands = [`/${agentServiceName}/ExecuteTask`, `/${agentServiceName}/Drain`];
+const commandPath = `/${agentServiceName}/CommandInstance`;
+/** The leader polls this call, so the cached membership decides. A report quotes logs, which workers may not read. */
+const reportPath = `/${agentServiceName}/ReportInstance`;
+/** No cluster with nodes of 0.1.0 deploys services, so these calls always require a known caller. */
+const serviceCalls = [commandPath, reportPath, `/${agentServiceName}/TransferService`];
+/** The commands of updates and deployments, which only the leader may send. */
+const updateCommands = [`/${agentServiceName}/ExecuteTask`, `/${agentServiceName}/Drain`, commandPath];
 /** The requests that nodes of 0.1.0 forward to the leader. */
 const forwarded = [`/${clusterServiceName}/PlanUpdate`, `/${clusterServiceName}/StartUpdate`];
+const voterCalls = [...forwarded, reportPath];
 const healthPath = `/${agentServiceName}/HealthCheck`;
 /** A worker registers through this call, so it is allowed while approval is pending. */
 export const attachPath = `/${workerServiceName}/Attach`;
@@ -33,7 +39,8 @@ export const attachPath = `/${workerServiceName}/Attach`;
  * caller's membership cannot be determined.
  */
 export async function checkNode(nodeId: string, path: string, rights: NodeRights): Promise<void> {
-  const { callers, olderBuilds } = rights;
+  const { callers } = rights;
+  const olderBuilds = rights.olderBuilds && !serviceCalls.includes(path);
   const refuse = (why: string, next: string): ClusterError =>
     new ClusterError('denied', `${nodeId} may not call ${path}: ${why}`, { nodeId, next });
   if (forwarded.includes(path) && !olderBuilds) throw refuse('it is a node', 'use the certificate of an operator');
@@ -52,7 +59,7 @@ export async function checkNode(nodeId: string, path: string, rights: NodeRights
     throw withGeneration(refuse('it does not belong to the cluster', 'join it again with a new token'), rights);
   }
   if (!known.approved) throw refuse('it awaits approval', `claudecluster nodes approve ${nodeId}`);
-  if (known.role === 'worker' && forwarded.includes(path)) throw refuse('it is a worker', 'ask a voter');
+  if (known.role === 'worker' && voterCalls.includes(path)) throw refuse('it is a worker', 'ask a voter');
   if (now !== null) requireLeader(nodeId, path, now);
 }
 

@@ -16,14 +16,17 @@ declare const CLAUDECLUSTER_BUNDLED: boolean | undefined;
 
 export type { ApproveRequestMessage } from './generated/claudecluster/v1/ApproveRequest.ts';
 export type { ControlRequestMessage } from './generated/claudecluster/v1/ControlRequest.ts';
+export type { CreateServiceRequestMessage } from './generated/claudecluster/v1/CreateServiceRequest.ts';
 export type { DocumentMessage } from './generated/claudecluster/v1/Document.ts';
 export type { DrainReplyMessage } from './generated/claudecluster/v1/DrainReply.ts';
 export type { DrainRequestMessage } from './generated/claudecluster/v1/DrainRequest.ts';
 export type { GetUpdateRequestMessage } from './generated/claudecluster/v1/GetUpdateRequest.ts';
 export type { HealthCheckReplyMessage } from './generated/claudecluster/v1/HealthCheckReply.ts';
 export type { HealthCheckRequestMessage } from './generated/claudecluster/v1/HealthCheckRequest.ts';
+export type { InstanceRequestMessage } from './generated/claudecluster/v1/InstanceRequest.ts';
 export type { ListRequestMessage } from './generated/claudecluster/v1/ListRequest.ts';
 export type { QuarantineRequestMessage } from './generated/claudecluster/v1/QuarantineRequest.ts';
+export type { ServiceRequestMessage } from './generated/claudecluster/v1/ServiceRequest.ts';
 export type { StatusRequestMessage } from './generated/claudecluster/v1/StatusRequest.ts';
 export type { TaskEventInput, TaskEventMessage } from './generated/claudecluster/v1/TaskEvent.ts';
 export type { TaskRequestMessage } from './generated/claudecluster/v1/TaskRequest.ts';

@@ -1,4 +1,5 @@
 /** Validates the fields of gRPC requests before they are used. Each error states what was expected. */
+import type { z } from 'zod';
 import { isBuildHash } from '../base/build-hash.ts';
 import { ClusterError } from '../errors.ts';
 
@@ -21,7 +22,7 @@ export function checkHash(hash: string): void {
   }
 }
 
-/** Accepts an update ID, or '' for the current update. The ID becomes part of a store key. */
+/** Accepts the ID of an update or a deployment, or '' for the current update. The ID becomes part of a store key. */
 export function checkUpdateId(id: string): void {
   if (!/^[A-Za-z0-9._-]{0,128}$/.test(id)) {
     throw new ClusterError('usage', 'invalid update ID', {
@@ -32,8 +33,10 @@ export function checkUpdateId(id: string): void {
   }
 }
 
+export const nodeIdPattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
+
 export function checkNodeId(id: string): void {
-  if (!/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(id)) {
+  if (!nodeIdPattern.test(id)) {
     throw new ClusterError('usage', 'invalid node ID', {
       seen: shown(id),
       wanted: 'lower-case letters, digits, dashes',
@@ -64,4 +67,12 @@ export function parseObject(what: string, json: string, maxLength: number): Reco
     throw new ClusterError('usage', `${what} is not a JSON object`, { seen: shown(json) });
   }
   return value as Record<string, unknown>;
+}
+
+/** Parses a request that travels as JSON. Throws ClusterError 'usage'. @param of names its kind in errors */
+export function parseRequest<T>(json: string, schema: z.ZodType<T>, of: string, maxLength = 16 * 1024): T {
+  const parsed = schema.safeParse(parseObject('the request', json, maxLength));
+  if (parsed.success) return parsed.data;
+  const [issue] = parsed.error.issues;
+  throw new ClusterError('usage', `invalid ${of} request`, { seen: `${issue?.path.join('.')}: ${issue?.message}` });
 }

@@ -8,12 +8,14 @@ import {
 } from '@grpc/grpc-js';
 import { rateLimitedWarn } from '../base/rate-limited-warn.ts';
 import type { Control } from '../cluster/control/control-api.ts';
+import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import type { Audit } from '../host/audit/audit.ts';
 import type { Logger } from '../ports/logger.ts';
 import { auditingInterceptor } from './audit-calls.ts';
 import { authorisingInterceptor } from './authorise.ts';
 import { silenceGrpcLogs } from './channel.ts';
 import { createClusterService } from './cluster-service.ts';
+import { createDeploymentHandlers } from './deployment-service.ts';
 import {
   callQuotas,
   createGrpcListener,
@@ -50,6 +52,7 @@ export interface GrpcServerDeps {
   /** Handlers of AgentService (createAgentService). */
   agent: UntypedServiceImplementation;
   control: Control;
+  services: ServiceControl;
   /** Resolves the destinations of tunnels. */
   addressOf: NodeAddressLookup;
   /** Handlers of WorkerService (createWorkerService): on voters. */
@@ -125,7 +128,10 @@ export async function createGrpcServer(deps: GrpcServerDeps): Promise<GrpcServer
     limitingInterceptor(limits.calls, listener.callerAt, warn),
   ]);
   server.addService(proto.agent, deps.agent);
-  server.addService(proto.cluster, createClusterService(deps.control, deps.logger, stopping.signal, deps.addressOf));
+  server.addService(proto.cluster, {
+    ...createClusterService(deps.control, deps.logger, stopping.signal, deps.addressOf),
+    ...createDeploymentHandlers(deps.services, deps.logger),
+  });
   if (deps.workers) server.addService(proto.worker, deps.workers);
   server.addService(standard.health['grpc.health.v1.Health'] as ServiceDefinition, health.implementation);
   const { [workerServiceName]: _, ...served } = proto.definition;

@@ -3,7 +3,7 @@ import { Readable, Writable } from 'node:stream';
 import { type ClientDuplexStream, type StatusObject, status as statusCodes } from '@grpc/grpc-js';
 import { ClusterError } from '../errors.ts';
 import { type ChannelSettings, createChannel } from './channel.ts';
-import { fromStatus } from './errors.ts';
+import { fromStatus, isUnknownCall, olderNodesError } from './errors.ts';
 import { loadProto, type Proto, type TransferChunkMessage, type TransferEndMessage } from './proto.ts';
 import type { Tls } from './tls.ts';
 
@@ -12,6 +12,8 @@ export interface TransferRequest {
   direction: 'pull' | 'push';
   /** buildHash. */
   hash: string;
+  /** The service that the release belongs to. Default: claudecluster itself. */
+  service?: string | undefined;
   /** The capability letters that our rsync announced after `-e.`. */
   capabilities: string;
   signal?: AbortSignal;
@@ -76,8 +78,9 @@ function inputOf(call: Call): Writable {
 }
 
 /** A broken channel is not the release's fault, so it has its own code. */
-function transferError(error: unknown, address: string): ClusterError {
+function transferError(error: unknown, address: string, { service, channel }: TransferRequest): ClusterError {
   const known = fromStatus(error, address);
+  if (service !== undefined && isUnknownCall(known)) return olderNodesError([channel?.nodes?.[0] ?? address], known);
   if (known.code !== 'unavailable') return known;
   return new ClusterError('transfer-failed', known.message, known.detail, error);
 }
@@ -90,26 +93,33 @@ export async function openTransferPipe(address: string, tls: Tls, request: Trans
   const proto = request.proto ?? loadProto();
   const channel = createChannel(address, tls, request.channel);
   const limits = { timeoutMs: request.timeoutMs ?? defaultTimeoutMs, signal: request.signal };
+  const { direction, hash, capabilities, service } = request;
   let call: Call;
   try {
-    call = await channel.duplex(proto.agent.Transfer, limits);
+    call = await channel.duplex(service === undefined ? proto.agent.Transfer : proto.agent.TransferService, limits);
   } catch (error) {
     channel.close();
-    throw transferError(error, address);
+    throw transferError(error, address, request);
   }
-  const { direction, hash, capabilities } = request;
   const open = {
     direction: direction === 'pull' ? ('PULL' as const) : ('PUSH' as const),
     buildHash: hash,
     rsyncCapabilities: capabilities,
+    service: service ?? '',
   };
   call.write({ open });
   const input = inputOf(call);
-  return pipeOf(call, input, address, () => channel.close());
+  return pipeOf(call, input, address, request, () => channel.close());
 }
 
 /** Data goes to `output` as its reader takes it; the last message and the call's status decide `end`. */
-function pipeOf(call: Call, input: Writable, address: string, close: () => void): TransferPipe {
+function pipeOf(
+  call: Call,
+  input: Writable,
+  address: string,
+  request: TransferRequest,
+  close: () => void,
+): TransferPipe {
   let last: TransferEndMessage | undefined;
   async function* data(): AsyncGenerator<Uint8Array> {
     try {
@@ -119,7 +129,7 @@ function pipeOf(call: Call, input: Writable, address: string, close: () => void)
         else if (message.data !== undefined && message.data.length > 0) yield message.data;
       }
     } catch (error) {
-      throw transferError(error, address);
+      throw transferError(error, address, request);
     }
   }
   const output = Readable.from(data(), { objectMode: false, highWaterMark: maxChunkBytes });
@@ -130,7 +140,7 @@ function pipeOf(call: Call, input: Writable, address: string, close: () => void)
     call.once('status', (status: StatusObject) => {
       input.destroy();
       close();
-      if (status.code !== statusCodes.OK) reject(transferError(status, address));
+      if (status.code !== statusCodes.OK) reject(transferError(status, address, request));
       else if (last !== undefined) resolve(last);
       else reject(new ClusterError('transfer-failed', `${address}: the transfer ended without a result`));
     });

@@ -14,15 +14,13 @@ import {
   readvertiseRequestSchema,
   renewRequestSchema,
 } from '../members/node-requests.ts';
-import { type NodeRecord, nodeRecordSchema } from '../members/records.ts';
+import { maxReportBytes, type NodeRecord, nodeRecordSchema } from '../members/records.ts';
 import type { Logger } from '../ports/logger.ts';
 import { callerOf, fail, send, unary } from './calls.ts';
 import { attachPath, checkNode, type NodeRights } from './node-rights.ts';
 import type { DocumentMessage } from './proto.ts';
 import { checkNodeId, checkText } from './request-checks.ts';
 
-/** In UTF-16 units. Limited because a report becomes a value in the store. */
-const maxReportLength = 8 * 1024;
 const maxQuestionLength = 4 * 1024;
 
 export interface WorkerServiceDeps {
@@ -43,7 +41,7 @@ type Call = ServerDuplexStream<DocumentMessage, DocumentMessage>;
 
 /** Throws ClusterError 'usage', or 'denied' for a report in another node's name. */
 function readReport(json: string, caller: string): NodeRecord {
-  checkText('a report', json, maxReportLength);
+  checkText('a report', json, maxReportBytes);
   const parsed = parseAs(json, nodeRecordSchema);
   if ('problem' in parsed) throw new ClusterError('usage', 'invalid node report', { seen: parsed.problem });
   if (parsed.value.nodeId === caller) return parsed.value;

@@ -3,10 +3,13 @@ import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Control } from '../../src/cluster/control/control-api.ts';
+import type { ServiceControl } from '../../src/cluster/deployments/service-api.ts';
 import { type AgentDeps, createAgentService } from '../../src/grpc/agent-service.ts';
 import { type Ca, createCa, issueCert } from '../../src/grpc/ca.ts';
 import type { Role } from '../../src/grpc/identity.ts';
+import type { NodeServices } from '../../src/grpc/instance-service.ts';
 import type { NodeRights } from '../../src/grpc/node-rights.ts';
+import type { Proto } from '../../src/grpc/proto.ts';
 import { createGrpcServer, type GrpcServer, type GrpcServerDeps } from '../../src/grpc/server.ts';
 import { type Tls, tlsFromPem } from '../../src/grpc/tls.ts';
 import type { NodeAddressLookup } from '../../src/grpc/tunnel-service.ts';
@@ -14,6 +17,7 @@ import type { Audit } from '../../src/host/audit/audit.ts';
 import { createTaskRegistry, type TaskRegistry } from '../../src/host/tasks/registry.ts';
 import type { NodeHealth } from '../../src/ports/agent.ts';
 import type { Logger } from '../../src/ports/logger.ts';
+import type { InstanceReport } from '../../src/ports/services.ts';
 import { auditInMemory } from './audit.ts';
 import { removeDir } from './temp.ts';
 
@@ -49,11 +53,41 @@ export const health: NodeHealth = {
   heartbeatMs: 1000,
 };
 
+/** A healthy instance that has rolled a crashing release back. */
+export const fakeReport: InstanceReport = {
+  state: 'healthy',
+  reason: '',
+  incarnation: 'i1',
+  release: health.release,
+  installed: health.installed,
+  healthyForMs: 1500.5,
+  port: 3000,
+  trial: null,
+  excuse: null,
+  lastRollback: {
+    updateId: 'd-shop-20260217150000-0a1b',
+    release: 'b'.repeat(64),
+    knownGood: health.installed,
+    cause: 'boots',
+    why: 'started 3 times',
+    exitCode: 1,
+    signal: null,
+    logTail: ["Cannot find module 'pg'"],
+    at: '2026-02-17T15:00:09.000Z',
+    excuse: null,
+    starts: 3,
+    lastCheck: '',
+  },
+  staged: [health.installed],
+  heldBy: null,
+};
+
+const no = (): never => {
+  throw new Error('not in this test');
+};
+
 /** Refuses everything that a test does not replace. */
 function fakeControl(parts: Partial<Control> = {}): Control {
-  const no = (): never => {
-    throw new Error('not in this test');
-  };
   return {
     status: no,
     plan: no,
@@ -94,10 +128,14 @@ export interface Fixture {
     listen?: string;
     tls?: Tls;
     control?: Partial<Control>;
+    services?: Partial<ServiceControl>;
+    nodeServices?: Partial<NodeServices>;
     agent?: Partial<AgentDeps>;
     rights?: NodeRights;
     revoked?: NonNullable<GrpcServerDeps['revoked']>;
     placeOf?: NodeAddressLookup;
+    /** The methods to serve, for a server that acts as an older release. */
+    proto?: Proto;
     audit?: Audit;
     limits?: NonNullable<GrpcServerDeps['limits']>;
   }): Promise<GrpcServer>;
@@ -127,6 +165,15 @@ export async function createFixture(): Promise<Fixture> {
         needFetchRight: async () => {},
         serveRsync: async () => ({ exitCode: 0, stderr: '' }),
         finishPush: async () => {},
+        services: {
+          agent: { call: no },
+          logs: no,
+          exists: no,
+          mayFetch: no,
+          serveRsync: no,
+          finishPush: no,
+          ...options.nodeServices,
+        },
         logger: silentLogger,
         ...options.agent,
       });
@@ -135,9 +182,11 @@ export async function createFixture(): Promise<Fixture> {
         tls: options.tls ?? node,
         agent,
         control: fakeControl(options.control),
+        services: { list: no, show: no, create: no, plan: no, start: no, ...options.services },
         addressOf: options.placeOf ?? (async () => null),
         rights: options.rights ?? leading,
         ...(options.revoked ? { revoked: options.revoked } : {}),
+        ...(options.proto ? { proto: options.proto } : {}),
         audit: options.audit ?? auditInMemory(),
         logger: silentLogger,
         limits: options.limits ?? {},

@@ -6,7 +6,7 @@ import type { ExitCode } from '../../front/exit-codes.ts';
 import { parseRshArguments } from '../../front/rsh-command.ts';
 
 export async function rsh(argv: string[]): Promise<ExitCode> {
-  const { configFile, nodeId, address, rsyncArgv } = parseRshArguments(argv);
+  const { configFile, nodeId, address, service, rsyncArgv } = parseRshArguments(argv);
   const [{ runRsh }, { loadClientConfig }, { openTransferPipe }, { loadTls }] = await Promise.all([
     import('../../adapters/rsync/rsh.ts'),
     import('../../daemon/config.ts'),
@@ -18,7 +18,7 @@ export async function rsh(argv: string[]): Promise<ExitCode> {
     openPipe: (direction, hash, capabilities) => {
       const tls = loadTls(loadClientConfig(configFile).tls);
       const channel = nodeId === null ? {} : { nodes: [nodeId] };
-      return openTransferPipe(address, tls, { direction, hash, capabilities, channel });
+      return openTransferPipe(address, tls, { direction, hash, service, capabilities, channel });
     },
   });
 }

@@ -5,6 +5,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Context, Output, OutputFailure } from '../context.ts';
 import type { Session } from '../session.ts';
 import { fakeEvents, fakePlan, fakeRecord, fakeStatus, newVersion } from './documents.ts';
+import { fakeServices } from './services.ts';
 
 /** Every method responds as in a successful update, unless `change` overrides it. */
 function fakeControl(change: Partial<Control> = {}): Control {
@@ -34,10 +35,12 @@ export function fakeSession(control: Partial<Control> = {}, change: Partial<Sess
   const fullControl = fakeControl(control);
   return {
     control: fullControl,
+    services: fakeServices(),
     watch: (id, after, signal) => fullControl.watch(id, after, signal),
     push: async () => ({ bytesTransferred: 5000 }),
     exec: async () => ({ exitCode: 0, signal: null, timedOut: false }),
     lastChanges: async () => [],
+    serviceLogs: async () => ({ lines: [], cursor: '', more: false }),
     close: async () => undefined,
     ...change,
   };

@@ -5,14 +5,17 @@ import type { AgentServiceClient as _claudecluster_v1_AgentServiceClient, AgentS
 import type { ApproveRequestInput as _claudecluster_v1_ApproveRequestInput, ApproveRequestMessage as _claudecluster_v1_ApproveRequestMessage } from './claudecluster/v1/ApproveRequest.ts';
 import type { ClusterServiceClient as _claudecluster_v1_ClusterServiceClient, ClusterServiceDefinition as _claudecluster_v1_ClusterServiceDefinition } from './claudecluster/v1/ClusterService.ts';
 import type { ControlRequestInput as _claudecluster_v1_ControlRequestInput, ControlRequestMessage as _claudecluster_v1_ControlRequestMessage } from './claudecluster/v1/ControlRequest.ts';
+import type { CreateServiceRequestInput as _claudecluster_v1_CreateServiceRequestInput, CreateServiceRequestMessage as _claudecluster_v1_CreateServiceRequestMessage } from './claudecluster/v1/CreateServiceRequest.ts';
 import type { DocumentInput as _claudecluster_v1_DocumentInput, DocumentMessage as _claudecluster_v1_DocumentMessage } from './claudecluster/v1/Document.ts';
 import type { DrainReplyInput as _claudecluster_v1_DrainReplyInput, DrainReplyMessage as _claudecluster_v1_DrainReplyMessage } from './claudecluster/v1/DrainReply.ts';
 import type { DrainRequestInput as _claudecluster_v1_DrainRequestInput, DrainRequestMessage as _claudecluster_v1_DrainRequestMessage } from './claudecluster/v1/DrainRequest.ts';
 import type { GetUpdateRequestInput as _claudecluster_v1_GetUpdateRequestInput, GetUpdateRequestMessage as _claudecluster_v1_GetUpdateRequestMessage } from './claudecluster/v1/GetUpdateRequest.ts';
 import type { HealthCheckReplyInput as _claudecluster_v1_HealthCheckReplyInput, HealthCheckReplyMessage as _claudecluster_v1_HealthCheckReplyMessage } from './claudecluster/v1/HealthCheckReply.ts';
 import type { HealthCheckRequestInput as _claudecluster_v1_HealthCheckRequestInput, HealthCheckRequestMessage as _claudecluster_v1_HealthCheckRequestMessage } from './claudecluster/v1/HealthCheckRequest.ts';
+import type { InstanceRequestInput as _claudecluster_v1_InstanceRequestInput, InstanceRequestMessage as _claudecluster_v1_InstanceRequestMessage } from './claudecluster/v1/InstanceRequest.ts';
 import type { ListRequestInput as _claudecluster_v1_ListRequestInput, ListRequestMessage as _claudecluster_v1_ListRequestMessage } from './claudecluster/v1/ListRequest.ts';
 import type { QuarantineRequestInput as _claudecluster_v1_QuarantineRequestInput, QuarantineRequestMessage as _claudecluster_v1_QuarantineRequestMessage } from './claudecluster/v1/QuarantineRequest.ts';
+import type { ServiceRequestInput as _claudecluster_v1_ServiceRequestInput, ServiceRequestMessage as _claudecluster_v1_ServiceRequestMessage } from './claudecluster/v1/ServiceRequest.ts';
 import type { StatusRequestInput as _claudecluster_v1_StatusRequestInput, StatusRequestMessage as _claudecluster_v1_StatusRequestMessage } from './claudecluster/v1/StatusRequest.ts';
 import type { TaskEventInput as _claudecluster_v1_TaskEventInput, TaskEventMessage as _claudecluster_v1_TaskEventMessage } from './claudecluster/v1/TaskEvent.ts';
 import type { TaskRequestInput as _claudecluster_v1_TaskRequestInput, TaskRequestMessage as _claudecluster_v1_TaskRequestMessage } from './claudecluster/v1/TaskRequest.ts';
@@ -44,14 +47,17 @@ export interface ProtoGrpcType {
        */
       ClusterService: SubtypeConstructor<typeof grpc.Client, _claudecluster_v1_ClusterServiceClient> & { service: _claudecluster_v1_ClusterServiceDefinition }
       ControlRequest: MessageTypeDefinition<_claudecluster_v1_ControlRequestInput, _claudecluster_v1_ControlRequestMessage>
+      CreateServiceRequest: MessageTypeDefinition<_claudecluster_v1_CreateServiceRequestInput, _claudecluster_v1_CreateServiceRequestMessage>
       Document: MessageTypeDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage>
       DrainReply: MessageTypeDefinition<_claudecluster_v1_DrainReplyInput, _claudecluster_v1_DrainReplyMessage>
       DrainRequest: MessageTypeDefinition<_claudecluster_v1_DrainRequestInput, _claudecluster_v1_DrainRequestMessage>
       GetUpdateRequest: MessageTypeDefinition<_claudecluster_v1_GetUpdateRequestInput, _claudecluster_v1_GetUpdateRequestMessage>
       HealthCheckReply: MessageTypeDefinition<_claudecluster_v1_HealthCheckReplyInput, _claudecluster_v1_HealthCheckReplyMessage>
       HealthCheckRequest: MessageTypeDefinition<_claudecluster_v1_HealthCheckRequestInput, _claudecluster_v1_HealthCheckRequestMessage>
+      InstanceRequest: MessageTypeDefinition<_claudecluster_v1_InstanceRequestInput, _claudecluster_v1_InstanceRequestMessage>
       ListRequest: MessageTypeDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_ListRequestMessage>
       QuarantineRequest: MessageTypeDefinition<_claudecluster_v1_QuarantineRequestInput, _claudecluster_v1_QuarantineRequestMessage>
+      ServiceRequest: MessageTypeDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_ServiceRequestMessage>
       StatusRequest: MessageTypeDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_StatusRequestMessage>
       TaskEvent: MessageTypeDefinition<_claudecluster_v1_TaskEventInput, _claudecluster_v1_TaskEventMessage>
       TaskRequest: MessageTypeDefinition<_claudecluster_v1_TaskRequestInput, _claudecluster_v1_TaskRequestMessage>

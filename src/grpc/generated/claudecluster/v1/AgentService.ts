@@ -7,7 +7,9 @@ import type { DrainReplyInput as _claudecluster_v1_DrainReplyInput, DrainReplyMe
 import type { DrainRequestInput as _claudecluster_v1_DrainRequestInput, DrainRequestMessage as _claudecluster_v1_DrainRequestMessage } from '../../claudecluster/v1/DrainRequest.ts';
 import type { HealthCheckReplyInput as _claudecluster_v1_HealthCheckReplyInput, HealthCheckReplyMessage as _claudecluster_v1_HealthCheckReplyMessage } from '../../claudecluster/v1/HealthCheckReply.ts';
 import type { HealthCheckRequestInput as _claudecluster_v1_HealthCheckRequestInput, HealthCheckRequestMessage as _claudecluster_v1_HealthCheckRequestMessage } from '../../claudecluster/v1/HealthCheckRequest.ts';
+import type { InstanceRequestInput as _claudecluster_v1_InstanceRequestInput, InstanceRequestMessage as _claudecluster_v1_InstanceRequestMessage } from '../../claudecluster/v1/InstanceRequest.ts';
 import type { ListRequestInput as _claudecluster_v1_ListRequestInput, ListRequestMessage as _claudecluster_v1_ListRequestMessage } from '../../claudecluster/v1/ListRequest.ts';
+import type { ServiceRequestInput as _claudecluster_v1_ServiceRequestInput, ServiceRequestMessage as _claudecluster_v1_ServiceRequestMessage } from '../../claudecluster/v1/ServiceRequest.ts';
 import type { TaskEventInput as _claudecluster_v1_TaskEventInput, TaskEventMessage as _claudecluster_v1_TaskEventMessage } from '../../claudecluster/v1/TaskEvent.ts';
 import type { TaskRequestInput as _claudecluster_v1_TaskRequestInput, TaskRequestMessage as _claudecluster_v1_TaskRequestMessage } from '../../claudecluster/v1/TaskRequest.ts';
 import type { TransferChunkInput as _claudecluster_v1_TransferChunkInput, TransferChunkMessage as _claudecluster_v1_TransferChunkMessage } from '../../claudecluster/v1/TransferChunk.ts';
@@ -17,6 +19,21 @@ import type { TransferChunkInput as _claudecluster_v1_TransferChunkInput, Transf
  * Transfer with PULL), operator (ExecuteTask, HealthCheck, Transfer), viewer (HealthCheck).
  */
 export interface AgentServiceClient extends grpc.Client {
+  /**
+   * Runs a command for one service on this node. Only for the leader.
+   */
+  CommandInstance(argument: _claudecluster_v1_InstanceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  CommandInstance(argument: _claudecluster_v1_InstanceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  CommandInstance(argument: _claudecluster_v1_InstanceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  CommandInstance(argument: _claudecluster_v1_InstanceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * Runs a command for one service on this node. Only for the leader.
+   */
+  commandInstance(argument: _claudecluster_v1_InstanceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  commandInstance(argument: _claudecluster_v1_InstanceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  commandInstance(argument: _claudecluster_v1_InstanceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  commandInstance(argument: _claudecluster_v1_InstanceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
   /**
    * Stops or resumes accepting new tasks. Refused with FAILED_PRECONDITION for an old epoch.
    */
@@ -76,6 +93,36 @@ export interface AgentServiceClient extends grpc.Client {
   listChanges(argument: _claudecluster_v1_ListRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
+   * Returns a page of a service's log (LogQuery and LogPage in src/ports/services.ts). Roles: operator, deployer.
+   */
+  ReadServiceLog(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ReadServiceLog(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ReadServiceLog(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ReadServiceLog(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * Returns a page of a service's log (LogQuery and LogPage in src/ports/services.ts). Roles: operator, deployer.
+   */
+  readServiceLog(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  readServiceLog(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  readServiceLog(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  readServiceLog(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  /**
+   * Returns the node's view of its instance of a service (InstanceReport in src/ports/services.ts). Only for voters.
+   */
+  ReportInstance(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ReportInstance(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ReportInstance(argument: _claudecluster_v1_ServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ReportInstance(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * Returns the node's view of its instance of a service (InstanceReport in src/ports/services.ts). Only for voters.
+   */
+  reportInstance(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  reportInstance(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  reportInstance(argument: _claudecluster_v1_ServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  reportInstance(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  /**
    * Carries rsync's byte stream. The client's first message describes the transfer.
    */
   Transfer(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage>;
@@ -86,6 +133,19 @@ export interface AgentServiceClient extends grpc.Client {
   transfer(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage>;
   transfer(options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage>;
   
+  /**
+   * Like Transfer, for a release of a service. It is a call of its own, because nodes before protocol 3 ignore
+   * TransferOpen.service and would take the release for one of claudecluster.
+   */
+  TransferService(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage>;
+  TransferService(options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage>;
+  /**
+   * Like Transfer, for a release of a service. It is a call of its own, because nodes before protocol 3 ignore
+   * TransferOpen.service and would take the release for one of claudecluster.
+   */
+  transferService(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage>;
+  transferService(options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage>;
+  
 }
 
 /**
@@ -93,6 +153,11 @@ export interface AgentServiceClient extends grpc.Client {
  * Transfer with PULL), operator (ExecuteTask, HealthCheck, Transfer), viewer (HealthCheck).
  */
 export interface AgentServiceHandlers extends grpc.UntypedServiceImplementation {
+  /**
+   * Runs a command for one service on this node. Only for the leader.
+   */
+  CommandInstance: grpc.handleUnaryCall<_claudecluster_v1_InstanceRequestMessage, _claudecluster_v1_DocumentInput>;
+  
   /**
    * Stops or resumes accepting new tasks. Refused with FAILED_PRECONDITION for an old epoch.
    */
@@ -115,16 +180,36 @@ export interface AgentServiceHandlers extends grpc.UntypedServiceImplementation 
   ListChanges: grpc.handleUnaryCall<_claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
+   * Returns a page of a service's log (LogQuery and LogPage in src/ports/services.ts). Roles: operator, deployer.
+   */
+  ReadServiceLog: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
+  
+  /**
+   * Returns the node's view of its instance of a service (InstanceReport in src/ports/services.ts). Only for voters.
+   */
+  ReportInstance: grpc.handleUnaryCall<_claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentInput>;
+  
+  /**
    * Carries rsync's byte stream. The client's first message describes the transfer.
    */
   Transfer: grpc.handleBidiStreamingCall<_claudecluster_v1_TransferChunkMessage, _claudecluster_v1_TransferChunkInput>;
   
+  /**
+   * Like Transfer, for a release of a service. It is a call of its own, because nodes before protocol 3 ignore
+   * TransferOpen.service and would take the release for one of claudecluster.
+   */
+  TransferService: grpc.handleBidiStreamingCall<_claudecluster_v1_TransferChunkMessage, _claudecluster_v1_TransferChunkInput>;
+  
 }
 
 export interface AgentServiceDefinition extends grpc.ServiceDefinition {
+  CommandInstance: MethodDefinition<_claudecluster_v1_InstanceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_InstanceRequestMessage, _claudecluster_v1_DocumentMessage>
   Drain: MethodDefinition<_claudecluster_v1_DrainRequestInput, _claudecluster_v1_DrainReplyInput, _claudecluster_v1_DrainRequestMessage, _claudecluster_v1_DrainReplyMessage>
   ExecuteTask: MethodDefinition<_claudecluster_v1_TaskRequestInput, _claudecluster_v1_TaskEventInput, _claudecluster_v1_TaskRequestMessage, _claudecluster_v1_TaskEventMessage>
   HealthCheck: MethodDefinition<_claudecluster_v1_HealthCheckRequestInput, _claudecluster_v1_HealthCheckReplyInput, _claudecluster_v1_HealthCheckRequestMessage, _claudecluster_v1_HealthCheckReplyMessage>
   ListChanges: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
+  ReadServiceLog: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
+  ReportInstance: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
   Transfer: MethodDefinition<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage, _claudecluster_v1_TransferChunkMessage>
+  TransferService: MethodDefinition<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage, _claudecluster_v1_TransferChunkMessage>
 }

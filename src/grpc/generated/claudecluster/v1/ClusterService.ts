@@ -4,10 +4,12 @@ import type * as grpc from '@grpc/grpc-js'
 import type { MethodDefinition } from '@grpc/proto-loader'
 import type { ApproveRequestInput as _claudecluster_v1_ApproveRequestInput, ApproveRequestMessage as _claudecluster_v1_ApproveRequestMessage } from '../../claudecluster/v1/ApproveRequest.ts';
 import type { ControlRequestInput as _claudecluster_v1_ControlRequestInput, ControlRequestMessage as _claudecluster_v1_ControlRequestMessage } from '../../claudecluster/v1/ControlRequest.ts';
+import type { CreateServiceRequestInput as _claudecluster_v1_CreateServiceRequestInput, CreateServiceRequestMessage as _claudecluster_v1_CreateServiceRequestMessage } from '../../claudecluster/v1/CreateServiceRequest.ts';
 import type { DocumentInput as _claudecluster_v1_DocumentInput, DocumentMessage as _claudecluster_v1_DocumentMessage } from '../../claudecluster/v1/Document.ts';
 import type { GetUpdateRequestInput as _claudecluster_v1_GetUpdateRequestInput, GetUpdateRequestMessage as _claudecluster_v1_GetUpdateRequestMessage } from '../../claudecluster/v1/GetUpdateRequest.ts';
 import type { ListRequestInput as _claudecluster_v1_ListRequestInput, ListRequestMessage as _claudecluster_v1_ListRequestMessage } from '../../claudecluster/v1/ListRequest.ts';
 import type { QuarantineRequestInput as _claudecluster_v1_QuarantineRequestInput, QuarantineRequestMessage as _claudecluster_v1_QuarantineRequestMessage } from '../../claudecluster/v1/QuarantineRequest.ts';
+import type { ServiceRequestInput as _claudecluster_v1_ServiceRequestInput, ServiceRequestMessage as _claudecluster_v1_ServiceRequestMessage } from '../../claudecluster/v1/ServiceRequest.ts';
 import type { StatusRequestInput as _claudecluster_v1_StatusRequestInput, StatusRequestMessage as _claudecluster_v1_StatusRequestMessage } from '../../claudecluster/v1/StatusRequest.ts';
 import type { TunnelChunkInput as _claudecluster_v1_TunnelChunkInput, TunnelChunkMessage as _claudecluster_v1_TunnelChunkMessage } from '../../claudecluster/v1/TunnelChunk.ts';
 import type { UpdateEventInput as _claudecluster_v1_UpdateEventInput, UpdateEventMessage as _claudecluster_v1_UpdateEventMessage } from '../../claudecluster/v1/UpdateEvent.ts';
@@ -89,6 +91,24 @@ export interface ClusterServiceClient extends grpc.Client {
   controlUpdate(argument: _claudecluster_v1_ControlRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   controlUpdate(argument: _claudecluster_v1_ControlRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
+  CreateService(argument: _claudecluster_v1_CreateServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  CreateService(argument: _claudecluster_v1_CreateServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  CreateService(argument: _claudecluster_v1_CreateServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  CreateService(argument: _claudecluster_v1_CreateServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  createService(argument: _claudecluster_v1_CreateServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  createService(argument: _claudecluster_v1_CreateServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  createService(argument: _claudecluster_v1_CreateServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  createService(argument: _claudecluster_v1_CreateServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  GetService(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  GetService(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  GetService(argument: _claudecluster_v1_ServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  GetService(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  getService(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  getService(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  getService(argument: _claudecluster_v1_ServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  getService(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
   GetStatus(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   GetStatus(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   GetStatus(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -131,6 +151,23 @@ export interface ClusterServiceClient extends grpc.Client {
   listReleases(argument: _claudecluster_v1_ListRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   listReleases(argument: _claudecluster_v1_ListRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
+  /**
+   * Services, from protocol 3. The documents: src/cluster/deployments/service-api.ts. WatchUpdate, GetUpdate and
+   * ControlUpdate also accept the id of a deployment.
+   */
+  ListServices(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListServices(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListServices(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListServices(argument: _claudecluster_v1_StatusRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * Services, from protocol 3. The documents: src/cluster/deployments/service-api.ts. WatchUpdate, GetUpdate and
+   * ControlUpdate also accept the id of a deployment.
+   */
+  listServices(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listServices(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listServices(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listServices(argument: _claudecluster_v1_StatusRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
   ListUpdates(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ListUpdates(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ListUpdates(argument: _claudecluster_v1_ListRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -158,6 +195,21 @@ export interface ClusterServiceClient extends grpc.Client {
   openSession(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
+   * Preflight only: the plan, with its refusals.
+   */
+  PlanDeployment(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  PlanDeployment(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  PlanDeployment(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  PlanDeployment(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * Preflight only: the plan, with its refusals.
+   */
+  planDeployment(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  planDeployment(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  planDeployment(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  planDeployment(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  /**
    * Preflight only: the plan, or the refusals.
    */
   PlanUpdate(argument: _claudecluster_v1_UpdateRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -180,6 +232,21 @@ export interface ClusterServiceClient extends grpc.Client {
   setQuarantine(argument: _claudecluster_v1_QuarantineRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   setQuarantine(argument: _claudecluster_v1_QuarantineRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   setQuarantine(argument: _claudecluster_v1_QuarantineRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  /**
+   * Records the deployment and returns its first record; the leader then runs it in the background.
+   */
+  StartDeployment(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  StartDeployment(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  StartDeployment(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  StartDeployment(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * Records the deployment and returns its first record; the leader then runs it in the background.
+   */
+  startDeployment(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  startDeployment(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  startDeployment(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  startDeployment(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
    * Records the update and returns its first record; the leader then runs it in the background.
@@ -249,6 +316,10 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
    */
   ControlUpdate: grpc.handleUnaryCall<_claudecluster_v1_ControlRequestMessage, _claudecluster_v1_DocumentInput>;
   
+  CreateService: grpc.handleUnaryCall<_claudecluster_v1_CreateServiceRequestMessage, _claudecluster_v1_DocumentInput>;
+  
+  GetService: grpc.handleUnaryCall<_claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentInput>;
+  
   GetStatus: grpc.handleUnaryCall<_claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentInput>;
   
   GetUpdate: grpc.handleUnaryCall<_claudecluster_v1_GetUpdateRequestMessage, _claudecluster_v1_DocumentInput>;
@@ -260,6 +331,12 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   
   ListReleases: grpc.handleUnaryCall<_claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentInput>;
   
+  /**
+   * Services, from protocol 3. The documents: src/cluster/deployments/service-api.ts. WatchUpdate, GetUpdate and
+   * ControlUpdate also accept the id of a deployment.
+   */
+  ListServices: grpc.handleUnaryCall<_claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentInput>;
+  
   ListUpdates: grpc.handleUnaryCall<_claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
@@ -269,11 +346,21 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   OpenSession: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
   /**
+   * Preflight only: the plan, with its refusals.
+   */
+  PlanDeployment: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
+  
+  /**
    * Preflight only: the plan, or the refusals.
    */
   PlanUpdate: grpc.handleUnaryCall<_claudecluster_v1_UpdateRequestMessage, _claudecluster_v1_DocumentInput>;
   
   SetQuarantine: grpc.handleUnaryCall<_claudecluster_v1_QuarantineRequestMessage, _claudecluster_v1_DocumentInput>;
+  
+  /**
+   * Records the deployment and returns its first record; the leader then runs it in the background.
+   */
+  StartDeployment: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
   /**
    * Records the update and returns its first record; the leader then runs it in the background.
@@ -299,14 +386,19 @@ export interface ClusterServiceDefinition extends grpc.ServiceDefinition {
   ChangeNotices: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   CheckCertificate: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ControlUpdate: MethodDefinition<_claudecluster_v1_ControlRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ControlRequestMessage, _claudecluster_v1_DocumentMessage>
+  CreateService: MethodDefinition<_claudecluster_v1_CreateServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_CreateServiceRequestMessage, _claudecluster_v1_DocumentMessage>
+  GetService: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
   GetStatus: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
   GetUpdate: MethodDefinition<_claudecluster_v1_GetUpdateRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_GetUpdateRequestMessage, _claudecluster_v1_DocumentMessage>
   ListNotices: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
   ListReleases: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
+  ListServices: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
   ListUpdates: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
   OpenSession: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
+  PlanDeployment: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   PlanUpdate: MethodDefinition<_claudecluster_v1_UpdateRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_UpdateRequestMessage, _claudecluster_v1_DocumentMessage>
   SetQuarantine: MethodDefinition<_claudecluster_v1_QuarantineRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_QuarantineRequestMessage, _claudecluster_v1_DocumentMessage>
+  StartDeployment: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   StartUpdate: MethodDefinition<_claudecluster_v1_UpdateRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_UpdateRequestMessage, _claudecluster_v1_DocumentMessage>
   Tunnel: MethodDefinition<_claudecluster_v1_TunnelChunkInput, _claudecluster_v1_TunnelChunkInput, _claudecluster_v1_TunnelChunkMessage, _claudecluster_v1_TunnelChunkMessage>
   WatchUpdate: MethodDefinition<_claudecluster_v1_WatchRequestInput, _claudecluster_v1_UpdateEventInput, _claudecluster_v1_WatchRequestMessage, _claudecluster_v1_UpdateEventMessage>

@@ -32,6 +32,10 @@ export interface TransferOpenInput {
    * The capability letters that the client's rsync announced (after -e.); nothing else of its argv is taken.
    */
   'rsyncCapabilities'?: (string);
+  /**
+   * Required in TransferService, and empty in Transfer.
+   */
+  'service'?: (string);
 }
 
 export interface TransferOpenMessage {
@@ -41,4 +45,8 @@ export interface TransferOpenMessage {
    * The capability letters that the client's rsync announced (after -e.); nothing else of its argv is taken.
    */
   'rsyncCapabilities': (string);
+  /**
+   * Required in TransferService, and empty in Transfer.
+   */
+  'service': (string);
 }

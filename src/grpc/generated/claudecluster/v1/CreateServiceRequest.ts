@@ -1,0 +1,12 @@
+// Original file: proto/claudecluster.proto
+
+
+export interface CreateServiceRequestInput {
+  'service'?: (string);
+  'by'?: (string);
+}
+
+export interface CreateServiceRequestMessage {
+  'service': (string);
+  'by': (string);
+}

@@ -1,0 +1,20 @@
+// Original file: proto/claudecluster.proto
+
+
+export interface InstanceRequestInput {
+  'service'?: (string);
+  /**
+   * A name in InstanceCommands (src/ports/services.ts), and its request as JSON.
+   */
+  'command'?: (string);
+  'json'?: (string);
+}
+
+export interface InstanceRequestMessage {
+  'service': (string);
+  /**
+   * A name in InstanceCommands (src/ports/services.ts), and its request as JSON.
+   */
+  'command': (string);
+  'json': (string);
+}

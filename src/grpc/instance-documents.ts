@@ -1,0 +1,132 @@
+/**
+ * Parses what a node says about its services. A worker may be hostile, and the leader copies its words into the store.
+ * So every field is validated, texts and lists are cut to a limit, and unknown fields are dropped.
+ */
+import { z } from 'zod';
+import { isBuildHash } from '../base/build-hash.ts';
+import type { InstanceCommand, InstanceCommands, LogPage, ServiceSpec } from '../ports/services.ts';
+import { invalidSpecField, specBytesMax } from '../release/service-spec.ts';
+import { parseDocument } from './documents.ts';
+import { maxCursorLength, maxLogLines } from './service-requests.ts';
+
+/** A long text is cut instead of refused, so that a talkative application cannot make its node look unreachable. */
+const clipped = (length: number): z.ZodType<string> =>
+  z.string().transform((text) => (text.length <= length ? text : `${text.slice(0, length - 1)}…`));
+
+const maxTailLines = 50;
+const word = clipped(200);
+const sentence = clipped(1000);
+const hash = z.string().refine(isBuildHash, '64 lower-case hex digits');
+/** A node with damaged files may not know a release. */
+const hashOrNone = z.union([hash, z.literal('')]);
+const count = z.int().nonnegative();
+const amount = z.number().nonnegative();
+const port = z.int().min(1).max(65_535).nullable();
+const releaseRef = z.object({ buildHash: hashOrNone, version: word, gitCommit: word });
+
+const excuse = z
+  .object({
+    code: z.enum(['daemon-away', 'leader-away', 'reboot', 'disk-full', 'port-taken', 'missing-variable', 'by-hand']),
+    seen: sentence,
+    next: sentence,
+  })
+  .nullable();
+
+const trial = z.object({
+  updateId: word,
+  release: hashOrNone,
+  knownGood: hashOrNone,
+  epoch: count,
+  switched: z.boolean(),
+  bootsUsed: count,
+  bootsMax: count,
+  healthyInMs: z.number().nullable(),
+  commitInMs: z.number(),
+  spared: count.exactOptional(),
+  replaced: z
+    .array(word)
+    .transform((all) => all.slice(-100))
+    .exactOptional(),
+});
+
+const rollback = z.object({
+  updateId: word,
+  release: hashOrNone,
+  knownGood: hashOrNone,
+  cause: word,
+  why: sentence,
+  exitCode: z.int().nullable(),
+  signal: word.nullable(),
+  logTail: z.array(clipped(500)).transform((lines) => lines.slice(-maxTailLines)),
+  at: word,
+  excuse,
+  starts: count,
+  lastCheck: sentence,
+});
+
+const spec = z.custom<ServiceSpec>(
+  (value) => invalidSpecField(value) === null && JSON.stringify(value).length <= specBytesMax,
+  'a valid manifest',
+);
+
+const results: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['result']> } = {
+  report: z.object({
+    state: z.enum(['healthy', 'starting', 'unhealthy', 'stopped', 'absent']),
+    reason: sentence,
+    incarnation: word,
+    release: releaseRef,
+    installed: hashOrNone,
+    healthyForMs: amount,
+    port,
+    trial: trial.nullable(),
+    excuse,
+    lastRollback: rollback.nullable(),
+    staged: z.array(hash).max(10_000),
+    heldBy: z.object({ service: word, updateId: word }).nullable(),
+  }),
+  facts: z.object({
+    missing: z.array(word).max(1000),
+    envFile: sentence,
+    envProblem: sentence,
+    assignsPorts: z.boolean(),
+    diskAvailableBytes: z.number(),
+  }),
+  inspect: z.object({
+    version: releaseRef.extend({
+      buildHash: hash,
+      builtAt: word,
+      protocol: z.object({ min: count, max: count }),
+      node: word,
+    }),
+    spec,
+    sizeBytes: count,
+    inodes: count,
+  }),
+  stage: z.object({ bytesTransferred: count }),
+  hold: z.null(),
+  activate: z.null(),
+  commit: z.null(),
+  rollback: z.null(),
+  operate: z.null(),
+  remove: z.null(),
+};
+
+/** Reads the answer of the node at `address`. Throws ClusterError 'internal' with the name of the invalid field. */
+export function readInstanceResult<C extends InstanceCommand>(
+  command: C,
+  json: string,
+  address: string,
+): InstanceCommands[C]['result'] {
+  return parseDocument(results[command], `an answer to \`${command}\``, json, address).checked;
+}
+
+const logPage = z.object({
+  lines: z.array(z.object({ at: word, release: hashOrNone, version: word, text: clipped(64 * 1024) })).max(maxLogLines),
+  cursor: z.string().max(maxCursorLength),
+  more: z.boolean(),
+});
+
+/** Throws like `readInstanceResult`. */
+export function readLogPage(json: string, address: string): LogPage {
+  return parseDocument(logPage, "a service's log", json, address).checked;
+}

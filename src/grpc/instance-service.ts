@@ -1,0 +1,72 @@
+/** The handlers of AgentService for the services on this node: reports, the leader's commands, logs and transfers. */
+import type { UntypedServiceImplementation } from '@grpc/grpc-js';
+import { checkServiceName } from '../base/service-names.ts';
+import { ClusterError } from '../errors.ts';
+import type { Logger } from '../ports/logger.ts';
+import type { LogPage, LogQuery, ServiceAgent } from '../ports/services.ts';
+import type { Direction, ServeRequest } from '../ports/transfer.ts';
+import { unary } from './calls.ts';
+import type { Identity } from './identity.ts';
+import type { DocumentMessage, InstanceRequestMessage, ServiceRequestMessage, TransferEndMessage } from './proto.ts';
+import { parseRequest } from './request-checks.ts';
+import { logQuerySchema, parseCommand } from './service-requests.ts';
+
+type ServiceTransfer = Omit<ServeRequest, 'directory' | 'have'> & { hash: string; signal: AbortSignal };
+
+/** The services of this node. The handlers validate every argument first. */
+export interface NodeServices {
+  agent: ServiceAgent;
+  logs(query: LogQuery): Promise<LogPage>;
+  /** Whether an operator has created the service. */
+  exists(service: string): Promise<boolean>;
+  /** A voter may fetch every service, and a worker only those that are placed on it. */
+  mayFetch(nodeId: string, service: string): Promise<boolean>;
+  /** Serves a transfer within the service's own releases. */
+  serveRsync(service: string, transfer: ServiceTransfer): Promise<TransferEndMessage>;
+  /** After a push: verifies the tree that arrived and installs it (P7). */
+  finishPush(service: string, hash: string): Promise<void>;
+}
+
+/** Throws ClusterError 'denied' unless the caller may transfer releases of this service (P9). */
+export async function needTransferRight(
+  services: NodeServices,
+  { role, name }: Identity,
+  service: string,
+  direction: Direction,
+): Promise<void> {
+  if (role === 'node' && !(await services.mayFetch(name, service))) {
+    throw new ClusterError('denied', `${name} may not fetch releases of ${service}`, {
+      nodeId: name,
+      seen: `${service} is not placed on ${name}`,
+      next: `add ${name} to \`hosts\` in the manifest, and deploy again`,
+    });
+  }
+  // An operator's first deployment pushes its release before the service exists.
+  if (direction === 'push' && role !== 'operator' && !(await services.exists(service))) {
+    throw new ClusterError('denied', `${role} ${name} may not create the service ${service}`, {
+      seen: `there is no service ${service}`,
+      wanted: 'an existing service, or role operator',
+      next: `ask an operator to run \`claudecluster services create ${service}\``,
+    });
+  }
+}
+
+/** Nothing is redacted, because only voters, operators and deployers reach these handlers. */
+const document = (value: unknown): DocumentMessage => ({ json: JSON.stringify(value ?? null) });
+
+export function createInstanceHandlers(services: NodeServices, logger: Logger): UntypedServiceImplementation {
+  return {
+    ReportInstance: unary<ServiceRequestMessage, DocumentMessage>(logger, async ({ service }) =>
+      document(await services.agent.call(checkServiceName(service), 'report', {})),
+    ),
+    // A command continues if the leader disconnects. The next leader repeats it and finds the work done.
+    CommandInstance: unary<InstanceRequestMessage, DocumentMessage>(logger, async (message) => {
+      const service = checkServiceName(message.service);
+      const { command, request } = parseCommand(message);
+      return document(await services.agent.call(service, command, request));
+    }),
+    ReadServiceLog: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }) =>
+      document(await services.logs(parseRequest(json, logQuerySchema, 'log'))),
+    ),
+  };
+}
