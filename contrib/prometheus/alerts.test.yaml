@@ -202,3 +202,81 @@ tests:
             exp_annotations:
               summary: The last backup of the store failed.
               runbook_url: https://docs.example/troubleshooting.md#backup-failed
+  - name: ServiceDown fires across a change of leader, but not for a stopped service
+    interval: 1m
+    input_series:
+      - { series: 'claudecluster_service_instances{instance="n1",service="shop",state="healthy"}', values: "3x4 0 0 stale" }
+      - { series: 'claudecluster_service_enabled{instance="n1",service="shop"}', values: "1x6 stale" }
+      - { series: 'claudecluster_service_instances{instance="n2",service="shop",state="healthy"}', values: "_x7 0x9" }
+      - { series: 'claudecluster_service_enabled{instance="n2",service="shop"}', values: "_x7 1x9" }
+      - { series: 'claudecluster_service_instances{instance="n1",service="blog",state="healthy"}', values: "0x20" }
+      - { series: 'claudecluster_service_enabled{instance="n1",service="blog"}', values: "0x20" }
+    alert_rule_test:
+      - { eval_time: 6m, alertname: ClaudeclusterServiceDown, exp_alerts: [] }
+      - eval_time: 8m
+        alertname: ClaudeclusterServiceDown
+        exp_alerts:
+          - exp_labels: { severity: critical, service: shop }
+            exp_annotations:
+              summary: shop has no healthy instance.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#service-down
+  - name: ServiceDegraded fires for an instance that stays unhealthy after a deployment
+    interval: 1m
+    input_series:
+      - { series: 'claudecluster_service_instances{instance="n1",service="shop",state="healthy"}', values: "2x30" }
+      - { series: 'claudecluster_service_instances{instance="n1",service="shop",state="unhealthy"}', values: "1x30" }
+      - { series: 'claudecluster_service_enabled{instance="n1",service="shop"}', values: "1x30" }
+      - { series: 'claudecluster_service_deployment_running{instance="n1",service="shop"}', values: "1x10 0x19" }
+    alert_rule_test:
+      - { eval_time: 10m, alertname: ClaudeclusterServiceDegraded, exp_alerts: [] }
+      - { eval_time: 14m, alertname: ClaudeclusterServiceDegraded, exp_alerts: [] }
+      - eval_time: 20m
+        alertname: ClaudeclusterServiceDegraded
+        exp_alerts:
+          - exp_labels: { severity: warning, service: shop }
+            exp_annotations:
+              summary: shop is not healthy on 1 of its hosts.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#service-degraded
+  - name: DeploymentFailed fires for 15 minutes, even for the first deployment
+    interval: 1m
+    input_series:
+      - { series: 'claudecluster_service_deployment_failed{instance="n1",service="shop"}', values: "_x5 1x30" }
+      - { series: 'claudecluster_service_deployment_end_timestamp_seconds{instance="n1",service="shop"}', values: "_x5 300x30" }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: ClaudeclusterDeploymentFailed, exp_alerts: [] }
+      - { eval_time: 25m, alertname: ClaudeclusterDeploymentFailed, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: ClaudeclusterDeploymentFailed
+        exp_alerts:
+          - exp_labels: { severity: warning, service: shop }
+            exp_annotations:
+              summary: The latest deployment of shop failed, was rolled back or was reverted.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#deployment-failed
+  - name: DeploymentSlow allows an hour and a minute per host
+    interval: 1m
+    input_series:
+      - { series: 'claudecluster_service_deployment_running{instance="n1",service="shop"}', values: "1x90" }
+      - { series: 'claudecluster_service_deployment_start_timestamp_seconds{instance="n1",service="shop"}', values: "0x90" }
+      - { series: 'claudecluster_service_instances{instance="n1",service="shop",state="healthy"}', values: "10x90" }
+    alert_rule_test:
+      - { eval_time: 65m, alertname: ClaudeclusterDeploymentSlow, exp_alerts: [] }
+      - eval_time: 75m
+        alertname: ClaudeclusterDeploymentSlow
+        exp_alerts:
+          - exp_labels: { severity: warning, service: shop }
+            exp_annotations:
+              summary: The deployment of shop has been running for more than an hour and may need an operator.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#deployment-slow
+  - name: ServiceStraggler gives a host 30 minutes to catch up
+    interval: 1m
+    input_series:
+      - { series: 'claudecluster_service_stragglers{instance="n1",service="shop"}', values: "1x60" }
+    alert_rule_test:
+      - { eval_time: 25m, alertname: ClaudeclusterServiceStraggler, exp_alerts: [] }
+      - eval_time: 35m
+        alertname: ClaudeclusterServiceStraggler
+        exp_alerts:
+          - exp_labels: { severity: warning, service: shop }
+            exp_annotations:
+              summary: shop does not run its current release on 1 of its hosts.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#host-on-another-release-of-a-service

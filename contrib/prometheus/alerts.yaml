@@ -88,3 +88,46 @@ groups:
         annotations:
           summary: The store is at {{ $value | humanizePercentage }} of its quota.
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#store-nearly-full'
+      - alert: ClaudeclusterServiceDown
+        expr: >-
+          max without (instance, state) (claudecluster_service_instances{state="healthy"}) == 0
+          and max without (instance) (claudecluster_service_enabled) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.service }} has no healthy instance."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#service-down'
+      - alert: ClaudeclusterServiceDegraded
+        expr: >-
+          sum without (state) (max without (instance) (claudecluster_service_instances{state=~"starting|unhealthy|stopped"})) > 0
+          and max without (instance, state) (claudecluster_service_instances{state="healthy"}) > 0
+          and max without (instance) (claudecluster_service_enabled) == 1
+          and max without (instance) (claudecluster_service_deployment_running) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.service }} is not healthy on {{ $value }} of its hosts."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#service-degraded'
+      - alert: ClaudeclusterDeploymentFailed
+        expr: >-
+          max without (instance) (claudecluster_service_deployment_failed) == 1
+          and time() - max without (instance) (claudecluster_service_deployment_end_timestamp_seconds) < 900
+        labels: { severity: warning }
+        annotations:
+          summary: "The latest deployment of {{ $labels.service }} failed, was rolled back or was reverted."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#deployment-failed'
+      - alert: ClaudeclusterDeploymentSlow
+        expr: >-
+          max without (instance) (claudecluster_service_deployment_running) == 1
+          and time() - max without (instance) (claudecluster_service_deployment_start_timestamp_seconds) > 3600 + 60 * sum without (state) (max without (instance) (claudecluster_service_instances))
+        labels: { severity: warning }
+        annotations:
+          summary: "The deployment of {{ $labels.service }} has been running for more than an hour and may need an operator."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#deployment-slow'
+      - alert: ClaudeclusterServiceStraggler
+        expr: max without (instance) (claudecluster_service_stragglers) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.service }} does not run its current release on {{ $value }} of its hosts."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#host-on-another-release-of-a-service'

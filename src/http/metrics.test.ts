@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import { fakeRecord, fakeStatus, fakeTask, newVersion } from '../front/testing/documents.ts';
+import { fakeDeployment, fakeServiceView } from '../front/testing/services.ts';
 import { createMetrics, type MetricsDeps, type NodeFacts } from './metrics.ts';
 
 const facts: NodeFacts = {
@@ -14,6 +15,10 @@ const facts: NodeFacts = {
   probe: null,
 };
 
+const shop = fakeServiceView({
+  deployment: { ...fakeDeployment({ outcome: 'reverted' }), action: 'deploy', nodes: 3 },
+});
+
 async function scrape(
   change: Partial<MetricsDeps> = {},
   node: Partial<NodeFacts> = {},
@@ -24,6 +29,7 @@ async function scrape(
     status: async () => fakeStatus(),
     ended: async () => [],
     quarantined: async () => 2,
+    services: async () => [shop],
     ...change,
   });
   const text = await metrics.render();
@@ -53,6 +59,28 @@ describe('/metrics', () => {
     ]);
   });
 
+  it('has 13 series for a service on any number of hosts, and does not count deployments as updates', async () => {
+    const of = await scrape({ services: async () => [{ ...shop, nodes: Array(400).fill(shop.nodes).flat() }] });
+    expect(of('service_')).toHaveLength(13);
+    expect(of('service_')).toContain('claudecluster_service_instances{service="shop",state="healthy"} 1200');
+    expect(of('service_')).toContain('claudecluster_service_deployment_failed{service="shop"} 1');
+    expect(of('update')).toEqual((await scrape({ services: async () => [] }))('update'));
+  });
+
+  it('drops the series of a removed service', async () => {
+    const services = [shop];
+    const metrics = createMetrics({
+      version: newVersion,
+      node: () => facts,
+      status: async () => fakeStatus(),
+      ended: async () => [],
+      quarantined: async () => 0,
+      services: async () => services.splice(0),
+    });
+    expect(await metrics.render()).toContain('shop');
+    expect(await metrics.render()).not.toContain('shop');
+  });
+
   it('counts the nodes of the running update by phase', async () => {
     const tasks = [fakeTask('n1'), fakeTask('n2', { phase: 'trial' }), fakeTask('n3', { phase: 'trial' })];
     const of = await scrape({ status: async () => fakeStatus({ update: fakeRecord({ tasks }) }) });
@@ -69,7 +97,7 @@ describe('/metrics', () => {
       throw new Error('asked');
     };
     const of = await scrape(
-      { status: count, quarantined: count },
+      { status: count, quarantined: count, services: count },
       { leads: false, trial: { healthyInMs: null, commitInMs: 60_000 } },
     );
     expect(asked).toBe(0);
@@ -122,7 +150,12 @@ describe('/metrics', () => {
     const notResponding = async (): Promise<never> => {
       throw new ClusterError('unavailable', 'no quorum');
     };
-    const of = await scrape({ status: notResponding, ended: notResponding, quarantined: notResponding });
+    const of = await scrape({
+      status: notResponding,
+      ended: notResponding,
+      quarantined: notResponding,
+      services: notResponding,
+    });
     expect([of('voters'), of('node_leads')]).toEqual([[], ['claudecluster_node_leads 1']]);
   });
 });

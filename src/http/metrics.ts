@@ -1,8 +1,10 @@
 /** Prometheus metrics. Every node reports on itself, and the leader also on the cluster. Label sets are bounded. */
 import { Counter, collectDefaultMetrics, Gauge, Histogram, type OpenMetricsContentType, Registry } from 'prom-client';
 import type { ClusterStatus } from '../cluster/control/status.ts';
+import type { ServiceView } from '../cluster/deployments/service-api.ts';
 import { failureKinds, type TaskPhase, taskTransitions, type UpdateRecord } from '../cluster/update/record.ts';
 import type { VersionInfo } from '../ports/releases.ts';
+import { createServiceMetrics } from './service-metrics.ts';
 
 /** The state of the scraped node. */
 export interface NodeFacts {
@@ -25,11 +27,12 @@ export interface NodeFacts {
 export interface MetricsDeps {
   version: Pick<VersionInfo, 'version' | 'buildHash'>;
   node(): NodeFacts;
-  /** This and `quarantined` are called only on the leader. All three queries throw ClusterError. */
+  /** This, `quarantined` and `services` are called only on the leader. All queries throw ClusterError. */
   status(): Promise<ClusterStatus>;
   /** Updates that finished under this leader since the last call. */
   ended(): Promise<UpdateRecord[]>;
   quarantined(): Promise<number>;
+  services(): Promise<ServiceView[]>;
 }
 
 const statuses = ['active', 'draining', 'offline', 'pending_approval'] as const;
@@ -133,6 +136,7 @@ export function createMetrics(deps: MetricsDeps): Metrics {
     registers,
   });
 
+  const recordServices = createServiceMetrics(gauge);
   const recordNode = ({ healthy, leads, certificateUntil, trial, now, probe }: NodeFacts): void => {
     for (const ms of probe?.gapsMs ?? []) writeGaps.observe(ms / 1_000);
     if (typeof probe?.lastMsAgo === 'number') lastWrite.set(seconds(now) - probe.lastMsAgo / 1_000);
@@ -195,12 +199,14 @@ export function createMetrics(deps: MetricsDeps): Metrics {
     contentType: registry.contentType,
     async render() {
       const facts = deps.node();
-      const [ended, status, quarantined] = await Promise.all([
+      const [ended, status, quarantined, services] = await Promise.all([
         deps.ended().catch(() => []),
         facts.leads ? deps.status().catch(() => null) : null,
         facts.leads ? deps.quarantined().catch(() => null) : null,
+        facts.leads ? deps.services().catch(() => []) : [],
       ]);
       recordNode(facts);
+      recordServices(services);
       forgetCluster();
       if (status !== null) recordCluster(status, quarantined);
       ended.forEach(recordEnded);

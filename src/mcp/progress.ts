@@ -8,6 +8,7 @@ import { applyEvent, eventText, startView, type View, waitingText } from '../fro
 import type { Session } from '../front/session.ts';
 import { type Followed, followUpdate } from '../front/update-flow.ts';
 import type { Clock } from '../ports/clock.ts';
+import { nameOf } from './results.ts';
 
 /** By default, clients time out after 60 s without a message. */
 const quietMs = 5000;
@@ -24,6 +25,7 @@ export function createProgress(clock: Clock, request: ServerContext): Progress {
   const token = request.mcpReq._meta?.progressToken;
   const ended = new AbortController();
   let count = 0;
+  let quietMessage: (() => string) | null = null;
   let sentMs = clock.nowMs();
   const send = async (message: string): Promise<void> => {
     if (token === undefined || ended.signal.aborted || request.mcpReq.signal.aborted) return;
@@ -36,10 +38,13 @@ export function createProgress(clock: Clock, request: ServerContext): Progress {
   return {
     send,
     whenQuiet(message) {
+      const isRunning = quietMessage !== null;
+      quietMessage = message;
+      if (isRunning) return;
       const keepAlive = async (): Promise<void> => {
         while (!ended.signal.aborted && token !== undefined) {
           await clock.sleep(1000, ended.signal);
-          if (clock.nowMs() - sentMs >= quietMs) await send(message());
+          if (clock.nowMs() - sentMs >= quietMs) await send((quietMessage ?? message)());
         }
       };
       void keepAlive();
@@ -67,7 +72,7 @@ export async function followWithProgress(
   progress: Progress,
 ): Promise<Watched> {
   let view: View = startView(record.id, record, ctx.clock.nowMs());
-  progress.whenQuiet(() => waitingText(view, ctx.clock.nowMs()) || `update ${record.id} is running`);
+  progress.whenQuiet(() => waitingText(view, ctx.clock.nowMs()) || `${nameOf(record)} is running`);
   const followed = await followUpdate(ctx, session, record.id, after, signal, {
     event: async (event) => {
       view = applyEvent(view, event, ctx.clock.nowMs());

@@ -3,11 +3,11 @@ import { z } from 'zod';
 import { isHashPrefix } from '../base/build-hash.ts';
 import { defaultWaitSeconds, maxWaitSeconds } from './wait-tool.ts';
 
-const release = z
+export const release = z
   .looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() })
   .describe('a build: buildHash is the SHA-256 of its tree');
 
-const refusal = z.looseObject({
+export const refusal = z.looseObject({
   code: z.string(),
   nodeId: z.string().nullable(),
   seen: z.string(),
@@ -120,11 +120,17 @@ export const statusOutput = z.looseObject({
 });
 
 export const getUpdateInput = z.strictObject({
-  updateId: z.string().optional().describe('default: the running update, or the last one'),
+  updateId: z
+    .string()
+    .optional()
+    .describe('an update or a deployment. Default: the running update of claudecluster itself, or the last one'),
 });
 
 export const waitInput = z.strictObject({
-  updateId: z.string().optional().describe('default: the running update, or the last one'),
+  updateId: z
+    .string()
+    .optional()
+    .describe('an update or a deployment. Default: the running update of claudecluster itself, or the last one'),
   atMostSeconds: z
     .int()
     .min(1)
@@ -158,6 +164,9 @@ export const recordOutput = z.looseObject({
 });
 
 export const controlInput = z.strictObject({
-  updateId: z.string().optional().describe('default: the running update'),
+  updateId: z
+    .string()
+    .optional()
+    .describe('an update or a deployment. Default: the running update of claudecluster itself'),
   why: z.string().max(500).optional().describe('the reason, saved in the record of the update'),
 });

@@ -49,6 +49,10 @@ describe('the MCP tools', () => {
       'resume_update',
       'abort_update',
       'revert_update',
+      'deploy',
+      'rollback',
+      'list_services',
+      'service_logs',
     ]);
     for (const tool of tools) {
       expect(tool.description?.length).toBeGreaterThan(40);
@@ -441,6 +445,6 @@ describe('the MCP status and control tools', () => {
     const result = await client.callTool({ name: 'cluster_status', arguments: {} });
     expect(result.isError).toBe(true);
     expect(textOf(result)).toContain('error: no such file\n  next:   give --config');
-    expect((await client.listTools()).tools).toHaveLength(8);
+    expect((await client.listTools()).tools).toHaveLength(12);
   });
 });

@@ -3,13 +3,12 @@ import type { CallToolResult, McpServer } from '@modelcontextprotocol/server';
 import type { ControlAction } from '../cluster/control/control-api.ts';
 import { describeWait } from '../cluster/update/waits.ts';
 import { type Context, withSession } from '../front/context.ts';
-import { recordHead, reportLines } from '../front/render/report.ts';
+import { recordHead } from '../front/render/report.ts';
 import { statusLines } from '../front/render/status.ts';
 import { line } from '../front/render/text.ts';
-import { reportOf } from '../front/report.ts';
 import { updateToControl, updateToShow } from '../front/select-update.ts';
 import type { Session } from '../front/session.ts';
-import { toolError, toolResult } from './results.ts';
+import { recordLines, toolError, toolResult } from './results.ts';
 import {
   controlInput,
   getUpdateInput,
@@ -25,7 +24,7 @@ import { initiateRollingUpdate } from './update-tool.ts';
 import { defaultWaitSeconds, waitUpdate } from './wait-tool.ts';
 
 /** Opens a session per call, so that a configuration or cluster error fails that call and not the server. */
-function inSession(
+export function inSession(
   ctx: Context,
   config: string,
   body: (session: Session) => Promise<CallToolResult>,
@@ -33,7 +32,7 @@ function inSession(
   return withSession(ctx, { config }, body).catch(toolError);
 }
 
-/** Registers every tool on the server. `config` names the client's configuration file. */
+/** Registers the tools for updates on the server. `config` names the client's configuration file. */
 export function registerTools(server: McpServer, ctx: Context, config: string): void {
   registerUpdate(server, ctx, config);
   registerReaders(server, ctx, config);
@@ -54,13 +53,14 @@ function registerUpdate(server: McpServer, ctx: Context, config: string): void {
         'update without an id), or read its record with get_update.',
       inputSchema: updateInput,
       outputSchema: updateOutput,
-      annotations: { readOnlyHint: false, destructiveHint: true, idempotentHint: false, openWorldHint: false },
+      annotations: changing,
     },
     (input, request) => inSession(ctx, config, (session) => initiateRollingUpdate(ctx, session, input, request)),
   );
 }
 
-const reading = { readOnlyHint: true, destructiveHint: false, idempotentHint: true, openWorldHint: false };
+export const changing = { readOnlyHint: false, destructiveHint: true, idempotentHint: false, openWorldHint: false };
+export const reading = { readOnlyHint: true, destructiveHint: false, idempotentHint: true, openWorldHint: false };
 
 function registerReaders(server: McpServer, ctx: Context, config: string): void {
   server.registerTool(
@@ -85,7 +85,7 @@ function registerReaders(server: McpServer, ctx: Context, config: string): void 
     {
       title: 'One update',
       description:
-        'Returns the record of an update: the phase of each node, the current wait, any failure, and the outcome.',
+        'Returns the record of an update or a deployment: the phase of each node, the current wait, any failure, and the outcome.',
       inputSchema: getUpdateInput,
       outputSchema: recordOutput,
       annotations: reading,
@@ -93,11 +93,10 @@ function registerReaders(server: McpServer, ctx: Context, config: string): void 
     ({ updateId }) =>
       inSession(ctx, config, async (session) => {
         const record = await session.control.getUpdate(updateId ?? (await runningOrLast(session)));
-        const tookMs = record.endedAt ? Date.parse(record.endedAt) - Date.parse(record.startedAt) : 0;
         const waiting = record.waiting
           ? [line(`waiting for ${describeWait(record.waiting)}: ${record.waiting.seen}`)]
           : [];
-        const rows = [...recordHead(record), ...waiting, [], ...reportLines(reportOf(record, 0, tookMs))];
+        const rows = [...recordHead(record), ...waiting, [], ...recordLines(record)];
         return toolResult(rows, record);
       }),
   );
@@ -109,7 +108,7 @@ function registerWait(server: McpServer, ctx: Context, config: string): void {
     {
       title: 'Wait for an update',
       description:
-        `Waits up to atMostSeconds (default ${defaultWaitSeconds}) for an update to end. Returns its state, its current wait ` +
+        `Waits up to atMostSeconds (default ${defaultWaitSeconds}) for an update or a deployment to end. Returns its state, its current wait ` +
         'with the time left, and whether it has ended. Call it again until it has.',
       inputSchema: waitInput,
       outputSchema: waitOutput,
@@ -148,7 +147,7 @@ function registerControl(server: McpServer, ctx: Context, config: string, action
     `${action}_update`,
     {
       title,
-      description: `${description} Returns at once; follow it with wait_update or get_update.`,
+      description: `${description} With the id of a deployment, it applies to that deployment. Returns at once; follow it with wait_update or get_update.`,
       inputSchema: controlInput,
       outputSchema: recordOutput,
       annotations: { readOnlyHint: false, destructiveHint: destructive, idempotentHint: true, openWorldHint: false },

@@ -12,11 +12,11 @@ import { reportLines } from '../front/render/report.ts';
 import { line } from '../front/render/text.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../front/report.ts';
 import type { Session } from '../front/session.ts';
-import { ensureReleaseOnLeader, type Followed } from '../front/update-flow.ts';
-import { createProgress, followWithProgress } from './progress.ts';
+import { ensureReleaseOnLeader } from '../front/update-flow.ts';
+import { followStarted } from './follow-started.ts';
+import { createProgress } from './progress.ts';
 import { toolResult } from './results.ts';
 import type { updateInput } from './schemas.ts';
-import { acceptsTasks, asTask } from './tasks.ts';
 
 type Input = z.infer<typeof updateInput>;
 
@@ -40,14 +40,10 @@ export async function initiateRollingUpdate(
     if (!input.plan) return planFirstResult(plan, input, target.bytesTransferred, elapsedMs());
     if (request.mcpReq.signal.aborted) throw new ClusterError('usage', 'the call was cancelled: nothing was started');
     const record = await startOrRefuse(session, start);
-    if (acceptsTasks(request)) {
-      const message = toolResult([line(howToFollow(record.id))], runningOutput(plan, record, elapsedMs()));
-      return asTask(record, message, ctx.clock.wallIso());
-    }
-    await progress.send(howToFollow(record.id));
-    const { followed } = await followWithProgress(ctx, session, record, 0, request.mcpReq.signal, progress);
-    if (followed.kind !== 'ended') return runningResult(ctx, request, plan, record, followed, elapsedMs());
-    return endedResult(followed.record, plan, target.bytesTransferred, elapsedMs());
+    return await followStarted({ ctx, session, request }, progress, record, {
+      running: () => runningOutput(plan, record, elapsedMs()),
+      ended: (ended) => endedResult(ended, plan, target.bytesTransferred, elapsedMs()),
+    });
   } finally {
     progress.end();
   }
@@ -78,14 +74,6 @@ async function startOrRefuse(session: Session, start: StartRequest): Promise<Upd
   }
 }
 
-/** The first progress message. It lets a client find the update again if the call is interrupted. */
-function howToFollow(updateId: string): string {
-  return (
-    `update ${updateId} started. It continues if this call is interrupted: ` +
-    `follow it with wait_update {"updateId":"${updateId}"} or get_update`
-  );
-}
-
 function dryRunResult(plan: UpdatePlan, bytes: number, elapsedMs: number): CallToolResult {
   const report = { ...refusedReport(plan, bytes, elapsedMs), outcome: null };
   return toolResult(planLines(plan), outputOf(report, plan, true));
@@ -103,25 +91,6 @@ function planFirstResult(plan: UpdatePlan, { release }: Input, bytes: number, el
 
 function refusedResult(plan: UpdatePlan, bytes: number, elapsedMs: number): CallToolResult {
   return toolResult(planLines(plan), outputOf(refusedReport(plan, bytes, elapsedMs), plan, false), true);
-}
-
-/** The result when the client cancelled or no node responded before the update ended. The update continues. */
-async function runningResult(
-  ctx: Context,
-  request: ServerContext,
-  plan: UpdatePlan,
-  record: UpdateRecord,
-  followed: Exclude<Followed, { kind: 'ended' }>,
-  elapsedMs: number,
-): Promise<CallToolResult> {
-  const why = followed.kind === 'stopped' ? 'the call was cancelled' : followed.why.message;
-  const message =
-    `${why}: stopped watching, but update ${record.id} continues. ` +
-    `Follow it with wait_update {"updateId":"${record.id}"} or get_update; stop it with pause_update, abort_update or revert_update.`;
-  // The protocol sends no result for a cancelled call, so also report it on stderr and as a log message.
-  await ctx.stderr.write(`${message}\n`);
-  await request.mcpReq.log('notice', message).catch(() => undefined);
-  return toolResult([line(message)], runningOutput(plan, record, elapsedMs), followed.kind === 'lost');
 }
 
 /** Builds the output. The SDK validates it against `updateOutput`. */

@@ -6,12 +6,11 @@ import type { UpdateRecord } from '../cluster/update/record.ts';
 import { waitCode } from '../cluster/update/waits.ts';
 import type { Context } from '../front/context.ts';
 import { startView, type View, waitingLeftMs, waitingText } from '../front/live-view.ts';
-import { recordHead, reportLines } from '../front/render/report.ts';
+import { recordHead } from '../front/render/report.ts';
 import { type Line, line } from '../front/render/text.ts';
-import { reportOf } from '../front/report.ts';
 import type { Session } from '../front/session.ts';
 import { createProgress, followWithProgress } from './progress.ts';
-import { toolResult } from './results.ts';
+import { recordLines, toolResult } from './results.ts';
 
 /** By default, clients time out after 60 s. The wait and the final read together stay below that. */
 export const defaultWaitSeconds = 45;
@@ -55,8 +54,7 @@ async function finalRead(ctx: Context, session: Session, updateId: string): Prom
 }
 
 function endedResult(record: UpdateRecord): CallToolResult {
-  const tookMs = record.endedAt ? Date.parse(record.endedAt) - Date.parse(record.startedAt) : 0;
-  return toolResult(reportLines(reportOf(record, 0, tookMs)), outputOf(record, null, 0));
+  return toolResult(recordLines(record), outputOf(record, null, 0));
 }
 
 /** @param lost the reason why no node responds, or null if the wait timed out */

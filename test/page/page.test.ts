@@ -17,6 +17,7 @@ import {
   newVersion,
   planHash,
 } from '../../src/front/testing/documents.ts';
+import { fakeDeployment, fakeServices, fakeServiceView } from '../../src/front/testing/services.ts';
 import { fakeSession } from '../../src/front/testing/world.ts';
 import type { AuditLine } from '../../src/host/audit/line.ts';
 import { serveUi, type Ui } from '../../src/http/ui/serve.ts';
@@ -39,9 +40,9 @@ afterEach(async () => {
 /** Opens the page as a logged-in user, and collects the browser's errors in `problems`. */
 async function visit(
   control: Partial<Control>,
-  { steers = true, changes = [] as AuditLine[], zone = 'UTC' } = {},
+  { steers = true, changes = [] as AuditLine[], zone = 'UTC', services = fakeServices() } = {},
 ): Promise<{ page: Page; ui: Ui; problems: string[] }> {
-  const session = fakeSession(control, { lastChanges: async () => changes });
+  const session = fakeSession(control, { services, lastChanges: async () => changes });
   const ui = await serveUi(session, systemClock, { port: 0, who: 'operator/ann', mayControl: steers });
   open.push(ui);
   const context = await browser.newContext({ timezoneId: zone });
@@ -98,6 +99,25 @@ describe('the page', () => {
     page.once('dialog', (dialog) => void dialog.accept());
     await page.getByRole('button', { name: 'pause' }).click();
     await expect.poll(() => asked, { timeout: 10_000 }).toEqual(['u-1 pause operator/ann']);
+    expect(problems).toEqual([]);
+  });
+
+  it('shows a new service without a reload, and pauses its deployment', async () => {
+    const record = fakeDeployment({ state: 'running', outcome: null, endedAt: '' });
+    const asked: string[] = [];
+    const controlUpdate: Control['controlUpdate'] = async (id, action) => {
+      asked.push(`${id} ${action}`);
+      return record;
+    };
+    const services = fakeServices();
+    const { page, problems } = await visit({ getUpdate: async () => record, controlUpdate }, { services });
+    await page.getByText('No services yet').waitFor();
+    services.list = async () => [fakeServiceView({ deployment: { ...record, action: 'deploy', nodes: 3 } })];
+    await page.getByText('healthy on 3 of 3 hosts').waitFor();
+    await page.screenshot({ path: `${pictures}services.png`, fullPage: true });
+    page.once('dialog', (dialog) => void dialog.accept());
+    await page.getByRole('button', { name: 'pause' }).click();
+    await expect.poll(() => asked, { timeout: 10_000 }).toEqual([`${record.id} pause`]);
     expect(problems).toEqual([]);
   });
 

@@ -81,7 +81,8 @@ function lead(
     events: async (id, after) => (timelines[id] ?? []).filter(({ number }) => number > after),
   };
   const deps = { store: world.store, journal, clock, logger, status: async () => status, hook, send, everyMs };
-  void runNotifications({ ...deps, leads: () => !ending.signal.aborted }, ending.signal);
+  const deployments = { control: { list: async () => [] }, journalOf: () => ({ ...journal, get: async () => null }) };
+  void runNotifications({ ...deps, deployments, leads: () => !ending.signal.aborted }, ending.signal);
   return () => ending.abort();
 }
 

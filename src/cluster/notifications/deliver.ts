@@ -8,6 +8,7 @@ import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
 import type { Delivery } from '../../ports/webhooks.ts';
 import { createGatherer, type GatherDeps } from './gather.ts';
+import { createServiceGatherer, type ServiceGatherDeps } from './gather-services.ts';
 import type { ClusterNotification } from './notification.ts';
 import { notificationsAfter } from './outbox.ts';
 import {
@@ -22,14 +23,20 @@ import {
 export interface NotificationsDeps extends GatherDeps, Omit<DeliverDeps, 'store' | 'logger'> {
   store: GatherDeps['store'] & DeliverDeps['store'];
   logger: GatherDeps['logger'] & DeliverDeps['logger'];
+  deployments: ServiceGatherDeps['deployments'];
   /** Interval between polls, ms. */
   everyMs: number;
 }
+
+/** Services are checked at every Nth poll, because their list grows with hosts and services. */
+const servicesEvery = 3;
 
 /** Collects and delivers notifications while this node is the leader, until `signal` aborts. Never rejects. */
 export async function runNotifications(deps: NotificationsDeps, signal: AbortSignal): Promise<void> {
   const { clock, logger, everyMs } = deps;
   let gather = createGatherer(deps);
+  let gatherServices = createServiceGatherer(deps);
+  let polls = 0;
   const deliver = createDeliverer(deps);
   let failed = false;
   while (!signal.aborted) {
@@ -37,9 +44,13 @@ export async function runNotifications(deps: NotificationsDeps, signal: AbortSig
       if (deps.leads()) {
         await gather();
         await deliver();
+        // Services come last, so that an error here holds up no other notification.
+        if (polls % servicesEvery === 0) await gatherServices();
+        polls += 1;
       } else {
         // Drop the in-memory state. The next leader continues from the store, even if it is this node.
         gather = createGatherer(deps);
+        gatherServices = createServiceGatherer(deps);
       }
       failed = false;
     } catch (thrown) {

@@ -19,6 +19,12 @@ export const notificationTypes = [
   'certificate.ends-soon',
   'backup.failed',
   'backup.works',
+  'deployment.started',
+  'deployment.ended',
+  'deployment.failed',
+  'deployment.blocked',
+  'service.unhealthy',
+  'service.recovered',
   'test',
 ] as const;
 export type NotificationType = (typeof notificationTypes)[number];
@@ -38,7 +44,7 @@ export const displayTypeName = (name: string): string => typeAliases.find(({ typ
 export const draftSchema = z.object({
   /** A newer release may add types. */
   type: z.string(),
-  /** The update or the node that it is about. */
+  /** The update, deployment, service or node that it is about. */
   subject: z.string(),
   /** One line for people. */
   text: z.string(),

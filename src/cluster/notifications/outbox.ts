@@ -5,7 +5,7 @@
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
-import type { Store } from '../../ports/store.ts';
+import type { Compare, Op, Store } from '../../ports/store.ts';
 import { type ClusterNotification, draftSchema, type NotificationDraft, notificationSchema } from './notification.ts';
 
 /** How many notifications are kept. A receiver that falls further behind misses the older ones. */
@@ -39,6 +39,7 @@ export async function readState(store: Pick<Store, 'get'>): Promise<StoredOutbox
 /**
  * Appends the drafts to the outbox. Returns null and writes nothing if another node wrote in the meantime.
  * @param at ISO 8601
+ * @param also further parts of the same transaction
  * @throws ClusterError 'unavailable'
  */
 export async function append(
@@ -47,6 +48,7 @@ export async function append(
   after: Omit<OutboxState, 'next'>,
   drafts: NotificationDraft[],
   at: string,
+  also: { compares: Compare[]; ops: Op[] } = { compares: [], ops: [] },
 ): Promise<StoredOutboxState | null> {
   const first = before?.state.next ?? (await lastNumber(store)) + 1;
   const state = { ...after, next: first + drafts.length };
@@ -61,8 +63,8 @@ export async function append(
     return number > 0 ? [{ remove: keys.notices.letter(number) }] : [];
   });
   const written = await store.txn(
-    [{ key: keys.notices.state, modRevision }],
-    [{ put: keys.notices.state, value: JSON.stringify(state) }, ...entries, ...old],
+    [{ key: keys.notices.state, modRevision }, ...also.compares],
+    [{ put: keys.notices.state, value: JSON.stringify(state) }, ...entries, ...old, ...also.ops],
   );
   return written === 0 ? null : { state, modRevision: written };
 }

@@ -1,6 +1,7 @@
 /** Serves /metrics, if the configuration has an address for it. */
 import { keys } from '../../base/store-keys.ts';
 import type { Control } from '../../cluster/control/control-api.ts';
+import type { ServiceControl } from '../../cluster/deployments/service-api.ts';
 import type { Journal } from '../../cluster/journal/journal.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { asClusterError } from '../../errors.ts';
@@ -15,6 +16,7 @@ import type { SelfStatus } from './self.ts';
 export interface ClusterFacts {
   leads(): boolean;
   control: Control;
+  deployments: { control: Pick<ServiceControl, 'list'> };
   journal: Pick<Journal, 'list' | 'get'>;
   store: Pick<Store, 'list'>;
   /** Null if the write probe is disabled. */
@@ -52,6 +54,7 @@ export async function serveMetrics(
       }),
       status: facts === null ? notOnWorker : () => facts.control.status(),
       ended: facts === null ? notOnWorker : trackEndedUpdates({ journal: facts.journal, nodeId: config.nodeId, clock }),
+      services: facts === null ? notOnWorker : () => facts.deployments.control.list(),
       quarantined: async () => (await facts?.store.list(keys.quarantine, { keysOnly: true }))?.length ?? 0,
     });
     const listener = await listenHttp({

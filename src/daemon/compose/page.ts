@@ -1,12 +1,16 @@
 /** Serves a voter's page to users who log in with a certificate, and to anonymous viewers if configured. */
-import type { Control } from '../../cluster/control/control-api.ts';
+
 import { asClusterError } from '../../errors.ts';
 import { GrpcClientPool } from '../../grpc/client-pool.ts';
 import { createControlClient } from '../../grpc/control-client.ts';
 import { documentFor } from '../../grpc/redact.ts';
+import type { PageClient } from '../../http/ui/site.ts';
 import type { VoterPage } from '../../http/ui/voter-page.ts';
 import { isInstalled, type NodeConfig } from '../config.ts';
 import type { NodeContext } from './context.ts';
+
+/** This voter's own API. `control` also accepts the ids of deployments. */
+type LocalApi = Pick<PageClient, 'control' | 'services'>;
 
 /** Most connections are browser tabs that were left open. */
 const maxConnections = 256;
@@ -19,7 +23,7 @@ function listenAddress(config: NodeConfig): string | null {
 }
 
 /** Serves until `signal` aborts. Never rejects, because a node works without the page. */
-export async function serveVoterPage(context: NodeContext, control: Control, signal: AbortSignal): Promise<void> {
+export async function serveVoterPage(context: NodeContext, api: LocalApi, signal: AbortSignal): Promise<void> {
   const { config, logger, tls, revoked } = context;
   const listen = listenAddress(config);
   if (listen === null || signal.aborted) return;
@@ -34,7 +38,7 @@ export async function serveVoterPage(context: NodeContext, control: Control, sig
       routes: {},
       connectionsMost: maxConnections,
       others: async (request, response) => {
-        page ??= openPage(context, control);
+        page ??= openPage(context, api);
         await (await page).answer(request, response);
       },
     });
@@ -52,7 +56,7 @@ export async function serveVoterPage(context: NodeContext, control: Control, sig
 
 async function openPage(
   { config, clock, logger, tls, revoked, audit }: NodeContext,
-  control: Control,
+  api: LocalApi,
 ): Promise<VoterPage> {
   const { createVoterPage } = await import('../../http/ui/voter-page.ts');
   const { nodeId, advertise } = config;
@@ -66,6 +70,7 @@ async function openPage(
       const [sessionControl, pool] = [createControlClient(own), new GrpcClientPool({ tls: session })];
       return {
         control: sessionControl,
+        services: sessionControl.services,
         lastChanges: (node, count) => pool.getConnection(node.address, node.nodeId).lastChanges(count),
         close: () => {
           sessionControl.close();
@@ -75,17 +80,15 @@ async function openPage(
     },
     refused: (peer, why) =>
       audit.refusal({ who: '', fingerprint: '', peer, method: 'log in', what: 'the page', outcome: 'denied', why }),
-    anybody: isOpen
-      ? { asks: { control: forViewers(control), lastChanges: async () => [] }, who: `anonymous viewer on ${nodeId}` }
-      : null,
+    anybody: isOpen ? { asks: forViewers(api), who: `anonymous viewer on ${nodeId}` } : null,
   });
 }
 
 /** Returns the documents that the viewer role gets, without the log output of failed releases. */
-function forViewers(control: Control): Control {
+function forViewers({ control, services }: LocalApi): PageClient {
   const redacted = async <T>(answer: Promise<T>): Promise<T> =>
     JSON.parse(documentFor({ role: 'viewer' }, await answer)) as T;
-  return {
+  const viewerControl: PageClient['control'] = {
     ...control,
     status: () => redacted(control.status()),
     listUpdates: (limit) => redacted(control.listUpdates(limit)),
@@ -94,5 +97,10 @@ function forViewers(control: Control): Control {
     watch: async function* (id, after, signal) {
       for await (const event of control.watch(id, after, signal)) yield await redacted(Promise.resolve(event));
     },
+  };
+  return {
+    control: viewerControl,
+    services: { list: () => redacted(services.list()), show: (name) => redacted(services.show(name)) },
+    lastChanges: async () => [],
   };
 }

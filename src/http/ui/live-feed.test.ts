@@ -1,7 +1,6 @@
 import type { ServerResponse } from 'node:http';
 import { expect, it } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
-import type { Control } from '../../cluster/control/control-api.ts';
 import { ClusterError } from '../../errors.ts';
 import { fakeStatus } from '../../front/testing/documents.ts';
 import { fakeSession } from '../../front/testing/world.ts';
@@ -10,7 +9,7 @@ import { createSharedFeeds } from './live-feed.ts';
 /** A user of the page, with the number of requests that used this user's certificate. */
 function person() {
   const about = { asked: 0, isRevoked: false };
-  const { control } = fakeSession({
+  const client = fakeSession({
     status: async () => {
       about.asked += 1;
       if (about.isRevoked) throw new ClusterError('denied', 'revoked');
@@ -20,15 +19,15 @@ function person() {
   const said: string[] = [];
   const write = (text: string): void => void said.push(text);
   const response = { write, end: write, once: () => undefined, writableNeedDrain: false } as unknown as ServerResponse;
-  return { control: control as Control, about, said, response };
+  return { client, about, said, response };
 }
 
 it('users of one role share a poller, which continues for the others when one user is revoked', async () => {
   const clock = steppedClock();
   const feeds = createSharedFeeds(clock);
   const [ann, bob] = [person(), person()];
-  for (const { control, response, about } of [ann, bob]) {
-    const { live } = feeds.join('deployer', control);
+  for (const { client, response, about } of [ann, bob]) {
+    const { live } = feeds.join('deployer', client);
     live.follow(
       response,
       () => ({ now: 'part\n' }),
@@ -42,7 +41,7 @@ it('users of one role share a poller, which continues for the others when one us
   await clock.pass(10_000);
   expect(bob.about.asked).toBeGreaterThan(1);
   expect(ann.said.at(-1)).toContain('event: over');
-  expect(feeds.join('viewer', bob.control).live, 'a role with fewer permissions').not.toBe(
-    feeds.join('deployer', bob.control).live,
+  expect(feeds.join('viewer', bob.client).live, 'a role with fewer permissions').not.toBe(
+    feeds.join('deployer', bob.client).live,
   );
 });

@@ -6,14 +6,17 @@
 import type { ServerResponse } from 'node:http';
 import type { Control, ReleaseRow, UpdateSummary } from '../../cluster/control/control-api.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
+import type { ServiceControl } from '../../cluster/deployments/service-api.ts';
 import type { ClusterNotification } from '../../cluster/notifications/notification.ts';
 import type { UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { readUpdateEvents, type Timeline, timelineOf } from '../../front/timeline/timeline.ts';
 import type { Clock } from '../../ports/clock.ts';
+import { readServices, type ServicesSnapshot } from './service-feed.ts';
 
 export interface PageSnapshot {
   status: ClusterStatus;
+  services: ServicesSnapshot;
   record: UpdateRecord | null;
   timeline: Timeline | null;
   updates: UpdateSummary[];
@@ -37,11 +40,11 @@ const historyRows = 50;
 /** Makes the page reload. It then shows the login form if necessary. */
 export const reloadMessage = 'event: over\ndata: \n\n';
 
-/** The part of the control API that the poller uses. */
-export type LiveControl = Pick<
-  Control,
-  'status' | 'listNotices' | 'listUpdates' | 'listReleases' | 'getUpdate' | 'watch'
->;
+/** The part of the cluster's API that the poller uses. */
+export interface LiveClient {
+  control: Pick<Control, 'status' | 'listNotices' | 'listUpdates' | 'listReleases' | 'getUpdate' | 'watch'>;
+  services: Pick<ServiceControl, 'list'>;
+}
 
 export interface LiveFeed {
   /** Throws ClusterError when the cluster does not answer. */
@@ -59,7 +62,8 @@ export interface LiveFeed {
   run(signal: AbortSignal): Promise<void>;
 }
 
-export function createLiveFeed({ control }: { control: LiveControl }, clock: Clock): LiveFeed {
+export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
+  const { control } = client;
   const visitors = new Map<ServerResponse, (snapshot: PageSnapshot) => void>();
   let eventCache: { id: string; events: UpdateEvent[] } = { id: '', events: [] };
   let slow: (Pick<PageSnapshot, 'updates' | 'releases' | 'record'> & { running: string; atMs: number }) | null = null;
@@ -67,11 +71,13 @@ export function createLiveFeed({ control }: { control: LiveControl }, clock: Clo
   let wake = new AbortController();
   let watched: { id: string; stop: AbortController } | null = null;
 
-  const poll = async (): Promise<PageSnapshot> => {
-    const [status, notices] = await Promise.all([
+  /** @param known services that need not be read again */
+  const poll = async (known?: ServicesSnapshot): Promise<PageSnapshot> => {
+    const [status, notices, services] = await Promise.all([
       control.status(),
       // 0.1.0 has no notifications.
       control.listNotices(historyRows).catch(() => []),
+      known ?? readServices(client.services, control),
     ]);
     const running = status.update?.id ?? '';
     if (slow === null || slow.running !== running || clock.nowMs() - slow.atMs > historyRefreshMs) {
@@ -84,11 +90,12 @@ export function createLiveFeed({ control }: { control: LiveControl }, clock: Clo
     const record = status.update ?? slow.record;
     const made = new Map<string, string>();
     if (record === null)
-      return { status, updates, notifications: notices, releases, record, timeline: null, rendered: made };
+      return { status, services, updates, notifications: notices, releases, record, timeline: null, rendered: made };
     const events = await readUpdateEvents({ control }, record, eventCache.id === record.id ? eventCache.events : []);
     eventCache = { id: record.id, events };
     return {
       status,
+      services,
       updates,
       notifications: notices,
       releases,
@@ -135,14 +142,21 @@ export function createLiveFeed({ control }: { control: LiveControl }, clock: Clo
       const end = (): void => wake.abort();
       signal.addEventListener('abort', end, { once: true });
       let isBusy = false;
+      let services: ServicesSnapshot | undefined;
+      let listedMs = 0;
       while (!signal.aborted) {
         wake = new AbortController();
         if (visitors.size > 0) {
+          // Polls that the events of an update trigger reuse the list of services, which can be large.
+          const isDue = clock.nowMs() - listedMs >= pollMs.busy;
+          if (isDue) listedMs = clock.nowMs();
           // If the cluster does not respond, the page shows its own warning about stale data.
-          const snapshot = await poll().catch(() => null);
+          const snapshot: PageSnapshot | null = await poll(isDue ? undefined : services).catch(() => null);
+          services = snapshot?.services;
           if (snapshot !== null) for (const send of visitors.values()) send(snapshot);
           isBusy = snapshot?.record?.endedAt === '';
           if (isBusy && snapshot?.record) watch(snapshot.record);
+          isBusy ||= (snapshot?.services.running.length ?? 0) > 0;
         }
         await clock.sleep(minPollMs, signal);
         if (!signal.aborted) await clock.sleep((isBusy ? pollMs.busy : pollMs.idle) - minPollMs, wake.signal);
@@ -155,31 +169,31 @@ export function createLiveFeed({ control }: { control: LiveControl }, clock: Clo
 
 export interface SharedFeeds {
   /** @param role alone determines what the user may see */
-  join(role: string, control: Control): { live: LiveFeed; leave(): void };
+  join(role: string, client: LiveClient): { live: LiveFeed; leave(): void };
 }
 
 interface Group {
   live: LiveFeed;
-  members: Set<Control>;
+  members: Set<LiveClient>;
   ending: AbortController;
 }
 
 export function createSharedFeeds(clock: Clock): SharedFeeds {
   const groups = new Map<string, Group>();
   const begin = (): Group => {
-    const members = new Set<Control>();
+    const members = new Set<LiveClient>();
     const ending = new AbortController();
-    const live = createLiveFeed({ control: firstAcceptedControl(members) }, clock);
+    const live = createLiveFeed(firstAcceptedClient(members), clock);
     void live.run(ending.signal);
     return { live, members, ending };
   };
   return {
-    join(role, control) {
+    join(role, client) {
       const group = groups.get(role) ?? begin();
       groups.set(role, group);
-      group.members.add(control);
+      group.members.add(client);
       const leave = (): void => {
-        group.members.delete(control);
+        group.members.delete(client);
         if (group.members.size > 0) return;
         group.ending.abort();
         if (groups.get(role) === group) groups.delete(role);
@@ -190,8 +204,8 @@ export function createSharedFeeds(clock: Clock): SharedFeeds {
 }
 
 /** Sends each request as the first user that the cluster still accepts. */
-function firstAcceptedControl(members: Set<Control>): LiveControl {
-  const ask = async <T>(question: (control: Control) => Promise<T>): Promise<T> => {
+function firstAcceptedClient(members: Set<LiveClient>): LiveClient {
+  const ask = async <T>(question: (client: LiveClient) => Promise<T>): Promise<T> => {
     for (const one of members) {
       try {
         return await question(one);
@@ -202,15 +216,16 @@ function firstAcceptedControl(members: Set<Control>): LiveControl {
     }
     throw new ClusterError('denied', 'the cluster denied all users of this page');
   };
-  return {
-    status: () => ask((one) => one.status()),
-    listNotices: (limit) => ask((one) => one.listNotices(limit)),
-    listUpdates: (limit) => ask((one) => one.listUpdates(limit)),
-    listReleases: () => ask((one) => one.listReleases()),
-    getUpdate: (id) => ask((one) => one.getUpdate(id)),
+  const control: LiveClient['control'] = {
+    status: () => ask((one) => one.control.status()),
+    listNotices: (limit) => ask((one) => one.control.listNotices(limit)),
+    listUpdates: (limit) => ask((one) => one.control.listUpdates(limit)),
+    listReleases: () => ask((one) => one.control.listReleases()),
+    getUpdate: (id) => ask((one) => one.control.getUpdate(id)),
     async *watch(id, after, signal) {
       const [first] = members;
-      if (first !== undefined) yield* first.watch(id, after, signal);
+      if (first !== undefined) yield* first.control.watch(id, after, signal);
     },
   };
+  return { control, services: { list: () => ask((one) => one.services.list()) } };
 }

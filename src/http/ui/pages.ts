@@ -26,12 +26,12 @@ export const loginPage = (message: string): string =>
 export const overview = (
   cluster: string,
   { who, mayLeave = false }: { who: string; mayLeave?: boolean },
-  parts: { now: Tree; update: Tree; story: Tree; history: Tree; releases: Tree },
+  parts: Record<'deployments' | 'services' | 'now' | 'update' | 'story' | 'history' | 'releases', () => Tree>,
 ): string =>
   page(
     `claudecluster ${cluster}`,
     html`<header><h1>${cluster}</h1><p>User: ${who}</p>${mayLeave ? html`<form method="post" action="/logout"><button>Log out</button></form>` : null}<p id="stale" class="stale" role="alert" hidden>No data received for 15 seconds. This page may be out of date.</p></header>
-<main><h2>Status</h2><section id="now">${parts.now}</section><h2>Update</h2><section id="update">${parts.update}</section><section id="story">${parts.story}</section><h2>History</h2><section id="history">${parts.history}</section><h2>Releases</h2><section id="releases">${parts.releases}</section></main>`,
+<main><h2>Services</h2><section id="deployments">${parts.deployments()}</section><section id="services">${parts.services()}</section><h2>Status</h2><section id="now">${parts.now()}</section><h2>Update</h2><section id="update">${parts.update()}</section><section id="story">${parts.story()}</section><h2>History</h2><section id="history">${parts.history()}</section><h2>Releases</h2><section id="releases">${parts.releases()}</section></main>`,
   );
 
 export const onePage = (title: string, body: Tree): string =>

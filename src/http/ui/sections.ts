@@ -62,10 +62,17 @@ function problemsOf(status: ClusterStatus): string[] {
   return found;
 }
 
-/** @param last the running update, or else the latest one */
-export function statusSection(status: ClusterStatus, last: UpdateRecord | null): Tree {
+/**
+ * @param last the running update, or else the latest one
+ * @param ofServices problems of services, which count as required actions too
+ */
+export function statusSection(
+  status: ClusterStatus,
+  last: UpdateRecord | null,
+  ofServices: readonly string[] = [],
+): Tree {
   const { cluster, nodes, release } = status;
-  const found = [...requiredActions(status, last), ...problemsOf(status)];
+  const found = [...requiredActions(status, last), ...problemsOf(status), ...ofServices];
   const list =
     found.length === 0
       ? html`<p class="well">✓ All healthy. No action required.</p>`
@@ -110,8 +117,10 @@ export function updateSection(record: UpdateRecord | null, access: { token: stri
     waiting === null || endedAt !== ''
       ? null
       : html`<p>Waiting for ${describeWait(waiting)}: ${waiting.seen}${waiting.atMostMs === 0 ? '' : html`, at most <span data-left="${waiting.atMostMs - waiting.waitedMs}">${formatDuration(waiting.atMostMs - waiting.waitedMs)}</span> more`}.</p>`;
-  const buttons = access === null || endedAt !== '' ? null : controlButtons(id, access.token, requested);
-  return html`<p data-event="${record.lastEvent}"><strong>${id}</strong> to ${releaseText(target)}: ${outcome ?? state}${requested === null ? '' : `, ${requested} requested`}</p>${waits}${buttons}`;
+  const buttons = access === null || endedAt !== '' ? null : controlButtons(record, access.token);
+  const action = record.deployment?.action ?? 'deploy';
+  const goal = action === 'deploy' || action === 'rollback' ? `to ${releaseText(target)}` : `(${action})`;
+  return html`<p data-event="${record.lastEvent}"><strong>${id}</strong> ${goal}: ${outcome ?? state}${requested === null ? '' : `, ${requested} requested`}</p>${waits}${buttons}`;
 }
 
 /** The timeline is separate from the countdowns, so that it is sent only when an event changes it. */
@@ -150,17 +159,22 @@ const actionDescriptions = {
   revert: 'Return the updated nodes to their previous releases',
 } as const;
 
-function controlButtons(id: string, token: string, requested: UpdateRecord['requested']): Tree {
+function controlButtons({ id, service, requested, deployment }: UpdateRecord, token: string): Tree {
+  // Several deployments can run at once, so the question names the service.
+  const describe = (action: keyof typeof actionDescriptions): string =>
+    deployment === undefined
+      ? actionDescriptions[action]
+      : `${service}: ${action === 'resume' ? 'Resume the deployment' : actionDescriptions[action]}`;
   const availableActions =
     requested === 'pause'
       ? (['resume', 'abort', 'revert'] as const)
       : (['pause', 'resume', 'abort', 'revert'] as const);
   const button = (action: keyof typeof actionDescriptions): Tree =>
-    html`<button name="action" value="${action}" title="${actionDescriptions[action]}" data-ask="${actionDescriptions[action]}?">${action}</button> `;
+    html`<button name="action" value="${action}" title="${describe(action)}" data-ask="${describe(action)}?">${action}</button> `;
   return html`<form method="post" action="/steer"><input type="hidden" name="token" value="${token}" /><input type="hidden" name="update" value="${id}" />${availableActions.map(button)}</form>`;
 }
 
-function failureOf({ failure }: UpdateRecord): Tree | null {
+export function failureOf({ failure }: Pick<UpdateRecord, 'failure'>): Tree | null {
   if (failure === null) return null;
   const { nodeId, kind, seen, next, evidence } = failure;
   const lines =
@@ -188,7 +202,7 @@ export function historySection(
 export const whenOf = (at: string): Tree =>
   html`<time datetime="${at}">${at.slice(0, 16).replace('T', ' ')} UTC</time>`;
 
-function outcomeOf(outcome: UpdateSummary['outcome']): Tree | null {
+export function outcomeOf(outcome: UpdateSummary['outcome']): Tree | null {
   if (outcome === null) return null;
   return outcome === 'committed'
     ? html`<span class="good">✓ committed</span>`

@@ -1,5 +1,6 @@
 /** The routes of the page for an admitted user. serve.ts and voter-page.ts handle the login. */
 import type { ServerResponse } from 'node:http';
+import { isServiceName } from '../../base/service-names.ts';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { lastChanges } from '../../front/last-changes.ts';
@@ -20,6 +21,7 @@ import {
   timelineSection,
   updateSection,
 } from './sections.ts';
+import { deploymentsSection, serviceProblems, serviceSection, servicesSection } from './service-sections.ts';
 
 export interface SiteOptions {
   /** The identity from the certificate, such as "operator/ann". */
@@ -87,28 +89,32 @@ export function sendAsset(path: string, response: ServerResponse): boolean {
 }
 
 /** The connection to the cluster that is used on behalf of the user. */
-export type PageClient = Pick<Session, 'control' | 'lastChanges'>;
+export type PageClient = Pick<Session, 'control' | 'lastChanges'> & {
+  services: Pick<Session['services'], 'list' | 'show'>;
+};
 
 export function createSite(client: PageClient, clock: Clock, options: SiteOptions): Site {
   const { control } = client;
   const { who, begins = true } = options;
-  const own = createLiveFeed({ control }, clock);
+  const own = createLiveFeed(client, clock);
   const live = options.live ?? own;
 
   const partsFor = (token: string | null) => {
     const access = token === null ? null : { token };
-    return ({ status, record, timeline, updates, releases, notifications: notices }: PageSnapshot) => ({
-      now: () => statusSection(status, record),
+    return ({ status, record, timeline, updates, releases, notifications: notices, services }: PageSnapshot) => ({
+      deployments: () => deploymentsSection(services, access),
+      services: () => servicesSection(services),
+      now: () => statusSection(status, record, serviceProblems(services)),
       update: () => updateSection(record, access),
       story: () => timelineSection(record, timeline),
       history: () => historySection(updates, notices, access !== null),
       releases: () => releasesSection(releases, status, access !== null),
     });
   };
-  /** Only the update section differs per user, because its buttons carry the CSRF token. */
+  /** Only the sections with buttons differ per user, because those carry the CSRF token. */
   const messagesFor = (snapshot: PageSnapshot, token: string | null): Record<string, string> => {
     const message = ([id, part]: [string, () => Tree]): [string, string] => {
-      const key = `${id} ${id === 'update' ? token : token !== null}`;
+      const key = `${id} ${id === 'update' || id === 'deployments' ? token : token !== null}`;
       const known = snapshot.rendered.get(key) ?? `event: part\ndata: ${JSON.stringify({ id, tree: part() })}\n\n`;
       snapshot.rendered.set(key, known);
       return [id, known];
@@ -145,22 +151,24 @@ export function createSite(client: PageClient, clock: Clock, options: SiteOption
       if (path === '/') {
         // A page load uses the user's own certificate, so that the leader authorises it.
         const snapshot = await own.poll();
-        const { now, update, story, history, releases } = render(snapshot);
-        const parts = { now: now(), update: update(), story: story(), history: history(), releases: releases() };
-        return answerWith(overview(snapshot.status.cluster.id, options, parts));
+        return answerWith(overview(snapshot.status.cluster.id, options, render(snapshot)));
       }
       if (path === '/changes' && token !== null) {
         return answerWith(onePage('Audit log', auditSection(await lastChanges(client, changesShown))));
       }
-      const [, kind, id = ''] = /^\/(updates|plan)\/([\w-]+)$/.exec(path) ?? [];
+      const [, kind, id = ''] = /^\/(updates|plan|services)\/([\w-]+)$/.exec(path) ?? [];
       if (kind === 'plan' && token !== null) {
         const plan = await control.plan({ buildHash: id, by: who });
         return answerWith(onePage('Update plan', planSection(plan, begins ? token : null)));
       }
+      if (kind === 'services' && isServiceName(id)) {
+        return answerWith(onePage(`Service ${id}`, serviceSection(await client.services.show(id))));
+      }
       if (kind !== 'updates') return answerWith(onePage('Page not found', null), 404);
       const record = await control.getUpdate(id);
       const timeline = timelineOf(record, await readUpdateEvents({ control }, record));
-      answerWith(onePage(`Update ${id}`, html`${updateSection(record, null)}${timelineSection(record, timeline)}`));
+      const title = `${record.deployment === undefined ? 'Update' : 'Deployment'} ${id}`;
+      answerWith(onePage(title, html`${updateSection(record, null)}${timelineSection(record, timeline)}`));
     },
   };
 }

@@ -52,7 +52,7 @@ export function createVoterPage({ clock, tls, revoked, connect, refused, anybody
   const siteFor = (session: PageSession) => (): UserSite => {
     const asks = connect(session.tls);
     const { role, name } = session.tls.identity;
-    const { live, leave } = feeds.join(role, asks.control);
+    const { live, leave } = feeds.join(role, asks);
     const isOver = (): boolean => !session.isValid();
     const site = createSite(asks, clock, { who: `${role}/${name}`, mayLeave: true, begins: false, isOver, live });
     const close = (): void => {

@@ -1,0 +1,68 @@
+/**
+ * The notifications about services. Pure. Viewers and chat rooms read them, so they leave out the text of a failure,
+ * which may quote the application.
+ */
+import type { InstanceView } from '../deployments/service-api.ts';
+import type { UpdateRecord } from '../update/record.ts';
+import type { NotificationDraft } from './notification.ts';
+
+const actionNouns: Record<string, string> = { deploy: 'deployment', remove: 'removal' };
+/** One notification covers any number of hosts, and names this many. */
+const namedHosts = 10;
+
+function describe({ id, service, target, deployment }: UpdateRecord) {
+  const action = deployment?.action ?? 'deploy';
+  const release = action === 'remove' ? null : target;
+  const to = action === 'deploy' || action === 'rollback' ? ` to ${target.version}` : '';
+  return {
+    title: `${actionNouns[action] ?? action} of ${service}${to}`,
+    data: { service, updateId: id, action, version: release?.version ?? null, buildHash: release?.buildHash ?? null },
+  };
+}
+
+export function deploymentStarted(record: UpdateRecord): NotificationDraft {
+  const { title, data } = describe(record);
+  const { id: subject, startedBy: by } = record;
+  return { type: 'deployment.started', subject, text: `${title} started by ${by}`, data: { ...data, by } };
+}
+
+/** A failure and a blocked release get notifications of their own, for receivers that subscribe only to those. */
+export function deploymentEnded(record: UpdateRecord): NotificationDraft[] {
+  const { id: subject, service, target, outcome, failure, deployment } = record;
+  const { title, data: about } = describe(record);
+  const data = { ...about, outcome };
+  const drafts: NotificationDraft[] = [{ type: 'deployment.ended', subject, text: `${title}: ${outcome}`, data }];
+  const hostFailed = failure !== null && failure.kind !== 'operator';
+  if (outcome === 'failed' || (outcome !== 'committed' && hostFailed)) {
+    const where = hostFailed ? ` on ${failure.nodeId} (${failure.kind})` : '';
+    const text = `${title} failed${where}. Details: claudecluster updates show ${subject}`;
+    const cause = { nodeId: failure?.nodeId ?? null, kind: failure?.kind ?? null };
+    drafts.push({ type: 'deployment.failed', subject, text, data: { ...data, ...cause } });
+  }
+  if (deployment?.blocked) {
+    const log = `claudecluster logs ${service} --release ${target.buildHash.slice(0, 12)}`;
+    const text = `${service} ${target.version} is blocked on all hosts. Log: ${log}`;
+    drafts.push({ type: 'deployment.blocked', subject, text, data });
+  }
+  return drafts;
+}
+
+/** Returns one notification for all `changed` instances, or none if there are none. */
+export function healthChanged(
+  type: 'service.unhealthy' | 'service.recovered',
+  { name: service, nodes }: { name: string; nodes: readonly InstanceView[] },
+  changed: readonly InstanceView[],
+): NotificationDraft[] {
+  const [first] = changed;
+  if (first === undefined) return [];
+  const named = changed.slice(0, namedHosts).map(({ nodeId }) => nodeId);
+  const hosts = `${named.join(', ')}${changed.length > namedHosts ? ` and ${changed.length - namedHosts} more` : ''}`;
+  const healthy = nodes.filter((node) => node.healthy).length;
+  const state =
+    type === 'service.recovered'
+      ? `healthy again on ${hosts}`
+      : `unhealthy on ${hosts} (${first.nodeId}: ${first.reason || first.state})`;
+  const text = `${service} is ${state}. ${healthy} of ${nodes.length} instances are healthy`;
+  const data = { service, nodeIds: named.join(','), count: changed.length, healthy, instances: nodes.length };
+  return [{ type, subject: service, text, data }];
+}

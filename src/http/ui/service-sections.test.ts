@@ -1,0 +1,48 @@
+import type { ServerResponse } from 'node:http';
+import { expect, it } from 'vitest';
+import type { ServiceControl } from '../../cluster/deployments/service-api.ts';
+import { ClusterError } from '../../errors.ts';
+import { fakeDeployment, fakeServiceDetail, fakeServices, fakeServiceView } from '../../front/testing/services.ts';
+import { fakeClock, fakeSession } from '../../front/testing/world.ts';
+import { createSite } from './site.ts';
+
+const record = fakeDeployment({ state: 'running', outcome: null, endedAt: '' });
+
+async function load(services: Partial<ServiceControl>, path = '/', token: string | null = 'csrf'): Promise<string> {
+  const session = fakeSession({ getUpdate: async () => record }, { services: fakeServices(services) });
+  const sent: string[] = [];
+  const response = { writeHead: () => undefined, end: (text: string) => sent.push(text) } as unknown as ServerResponse;
+  await createSite(session, fakeClock(), { who: 'ann' }).answer({ path, form: null, token }, response);
+  return sent.join('');
+}
+
+it('the page shows a hint above the cluster if there is no service', async () => {
+  expect(await load({})).toMatch(/No services yet.*claudecluster deploy.*<h2>Status/s);
+});
+
+it('the page shows the cluster if its nodes are too old for services', async () => {
+  const list = () => Promise.reject(new ClusterError('refused', 'n1 is older', { next: 'claudecluster update' }));
+  expect(await load({ list })).toMatch(/n1 is older.*claudecluster update.*3 of 3 voters/s);
+});
+
+it('the page shows a running deployment with its report, and no buttons to viewers', async () => {
+  const list = async () => [fakeServiceView({ deployment: { ...record, action: 'deploy', nodes: 3 } })];
+  expect(await load({ list })).toMatch(new RegExp(`value="${record.id}".*>pause<.*>resume<.*>abort<.*>revert<`));
+  const readOnly = await load({ list }, '/', null);
+  expect(readOnly).toContain(`<a href="/updates/${record.id}">Report`);
+  expect(readOnly).not.toContain('<button');
+  expect(await load({}, `/updates/${record.id}`)).toContain(`<h1>Deployment ${record.id}`);
+});
+
+it('the page shows the unhealthy instance among a thousand as text, and all on the page of the service', async () => {
+  const nodes = Array(1_000)
+    .fill(fakeServiceView().nodes[0])
+    .map((node, at) => ({ ...node, nodeId: `w${at}` }));
+  Object.assign(nodes[999], { healthy: false, state: 'unhealthy', reason: '<img src=x>' });
+  const shop = fakeServiceDetail({ nodes });
+  const page = await load({ list: async () => [shop] });
+  expect(page).toMatch(/w999.*&lt;img.*shop is healthy on 999 of 1000 hosts/s);
+  expect(page).not.toMatch(/w500|<img|No action required/);
+  expect(await load({ show: async () => shop }, '/services/shop')).toContain('w500');
+  expect(await load({}, '/services/No_Name')).toContain('Page not found');
+});

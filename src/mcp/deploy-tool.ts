@@ -1,0 +1,106 @@
+/** deploy and rollback: plan a deployment, start it once the client confirms the plan (docs/adr/0017), and follow it. */
+import type { CallToolResult } from '@modelcontextprotocol/server';
+import type { z } from 'zod';
+import type { DeployPlan, DeployRequest } from '../cluster/deployments/service-api.ts';
+import type { UpdateRecord } from '../cluster/update/record.ts';
+import { ClusterError } from '../errors.ts';
+import { line } from '../front/render/text.ts';
+import { deployPlanLines } from '../front/services/plan-text.ts';
+import { deployReportOf, refusedDeployReport } from '../front/services/result.ts';
+import { deployResultLines } from '../front/services/result-text.ts';
+import { uploadService } from '../front/services/upload.ts';
+import { followStarted, type ToolCall } from './follow-started.ts';
+import { createProgress, type Progress } from './progress.ts';
+import { toolResult } from './results.ts';
+import type { deployInput } from './service-schemas.ts';
+
+/** The input of rollback is a subset. */
+type Input = z.infer<typeof deployInput>;
+type Action = 'deploy' | 'rollback';
+
+interface Target {
+  service: string;
+  release: string | undefined;
+  bytesTransferred: number;
+  notes: readonly string[];
+}
+
+export async function runDeployment(call: ToolCall, action: Action, input: Input): Promise<CallToolResult> {
+  const { ctx, session, request } = call;
+  const startedMs = ctx.clock.nowMs();
+  const elapsedMs = (): number => ctx.clock.nowMs() - startedMs;
+  const progress = createProgress(ctx.clock, request);
+  try {
+    // Packing and uploading a large release can outlast a client's timeout.
+    progress.whenQuiet(() => 'preparing the deployment');
+    const { service, release, bytesTransferred: bytes, notes } = await resolveTarget(call, action, input, progress);
+    const { canary, onFailure, again } = input;
+    const options = { ...(canary ? { canary } : {}), ...(onFailure ? { onFailure } : {}), ...(again ? { again } : {}) };
+    const start: DeployRequest = { service, action, options, by: `mcp:${ctx.user}` };
+    if (release !== undefined) start.release = release;
+    if (input.plan !== undefined) start.planHash = input.plan;
+    const planned = await session.services.plan(start);
+    const plan = { ...planned, notes: [...notes, ...planned.notes] };
+    if (input.dryRun || input.plan === undefined || plan.refusals.length > 0) {
+      return planResult(plan, start, input.dryRun === true, refusedDeployReport(start, plan, bytes, elapsedMs()));
+    }
+    if (request.mcpReq.signal.aborted) throw new ClusterError('usage', 'the call was cancelled: nothing was started');
+    const record = await session.services.start(start);
+    return await followStarted(call, progress, record, {
+      running: () => ({
+        ...deployReportOf(record, bytes, elapsedMs()),
+        outcome: null,
+        dryRun: false,
+        plan,
+        running: true,
+      }),
+      ended: (ended) => endedResult(ended, plan, bytes, elapsedMs()),
+    });
+  } finally {
+    progress.end();
+  }
+}
+
+/** Uploads the release if the input has a path. There is no default path: clients start this server in any directory. */
+async function resolveTarget(
+  { ctx, session }: ToolCall,
+  action: Action,
+  input: Input,
+  progress: Progress,
+): Promise<Target> {
+  const { path, version, service, release } = input;
+  if (path !== undefined && service === undefined && release === undefined) {
+    const source = version === undefined ? { path } : { path, version };
+    const uploaded = await uploadService(ctx, session, source, progress.send);
+    return { ...uploaded, release: uploaded.buildHash };
+  }
+  const isNamed = service !== undefined && (release !== undefined || action === 'rollback');
+  if (isNamed && path === undefined && version === undefined)
+    return { service, release, bytesTransferred: 0, notes: [] };
+  throw new ClusterError('usage', 'cannot tell what to deploy', {
+    seen: Object.keys(input).join(', ') || 'no arguments',
+    wanted: 'either `path` with an optional `version`, or both `service` and `release`',
+    next: 'call deploy {"path":"DIRECTORY"}; the manifest there names the service',
+  });
+}
+
+function planResult(plan: DeployPlan, start: DeployRequest, isDryRun: boolean, report: object): CallToolResult {
+  const rows = deployPlanLines(plan, { detailed: true });
+  const output = { ...report, plan, running: false };
+  const planOnly = { ...output, outcome: null, dryRun: true };
+  if (plan.refusals.length > 0) return toolResult(rows, isDryRun ? planOnly : { ...output, dryRun: false }, !isDryRun);
+  // Name the release by its hash, so that the second call deploys the reviewed files and uploads nothing.
+  const confirmed = { service: start.service, release: plan.target.buildHash, ...start.options, plan: plan.planHash };
+  const next = `${start.action} ${JSON.stringify(confirmed)}`;
+  const message = line(`Nothing was started: a deployment requires a confirmed plan. To run this one: ${next}`);
+  return toolResult([...rows, [], message], { ...planOnly, next });
+}
+
+function endedResult(record: UpdateRecord, plan: DeployPlan | null, bytes: number, elapsedMs: number): CallToolResult {
+  const output = { ...deployReportOf(record, bytes, elapsedMs), dryRun: false, plan, running: false };
+  return toolResult(deployResultLines(record), output, record.outcome !== 'committed');
+}
+
+/** The result of a finished deployment, for a client that did not wait for it. */
+export const endedDeployment = (record: UpdateRecord): CallToolResult =>
+  endedResult(record, null, 0, Date.parse(record.endedAt) - Date.parse(record.startedAt));
