@@ -3,6 +3,7 @@
  * itself, so there is no second list to maintain.
  */
 import type { z } from 'zod';
+import { nearest } from '../base/nearest.ts';
 
 /** Each round handles one more level of nesting. No configuration is this deep. */
 const maxRounds = 10;
@@ -65,28 +66,4 @@ function keysAt(schema: unknown, path: PropertyKey[]): string[] {
 function warningFor(name: string, meant: string | null): string {
   const perhaps = meant === null ? 'unknown key' : `did you mean ${meant}?`;
   return `${name} is ignored: ${perhaps}`;
-}
-
-/** Returns the closest known key within two edits, or null. */
-function nearest(key: string, known: string[]): string | null {
-  const plain = (text: string): string => text.toLowerCase().replaceAll(/[-_]/g, '');
-  const [best] = known
-    .map((name) => ({ name, away: distance(plain(key), plain(name)) }))
-    .filter(({ name, away }) => away <= Math.min(2, Math.floor(name.length / 3)))
-    .toSorted((one, other) => one.away - other.away);
-  return best?.name ?? null;
-}
-
-/** The Levenshtein distance. */
-function distance(one: string, other: string): number {
-  let row = Array.from({ length: other.length + 1 }, (_, index) => index);
-  for (let i = 1; i <= one.length; i += 1) {
-    const next = [i];
-    for (let j = 1; j <= other.length; j += 1) {
-      const change = (row[j - 1] ?? 0) + (one[i - 1] === other[j - 1] ? 0 : 1);
-      next.push(Math.min(change, (row[j] ?? 0) + 1, (next[j - 1] ?? 0) + 1));
-    }
-    row = next;
-  }
-  return row.at(-1) ?? 0;
 }

@@ -7,7 +7,15 @@ import { mkdir, open, readFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import { hashTree, printable, type TreeEntry, TreeError, type TreeHash } from './tree-hash.js';
+import {
+  hashServiceTree,
+  hashTree,
+  printable,
+  type TreeEntry,
+  TreeError,
+  type TreeHash,
+  type TreeKind,
+} from './tree-hash.js';
 
 export type { TreeEntry, TreeHash };
 export { printable };
@@ -16,9 +24,9 @@ export { printable };
  * Returns the SHA-256 of the tree without its version.json, and the list of its entries. Throws ClusterError
  * 'release-invalid' naming a forbidden entry, or 'disk' if the tree is unreadable.
  */
-export async function hashRelease(dir: string): Promise<TreeHash> {
+export async function hashRelease(dir: string, kind: TreeKind = 'daemon'): Promise<TreeHash> {
   try {
-    return await hashTree(dir);
+    return await (kind === 'daemon' ? hashTree(dir) : hashServiceTree(dir));
   } catch (thrown) {
     if (thrown instanceof TreeError) throw new ClusterError('release-invalid', thrown.message, thrown.detail, thrown);
     if (thrown instanceof Error && 'syscall' in thrown) {

@@ -4,12 +4,13 @@
  * a lock that the long-lived daemon failed to remove would block that release until the daemon exits.
  */
 import { chmod, mkdir, rename } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { type LockAttempt, tryLock, unlockInBackground } from '../base/lock.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import { compareEntries, hashRelease, readOrder, type TreeEntry, writeManifest } from './hash.ts';
 import { protectedHashes, removeDirectory } from './prune.ts';
+import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
 import {
   isDirectory,
@@ -18,9 +19,10 @@ import {
   releasePath,
   type VerifiedRelease,
   verifyRelease,
-  verifyTree,
+  verifyTreeFor,
 } from './store.ts';
-import { below, removeTree, sealTree, syncDirectory } from './tree.ts';
+import { below, removeTree, sealLargeTree, sealTree, syncDirectory } from './tree.ts';
+import { serviceStampFile } from './tree-hash.js';
 
 export interface Installed {
   release: VerifiedRelease;
@@ -43,6 +45,9 @@ export function diskError(thrown: unknown, doing: string): unknown {
   );
 }
 
+/** Above this size, one sync of the file system is cheaper than a sync of each file. */
+const largeTreeInodes = 1_000;
+
 const admitAll: Admit = async () => 'unasked';
 
 /**
@@ -63,7 +68,13 @@ export async function findIntactRelease(base: string, hash: string, admit = admi
  * Repairs a running release or a rollback target in place, because dist must never dangle (P2). Each bad entry is
  * replaced with a rename, so a crash in between leaves the release less damaged.
  */
-async function repairInPlace(release: string, partial: string, seen: TreeEntry[], wanted: TreeEntry[]): Promise<void> {
+async function repairInPlace(
+  release: string,
+  partial: string,
+  seen: TreeEntry[],
+  wanted: TreeEntry[],
+  stamp: Buffer,
+): Promise<void> {
   const key = (entry: TreeEntry): string => entry.path.toString('latin1');
   const have = new Map(seen.map((entry) => [key(entry), entry]));
   await chmod(release, 0o755);
@@ -77,8 +88,10 @@ async function repairInPlace(release: string, partial: string, seen: TreeEntry[]
     if (entry.kind === 'dir') await mkdir(at);
     else await rename(below(partial, entry.path), at);
   }
-  for (const entry of have.values()) await removeTree(below(release, entry.path));
-  const stamp = Buffer.from('version.json');
+  // The parent of a surplus entry may have become a link, which must not be followed.
+  const directories = new Set(['.', ...wanted.filter((entry) => entry.kind === 'dir').map(key)]);
+  for (const entry of have.values())
+    if (directories.has(dirname(key(entry)))) await removeTree(below(release, entry.path));
   await rename(below(partial, stamp), below(release, stamp));
   await sealTree(release);
 }
@@ -90,13 +103,17 @@ async function replaceDamaged(base: string, verified: VerifiedRelease): Promise<
     await removeDirectory(release);
     return;
   }
-  const { entries } = await hashRelease(release);
-  await repairInPlace(release, partialPath(base, hash), entries, verified.tree.entries);
+  const kind = kindOfBase(base);
+  const stamp = Buffer.from(kind === 'daemon' ? 'version.json' : serviceStampFile);
+  const { entries } = await hashRelease(release, kind);
+  await repairInPlace(release, partialPath(base, hash), entries, verified.tree.entries, stamp);
 }
 
 export interface InstallOptions {
   /** The expected entries of the tree, if known. */
   reference?: TreeEntry[];
+  /** The caller's verification of the partial, if nothing can have changed it since. Default: verify it now. */
+  verified?: VerifiedRelease | undefined;
   /** Checks that the release is allowed on this node. Default: no check. */
   admit?: Admit | undefined;
 }
@@ -117,7 +134,7 @@ export async function installPartial(base: string, hash: string, options: Instal
 async function install(
   base: string,
   hash: string,
-  { reference, admit = admitAll }: InstallOptions,
+  { reference, verified: given, admit = admitAll }: InstallOptions,
 ): Promise<Installed> {
   const { releases } = nodePaths(base);
   const partial = partialPath(base, hash);
@@ -133,7 +150,7 @@ async function install(
       wanted: hash,
     });
   }
-  const verified = await verifyTree(partial, hash, reference);
+  const verified = given ?? (await verifyTreeFor(base, partial, hash, reference));
   await admit(partial, hash);
   const orders = await Promise.all((await releaseHashes(base)).map((other) => readOrder(base, other)));
   await writeManifest(base, hash, { order: Math.max(0, ...orders) + 1, entries: verified.tree.entries });
@@ -142,7 +159,8 @@ async function install(
     await removeTree(partial);
     return { release: await verifyRelease(base, hash), alreadyThere: false };
   }
-  await sealTree(partial);
+  const isLarge = verified.inodes > largeTreeInodes && kindOfBase(base) === 'service';
+  await (isLarge ? sealLargeTree(partial, verified.tree.entries) : sealTree(partial));
   await rename(partial, release);
   await syncDirectory(releases);
   return { release: { ...verified, path: release }, alreadyThere: false };

@@ -5,6 +5,7 @@ import { isBuildHash } from '../base/build-hash.ts';
 import { nodePaths } from '../base/paths.ts';
 import { committedHere } from './committed.ts';
 import { removeManifest } from './hash.ts';
+import { emptyRelease, kindOfBase } from './service-tree.ts';
 import { hashesByInstall, releaseHashes, releasePath } from './store.ts';
 import { removeTree, syncDirectory } from './tree.ts';
 
@@ -20,6 +21,7 @@ export async function protectedHashes(base: string): Promise<Set<string>> {
   const files = [trial, trialEnding, probation, probationEnding];
   const texts = await Promise.all(files.map((file) => readFile(file, 'utf8').catch(() => '')));
   return new Set([
+    ...(kindOfBase(base) === 'service' ? [emptyRelease] : []),
     ...links.map((link) => basename(link)).filter(isBuildHash),
     ...texts.flatMap((text) => text.match(hashes) ?? []),
   ]);
@@ -41,8 +43,9 @@ export async function prune(base: string, keep: number, protect: Iterable<string
   const inUse = await protectedHashes(base);
   // Keep one more committed release as the rollback target in case the known-good release is damaged (P7).
   const there = await releaseHashes(base);
-  const spare = committedHere(base).find((hash) => !inUse.has(hash) && there.includes(hash));
-  if (spare !== undefined) inUse.add(spare);
+  const spares = committedHere(base).filter((hash) => !inUse.has(hash) && there.includes(hash));
+  // A service keeps more for `rollback`: its latest commits here may belong to deployments that were reverted.
+  for (const spare of spares.slice(0, kindOfBase(base) === 'service' ? 3 : 1)) inUse.add(spare);
   for (const hash of protect) inUse.add(hash);
   const removable = (await hashesByInstall(base)).filter((hash) => !inUse.has(hash)).slice(Math.max(0, keep));
   for (const hash of removable) {

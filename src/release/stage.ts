@@ -10,11 +10,11 @@ import type { Transfer } from '../ports/transfer.ts';
 import { findIntactRelease, type Installed, installPartial, removePartialIfBad, withPartialLock } from './install.ts';
 import { hasRuntime, requireRuntime, runtimeOf } from './runtime.ts';
 import { defaultSelfTestMs, runSelfTest, selfTestWithControl } from './self-test.ts';
+import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
-import { partialPath, releasePath, verifyTree } from './store.ts';
+import { partialPath, readVersionFor, releasePath, type VerifiedRelease, verifyTreeFor } from './store.ts';
 import { copyIntoPartial, type PullOptions, pullItemized, pullRelease, withTimeLimit } from './transfer.ts';
 import { removeTree } from './tree.ts';
-import { readVersion } from './version.ts';
 
 export interface Staged {
   version: VersionInfo;
@@ -59,7 +59,7 @@ async function secondPass(options: StageOptions, first: ClusterError): Promise<n
   }
   const files = changed.slice(0, 3).join(', ');
   try {
-    await verifyTree(partialPath(options.base, options.hash), options.hash);
+    await verifyTreeFor(options.base, partialPath(options.base, options.hash), options.hash);
   } catch (thrown) {
     if (!(thrown instanceof ClusterError)) throw thrown;
     throw new ClusterError(thrown.code, `${thrown.message}: damaged in transit: ${files}`, thrown.detail, thrown);
@@ -67,14 +67,14 @@ async function secondPass(options: StageOptions, first: ClusterError): Promise<n
   return bytesTransferred;
 }
 
-async function pullVerified(options: StageOptions): Promise<number> {
+async function pullVerified(options: StageOptions): Promise<{ bytesTransferred: number; verified?: VerifiedRelease }> {
   const { bytesTransferred } = await pullRelease(options);
   try {
-    await verifyTree(partialPath(options.base, options.hash), options.hash);
-    return bytesTransferred;
+    const verified = await verifyTreeFor(options.base, partialPath(options.base, options.hash), options.hash);
+    return { bytesTransferred, verified };
   } catch (thrown) {
     if (!(thrown instanceof ClusterError) || thrown.code !== 'verify-failed') throw thrown;
-    return bytesTransferred + (await secondPass(options, thrown));
+    return { bytesTransferred: bytesTransferred + (await secondPass(options, thrown)) };
   }
 }
 
@@ -88,7 +88,11 @@ async function fetchAndInstall(
   const { onVerified = (dir) => selfTestWithControl(() => selfTest(dir), known) } = options;
   try {
     // Verify the tree before its code runs (P7), and again afterwards, because that code may have modified it.
-    const bytesTransferred = await pullVerified(options);
+    const { bytesTransferred, verified } = await pullVerified(options);
+    // A service has no self-test: its code never runs as this user.
+    if (kindOfBase(base) === 'service' && options.onVerified === undefined) {
+      return { installed: await installPartial(base, hash, { admit, verified }), bytesTransferred };
+    }
     await admit?.(partialPath(base, hash), hash);
     await onVerified(partialPath(base, hash), signal);
     return { installed: await installPartial(base, hash, { admit }), bytesTransferred };
@@ -134,13 +138,13 @@ export interface ImportOptions {
  */
 export async function importDirectory({ transfer, base, dir, reserveBytes, signal }: ImportOptions): Promise<Staged> {
   const elapsed = stopwatch();
-  const version = await readVersion(dir);
+  const version = await readVersionFor(base, dir);
   const hash = version.buildHash;
   const once = async (limit: AbortSignal): Promise<Staged> => {
     const there = await findIntactRelease(base, hash);
     if (there !== null)
       return { version: there.version, bytesTransferred: 0, alreadyThere: true, durationMs: elapsed() };
-    const source = await verifyTree(dir, hash);
+    const source = await verifyTreeFor(base, dir, hash);
     try {
       const { bytesTransferred } = await copyIntoPartial({
         transfer,

@@ -12,6 +12,7 @@ import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import type { VersionInfo } from '../ports/releases.ts';
 import { compareTrees, hashRelease, readManifest, readOrder, type TreeHash } from './hash.ts';
+import { checkServiceTree, readServiceVersion, serviceOfBase } from './service-tree.ts';
 import { readVersion } from './version.ts';
 
 export interface StoredRelease {
@@ -70,11 +71,16 @@ export async function listReleases(base: string): Promise<StoredRelease[]> {
   const releases = await Promise.all(
     hashes.map(async (hash) => {
       const path = releasePath(base, hash);
-      const version = await readVersion(path).catch(() => null);
+      const version = await readVersionFor(base, path).catch(() => null);
       return version?.buildHash === hash ? [{ hash, path, version }] : [];
     }),
   );
   return releases.flat();
+}
+
+/** Reads the stamp in `dir` as the kind of release that `base` holds. Throws ClusterError 'release-invalid'. */
+export async function readVersionFor(base: string, dir: string): Promise<VersionInfo> {
+  return serviceOfBase(base) === null ? readVersion(dir) : readServiceVersion(dir);
 }
 
 /** Checks for the files that every release must contain. */
@@ -95,8 +101,28 @@ function checkShape(dir: string, tree: TreeHash): void {
  * the differences. Throws ClusterError 'verify-failed' with both hashes, or 'release-invalid'.
  */
 export async function verifyTree(dir: string, hash: string, reference?: TreeHash['entries']): Promise<VerifiedRelease> {
-  const tree = await hashRelease(dir);
+  return verify(null, dir, hash, async () => reference);
+}
+
+/** Like `verifyTree`, by the rules of `base`: the daemon's, or those of its service. */
+export async function verifyTreeFor(
+  base: string,
+  dir: string,
+  hash: string,
+  reference?: TreeHash['entries'],
+): Promise<VerifiedRelease> {
+  return verify(serviceOfBase(base), dir, hash, async () => reference);
+}
+
+async function verify(
+  service: string | null,
+  dir: string,
+  hash: string,
+  readReference: () => Promise<TreeHash['entries'] | undefined>,
+): Promise<VerifiedRelease> {
+  const tree = await hashRelease(dir, service === null ? 'daemon' : 'service');
   if (tree.hash !== hash) {
+    const reference = await readReference();
     const different = reference === undefined ? [] : compareTrees(tree.entries, reference);
     const where = different.length === 0 ? '' : `: ${different.slice(0, 3).join(', ')}`;
     const more = different.length > 3 ? ` and ${different.length - 3} more` : '';
@@ -106,6 +132,8 @@ export async function verifyTree(dir: string, hash: string, reference?: TreeHash
       next: 'stage it again from a node with an intact copy',
     });
   }
+  const found = { hash, path: dir, totalBytes: tree.totalBytes, inodes: tree.entries.length + 2, tree };
+  if (service !== null) return { ...found, version: checkServiceTree(service, dir, tree) };
   checkShape(dir, tree);
   const version = await readVersion(dir);
   if (version.buildHash !== hash) {
@@ -119,7 +147,7 @@ export async function verifyTree(dir: string, hash: string, reference?: TreeHash
       },
     );
   }
-  return { hash, path: dir, version, totalBytes: tree.totalBytes, inodes: tree.entries.length + 2, tree };
+  return { ...found, version };
 }
 
 /**
@@ -132,9 +160,11 @@ export async function verifyRelease(base: string, hash: string): Promise<Verifie
     throw new ClusterError('not-found', `release ${hash.slice(0, 12)} is not on this node`, {
       seen: 'no such release on disk',
       wanted: hash,
-      next: 'stage it first: claudecluster node stage HASH --from NODE',
+      next:
+        serviceOfBase(base) !== null
+          ? 'upload it again: claudecluster deploy'
+          : 'stage it first: claudecluster node stage HASH --from NODE',
     });
   }
-  const manifest = await readManifest(base, hash);
-  return verifyTree(path, hash, manifest?.entries);
+  return verify(serviceOfBase(base), path, hash, async () => (await readManifest(base, hash))?.entries);
 }

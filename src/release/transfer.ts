@@ -20,9 +20,10 @@ import {
 } from './disk-space.ts';
 import { diskError, installOrDiscard, removePartialIfBad, withPartialLock } from './install.ts';
 import { runtimePath } from './runtime.ts';
+import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
 import { hashesByInstall, isDirectory, partialPath, releasePath, type VerifiedRelease } from './store.ts';
-import { below, removeTree, unshareTree } from './tree.ts';
+import { below, linksToHostDirectory, removeTree, unshareTree } from './tree.ts';
 
 /** The partial to fill, and its limits. */
 export interface PartialOptions {
@@ -67,6 +68,12 @@ export async function preparePartial(
   }
   const others = (await hashesByInstall(store)).filter((other) => other !== hash);
   const have = others.map((other) => releasePath(store, other));
+  if (kindOfBase(base) === 'service') {
+    // rsync would look for equal files behind a link to a directory of the host, and cloning would write through one.
+    const recent = have.slice(0, 2);
+    const unsafe = await Promise.all(recent.map((dir) => linksToHostDirectory(dir).catch(() => true)));
+    return { into, have: recent.filter((_, index) => !unsafe[index]) };
+  }
   // With a separate `store`, another user fills the tree and could not set the modes of cloned files.
   if (have[0] !== undefined && store === base) await seedByClone(into, have[0]);
   return { into, have };
@@ -90,9 +97,17 @@ async function fill<T>(
   const short = diskSpaceError(await readDiskSpace(base, reserveBytes), bytes, inodes);
   if (short !== null) throw short;
   const tree = await preparePartial(base, hash, store);
+  let nextWalkMs = 0;
+  // Measuring a tree of many files takes seconds, so it gets at most a fifth of the time.
+  const checkSize = async (): Promise<ClusterError | null> => {
+    const startMs = performance.now();
+    if (bytesMax === undefined || startMs < nextWalkMs) return null;
+    const seenBytes = await bytesOfTree(tree.into);
+    nextWalkMs = startMs + 5 * (performance.now() - startMs);
+    return pushLimitError(seenBytes, bytesMax);
+  };
   const checkLimits = async (): Promise<ClusterError | null> =>
-    diskSpaceError(await readDiskSpace(base, reserveBytes), 0) ??
-    (bytesMax === undefined ? null : pushLimitError(await bytesOfTree(tree.into), bytesMax));
+    diskSpaceError(await readDiskSpace(base, reserveBytes), 0) ?? (await checkSize());
   return withPeriodicCheck(signal, checkLimits, (ends) => work({ ...tree, signal: ends }));
 }
 

@@ -25,8 +25,18 @@ export class TreeError extends Error {
   constructor(message: string, detail?: { seen?: string; wanted?: string; next?: string });
 }
 
+/** A release of claudecluster itself, or of a service. */
+export type TreeKind = 'daemon' | 'service';
+export const hostDirectories: readonly string[];
+export const serviceStampFile: string;
+export function hashServiceTree(dir: string): Promise<TreeHash>;
+export function hashServiceTreeSync(dir: string): TreeHash;
+
 export function printable(bytes: Buffer): string;
 export function hashTree(dir: string): Promise<TreeHash>;
 /** The hash over entries in the order of their paths; `digest`: SHA-256 of a file's content, `target` of a link. */
-export function sum(entries: (Omit<TreeEntry, 'content'> & { digest?: Buffer; target: Buffer | null })[]): TreeHash;
+export function sum(
+  entries: (Omit<TreeEntry, 'content'> & { digest?: Buffer; target: Buffer | null })[],
+  treeKind?: TreeKind,
+): TreeHash;
 export function hashTreeSync(dir: string): TreeHash;

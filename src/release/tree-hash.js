@@ -8,9 +8,19 @@ import { createHash } from 'node:crypto';
 import { closeSync, constants, lstatSync, openSync, readdirSync, readlinkSync, readSync, statSync } from 'node:fs';
 import { lstat, open, readdir, readlink, stat } from 'node:fs/promises';
 
-/** The root's version.json contains the hash, so the hash excludes it. */
-const stamp = Buffer.from('version.json');
+/** The directories of a host that a service's release may link to. */
+export const hostDirectories = ['/usr', '/etc/ssl'];
+export const serviceStampFile = '.claudecluster/version.json';
+/**
+ * The stamp contains the hash, so the hash excludes it. The prefixes differ, so a tree that was hashed as one kind never
+ * passes verification as the other.
+ */
+const rulesOf = {
+  daemon: { prefix: 'claudecluster tree 1\n', stamp: Buffer.from('version.json'), outside: [] },
+  service: { prefix: 'claudecluster service tree 1\n', stamp: Buffer.from(serviceStampFile), outside: hostDirectories },
+};
 const slash = Buffer.from('/');
+const sliceMs = 5;
 const filesAtOnce = 8;
 const chunkBytes = 256 * 1024;
 /** The kernel's limit of symbolic links in one path lookup. */
@@ -81,10 +91,10 @@ function entryOf(path, full, stats) {
 }
 
 /** Adds the content of a directory to `entries`, and its subdirectories to `pending`. */
-function collect(found, entries, pending) {
+function collect(found, entries, pending, { stamp }) {
   for (const entry of found) {
     if (entry.path.equals(stamp)) {
-      if (entry.kind !== 'file') throw forbidden('version.json', `a ${entry.kind}, not a file`);
+      if (entry.kind !== 'file') throw forbidden(printable(stamp), `a ${entry.kind}, not a file`);
       continue;
     }
     entries.push(entry);
@@ -109,24 +119,24 @@ async function walk(root) {
         return entry;
       }),
     );
-    collect(found, entries, pending);
+    collect(found, entries, pending, rulesOf.daemon);
   }
   return entries;
 }
 
-/** Synchronous `walk`, for the guard. */
-function walkSync(root) {
+/** `walk` with synchronous calls. It yields after each entry. */
+function* walkInSteps(root, rules) {
   const entries = [];
   const pending = [Buffer.alloc(0)];
   for (let dir = pending.pop(); dir !== undefined; dir = pending.pop()) {
-    const found = readdirSync(dir.length === 0 ? root : join(root, dir), bytes).map((name) => {
+    for (const name of readdirSync(dir.length === 0 ? root : join(root, dir), bytes)) {
       const path = join(dir, name);
       const full = join(root, path);
       const entry = entryOf(path, full, lstatSync(full));
       if (entry.kind === 'link') entry.target = readlinkSync(full, bytes);
-      return entry;
-    });
-    collect(found, entries, pending);
+      collect([entry], entries, pending, rules);
+      yield;
+    }
   }
   return entries;
 }
@@ -134,15 +144,21 @@ function walkSync(root) {
 /** The components of a path, as latin1 strings: one character for each byte, so that they can be keys of a map. */
 const components = (path) => path.toString('latin1').split('/');
 
+/** Whether an absolute path is in one of the directories. It must have no `..`, which the host's own links would redirect. */
+function isWithin(parts, directories) {
+  const path = `/${parts.filter((part) => part !== '' && part !== '.').join('/')}/`;
+  return !parts.includes('..') && directories.some((directory) => path.startsWith(`${directory}/`));
+}
+
 /**
  * Resolves a link inside the tree as the kernel would. A textual check is not enough: `a/up/../x` leaves the tree if
  * `a/up` is a link to `..`.
  */
-function leavesTree(link, kinds) {
+function leavesTree(link, kinds, outside) {
   let followed = 0;
   const at = components(link.path).slice(0, -1);
   const todo = components(link.target);
-  if (link.target[0] === 0x2f) return true;
+  if (link.target[0] === 0x2f) return !isWithin(todo, outside);
   for (let part = todo.shift(); part !== undefined; part = todo.shift()) {
     if (part === '' || part === '.') continue;
     if (part === '..') {
@@ -154,7 +170,7 @@ function leavesTree(link, kinds) {
     const next = kinds.get(at.join('/'));
     if (next === undefined || next.kind !== 'link') continue;
     followed += 1;
-    if (next.target[0] === 0x2f) return true;
+    if (next.target[0] === 0x2f) return !isWithin([...components(next.target), ...todo], outside);
     if (followed > linksAtMost) return false; // A loop is useless, but stays inside the tree.
     at.pop();
     todo.unshift(...components(next.target));
@@ -162,12 +178,19 @@ function leavesTree(link, kinds) {
   return false;
 }
 
-function refuseLinksThatLeave(entries) {
+function refuseLinksThatLeave(entries, { outside }) {
   const links = entries.filter((entry) => entry.kind === 'link');
   if (links.length === 0) return;
   const kinds = new Map(entries.map((entry) => [entry.path.toString('latin1'), entry]));
   for (const link of links) {
-    if (!leavesTree(link, kinds)) continue;
+    if (!leavesTree(link, kinds, outside)) continue;
+    if (outside.length > 0) {
+      throw new TreeError(`the link ${printable(link.path)} leaves the release`, {
+        seen: `${printable(link.path)} -> ${printable(link.target)}`,
+        wanted: `a target inside the release, or in ${outside.join(' or ')} without ".."`,
+        next: 'replace the link with a copy of its target, or list it in .claudeclusterignore',
+      });
+    }
     throw forbidden(printable(link.path), `a link that leaves the release (to ${printable(link.target)})`);
   }
 }
@@ -250,9 +273,9 @@ function refuseNoDirectory(dir, stats) {
 const isMissing = (cause) => cause.code === 'ENOENT' || cause.code === 'ENOTDIR';
 
 /** Sorts the entries and rejects links that leave the tree, before any content is read. */
-function inOrder(entries) {
+function inOrder(entries, rules = rulesOf.daemon) {
   entries.sort((a, b) => Buffer.compare(a.path, b.path));
-  refuseLinksThatLeave(entries);
+  refuseLinksThatLeave(entries, rules);
   return entries;
 }
 
@@ -260,8 +283,8 @@ function inOrder(entries) {
  * Computes the hash over sorted entries. The simulation also uses it, for its in-memory trees.
  * @param {object[]} entries
  */
-export function sum(entries) {
-  const hash = createHash('sha256').update('claudecluster tree 1\n');
+export function sum(entries, treeKind = 'daemon') {
+  const hash = createHash('sha256').update(rulesOf[treeKind].prefix);
   let totalBytes = 0;
   for (const entry of entries) {
     addEntry(hash, entry);
@@ -301,6 +324,43 @@ export async function hashTree(dir) {
  * @param {string} dir
  */
 export function hashTreeSync(dir) {
+  return hashAtOnce(dir, 'daemon');
+}
+
+/** Synchronous `hashServiceTree`. */
+export function hashServiceTreeSync(dir) {
+  return hashAtOnce(dir, 'service');
+}
+
+/**
+ * Hashes the release of a service. For many small files the thread pool costs several times more than the reading, so
+ * they are read synchronously, with a turn of the event loop every few milliseconds.
+ * @param {string} dir
+ */
+export async function hashServiceTree(dir) {
+  const steps = hashInSteps(dir, 'service');
+  let sinceMs = performance.now();
+  for (;;) {
+    const { done, value } = steps.next();
+    if (done) return value;
+    if (value?.size > chunkBytes) await digestFiles([value]);
+    if (performance.now() - sinceMs < sliceMs) continue;
+    await new Promise((resume) => setImmediate(resume));
+    sinceMs = performance.now();
+  }
+}
+
+function hashAtOnce(dir, treeKind) {
+  const steps = hashInSteps(dir, treeKind);
+  for (;;) {
+    const { done, value } = steps.next();
+    if (done) return value;
+  }
+}
+
+/** Yields each file before it reads it. The caller may fill in the digest instead. */
+function* hashInSteps(dir, treeKind) {
+  const rules = rulesOf[treeKind];
   let stats = null;
   try {
     stats = statSync(dir);
@@ -308,8 +368,12 @@ export function hashTreeSync(dir) {
     if (!isMissing(cause)) throw cause;
   }
   refuseNoDirectory(dir, stats);
-  const entries = inOrder(walkSync(Buffer.from(dir)));
+  const entries = inOrder(yield* walkInSteps(Buffer.from(dir), rules), rules);
   const buffer = Buffer.allocUnsafe(chunkBytes);
-  for (const entry of entries) if (entry.kind === 'file') Object.assign(entry, digestFileSync(entry.full, buffer));
-  return sum(entries);
+  for (const entry of entries) {
+    if (entry.kind !== 'file') continue;
+    yield entry;
+    if (entry.digest === undefined) Object.assign(entry, digestFileSync(entry.full, buffer));
+  }
+  return sum(entries, treeKind);
 }

@@ -1,6 +1,8 @@
 /** Removes, syncs and sets the modes of directory trees. File names are bytes, and symlinks are never followed. */
+import { execFile } from 'node:child_process';
 import { constants } from 'node:fs';
-import { chmod, lstat, open, readdir, rmdir, unlink } from 'node:fs/promises';
+import { chmod, lstat, open, readdir, readlink, rmdir, stat, unlink } from 'node:fs/promises';
+import type { TreeEntry } from './tree-hash.js';
 
 /** Joins a root and a relative path as bytes. */
 export function below(root: string | Buffer, path: Buffer): Buffer {
@@ -78,6 +80,26 @@ export const syncDirectory = syncPath;
 export const syncFile = syncPath;
 
 const syncsAtOnce = 16;
+
+/** Like `sealTree`, with one syncfs(2) for all `entries`. If that call fails or is unavailable, it syncs each file. */
+export async function sealLargeTree(dir: string, entries: TreeEntry[]): Promise<void> {
+  for (const entry of entries) if (entry.kind === 'dir') await setMode(below(dir, entry.path), 0o555);
+  await setMode(Buffer.from(dir), 0o555);
+  const failure = await new Promise((done) => execFile('/bin/sync', ['--file-system', '--', dir], { env: {} }, done));
+  if (failure !== null) await sealTree(dir);
+}
+
+/** Whether the tree has an absolute link to a directory. */
+export async function linksToHostDirectory(dir: string | Buffer): Promise<boolean> {
+  for (const entry of await readdir(dir, { withFileTypes: true, encoding: 'buffer' })) {
+    if (entry.isFile()) continue;
+    const path = below(dir, entry.name);
+    if (entry.isDirectory() && (await linksToHostDirectory(path))) return true;
+    if (!entry.isSymbolicLink() || !(await readlink(path)).startsWith('/')) continue;
+    if ((await stat(path).catch(() => null))?.isDirectory()) return true;
+  }
+  return false;
+}
 
 /** Makes a tree read-only (its directories: 0555; a file's mode is part of the hash) and durable, bottom-up. */
 export async function sealTree(dir: string | Buffer): Promise<void> {

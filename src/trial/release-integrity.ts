@@ -9,7 +9,8 @@ import { dirname, join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
 import { createDisk, type Disk, quietly, readTextOrNull, removeDurable, writeJsonAtomic } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
-import { hashTreeSync } from '../release/tree-hash.js';
+import { checkServiceTree, isCompleteServiceTree, serviceOfBase } from '../release/service-tree.ts';
+import { hashServiceTreeSync, hashTreeSync } from '../release/tree-hash.js';
 import { fieldsOf } from './trial-file.ts';
 
 /** Lists the releases that have all files needed to start, newest first. It does not verify their content. */
@@ -17,6 +18,7 @@ export function completeReleases(base: string): string[] {
   const dir = nodePaths(base).releases;
   const found: { hash: string; ctimeMs: number }[] = [];
   quietly(() => {
+    const isComplete = serviceOfBase(base) === null ? hasDaemonFiles : isCompleteServiceTree;
     for (const hash of readdirSync(dir)) {
       if (isBuildHash(hash) && isComplete(join(dir, hash)))
         found.push({ hash, ctimeMs: statSync(join(dir, hash)).ctimeMs });
@@ -26,7 +28,7 @@ export function completeReleases(base: string): string[] {
   return found.map((one) => one.hash);
 }
 
-function isComplete(dir: string): boolean {
+function hasDaemonFiles(dir: string): boolean {
   return ['index.js', 'guard.js', 'version.json'].every((name) => {
     try {
       return statSync(join(dir, name)).isFile();
@@ -43,8 +45,14 @@ function isComplete(dir: string): boolean {
 export function findReleaseDamage(base: string, hash: string): string {
   const dir = join(nodePaths(base).releases, hash);
   try {
-    const seen = hashTreeSync(dir).hash;
+    const service = serviceOfBase(base);
+    const tree = service === null ? hashTreeSync(dir) : hashServiceTreeSync(dir);
+    const seen = tree.hash;
     if (seen !== hash) return `the tree on the disk has the hash ${seen.slice(0, 12)}`;
+    if (service !== null) {
+      checkServiceTree(service, dir, tree);
+      return '';
+    }
     // The hash does not cover version.json.
     const stamp = fieldsOf(readFileSync(join(dir, 'version.json'), 'utf8'));
     return stamp?.buildHash === hash ? '' : 'its version.json has a different or missing buildHash';

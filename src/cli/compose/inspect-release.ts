@@ -2,14 +2,12 @@
  * Verifies a build against its version.json before any of it is uploaded (P7). An archive is extracted into a temporary
  * directory first.
  */
-import { execFile } from 'node:child_process';
 import { statSync } from 'node:fs';
 import { chmod, cp, mkdtemp, readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { promisify } from 'node:util';
-import { errno } from '../../base/files.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { InspectedRelease } from '../../front/context.ts';
+import { unpackArchive } from '../../release/archive.ts';
 import { hashRelease } from '../../release/hash.ts';
 import { verifyTree } from '../../release/store.ts';
 import { removeTree } from '../../release/tree.ts';
@@ -82,12 +80,6 @@ async function copyWithBuiltModes(dir: string, hash: string): Promise<string | n
   }
 }
 
-const run = promisify(execFile);
-/** Long enough for a large release on a slow disk, in ms. */
-const extractTimeoutMs = 600_000;
-/** tar has no exit code for a full disk, only these messages. */
-const diskFullPattern = /No space left on device|Disk quota exceeded|Wrote only \d+ of \d+ bytes/;
-
 export interface OpenArchive {
   /** The release directory. */
   dir: string;
@@ -102,44 +94,11 @@ export interface OpenArchive {
  * Throws ClusterError 'release-invalid' or 'disk'.
  */
 export async function openArchive(file: string, env: NodeJS.ProcessEnv = process.env): Promise<OpenArchive> {
-  const tempRoot = env.TMPDIR || '/var/tmp';
-  const dir = await mkdtemp(join(tempRoot, 'claudecluster-release-')).catch((cause: unknown) => {
-    const next = 'set TMPDIR to another directory';
-    throw new ClusterError(
-      'disk',
-      `cannot unpack ${file} in ${tempRoot}`,
-      { seen: errno(cause) || String(cause), next },
-      cause,
-    );
-  });
-  const remove = (): Promise<void> => removeTree(dir);
-  try {
-    // Modes are part of the build hash; owners are not. tar itself keeps all paths inside the directory.
-    await run('tar', ['--extract', '--file', file, '--directory', dir, '--same-permissions', '--no-same-owner'], {
-      timeout: extractTimeoutMs,
-      // The error messages are matched below.
-      env: { ...env, LC_ALL: 'C' },
-    });
-  } catch (cause) {
-    await remove();
-    const { stderr = '', message } = cause as { stderr?: string; message: string };
-    const seen = stderr.trim().split('\n')[0] || message;
-    if (diskFullPattern.test(stderr)) {
-      const next = 'free disk space there, or set TMPDIR to another directory';
-      throw new ClusterError(
-        'disk',
-        `not enough disk space to unpack ${file} in ${tempRoot}`,
-        { seen: diskFullPattern.exec(stderr)?.[0] ?? seen, next },
-        cause,
-      );
-    }
-    throw new ClusterError(
-      'release-invalid',
-      `${file} cannot be unpacked`,
-      { seen, wanted: 'a release as a tar archive (gzip or zstd)', next: 'create one with `npm run package`' },
-      cause,
-    );
-  }
+  const { dir, remove } = await unpackArchive(
+    file,
+    { wanted: 'a release as a tar archive (gzip or zstd)', next: 'create one with `npm run package`' },
+    env,
+  );
   const names = await readdir(dir);
   const [only, ...others] = names.filter((name) => name !== 'runtimes');
   const runtimes = names.includes('runtimes') ? join(dir, 'runtimes') : null;

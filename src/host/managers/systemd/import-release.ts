@@ -22,6 +22,7 @@ import { diskSpaceError, inodesOfTree, readDiskSpace } from '../../../release/di
 import { findIntactRelease, type Installed, installPartial } from '../../../release/install.ts';
 import { removeDirectory } from '../../../release/prune.ts';
 import { hasRuntime, requireRuntime, runtimePath, runtimeProgram, verifyProgram } from '../../../release/runtime.ts';
+import { kindOfBase, serviceDepthMax } from '../../../release/service-tree.ts';
 import type { Admit } from '../../../release/signed/admit.ts';
 import { isDirectory, partialPath, verifyTree } from '../../../release/store.ts';
 import { removeTree, sealTree, syncDirectory } from '../../../release/tree.ts';
@@ -55,9 +56,10 @@ export interface HostImportOptions {
  */
 export async function importHostRelease(options: HostImportOptions): Promise<Installed> {
   const { base, from, hash, owner, receiver, bytesMax, reserveBytes, selfTest, admit } = options;
+  const isService = kindOfBase(base) === 'service';
   const existing = await findIntactRelease(base, hash, admit);
   if (existing !== null) {
-    await requireRuntime(base, existing.path);
+    if (!isService) await requireRuntime(base, existing.path);
     return { release: existing, alreadyThere: true };
   }
   const partial = partialPath(base, hash);
@@ -67,7 +69,9 @@ export async function importHostRelease(options: HostImportOptions): Promise<Ins
   try {
     // Keep the copy private until it is verified.
     mkdirSync(partial, { mode: 0o700 });
-    copyTree({ from, to: partial, owner, receiver, left: { bytes: bytesMax } }, 0);
+    copyTree({ from, to: partial, owner, receiver, left: { bytes: bytesMax } }, isService ? serviceDepthMax : maxDepth);
+    // A service has no runtime, host contract, unit or self-test. Installing verifies the copy.
+    if (isService) return await installPartial(base, hash, { admit });
     // Verify first, because a symlink in the tree could make root read another file.
     await verifyTree(partial, hash);
     await admit?.(partial, hash);
@@ -95,16 +99,15 @@ interface Copy {
   left: { bytes: number };
 }
 
-function copyTree(copy: Copy, depth: number): void {
+function copyTree(copy: Copy, levelsLeft: number): void {
   const { from, to, owner, left } = copy;
-  if (depth > maxDepth)
-    throw new ClusterError('refused', 'the directories of the fetched release are nested too deeply');
+  if (levelsLeft < 0) throw new ClusterError('refused', 'the directories of the fetched release are nested too deeply');
   for (const entry of asOwner(owner, () => readdirSync(from, { withFileTypes: true }))) {
     const one: Copy = { ...copy, from: join(from, entry.name), to: join(to, entry.name) };
     left.bytes -= 4096;
     if (entry.isDirectory()) {
       mkdirSync(one.to, { mode: 0o755 });
-      copyTree(one, depth + 1);
+      copyTree(one, levelsLeft - 1);
     } else if (entry.isSymbolicLink()) {
       symlinkSync(
         asOwner(owner, () => readlinkSync(one.from)),
@@ -122,9 +125,10 @@ function copyTree(copy: Copy, depth: number): void {
 export function copyFile({ from, to, owner, receiver, left }: Copy): void {
   const source = openRegularFile(from, owner, receiver);
   try {
-    const target = openSync(to, 'wx', fstatSync(source).mode & 0o777);
+    const { mode, size } = fstatSync(source);
+    const target = openSync(to, 'wx', mode & 0o777);
     try {
-      const buffer = Buffer.alloc(1 << 20);
+      const buffer = Buffer.allocUnsafe(Math.min(size + 1024, 1 << 20));
       for (let length = -1; length !== 0 && left.bytes >= 0; ) {
         length = readSync(source, buffer, 0, buffer.length, null);
         for (let at = 0; at < length; ) at += writeSync(target, buffer, at, length - at);

@@ -1,0 +1,4 @@
+name: shop
+run: node server.js
+port: 3000
+health: /healthz

@@ -1,0 +1,110 @@
+/**
+ * Validates the ServiceSpec in a release. Root reads it and a deployer wrote it, so every field is bounded. It uses only
+ * Node.js builtins. The manifest parser shares these rules.
+ */
+import { isServiceName } from '../base/service-names.ts';
+import type { ServiceSpec } from '../ports/services.ts';
+
+/** The least and the greatest value of each number. */
+export const specRanges = {
+  port: [1, 65_535],
+  readyMs: [1_000, 3_600_000],
+  soakMs: [0, 3_600_000],
+  stopMs: [100, 3_600_000],
+  atOnce: [1, 1_000],
+  memoryBytes: [32 * 1024 ** 2, 1024 ** 5],
+  cpuPercent: [1, 100_000],
+  tasks: [16, 100_000],
+  openFiles: [64, 1_048_576],
+} as const;
+
+export const specPatterns = {
+  variable: /^(?!__proto__$)[A-Za-z_][A-Za-z0-9_]{0,127}$/,
+  version: /^[A-Za-z0-9][A-Za-z0-9._+~/@:-]{0,63}$/,
+  nodeId: /^[A-Za-z0-9][A-Za-z0-9._-]{0,252}$/,
+  loopback: /^(127(\.(25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)){3}|::1)$/,
+  path: /^\/[!-~]{0,2000}$/,
+};
+
+export const specBytesMax = 64 * 1024;
+
+type Check = (value: unknown) => boolean;
+
+const isRecord = (value: unknown): value is Record<string, unknown> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+const oneOf =
+  (...allowed: unknown[]): Check =>
+  (value) =>
+    allowed.includes(value);
+const either =
+  (...checks: Check[]): Check =>
+  (value) =>
+    checks.some((check) => check(value));
+const matches =
+  (pattern: RegExp): Check =>
+  (value) =>
+    typeof value === 'string' && pattern.test(value);
+const listOf =
+  (check: Check): Check =>
+  (value) =>
+    Array.isArray(value) && value.every(check);
+const within =
+  ([min, max]: readonly [number, number]): Check =>
+  (value) =>
+    typeof value === 'number' && Number.isInteger(value) && value >= min && value <= max;
+const shaped =
+  (fields: Record<string, Check>): Check =>
+  (value) =>
+    invalidField(fields, value) === null;
+const optional = (check: Check): Check => either(oneOf(undefined), check);
+
+function invalidField(fields: Record<string, Check>, value: unknown): string | null {
+  if (!isRecord(value)) return 'top level';
+  const unknown = Object.keys(value).find((key) => !Object.hasOwn(fields, key));
+  return unknown ?? Object.entries(fields).find(([key, check]) => !check(value[key]))?.[0] ?? null;
+}
+
+const isText: Check = (value) => typeof value === 'string' && !value.includes('\0');
+const isArgv: Check = (value) => Array.isArray(value) && value.every(isText) && Boolean(value[0]);
+const isPort = either(oneOf(null), within(specRanges.port));
+const isVariable = matches(specPatterns.variable);
+
+const specFields: Record<keyof ServiceSpec, Check> = {
+  v: oneOf(1),
+  name: isServiceName,
+  version: matches(specPatterns.version),
+  run: isArgv,
+  port: isPort,
+  health: either(
+    shaped({ kind: oneOf('process', 'tcp') }),
+    shaped({
+      kind: oneOf('http'),
+      host: matches(specPatterns.loopback),
+      port: isPort,
+      path: matches(specPatterns.path),
+    }),
+    shaped({ kind: oneOf('exec'), argv: isArgv }),
+  ),
+  hosts: shaped({ names: listOf(matches(specPatterns.nodeId)), roles: listOf(oneOf('voter', 'worker')) }),
+  env: (value) => isRecord(value) && Object.entries(value).every(([key, text]) => isVariable(key) && isText(text)),
+  requires: listOf(isVariable),
+  readyMs: within(specRanges.readyMs),
+  soakMs: within(specRanges.soakMs),
+  stopMs: within(specRanges.stopMs),
+  atOnce: within(specRanges.atOnce),
+  limits: shaped({
+    memoryBytes: optional(within(specRanges.memoryBytes)),
+    cpuPercent: optional(within(specRanges.cpuPercent)),
+    tasks: optional(within(specRanges.tasks)),
+    openFiles: optional(within(specRanges.openFiles)),
+  }),
+};
+
+/** Returns the first unknown or invalid field, or null if the value is a ServiceSpec. */
+export function invalidSpecField(value: unknown): string | null {
+  const field = invalidField(specFields, value);
+  if (field !== null) return field;
+  const { health, port } = value as ServiceSpec;
+  const usesOwnPort = health.kind === 'tcp' || (health.kind === 'http' && health.port === null);
+  return usesOwnPort && port === null ? 'port' : null;
+}

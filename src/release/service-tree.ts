@@ -1,0 +1,117 @@
+/**
+ * The layout of a service's release: the application's files, a hashed spec and an unhashed stamp. A marker in a base
+ * directory selects these rules; nothing in a release does. Guards import this file, so it uses only Node.js builtins.
+ */
+import { closeSync, constants, fstatSync, lstatSync, openSync, readSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { isBuildHash } from '../base/build-hash.ts';
+import { errno, readTextOrNull } from '../base/files.ts';
+import { isServiceName } from '../base/service-names.ts';
+import { ClusterError } from '../errors.ts';
+import type { ReleaseRef, VersionInfo } from '../ports/releases.ts';
+import type { ServiceSpec } from '../ports/services.ts';
+import { invalidSpecField, specBytesMax, specPatterns } from './service-spec.ts';
+import { printable, serviceStampFile, type TreeHash, type TreeKind } from './tree-hash.js';
+
+/** In a base directory. It contains the name of the service. */
+export const serviceMarker = 'service-name';
+export const metadataDir = '.claudecluster';
+export const specFile = `${metadataDir}/service.json`;
+/** How deeply the directories of a release may be nested. */
+export const serviceDepthMax = 100;
+
+/** The release that runs nothing: the hash of a tree with only the metadata directory. */
+export const emptyRelease: string = 'f7f3f658d215ca06de481d45e1b74a28e74f7e1fe3de13d9fadec62276431f05';
+export const emptyReleaseRef: ReleaseRef = { buildHash: emptyRelease, version: 'none', gitCommit: '' };
+
+/** The service that a base directory belongs to, or null for the daemon's. Throws ClusterError 'disk' or errno errors. */
+export function serviceOfBase(base: string): string | null {
+  const path = join(base, serviceMarker);
+  const name = readTextOrNull(path)?.trim() ?? null;
+  if (name === null || isServiceName(name)) return name;
+  throw new ClusterError('disk', `${path} is damaged`, { next: 'write the name of the service into it' });
+}
+
+export const kindOfBase = (base: string): TreeKind => (serviceOfBase(base) === null ? 'daemon' : 'service');
+
+function invalid(seen: string, wanted = 'a release that `claudecluster deploy` packed'): ClusterError {
+  const next = 'deploy it again, with the version of claudecluster that the hosts run';
+  return new ClusterError('release-invalid', `invalid service release: ${seen}`, { seen, wanted, next });
+}
+
+/** Returns undefined if the file is missing. Errors never quote its content. */
+function readMetadata(dir: string, file: string): unknown {
+  let fd: number | undefined;
+  try {
+    if (!lstatSync(join(dir, metadataDir)).isDirectory()) throw invalid(`${metadataDir} is not a directory`);
+    fd = openSync(join(dir, file), constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+    const stats = fstatSync(fd);
+    if (!stats.isFile() || stats.size > specBytesMax) throw invalid(`${file} is not a file of at most 64 KB`);
+    const buffer = Buffer.alloc(stats.size);
+    return JSON.parse(buffer.toString('utf8', 0, readSync(fd, buffer, 0, buffer.length, 0)));
+  } catch (thrown) {
+    if (thrown instanceof ClusterError) throw thrown;
+    if (errno(thrown) === 'ENOENT') return undefined;
+    throw invalid(`cannot read ${file} (${errno(thrown) || 'malformed JSON'})`);
+  } finally {
+    if (fd !== undefined) closeSync(fd);
+  }
+}
+
+/** Returns null for the empty release. Follows no link in the release. Throws ClusterError 'release-invalid'. */
+export function readSpec(releaseDir: string): ServiceSpec | null {
+  const value = readMetadata(releaseDir, specFile);
+  if (value === undefined) {
+    if (readServiceVersion(releaseDir).buildHash === emptyRelease) return null;
+    throw invalid(`${specFile} is missing`);
+  }
+  const field = invalidSpecField(value);
+  if (field === null) return value as ServiceSpec;
+  throw invalid(`${specFile} has an unknown or invalid field "${printable(Buffer.from(field.slice(0, 40)))}"`);
+}
+
+/** The stamp of a release. A service speaks no cluster protocol and needs no particular Node.js. */
+export function serviceStamp(release: ReleaseRef, builtAt: string): VersionInfo {
+  return { ...release, builtAt, protocol: { min: 0, max: 0 }, node: '*' };
+}
+
+/** Reads the stamp without verifying it against the tree. Throws ClusterError 'release-invalid'. */
+export function readServiceVersion(dir: string): VersionInfo {
+  const stamp = (readMetadata(dir, serviceStampFile) ?? {}) as Record<string, unknown>;
+  const malformed = (): ClusterError => invalid(`${serviceStampFile} is missing or malformed`);
+  const text = (value: unknown, pattern: RegExp): string => {
+    if (typeof value === 'string' && pattern.test(value)) return value;
+    throw malformed();
+  };
+  const { buildHash } = stamp;
+  const builtAt = text(stamp.builtAt, /^[\dTZ:.+-]{10,35}$/);
+  if (!isBuildHash(buildHash) || Number.isNaN(Date.parse(builtAt))) throw malformed();
+  const version = text(stamp.version, specPatterns.version);
+  return serviceStamp({ buildHash, version, gitCommit: text(stamp.gitCommit, /^[\w-]{0,80}$/) }, builtAt);
+}
+
+/** Whether `releases/<hash>` has the files needed to start. It does not verify them. Never throws. */
+export function isCompleteServiceTree(dir: string): boolean {
+  const files = basename(dir) === emptyRelease ? [serviceStampFile] : [serviceStampFile, specFile];
+  try {
+    return (
+      lstatSync(join(dir, metadataDir)).isDirectory() && files.every((file) => lstatSync(join(dir, file)).isFile())
+    );
+  } catch {
+    return false;
+  }
+}
+
+/** Checks that a hashed tree is a release of `service`, and returns its stamp. Throws ClusterError 'release-invalid'. */
+export function checkServiceTree(service: string, dir: string, tree: TreeHash): VersionInfo {
+  const stamp = readServiceVersion(dir);
+  const spec = readSpec(dir);
+  if (stamp.buildHash !== tree.hash || stamp.version !== (spec ?? emptyReleaseRef).version) {
+    throw invalid(`${serviceStampFile} describes another release`);
+  }
+  if (spec !== null && spec.name !== service) throw invalid(`it belongs to ${spec.name}`, `a release of ${service}`);
+  const stampEntry = { path: Buffer.from(serviceStampFile), mode: lstatSync(join(dir, serviceStampFile)).mode };
+  const writable = [...tree.entries, stampEntry].find(({ mode }) => mode & 0o022);
+  if (writable !== undefined) throw invalid(`other users can write to ${printable(writable.path)}`);
+  return stamp;
+}

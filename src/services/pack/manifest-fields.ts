@@ -1,0 +1,212 @@
+/** The fields of claudecluster.yaml. The parser and the JSON Schema in contrib/ both come from this table. */
+import { normalize } from 'node:path';
+import { isServiceName, serviceNameRule } from '../../base/service-names.ts';
+import type { HealthCheckSpec, Placement } from '../../ports/services.ts';
+import { specPatterns, specRanges } from '../../release/service-spec.ts';
+import { splitCommand } from './command-line.ts';
+import {
+  anyText,
+  described,
+  type Field,
+  inside,
+  isMapping,
+  listOf,
+  mapping,
+  matching,
+  quantity,
+  refuse,
+  wholeNumber,
+} from './field-types.ts';
+
+/** The sandbox of a service hides these directories. */
+export const isInHome = (path: string): boolean => /^(\/home|\/root|\/Users|~)\//.test(normalize(path));
+export const homeExplained = 'services cannot read /home or /root, so nvm and pyenv there do not work';
+
+const name: Field<string> = {
+  schema: { type: 'string', pattern: '^[a-z]([a-z0-9-]{0,25}[a-z0-9])?$', not: { const: 'claudecluster' } },
+  read: (value, at) => (isServiceName(value) ? value : refuse(value, at, serviceNameRule)),
+};
+
+const command: Field<string[]> = {
+  schema: { type: ['string', 'array'], minLength: 1, minItems: 1, items: anyText.schema },
+  read(value, at) {
+    const split = typeof value === 'string' ? splitCommand(value) : { argv: Array.isArray(value) ? value : [] };
+    const first: unknown = 'argv' in split ? split.argv[0] : value;
+    if (typeof first === 'string' && isInHome(first))
+      return refuse(value, at, `a program in the release or in /usr: ${homeExplained}`);
+    if ('expected' in split) return refuse(value, at, split.expected);
+    if (!first) return refuse(value, at, 'a command such as `node server.js`, or a list of arguments');
+    if (
+      /(?! )[\p{Zs}\p{Cf}\u2018-\u201f]/u.test(String(value).replace(/"[^"]*"|'[^']*'/g, '')) &&
+      typeof value === 'string'
+    ) {
+      return refuse(value, at, 'normal spaces and straight quotes: type the line again');
+    }
+    const argv = split.argv.map((word, index) => anyText.read(word, inside(at, index)));
+    return argv.every((word) => word !== undefined) ? argv : undefined;
+  },
+};
+
+const execCheck = mapping(
+  { exec: command },
+  { required: ['exec'], synonyms: { command: 'exec', cmd: 'exec', test: 'exec' } },
+);
+
+function httpCheck(text: string): HealthCheckSpec | null {
+  const url = text.startsWith('/') ? `http://localhost${text}` : text;
+  const parts = /^http:\/\/([\w.]+|\[::1\])(?::(\d+)|:\$PORT|:\$\{PORT\})?(\/.*)?$/.exec(url);
+  const [, written = '', digits, path = '/'] = parts ?? [];
+  const host = written === 'localhost' ? '127.0.0.1' : written.replace(/[[\]]/g, '');
+  const port = digits === undefined ? null : Number(digits);
+  if (port !== null && (port < specRanges.port[0] || port > specRanges.port[1])) return null;
+  return specPatterns.loopback.test(host) && specPatterns.path.test(path) ? { kind: 'http', host, port, path } : null;
+}
+
+const health: Field<HealthCheckSpec> = {
+  schema: { anyOf: [{ type: 'string', pattern: '^(/|http://)' }, execCheck.schema] },
+  read(value, at) {
+    if (isMapping(value) && !('path' in value)) {
+      const argv = execCheck.read(value, at)?.exec;
+      return argv && { kind: 'exec', argv };
+    }
+    const expected = 'a path such as /healthz, a loopback URL such as http://127.0.0.1:9000/up, or {exec: [bin/check]}';
+    return (typeof value === 'string' && httpCheck(value)) || refuse(value, at, expected);
+  },
+};
+
+const nodeName = matching(specPatterns.nodeId, 'the name of a node, or `role: worker`');
+const byRole = mapping(
+  { role: listOf(matching(/^(voter|worker)$/, 'voter or worker')) },
+  { unsupported: { label: 'list names or a role', labels: 'list names or a role' } },
+);
+const selectors = listOf<{ name?: string | undefined; role?: string[] }>({
+  schema: { anyOf: [nodeName.schema, byRole.schema] },
+  read: (value, at) => (isMapping(value) ? byRole.read(value, at) : { name: nodeName.read(value, at) }),
+});
+
+const hosts: Field<Placement> = {
+  schema: selectors.schema,
+  read(value, at) {
+    const problemsBefore = at.problems.length;
+    const found = selectors.read(value, at) ?? [];
+    if (at.problems.length > problemsBefore) return undefined;
+    const names = [...new Set(found.flatMap((one) => one.name ?? []))];
+    const roles = (['voter', 'worker'] as const).filter((role) => found.some((one) => one.role?.includes(role)));
+    return names.length + roles.length > 0
+      ? { names, roles }
+      : refuse(value, at, 'at least one name or role; for all nodes, remove the field');
+  },
+};
+
+const variableName = matching(specPatterns.variable, 'a variable name such as DATABASE_URL');
+
+const env: Field<Record<string, string>> = {
+  schema: { type: ['object', 'null'], propertyNames: variableName.schema, additionalProperties: anyText.schema },
+  read(value, at) {
+    if (value === '') return {};
+    if (!isMapping(value)) return refuse(value, at, 'indented lines of the form `NAME: value`');
+    const keys = Object.keys(value)
+      .sort()
+      .filter((key) => variableName.read(key, inside(at, key)));
+    return Object.fromEntries(keys.map((key) => [key, anyText.read(value[key], inside(at, key)) ?? '']));
+  },
+};
+
+const timeUnits = { ms: 1, 's|secs?|seconds?': 1_000, 'm|mins?|minutes?': 60_000, 'h|hours?': 3_600_000 };
+const sizeUnits = Object.fromEntries([...'kmgt'].map((letter, index) => [`${letter}i?b?`, 1024 ** (index + 1)]));
+const duration = (range: readonly [number, number]): Field<number> =>
+  quantity(
+    timeUnits,
+    range,
+    `a duration with its unit, such as 10s or 2m, from ${range[0] / 1_000}s to ${range[1] / 60_000}m`,
+  );
+
+const limits = mapping(
+  {
+    memory: described(
+      'Memory of all processes, such as 512M. K, M and G are powers of 1024.',
+      quantity(sizeUnits, specRanges.memoryBytes, 'a size with its unit, such as 512M or 2G, at least 32M'),
+    ),
+    cpu: described(
+      'Processor time. 100% is one core.',
+      quantity({ '%': 1, 'cores?': 100 }, specRanges.cpuPercent, 'a share with its unit, such as 50% or 2 cores'),
+    ),
+    tasks: described('Processes and threads.', wholeNumber(specRanges.tasks)),
+    openFiles: described('Open files of each process.', wholeNumber(specRanges.openFiles)),
+  },
+  {
+    synonyms: {
+      mem: 'memory',
+      MemoryMax: 'memory',
+      CPUQuota: 'cpu',
+      TasksMax: 'tasks',
+      pids: 'tasks',
+      files: 'openFiles',
+      nofile: 'openFiles',
+    },
+  },
+);
+
+export const manifestFields = mapping(
+  {
+    name: described('The name of the service. A new name is a new service.', name),
+    run: described('One line or a list of arguments. $NAME is expanded. It starts in the release directory.', command),
+    port: described(
+      'Passed as PORT. Without `health`, a TCP connection is the health check.',
+      wholeNumber(specRanges.port),
+    ),
+    health: described('A path on `port`, a loopback URL, or {exec: [bin/check]}.', health),
+    hosts: described('Node names and roles (`role: worker`). Default: all nodes.', hosts),
+    env: described('Variables that are not secret.', env),
+    requires: described('Variables that each host must set.', listOf(variableName)),
+    ready: described(
+      'Time from start to healthy. After it the node rolls back. Default: 60s.',
+      duration(specRanges.readyMs),
+    ),
+    soak: described(
+      'Time that one process must stay healthy before the commit. Default: 10s.',
+      duration(specRanges.soakMs),
+    ),
+    stop: described('Time from SIGTERM to SIGKILL. Default: 30s.', duration(specRanges.stopMs)),
+    atOnce: described('Nodes out of service at once. Default: 1.', wholeNumber(specRanges.atOnce)),
+    limits: described('Resource limits of each instance.', limits),
+  },
+  {
+    required: ['name', 'run'],
+    synonyms: {
+      service: 'name',
+      app: 'name',
+      command: 'run',
+      cmd: 'run',
+      start: 'run',
+      healthcheck: 'health',
+      nodes: 'hosts',
+      servers: 'hosts',
+      environment: 'env',
+      secrets: 'requires',
+      timeout: 'ready',
+      parallel: 'atOnce',
+      resources: 'limits',
+      memory: 'limits.memory',
+      cpu: 'limits.cpu',
+      role: 'hosts.role',
+    },
+    unsupported: {
+      drain: 'finish open requests after SIGTERM, within `stop`',
+      settle: 'a longer `soak` also delays the next host',
+      data: 'keep files in $STATE_DIRECTORY',
+      releaseCommand: 'run the command yourself before you deploy',
+      afterCommand: 'run the command yourself after you deploy',
+      socket: 'listen on $PORT',
+      unit: 'use `run`',
+      version: 'the version comes from --version, package.json or git',
+    },
+  },
+);
+
+/** The content of contrib/claudecluster.schema.json. */
+export const manifestJsonSchema = {
+  $schema: 'http://json-schema.org/draft-07/schema#',
+  title: 'claudecluster.yaml',
+  ...manifestFields.schema,
+};

@@ -1,0 +1,111 @@
+import { execFileSync } from 'node:child_process';
+import {
+  chmodSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { afterAll, expect, it } from 'vitest';
+import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import { parseManifest } from './manifest.ts';
+import { packService } from './pack.ts';
+import { proposeManifest } from './propose.ts';
+
+const root = tempDir('pack');
+afterAll(() => removeDir(root));
+const pack = (path: string, TMPDIR = root) => packService({ path, env: { PATH: process.env.PATH, TMPDIR } });
+
+function project(files: Record<string, string> = {}): string {
+  const dir = mkdtempSync(join(root, 'app-'));
+  for (const [path, text] of Object.entries({ 'claudecluster.yaml': 'name: shop\nrun: node a.js', ...files })) {
+    mkdirSync(dirname(join(dir, path)), { recursive: true });
+    writeFileSync(join(dir, path), text, { mode: text.startsWith('#!') ? 0o755 : 0o644 });
+  }
+  return dir;
+}
+
+it('packing skips secrets and ignored files, keeps empty directories and leaves the project as it is', async () => {
+  const dir = project({
+    '.claudeclusterignore': '*.log\r\n!.env',
+    'a/.env': '',
+    'a/.git/x': '',
+    'a/.claudecluster-dev/key': '',
+    'a/x.log': '',
+  });
+  symlinkSync(join(dir, 'a'), join(dir, 'link'));
+  const before = readdirSync(dir);
+  const packed = await pack(dir, dir);
+  expect(readdirSync(join(packed.dir, 'a'))).toEqual([]);
+  expect(readlinkSync(join(packed.dir, 'link'))).toBe('a');
+  await packed.done();
+  expect(readdirSync(dir)).toEqual(before);
+});
+
+it("the hash is the same for an archive and another umask, and covers the application's version.json", async () => {
+  const dir = project({ 'package.json': '{"version":"1.8.0"}', 'version.json': '1' });
+  const { buildHash } = (await pack(dir)).version;
+  chmodSync(join(dir, 'version.json'), 0o660);
+  execFileSync('tar', ['-czf', `${dir}.tgz`, '-C', root, basename(dir)]);
+  expect((await pack(`${dir}.tgz`)).version).toMatchObject({ buildHash, version: '1.8.0' });
+  writeFileSync(join(dir, 'version.json'), '2');
+  expect((await pack(dir)).version.buildHash).not.toBe(buildHash);
+});
+
+it.each(['../other', '/usr/../opt/none', '/home/none/bin'])(
+  'packing refuses a link to %s and cleans up',
+  async (target) => {
+    const [dir, temporary] = [project(), mkdtempSync(join(root, 'tmp-'))];
+    symlinkSync(target, join(dir, 'link'));
+    await expect(pack(dir, temporary)).rejects.toMatchObject({ detail: { seen: `a link to ${target}` } });
+    expect(readdirSync(temporary)).toEqual([]);
+  },
+);
+
+it("a script of a virtual environment runs with that environment's Python", async () => {
+  const paths = 'v/lib/python3/site-packages/app.pth';
+  const source = project({
+    'v/pyvenv.cfg': 'home = /usr/bin',
+    'v/bin/python3': '#!/bin/sh\necho "$0 $2"',
+    'v/bin/tool': '#!/build/v/bin/python3\n',
+    [paths]: '',
+  });
+  writeFileSync(join(source, paths), `${source}/src\n`);
+  const { dir } = await pack(source);
+  expect(execFileSync(join(dir, 'v/bin/tool'), ['a b'], { encoding: 'utf8' })).toBe(`${dir}/v/bin/python3 a b\n`);
+  expect(readFileSync(join(dir, paths), 'utf8')).toBe('../../../../src\n');
+});
+
+it('packing refuses a program that was not built', async () => {
+  await expect(pack(project({ 'claudecluster.yaml': 'name: a\nrun: ./app' }))).rejects.toThrow('./app cannot run');
+});
+
+it.each([
+  ['node', 'shop'],
+  ['python', 'visits'],
+  ['shell', 'load-report'],
+])('the %s example can be packed', async (example, name) => {
+  expect(await pack(join(import.meta.dirname, '../../../contrib/examples', example))).toMatchObject({
+    spec: { name },
+    notes: [],
+  });
+});
+
+it.each<[Record<string, string>, object]>([
+  [
+    { 'package.json': '{"name":"@a/My_Shop","scripts":{"start":"next start"}}', 'node_modules/.bin/next': '' },
+    { name: 'my-shop', run: ['node_modules/.bin/next', 'start'] },
+  ],
+  [{ Procfile: 'release: x\r\nweb: a && b\r\n' }, { run: ['sh', '-c', 'a && b'], port: 3000 }],
+  [
+    { 'pyproject.toml': '[project]\nname = "api"\n[project.scripts]\nserve = "a:b"' },
+    { name: 'api', run: ['.venv/bin/serve'] },
+  ],
+  [{ tool: '#!/bin/sh' }, { run: ['./tool'], port: null }],
+])('a valid manifest is proposed for %j', (files, manifest) => {
+  expect(parseManifest(proposeManifest(project(files))?.text ?? '')).toMatchObject(manifest);
+});

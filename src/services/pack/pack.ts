@@ -1,0 +1,184 @@
+/**
+ * Turns a directory or an archive into a service's release in a temporary directory. manifest.ts parses the manifest, and
+ * copy-project.ts selects the files. The same files and version give the same hash, whatever their times and umask.
+ */
+import {
+  chmodSync,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { basename, join, resolve } from 'node:path';
+import { errno } from '../../base/files.ts';
+import { ClusterError } from '../../errors.ts';
+import type { VersionInfo } from '../../ports/releases.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import { unpackArchive } from '../../release/archive.ts';
+import { hashRelease } from '../../release/hash.ts';
+import { specPatterns } from '../../release/service-spec.ts';
+import { checkServiceTree, metadataDir, serviceStamp, specFile } from '../../release/service-tree.ts';
+import { serviceStampFile } from '../../release/tree-hash.js';
+import { copyProject, ignoreFile } from './copy-project.ts';
+import { visible } from './field-types.ts';
+import { findManifest, type Manifest, manifestName, parseManifest } from './manifest.ts';
+import { askGit, readPackageJson, readProjectFile } from './project.ts';
+
+export interface PackOptions {
+  /** A directory, or a tar or zip file. */
+  path: string;
+  /** Default: the working directory. */
+  cwd?: string | undefined;
+  /** Default: from package.json, git or the content. */
+  version?: string | undefined;
+  /** For TMPDIR and git. Default: that of this process. */
+  env?: NodeJS.ProcessEnv | undefined;
+  /** A manifest that is not saved in the project, such as a proposal. */
+  manifestText?: string | undefined;
+}
+
+export interface PackedService {
+  dir: string;
+  version: VersionInfo;
+  spec: ServiceSpec;
+  sizeBytes: number;
+  /** Sentences for the user. */
+  notes: string[];
+  /** Removes `dir`. */
+  done(): Promise<void>;
+}
+
+/**
+ * Throws ClusterError 'usage', 'not-found' (no manifest), 'config' (an invalid one), 'release-invalid' or 'disk', and then
+ * leaves nothing behind.
+ */
+export async function packService(options: PackOptions): Promise<PackedService> {
+  const path = resolve(options.cwd ?? '.', options.path);
+  const wanted = 'a directory, or a tar or zip archive of one';
+  const next = `name the directory that has ${manifestName}`;
+  if (!existsSync(path)) throw new ClusterError('usage', `${path} does not exist`, { wanted, next });
+  if (options.version !== undefined && !specPatterns.version.test(options.version)) {
+    throw new ClusterError('usage', 'invalid version', {
+      seen: `"${visible(options.version)}"`,
+      wanted: 'up to 64 letters, digits and . _ + ~ / @ : -, starting with a letter or digit',
+      next: 'use a version such as 1.8.0',
+    });
+  }
+  const archive = statSync(path).isDirectory()
+    ? null
+    : await unpackArchive(path, { wanted, next }, options.env ?? process.env);
+  try {
+    return await packProject(archive === null ? path : projectIn(archive.dir), { ...options, path });
+  } catch (thrown) {
+    if (!(thrown instanceof Error && 'syscall' in thrown)) throw thrown;
+    const remedy =
+      ['ENOSPC', 'EDQUOT'].includes(errno(thrown)) || thrown.syscall === 'mkdtemp'
+        ? 'set TMPDIR to a directory with free space'
+        : `make that file readable, or list it in ${ignoreFile}`;
+    throw new ClusterError('disk', `cannot pack ${path}`, { seen: visible(thrown.message, 400), next: remedy }, thrown);
+  } finally {
+    await archive?.remove();
+  }
+}
+
+/** An archive has the project at its top, or in its only directory. */
+function projectIn(unpacked: string): string {
+  const [only, ...others] = readdirSync(unpacked, { withFileTypes: true }).filter(
+    ({ name }) => !/^(__MACOSX$|\._)/.test(name),
+  );
+  const project = only?.isDirectory() && others.length === 0 ? join(unpacked, only.name) : unpacked;
+  // These files are read before the links are checked, so they must not lead to other files of this machine.
+  for (const file of [findManifest(project), join(project, ignoreFile)]) {
+    if (file === null || lstatSync(file, { throwIfNoEntry: false })?.isFile() !== false) continue;
+    throw new ClusterError('release-invalid', `${basename(file)} in the archive is not a regular file`, {
+      next: 'replace it with a file',
+    });
+  }
+  return project;
+}
+
+function loadManifest(project: string, { path, manifestText }: PackOptions): Manifest {
+  if (manifestText !== undefined) return parseManifest(manifestText);
+  const file = findManifest(project);
+  if (file !== null) return parseManifest(readFileSync(file), basename(file));
+  throw new ClusterError('not-found', `${path} has no ${manifestName}`, {
+    next: 'create it with two lines such as `name: shop` and `run: node server.js`',
+  });
+}
+
+async function packProject(project: string, options: PackOptions): Promise<PackedService> {
+  const { env = process.env, manifestText } = options;
+  const manifest = loadManifest(project, options);
+  // A repository in an archive is never asked, because its configuration can run programs.
+  const git: Git = async (...args) => (project === options.path ? askGit(project, args, env) : '');
+  const temporary = realpathSync(mkdtempSync(join(env.TMPDIR || '/var/tmp', 'claudecluster-service-')));
+  const done = (): Promise<void> => rm(temporary, { recursive: true, force: true });
+  const dir = join(temporary, 'release');
+  const add = (file: string, text: string): void => {
+    writeFileSync(join(dir, file), text, { flag: 'wx' });
+    chmodSync(join(dir, file), 0o444);
+  };
+  try {
+    const notes = await copyProject(project, dir);
+    if (manifestText !== undefined && findManifest(dir) === null) add(manifestName, manifestText);
+    prepareProgram(dir, 'run', manifest.run);
+    if (manifest.health.kind === 'exec') prepareProgram(dir, 'health.exec', manifest.health.argv);
+    if (Object.keys(readPackageJson(dir)?.dependencies ?? {}).length > 0 && !existsSync(join(dir, 'node_modules'))) {
+      notes.push(
+        'package.json has dependencies, but the release has no node_modules. Hosts install nothing: run `npm ci` first.',
+      );
+    }
+    const spec: ServiceSpec = {
+      v: 1,
+      ...manifest,
+      version: options.version ?? (await chooseVersion(project, dir, git)),
+    };
+    mkdirSync(join(dir, metadataDir));
+    chmodSync(join(dir, metadataDir), 0o755);
+    add(specFile, `${JSON.stringify(spec)}\n`);
+    const tree = await hashRelease(dir, 'service');
+    const release = { buildHash: tree.hash, version: spec.version, gitCommit: await git('rev-parse', 'HEAD') };
+    add(serviceStampFile, `${JSON.stringify(serviceStamp(release, new Date().toISOString()))}\n`);
+    return { dir, version: checkServiceTree(spec.name, dir, tree), spec, sizeBytes: tree.totalBytes, notes, done };
+  } catch (thrown) {
+    await done();
+    throw thrown;
+  }
+}
+
+type Git = (...args: string[]) => Promise<string>;
+
+async function chooseVersion(project: string, copy: string, git: Git): Promise<string> {
+  const declared = readPackageJson(project)?.version ?? '';
+  if (specPatterns.version.test(declared)) return declared;
+  const [commit, changes] = await Promise.all([
+    git('describe', '--tags', '--always'),
+    git('status', '--porcelain', '--untracked-files=no', '.'),
+  ]);
+  const described = changes === '' ? commit : `${commit}-dirty`;
+  return specPatterns.version.test(described)
+    ? described
+    : `0.0.0+${(await hashRelease(copy, 'service')).hash.slice(0, 8)}`;
+}
+
+/** Checks a program that is part of the release, and makes it executable: zip files and Windows lose that mode. */
+function prepareProgram(dir: string, field: string, [program = '']: string[]): void {
+  if (!program.includes('/') || program.startsWith('/') || program.includes('$')) return;
+  const cannotRun = (seen: string, next: string): ClusterError =>
+    new ClusterError('release-invalid', `${field}: ${visible(program)} cannot run`, { seen, next });
+  const path = join(dir, program);
+  const stats = path.startsWith(`${dir}/`) ? lstatSync(path, { throwIfNoEntry: false }) : undefined;
+  if (stats === undefined || stats.isDirectory())
+    throw cannotRun('the release has no such file', `build it first, and check ${ignoreFile}`);
+  // A link may lead to a program of the host.
+  if (!existsSync(path) || !realpathSync.native(path).startsWith(`${dir}/`) || !statSync(path).isFile()) return;
+  if (/^#![^\n]*\r\n/.test(readProjectFile(dir, program)))
+    throw cannotRun('its first line ends with CRLF', 'save it with Unix line endings');
+  chmodSync(path, 0o555);
+}

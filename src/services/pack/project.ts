@@ -1,0 +1,41 @@
+/** Reads what a project says about itself, in its files or in git. A missing or malformed source says nothing. */
+import { execFile } from 'node:child_process';
+import { statSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { parseAs } from '../../base/parse-as.ts';
+import { readUserText } from '../../base/user-text.ts';
+
+/** Returns '' unless the path is a readable file of at most a megabyte. */
+export function readProjectFile(dir: string, name: string): string {
+  try {
+    const stats = statSync(join(dir, name));
+    return stats.isFile() && stats.size <= 1 << 20 ? readUserText(join(dir, name)) : '';
+  } catch {
+    return '';
+  }
+}
+
+const text = z.string().optional().catch(undefined);
+const packageSchema = z.object({
+  name: text,
+  version: text,
+  main: text,
+  scripts: z.object({ start: text }).optional().catch(undefined),
+  dependencies: z.record(z.string(), z.unknown()).optional().catch(undefined),
+});
+
+export function readPackageJson(dir: string): z.infer<typeof packageSchema> | null {
+  const parsed = parseAs(readProjectFile(dir, 'package.json'), packageSchema);
+  return 'value' in parsed ? parsed.value : null;
+}
+
+/** Returns the output, or '' if git fails or is missing. It never writes to the repository. */
+export function askGit(dir: string, args: string[], env: NodeJS.ProcessEnv): Promise<string> {
+  const argv = ['--no-optional-locks', '-c', 'core.fsmonitor=false', ...args];
+  return new Promise((done) => {
+    execFile('git', argv, { cwd: dir, env, timeout: 10_000, maxBuffer: 1 << 26 }, (error, stdout) =>
+      done(error === null ? stdout.trim() : ''),
+    );
+  });
+}
