@@ -4,13 +4,13 @@
  */
 import { join } from 'node:path';
 import { checkHashPrefix, isBuildHash, resolveHashPrefix } from '../base/build-hash.ts';
+import { rshCommand } from '../base/rsh-command.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { type Context, configFile, type GlobalOptions, jsonLine } from '../front/context.ts';
 import { parseCount, parseDuration } from '../front/duration.ts';
 import { type ExitCode, exit, exitOfError } from '../front/exit-codes.ts';
 import { errorLines } from '../front/render/error.ts';
 import { paintAll } from '../front/render/text.ts';
-import { rshCommand } from '../front/rsh-command.ts';
 import { hostPaths } from '../host/managers/systemd/host-paths.ts';
 import { loadNodeCommandDeps } from './compose/node-command-deps.ts';
 

@@ -2,13 +2,17 @@
  * The Control API of workers and excluded voters. Every call redirects the client to a voter (grpc/failover-client.ts).
  */
 import type { Control } from '../cluster/control/control-api.ts';
+import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import { ClusterError } from '../errors.ts';
 import type { VoterList } from '../members/ask-voters.ts';
 import { describeExclusion } from '../members/bootstrap.ts';
 import type { VoterExclusion } from '../members/generation.ts';
 
 /** @param voterList the voters that this worker currently knows */
-export function workerControl(nodeId: string, voterList: Pick<VoterList, 'dialOrder' | 'voterIds'>): Control {
+export function workerControl(
+  nodeId: string,
+  voterList: Pick<VoterList, 'dialOrder' | 'voterIds'>,
+): Control & ServiceControl {
   const redirectError = (): ClusterError => {
     const [known, voterIds] = [voterList.dialOrder(), voterList.voterIds()];
     const list = known.length === 0 ? 'none known yet' : known.join(', ');
@@ -30,7 +34,7 @@ export function workerControl(nodeId: string, voterList: Pick<VoterList, 'dialOr
 }
 
 /** Redirects clients from an excluded voter to the recovered cluster (ADR 35). */
-export function excludedVoterControl(nodeId: string, where: VoterExclusion): Control {
+export function excludedVoterControl(nodeId: string, where: VoterExclusion): Control & ServiceControl {
   const detail = {
     nodeId,
     seen: describeExclusion(where),
@@ -42,7 +46,7 @@ export function excludedVoterControl(nodeId: string, where: VoterExclusion): Con
   return redirectingControl(() => new ClusterError('unavailable', `${nodeId} was excluded by a recovery`, detail));
 }
 
-function redirectingControl(redirectError: () => ClusterError): Control {
+function redirectingControl(redirectError: () => ClusterError): Control & ServiceControl {
   const refuse = async (): Promise<never> => {
     throw redirectError();
   };
@@ -65,5 +69,8 @@ function redirectingControl(redirectError: () => ClusterError): Control {
     changeNotices: refuse,
     openSession: refuse,
     checkCertificate: refuse,
+    list: refuse,
+    show: refuse,
+    create: refuse,
   };
 }

@@ -62,6 +62,8 @@ export interface HealthReportDeps {
   looked(): Pick<NodeHealth, 'damage' | 'lastLookMsAgo'>;
   /** True if the node has no direct access to the store. */
   needsVoter: boolean;
+  /** The deployment that holds the host. Never throws. Default: none. */
+  heldBy?(): NodeHealth['heldBy'] | null;
   /** Identifies the last recovery of its cluster; undefined if there is none to report. */
   founding?: (() => string | undefined) | undefined;
   /** The etcd that its next start would use, or undefined if unknown. Never rejects. Absent if it runs none. */
@@ -100,6 +102,7 @@ export async function healthReport(deps: HealthReportDeps): Promise<NodeHealth> 
   const lastRollback = read('last rollback', null, () => readLastRollback(deps.base));
   const epoch = read('epoch', 0, () => deps.epoch());
   const waitsFor = deps.waitsFor();
+  const heldBy = deps.heldBy?.();
   const founding = read('founding', undefined, () => deps.founding?.());
   return {
     nodeId: deps.nodeId,
@@ -124,6 +127,7 @@ export async function healthReport(deps: HealthReportDeps): Promise<NodeHealth> 
     ...(space.freeInodes === null ? {} : { diskFreeInodes: space.freeInodes, diskReserveInodes: space.reserveInodes }),
     heartbeatMs: deps.heartbeatMs,
     ...(waitsFor === null ? {} : { waitsFor }),
+    ...(heldBy ? { heldBy } : {}),
     ...(deps.needsVoter ? { needsVoter: true } : {}),
     ...(founding === undefined ? {} : { founding }),
     ...(nextEtcd === undefined ? {} : { nextEtcd }),

@@ -6,6 +6,7 @@ import { agreedProtocol, firstProtocol } from '../cluster/journal/agreed-protoco
 import { asClusterError } from '../errors.ts';
 import type { LiveMembership } from '../members/membership.ts';
 import { holdersOf, type News, votersOf } from '../members/news.ts';
+import { maxReportBytes } from '../members/records.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Store } from '../ports/store.ts';
@@ -33,6 +34,8 @@ export interface WorkerNews {
   run(signal: AbortSignal): Promise<void>;
 }
 
+const largeReportsProtocol = 3;
+
 /** Only the head of the record is parsed, so the cost does not grow with the cluster (P12). */
 const headSchema = z.looseObject({ id: z.string(), target: z.looseObject({ buildHash: z.string() }) });
 
@@ -48,7 +51,12 @@ export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
   };
   membership.onChange(() => {
     const { nodes } = membership.lastView();
-    applyChange({ ...votersOf(nodes), holders: holdersOf(nodes) });
+    const hasOlderVoter = nodes.some((one) => one.role === 'voter' && one.protocol.max < largeReportsProtocol);
+    applyChange({
+      ...votersOf(nodes),
+      holders: holdersOf(nodes),
+      reportBytes: hasOlderVoter ? undefined : maxReportBytes,
+    });
   });
 
   const poll = async (): Promise<void> => {

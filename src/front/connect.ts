@@ -12,7 +12,7 @@ import { watchResilient } from '../grpc/watch-resilient.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Transfer } from '../ports/transfer.ts';
 import { pushRelease } from '../release/transfer.ts';
-import { rshCommand } from './rsh-command.ts';
+import { rshCommand } from '../base/rsh-command.ts';
 import type { NodeEndpoint, Session } from './session.ts';
 
 /** Long enough for a complete release over a slow connection. */

@@ -7,6 +7,7 @@
 import { z } from 'zod';
 import { exchangeLine, serveLines } from '../base/line-socket.ts';
 import { nodePaths } from '../base/paths.ts';
+import { isServiceName } from '../base/service-names.ts';
 import { asClusterError, ClusterError, type ErrorDetail, errorCodes } from '../errors.ts';
 import type { NodeRole } from '../ports/membership.ts';
 import { type AuditHead, auditHeadSchema } from './audit/line.ts';
@@ -33,6 +34,8 @@ export interface FetchQuery {
   release: string;
   /** True if the querying node knows that the signer revoked the release. */
   revoked: boolean;
+  /** Asks about the releases of this service instead. Absent: claudecluster's own. */
+  service?: string | undefined;
 }
 
 /** The cluster's record of a node, which determines what its certificate permits. */
@@ -54,7 +57,13 @@ const querySchema = z.discriminatedUnion('ask', [
   z.looseObject({ ask: z.literal('epoch') }),
   z.looseObject({ ask: z.literal('update-ended'), updateId: z.string().min(1) }),
   z.looseObject({ ask: z.literal('who-is'), nodeId: z.string().min(1) }),
-  z.looseObject({ ask: z.literal('may-fetch'), nodeId: z.string().min(1), release: z.string(), revoked: z.boolean() }),
+  z.looseObject({
+    ask: z.literal('may-fetch'),
+    nodeId: z.string().min(1),
+    release: z.string(),
+    revoked: z.boolean(),
+    service: z.string().refine(isServiceName).optional(),
+  }),
   z.looseObject({ ask: z.literal('audit'), head: auditHeadSchema.nullable() }),
   z.looseObject({ ask: z.literal('renew') }),
 ]);

@@ -23,6 +23,7 @@ export type HeartbeatFields = Pick<
   | 'damaged'
   | 'host'
   | 'certificate'
+  | 'services'
   | 'protocol'
   | 'memberId'
 >;

@@ -282,6 +282,7 @@ export function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
     ...(live.damaged === true ? { damaged: true } : {}),
     ...(live.via === undefined ? {} : { via: live.via }),
     ...(live.healthy === undefined ? {} : { healthy: live.healthy }),
+    ...(live.services === undefined ? {} : { services: live.services }),
     ...(live.host === undefined ? {} : { host: live.host }),
     ...(live.certificate === undefined ? {} : { certificate: live.certificate }),
     ...(clockAheadMs === undefined ? {} : { clockAheadMs }),

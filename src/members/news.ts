@@ -26,6 +26,8 @@ export const newsSchema = z.object({
    * rotation.
    */
   cas: z.object({ id: z.string(), step: z.enum(caSteps), trusted: z.string(), issuer: z.string() }).optional(),
+  /** The largest report that every voter accepts. Absent while a voter runs an older build. */
+  reportBytes: z.int().positive().optional(),
   /** A few of the nodes that run each release. */
   holders: z.array(holder).default([]),
 });

@@ -5,6 +5,11 @@
  */
 import { z } from 'zod';
 import type { NodeRole } from '../ports/membership.ts';
+import { instancesSchema } from './instances.ts';
+
+/** The largest record that a voter accepts from a worker, and the limit of voters before protocol 3. */
+export const maxReportBytes = 64 * 1024;
+export const olderReportBytes = 8 * 1024;
 
 const releaseRef = z.looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() });
 const protocol = z.looseObject({ min: z.int(), max: z.int() });
@@ -44,6 +49,8 @@ export const nodeRecordSchema = z.looseObject({
   wall: z.string().optional(),
   /** How far a worker's clock is ahead of its voter's. Absent below one minute, and for older builds. */
   clockAheadMs: z.number().optional(),
+  /** Its instances, by service. Absent if it has none, and for older builds. */
+  services: instancesSchema.optional(),
   protocol,
   /** In hex. A hand-over attaches the leadership to this lease. */
   leaseId: z.string(),

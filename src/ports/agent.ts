@@ -123,6 +123,8 @@ export interface NodeHealth {
   founding?: string;
   /** Absent for workers, with external etcd, and in older releases. */
   nextEtcd?: NextEtcd;
+  /** The deployment that holds this host. The node's own update waits for it. Absent: none. */
+  heldBy?: { service: string; updateId: string };
 }
 
 export interface Task {

@@ -50,6 +50,8 @@ export interface ServiceHost {
   names(): string[];
   /** The base directory, which the daemon can read. */
   baseOf(name: string): string;
+  /** The directory of the guard's files of this boot. Default: `run/` in the base directory. */
+  runDirOf?(name: string): string;
   /** Creates and returns the base directory that the daemon fetches releases into. It may equal `baseOf`. */
   inboxOf(name: string): string;
   /** Requests for one service run in order, and never delay those for another service. */

@@ -37,12 +37,14 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
   }
   const config = loadNodeConfig(paths.nodeConfig);
   const { nodeId, base } = config;
-  const [{ leaveCluster, statusUnlessRemoved }, { issuingKeysFile }] = await Promise.all([
+  const [{ leaveCluster, refuseRunningServices, statusUnlessRemoved }, { issuingKeysFile }] = await Promise.all([
     import('../host/leave-cluster.ts'),
     import('../../grpc/trust.ts'),
   ]);
   const status = await statusUnlessRemoved(ctx, paths, config);
   refuseDuringUpdate(status, nodeId, existsSync(nodePaths(base).trial));
+  const { createSystemdHost } = await import('../../services/systemd/host.ts');
+  refuseRunningServices(createSystemdHost({ paths, clock: ctx.clock }), nodeId, status);
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   if (!(await confirmLeave(ctx, status === null ? null : faultToleranceWarning(status, nodeId), options))) {
     await report('Nothing was changed.');

@@ -3,7 +3,7 @@
  * are needed (P9).
  */
 import type { ExitCode } from '../../front/exit-codes.ts';
-import { parseRshArguments } from '../../front/rsh-command.ts';
+import { parseRshArguments } from '../../base/rsh-command.ts';
 
 export async function rsh(argv: string[]): Promise<ExitCode> {
   const { configFile, nodeId, address, service, rsyncArgv } = parseRshArguments(argv);

@@ -9,7 +9,10 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Context } from '../../front/context.ts';
 import type { Session } from '../../front/session.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { refuseWithServices } from '../../members/instances.ts';
 import { leaveAnswerSchema } from '../../members/node-requests.ts';
+import { openTrialOf } from '../../services/agent/hold.ts';
+import type { ServiceHost } from '../../services/service-host.ts';
 import { askAsNode } from './ask-as-node.ts';
 
 /** The fields of a client configuration that say which nodes to contact. */
@@ -36,6 +39,31 @@ export async function statusUnlessRemoved(
   } finally {
     await own.close();
   }
+}
+
+/**
+ * Reads the host's own files, because the daemon may be down. Throws ClusterError 'refused'.
+ * @param status null if the cluster has removed the node, and so cannot stop its services any more
+ */
+export function refuseRunningServices(
+  host: Pick<ServiceHost, 'names' | 'baseOf' | 'process'>,
+  nodeId: string,
+  status: Pick<ClusterStatus, 'nodes'> | null,
+): void {
+  const runs = (name: string): boolean =>
+    (host.process(name)?.state ?? 'stopped') !== 'stopped' || openTrialOf(host.baseOf(name)) !== null;
+  const running = host.names().filter(runs);
+  if (status === null && running.length > 0) {
+    const next = `systemctl disable --now ${running.map((name) => `claudecluster-service@${name}`).join(' ')}`;
+    const message = `${nodeId} was removed from the cluster, but still runs ${running.join(', ')}`;
+    throw new ClusterError('refused', message, { nodeId, next });
+  }
+  const others = (status?.nodes ?? []).filter((one) => one.nodeId !== nodeId && one.status !== 'pending_approval');
+  refuseWithServices(
+    nodeId,
+    running,
+    others.map((one) => one.nodeId),
+  );
 }
 
 async function isRemoved(ctx: Context, paths: HostPaths, { advertise, tls }: NodeConfig): Promise<boolean> {

@@ -6,6 +6,7 @@ import { issueCert } from '../../grpc/ca.ts';
 import { fingerprint, readIssuingCas, readTrust } from '../../grpc/trust.ts';
 import { refuseDuringCaRotation } from '../../members/ca-steps.ts';
 import type { MemberAnswer, MemberRequest } from '../../members/client-requests.ts';
+import { refuseWithServices, runningServices } from '../../members/instances.ts';
 import { memberOf } from '../../members/peer-address.ts';
 import { type Revocation, rootAt } from '../../members/revocations.ts';
 import { createToken, listTokens, revokeToken, tokenText } from '../../members/tokens.ts';
@@ -41,6 +42,10 @@ export async function changeMembers(
 ): Promise<MemberAnswer> {
   if (request.do === 'remove') {
     const { node } = request;
+    // An offline node reports no services, so it can always be removed. A revocation never waits for services.
+    const nodes = (await deps.membership.getAllNodes()).filter((one) => one.status !== 'pending_approval');
+    const others = nodes.map((one) => one.nodeId).filter((one) => one !== node);
+    refuseWithServices(node, runningServices(nodes.find((one) => one.nodeId === node)?.services), others);
     const removed = await removeNode(deps, request, by);
     await revokeNode(deps, { who: node, why: 'removed from the cluster', leaves: leavesItself(node, by) }, by);
     return { removed };

@@ -29,6 +29,7 @@ import { healthReport } from '../self-health.ts';
 import type { NodeContext } from './context.ts';
 import { composeReleases } from './releases.ts';
 import type { SelfStatus } from './self.ts';
+import type { LocalServices } from './services.ts';
 
 export interface AgentParts {
   self: SelfStatus;
@@ -40,6 +41,7 @@ export interface AgentParts {
   tasks: TaskRegistry;
   nodeSocket: NodeSocket;
   questions: ClusterQueries;
+  services: LocalServices;
   /** What the update waits for, if this node is the leader. */
   waitsFor(): LiveWait | null;
   /** The etcd that its next start would use. Absent if it runs none. */
@@ -50,7 +52,7 @@ type AgentService = ReturnType<typeof createAgentService>;
 
 export function composeAgent(
   context: NodeContext,
-  { self, touch, appliedIndex, verifier, tasks, nodeSocket, questions, waitsFor, nextEtcd }: AgentParts,
+  { self, touch, appliedIndex, verifier, tasks, nodeSocket, questions, services, waitsFor, nextEtcd }: AgentParts,
 ): AgentService {
   const { config, clock, logger, incarnation, release } = context;
   const { nodeId, base, own, service, heartbeatMs } = config;
@@ -88,6 +90,7 @@ export function composeAgent(
         needsVoter: config.etcd === undefined,
         founding: () => recoveredGeneration(context.boot.data),
         nextEtcd,
+        heldBy: services.heldBy,
       }),
     drain: async ({ draining, epoch }) => {
       await nodeSocket.admit(Number(epoch)); // P6
@@ -98,6 +101,7 @@ export function composeAgent(
     },
     lastChanges: (count) => lastChanges(nodePaths(own).audit, count),
     needFetchRight: createFetchRights({ base, questions, clock }),
+    services: services.served,
     serveRsync: releases.serve,
     finishPush: releases.finishPush,
   });

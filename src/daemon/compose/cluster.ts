@@ -3,9 +3,12 @@
  * and the Control API.
  */
 import { createWebhookSender } from '../../adapters/webhooks.ts';
+import { serviceOfId } from '../../base/service-names.ts';
+import { answerClusterQueries } from '../../cluster/answer-queries.ts';
 import { type Backups, createBackups } from '../../cluster/backups.ts';
 import { createControl } from '../../cluster/control/control.ts';
 import type { Control } from '../../cluster/control/control-api.ts';
+import { createDeployments, type Deployments } from '../../cluster/deployments/deployments.ts';
 import { createJournal, type Journal } from '../../cluster/journal/journal.ts';
 import { createLeadership, type LeadershipHandle } from '../../cluster/leadership/leadership.ts';
 import { changeReceivers } from '../../cluster/notifications/change-receivers.ts';
@@ -13,12 +16,14 @@ import { runNotifications } from '../../cluster/notifications/deliver.ts';
 import { type ClusterNotification, cloudEvent, messageFor } from '../../cluster/notifications/notification.ts';
 import type { Receiver } from '../../cluster/notifications/receivers.ts';
 import { createRaft, type RaftView } from '../../cluster/raft.ts';
+import { isEnded } from '../../cluster/update/record.ts';
 import { RollingUpdater } from '../../cluster/updater.ts';
 import { ClusterError } from '../../errors.ts';
 import type { GrpcClientPool } from '../../grpc/client-pool.ts';
 import { createControlClient } from '../../grpc/control-client.ts';
 import { refusalOfPem } from '../../grpc/revoked.ts';
 import { saveBackup } from '../../host/backup/save.ts';
+import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import { runNotificationHook } from '../../host/hooks.ts';
 import { localReleases } from '../../host/local-releases.ts';
 import { knownClusterId } from '../../members/bootstrap-files.ts';
@@ -46,6 +51,9 @@ export interface ClusterParts {
   journal: Journal;
   updater: RollingUpdater;
   control: Control;
+  deployments: Deployments;
+  /** Answers the cluster queries of a node. */
+  answers(nodeId: string): ClusterQueries;
   backups: Backups;
 }
 
@@ -104,8 +112,36 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
     stragglers: config.stragglers,
     ...(usesExternalEtcd(config) ? {} : { backups }),
   });
-  const control = composeControl(context, deps, { raft, journal, updater });
-  return { leadership, raft, journal, updater, control, backups };
+  const agents = clientPool.serviceAgents;
+  const deployments = createDeployments({
+    store,
+    membership,
+    raft,
+    agents,
+    clock,
+    logger,
+    selfNodeId: nodeId,
+    heartbeatMs,
+  });
+  const control = deployments.route(composeControl(context, deps, { raft, journal, updater }));
+  const answers = (caller: string): ClusterQueries =>
+    withDeployments(answerClusterQueries({ store, raft, clock, journal }, caller), deployments);
+  return { leadership, raft, journal, updater, control, backups, deployments, answers };
+}
+
+/** Answers the queries about a service from its own records. */
+function withDeployments(queries: ClusterQueries, deployments: Deployments): ClusterQueries {
+  return {
+    ...queries,
+    async updateEnded(id) {
+      const service = serviceOfId(id);
+      if (service === null) return queries.updateEnded(id);
+      const record = await deployments.journalOf(service).get(id);
+      return record === null || isEnded(record);
+    },
+    mayFetch: (query) =>
+      query.service === undefined ? queries.mayFetch(query) : deployments.mayFetch(query.nodeId, query.service),
+  };
 }
 
 function composeControl(
@@ -198,13 +234,14 @@ export interface NotificationParts {
   store: Store;
   journal: Journal;
   control: Pick<Control, 'status'>;
+  deployments: Deployments;
   clusterId: string;
   leads(): boolean;
 }
 
 export function composeNotifications(
   { config, clock, logger, ending }: NodeContext,
-  { store, journal, control, clusterId, leads }: NotificationParts,
+  { store, journal, control, deployments, clusterId, leads }: NotificationParts,
 ): (signal: AbortSignal) => Promise<void> {
   const { own: base, nodeId, heartbeatMs, hooks } = config;
   const { notice: hook } = hooks;
@@ -217,6 +254,7 @@ export function composeNotifications(
         clock,
         logger,
         leads,
+        deployments,
         status: () => control.status(),
         send: createNotificationSender(clusterId),
         hook:

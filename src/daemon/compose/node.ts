@@ -1,7 +1,8 @@
 /**
  * Assembles a node for its role. ../lifecycle/node.ts starts and stops the result.
  *
- * - Every node: context.ts (configuration, release, certificates), self.ts (own status), agent.ts (AgentService).
+ * - Every node: context.ts (configuration, release, certificates), self.ts (own status), agent.ts (AgentService),
+ *   services.ts (the applications on its host).
  * - A worker: worker.ts.
  * - A voter: voter.ts, which lists its parts.
  */

@@ -4,6 +4,7 @@ import { systemClock } from '../../adapters/system-clock.ts';
 import { callRootHelper } from '../../host/managers/systemd/helper-client.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { rsyncUnits } from '../../host/managers/systemd/sandboxed-jobs.ts';
+import type { Transfer } from '../../ports/transfer.ts';
 import { type DiskSpace, readDiskSpace } from '../../release/disk-space.ts';
 import { holdsRuntime } from '../../release/runtime.ts';
 import { handOverRuntime } from '../../release/stage.ts';
@@ -30,10 +31,13 @@ export interface OwnReleases {
 
 type Bounds = Pick<NodeConfig, 'base' | 'own' | 'diskReserveBytes' | 'pushBytesMax' | 'releases'>;
 
+export const transferOf = (config: Bounds): Transfer =>
+  isInstalled(config) ? sandboxedRsync(rsyncUnits(hostPaths())) : rsync;
+
 export function composeReleases(config: Bounds): OwnReleases {
   const { base, own, diskReserveBytes: reserveBytes, pushBytesMax } = config;
   const admit = admitReleases(config);
-  const transfer = isInstalled(config) ? sandboxedRsync(rsyncUnits(hostPaths())) : rsync;
+  const transfer = transferOf(config);
   return {
     serve: (request) => {
       const where = request.direction === 'pull' ? { base } : { base: own, store: base };

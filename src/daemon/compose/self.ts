@@ -39,11 +39,13 @@ export interface SelfStatusDeps {
   /** True while an operator or an update drains the node. A shutdown also drains it. */
   draining(): boolean;
   written: HeartbeatLoop['written'];
+  /** The node's instances. They never affect its health. */
+  instances(): Pick<HeartbeatFields, 'services'>;
 }
 
 export function composeSelfStatus(
   context: NodeContext,
-  { member, verifier, draining, written }: SelfStatusDeps,
+  { member, verifier, draining, written, instances }: SelfStatusDeps,
 ): SelfStatus {
   const { config, state, version, release } = context;
   const { nodeId, base, heartbeatMs } = config;
@@ -82,6 +84,7 @@ export function composeSelfStatus(
       healthy: isHealthy(),
       ...(verifier.looked().damage.length > 0 ? { damaged: true } : {}),
       ...hostPart(),
+      ...instances(),
       certificate: { ...certificate(), ...(state.cas === '' ? {} : { cas: state.cas }) },
       protocol: version.protocol,
       memberId: state.memberId,

@@ -1,6 +1,5 @@
 /** Assembles what a voter serves: the node socket, the gRPC services, metrics and the page. */
 
-import { answerClusterQueries } from '../../cluster/answer-queries.ts';
 import { readClusterEpoch } from '../../cluster/quorum-check.ts';
 import { createGrpcServer, type GrpcServer } from '../../grpc/server.ts';
 import { createWorkerService } from '../../grpc/worker-service.ts';
@@ -19,9 +18,11 @@ import type { StoreContext } from './context.ts';
 import { watchNextEtcd, withEtcdCheck } from './etcd-binary.ts';
 import { serveMetrics } from './metrics.ts';
 import { serveVoterPage } from './page.ts';
+import type { LocalServices } from './services.ts';
 
 export interface VoterServiceParts {
   work: LocalWork;
+  local: LocalServices;
   attached: Attached;
   /** Null if the write probe is disabled. */
   probe: WriteProbe | null;
@@ -38,16 +39,15 @@ export interface VoterServices {
 export function composeVoterServices(
   context: StoreContext,
   core: VoterCore,
-  { work, attached, probe, renew }: VoterServiceParts,
+  { work, local, attached, probe, renew }: VoterServiceParts,
 ): VoterServices {
   const { config, managed, clock, logger, tls, audit, revoked } = context;
   const { nodeId, own, listen } = config;
   const { data } = context.boot;
-  const { presence, raft, journal, control } = core;
+  const { presence, raft, journal, control, deployments, answers } = core;
   const { store, admin } = core.stores;
   const { membership } = presence;
   const { tasks, verifier } = work;
-  const answers = (caller: string) => answerClusterQueries({ store, raft, clock, journal }, caller);
   const nextEtcd = managed === null ? undefined : watchNextEtcd(managed.binary, clock);
   const nodeSocket = createNodeSocket({
     base: own,
@@ -55,7 +55,9 @@ export function composeVoterServices(
     nodeId,
     clock,
     logger,
-    questions: nextEtcd === undefined ? answers(nodeId) : withEtcdCheck(answers(nodeId), { nodeId, nextEtcd, raft }),
+    questions: local.withHostHold(
+      nextEtcd === undefined ? answers(nodeId) : withEtcdCheck(answers(nodeId), { nodeId, nextEtcd, raft }),
+    ),
     warm: () => Promise.allSettled([raft.getPeers(), readClusterEpoch(store)]),
     draining: presence.isDraining,
   });
@@ -67,6 +69,7 @@ export function composeVoterServices(
     tasks,
     nodeSocket,
     questions: answers(nodeId),
+    services: local,
     waitsFor: () => core.updater.waitsFor(),
     ...(nextEtcd === undefined ? {} : { nextEtcd }),
   });
@@ -89,9 +92,10 @@ export function composeVoterServices(
   return {
     listen: async () => {
       await nodeSocket.listen();
-      const facts = { leads: raft.isLeader, control, journal, store, probe };
+      void local.run(context.ending.signal);
+      const facts = { leads: raft.isLeader, control, journal, store, probe, deployments };
       void serveMetrics(context, presence, facts, context.ending.signal);
-      void serveVoterPage(context, control, context.ending.signal);
+      void serveVoterPage(context, { control, services: deployments.control }, context.ending.signal);
       const addressOf = async (id: string): Promise<string | null> =>
         (await membership.getAllNodes()).find((one) => one.nodeId === id)?.address || null;
       return createGrpcServer({
@@ -99,6 +103,7 @@ export function composeVoterServices(
         tls,
         agent,
         control,
+        services: deployments.control,
         addressOf: addressOf,
         workers,
         rights,

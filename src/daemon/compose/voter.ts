@@ -9,7 +9,6 @@
  * - voter-exclusion.ts: detects a recovery that excluded this voter
  */
 
-import { answerClusterQueries } from '../../cluster/answer-queries.ts';
 import { supersedeOlderLeader } from '../../cluster/leadership/supersede.ts';
 import { watchDamaged } from '../../cluster/reconcilers/damaged-releases.ts';
 import { runSelfMaintenance } from '../../cluster/self-maintenance.ts';
@@ -17,6 +16,8 @@ import { GrpcClientPool } from '../../grpc/client-pool.ts';
 import { createAttached } from '../../members/attached.ts';
 import { isNamed, knownClusterId } from '../../members/bootstrap-files.ts';
 import { readExclusion } from '../../members/generation.ts';
+import { servicesField } from '../../members/instances.ts';
+import { maxReportBytes } from '../../members/records.ts';
 import { reportAuditHead } from '../audit-head.ts';
 import { createVoterLifecycle } from '../lifecycle/node.ts';
 import type { NodeLifecycle } from '../lifecycle/parts.ts';
@@ -27,6 +28,7 @@ import type { LocalWork } from './agent.ts';
 import { composeCluster, composeNotifications, composePresence, type VoterCore } from './cluster.ts';
 import type { StoreContext } from './context.ts';
 import { composeMember, composeStores } from './etcd.ts';
+import { composeServices, type LocalServices } from './services.ts';
 import { runAdmission } from './voter-admission.ts';
 import { composeVoterCertificates } from './voter-certificates.ts';
 import { composeExclusionCheck } from './voter-exclusion.ts';
@@ -52,19 +54,35 @@ export function composeVoter(
   const stores = composeStores(context);
   const { store, admin } = stores;
   const member = composeMember(context);
-  const presence = composePresence(context, { stores, member, verifier, draining: tasks.draining });
+  const instances = () => servicesField(local.summaries(), maxReportBytes);
+  const presence = composePresence(context, { stores, member, verifier, instances, draining: tasks.draining });
   const clientPool = new GrpcClientPool({ tls });
   const { control: ownControl, ...cluster } = composeCluster(context, { stores, presence, clientPool });
   const exclusion = readExclusion(context.boot.data);
-  const control = exclusion === null ? ownControl : excludedVoterControl(nodeId, exclusion);
+  const redirect = exclusion === null ? null : excludedVoterControl(nodeId, exclusion);
+  const control = redirect ?? ownControl;
   const { raft, journal } = cluster;
-  const core: VoterCore = { ...cluster, control, stores, presence, clientPool };
+  const deployments = { ...cluster.deployments, control: redirect ?? cluster.deployments.control };
+  const questions = cluster.answers(nodeId);
+  const local: LocalServices = composeServices(context, {
+    questions,
+    touch: presence.heartbeat.touch,
+    draining: presence.isDraining,
+    exists: deployments.exists,
+  });
+  const core: VoterCore = { ...cluster, control, deployments, stores, presence, clientPool };
   const { workerNews, attached } = composeAttachedWorkers(context, core);
   const certificates = composeVoterCertificates(context, core, workerNews, restart);
   const { everyMs } = config.probe;
   const running = async (): Promise<string | null> => (await journal.current())?.id ?? null;
   const probe = everyMs === 0 ? null : createWriteProbe({ store, clock, nodeId, everyMs, running });
-  const services = composeVoterServices(context, core, { work, attached, probe, renew: certificates.renewal.renew });
+  const services = composeVoterServices(context, core, {
+    work,
+    local,
+    attached,
+    probe,
+    renew: certificates.renewal.renew,
+  });
   return createVoterLifecycle({
     ...context,
     ...presence,
@@ -82,7 +100,7 @@ export function composeVoter(
     repairReleases: (signal) =>
       watchDamaged({ ...presence, ...cluster, clientPool, clock, logger, heartbeatMs }, signal),
     notifications: composeNotifications(context, {
-      ...{ store, journal, control, leads: raft.isLeader },
+      ...{ store, journal, control, deployments, leads: raft.isLeader },
       clusterId: knownClusterId(context.boot) ?? '',
     }),
     supersede: (signal) => {
@@ -95,7 +113,6 @@ export function composeVoter(
     listen: services.listen,
     upkeep: async (signal) => {
       const mine = { base, own, nodeId, release: release.buildHash, healthy: presence.isHealthy };
-      const questions = answerClusterQueries({ store, raft, clock, journal }, nodeId);
       await Promise.all([
         runSelfMaintenance({ ...mine, store, clock, logger, heartbeatMs }, signal),
         probe?.run(signal),

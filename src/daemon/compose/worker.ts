@@ -14,8 +14,10 @@ import { isNamed } from '../../members/bootstrap-files.ts';
 import { callersFromVoters } from '../../members/callers.ts';
 import { reportedClock } from '../../members/clock-skew.ts';
 import { createHeartbeatLoop, createNodeLease, putOnLease } from '../../members/heartbeat.ts';
+import { servicesField } from '../../members/instances.ts';
 import { createLink, type DirectConnection, type Link } from '../../members/link.ts';
 import { createMembership } from '../../members/membership.ts';
+import { olderReportBytes } from '../../members/records.ts';
 import { registerMember } from '../../members/registration.ts';
 import { reportAuditHead } from '../audit-head.ts';
 import { createWorkerCaRotation } from '../certificates/follow-ca-rotation.ts';
@@ -30,7 +32,8 @@ import { composeAgent, type LocalWork } from './agent.ts';
 import { type NodeContext, storeContext } from './context.ts';
 import { composeStores } from './etcd.ts';
 import { serveMetrics } from './metrics.ts';
-import { composeSelfStatus, reportCaRotation } from './self.ts';
+import { composeSelfStatus, reportCaRotation, type SelfStatus } from './self.ts';
+import { composeServices } from './services.ts';
 
 export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: LocalWork): NodeLifecycle {
   const { config, clock, logger, tls, incarnation, state, audit, revoked } = context;
@@ -40,11 +43,15 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
   link.onNews((news) => {
     if (news.revoked !== undefined) revoked.learn(news.revoked);
   });
-  const self = composeSelfStatus(context, {
+  let failedReports = 0;
+  /** The voters may have returned to an older build, which refuses a large report and so never sends its news. */
+  const reportBytes = (): number => (failedReports > 1 ? undefined : link.news()?.reportBytes) ?? olderReportBytes;
+  const self: SelfStatus = composeSelfStatus(context, {
     member: null,
     verifier,
     draining: tasks.draining,
     written: () => heartbeat.written(),
+    instances: () => servicesField(services.summaries(), reportBytes()),
   });
   const needsVoter = config.etcd === undefined;
   const heartbeat = createHeartbeatLoop({
@@ -58,11 +65,15 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
       await link.report({ ...own, ...self.describe(), ...clocks, needsVoter }).catch((thrown: unknown) => {
         const { message, detail } = asClusterError(thrown);
         if (state.notReady !== '') state.notReady = [message, detail.seen, detail.next].filter(Boolean).join('; ');
+        failedReports += 1;
         throw thrown;
       });
+      failedReports = 0;
     },
   });
   const { questions } = link;
+  const { touch } = heartbeat;
+  const services = composeServices(context, { questions, touch, draining: self.isDraining, exists: null });
   const certificates = createRenewal({ ...context, issue: issueByVoter(nodeId, link.voters) });
   const cas = createWorkerCaRotation({
     ...context,
@@ -76,13 +87,12 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
     nodeId,
     clock,
     logger,
-    questions,
+    questions: services.withHostHold(questions),
     warm: async () => undefined, // The stream to its voter is always open.
     draining: self.isDraining,
   });
-  const { touch } = heartbeat;
   const nothing = { appliedIndex: async () => null, waitsFor: () => null };
-  const agent = composeAgent(context, { self, touch, verifier, tasks, nodeSocket, questions, ...nothing });
+  const agent = composeAgent(context, { self, touch, verifier, tasks, nodeSocket, questions, services, ...nothing });
   return createWorkerLifecycle({
     ...context,
     ...self,
@@ -94,6 +104,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
     certificates,
     listen: async () => {
       await nodeSocket.listen();
+      void services.run(context.ending.signal);
       void serveMetrics(context, self, null, context.ending.signal);
       const control = workerControl(nodeId, voterList);
       const rights = { callers: callersFromVoters(questions.whoIs, clock), olderBuilds: !isInstalled(config) };
@@ -107,6 +118,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
         tls,
         agent,
         control,
+        services: control,
         addressOf: addressOf,
         rights,
         revoked,

@@ -172,6 +172,7 @@ function setup(
     notifications: async () => undefined,
     upkeep: async () => undefined,
     backups: { run: async () => undefined },
+    deployments: { lead: async () => undefined, wake: () => undefined },
     supersede: async () => undefined,
     disconnect: recordCall('disconnected'),
   } as unknown as VoterParts;

@@ -1,6 +1,7 @@
 /** The parts that a node's lifecycle runs. compose/voter.ts and compose/worker.ts assemble them. */
 
 import type { Backups } from '../../cluster/backups.ts';
+import type { Deployments } from '../../cluster/deployments/deployments.ts';
 import type { Journal } from '../../cluster/journal/journal.ts';
 import type { LeadershipHandle } from '../../cluster/leadership/leadership.ts';
 import type { RaftView } from '../../cluster/raft.ts';
@@ -96,6 +97,7 @@ export interface VoterParts extends LifecycleParts {
   raft: RaftView;
   journal: Journal;
   updater: RollingUpdater;
+  deployments: Pick<Deployments, 'lead' | 'wake'>;
   backups: Pick<Backups, 'run'>;
   /** Sends notifications while this node is the leader, until the signal aborts. Never rejects. */
   notifications(signal: AbortSignal): Promise<void>;

@@ -29,7 +29,7 @@ interface RunningJobs {
   hints: Hints;
   stopKeeper(): Promise<void>;
   /** Ends with `ending`. */
-  leading: Promise<void>;
+  leading: Promise<unknown>;
 }
 
 export function createVoterRole(parts: VoterParts): RoleLifecycle {
@@ -87,7 +87,10 @@ function startJobs(parts: VoterParts, onUpdate: () => void): RunningJobs {
     workerNews.hint();
   });
   onUpdate();
-  leadership.onChange(() => updater.wake());
+  leadership.onChange(() => {
+    updater.wake();
+    parts.deployments.wake();
+  });
   const stopKeeper = keepRaftLeaderHere({
     raft,
     clock,
@@ -105,7 +108,11 @@ function startJobs(parts: VoterParts, onUpdate: () => void): RunningJobs {
     parts.attached.run,
   ])
     void each(ending.signal);
-  return { hints, stopKeeper, leading: updater.lead(ending.signal) };
+  return {
+    hints,
+    stopKeeper,
+    leading: Promise.all([updater.lead(ending.signal), parts.deployments.lead(ending.signal)]),
+  };
 }
 
 /** Stopping the Raft leader blocks writes for seconds; moving it blocks them for milliseconds. */

@@ -1,0 +1,114 @@
+/** Assembles the services of a voter or worker: the host that runs them, their agent, and their transfers. */
+import { join } from 'node:path';
+import { readBootId } from '../../base/boot.ts';
+import { rshCommand } from '../../base/rsh-command.ts';
+import { ClusterError } from '../../errors.ts';
+import type { NodeServices } from '../../grpc/instance-service.ts';
+import type { ClusterQueries } from '../../host/cluster-queries.ts';
+import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
+import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { probeLoopback } from '../../services/agent/checks.ts';
+import { heldError } from '../../services/agent/hold.ts';
+import { createServiceNode, type ServiceNode } from '../../services/agent/node.ts';
+import { createServiceTransfers } from '../../services/agent/releases.ts';
+import { createSupervisedHost } from '../../services/supervisor/host.ts';
+import { createSystemdHost } from '../../services/systemd/host.ts';
+import { isInstalled, type NodeConfig } from '../config.ts';
+import type { NodeContext } from './context.ts';
+import { transferOf } from './releases.ts';
+
+export interface LocalServicesDeps {
+  questions: ClusterQueries;
+  draining(): boolean;
+  touch(): Promise<void>;
+  /** Whether the cluster has this service. null on a worker, which cannot read the store. */
+  exists: ((service: string) => Promise<boolean>) | null;
+}
+
+export interface LocalServices extends Pick<ServiceNode, 'run' | 'summaries' | 'heldBy'> {
+  /** What other nodes and clients call. */
+  served: NodeServices;
+  /** Makes `node activate` wait for a deployment that holds the host. */
+  withHostHold(questions: ClusterQueries): ClusterQueries;
+}
+
+const cleanUpMs = 600_000;
+const servicesContract = 2;
+
+export function composeServices(
+  { config, bundle, clock, logger }: NodeContext,
+  { questions, draining, touch, exists }: LocalServicesDeps,
+): LocalServices {
+  const { nodeId, base, own, keepReleases, diskReserveBytes: reserveBytes, pushBytesMax } = config;
+  const program = [process.execPath, bundle];
+  const reserve = reserveBytes === undefined ? {} : { reserveBytes };
+  const host = isInstalled(config)
+    ? createSystemdHost({ paths: hostPaths(), clock, ...reserve })
+    : createSupervisedHost({ base, program, clock, logger, keepReleases, ...reserve });
+  const shared = { host, clock, logger, requireSupport: () => requireServicesContract(config) };
+  const releases = createServiceTransfers({
+    ...shared,
+    inboxes: join(own, 'services'),
+    transfer: transferOf(config),
+    reserveBytes,
+    pushBytesMax,
+    rshCommand: (service, from) => rshCommand(program, config.file, `${from.nodeId}@${from.address}`, service),
+  });
+  const { storeEpoch, updateEnded } = questions;
+  const cluster = { storeEpoch, updateEnded, draining, touch };
+  const node = createServiceNode({
+    ...shared,
+    ...cluster,
+    nodeId,
+    base,
+    own,
+    releases,
+    probe: probeLoopback,
+    bootId: readBootId(),
+  });
+  return {
+    summaries: () => releases.withoutUploads(node.summaries()),
+    heldBy: node.heldBy,
+    async run(signal) {
+      void node.run(signal);
+      for (;;) {
+        await clock.sleep(cleanUpMs, signal);
+        if (signal.aborted) return;
+        await releases.cleanUp(exists ?? (async () => true));
+        node.rescan();
+      }
+    },
+    served: {
+      agent: node,
+      logs: async (query) => {
+        shared.requireSupport();
+        return host.logs(query);
+      },
+      exists: exists ?? (async () => false),
+      mayFetch: (caller, service) => questions.mayFetch({ nodeId: caller, service, release: '', revoked: false }),
+      serveRsync: releases.serve,
+      finishPush: (service, hash) => releases.finishPush(service, hash).finally(node.rescan),
+    },
+    withHostHold: (inner) => ({
+      ...inner,
+      quorumCheck: async (query) => {
+        const holder = node.heldBy();
+        if (holder !== null) throw heldError(nodeId, holder);
+        await inner.quorumCheck(query);
+      },
+    }),
+  };
+}
+
+/** The package is read each time, because upgrading it does not restart the daemon. */
+function requireServicesContract(config: NodeConfig): void {
+  const installed = isInstalled(config) ? readHostPackage(hostPaths().package) : null;
+  if (installed === null || installed.contract >= servicesContract) return;
+  const { nodeId } = config;
+  throw new ClusterError('refused', `the claudecluster package on ${nodeId} is too old to run services`, {
+    nodeId,
+    seen: `package ${installed.package}, contract ${installed.contract}`,
+    wanted: `contract ${servicesContract}`,
+    next: `apt install the current claudecluster package on ${nodeId}; this does not affect the running daemon`,
+  });
+}

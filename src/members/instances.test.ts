@@ -1,0 +1,28 @@
+import { describe, expect, it } from 'vitest';
+import { instancesSchema, refuseWithServices, runningServices, servicesField } from './instances.ts';
+import { maxReportBytes, olderReportBytes } from './records.ts';
+
+const shop = { release: 'a'.repeat(64), version: '1.0.0', state: 'healthy' } as const;
+const failing = (count: number) =>
+  Object.fromEntries(Array.from({ length: count }, (_, n) => [`shop-${n}`, { ...shop, reason: 'x'.repeat(120) }]));
+
+describe('the instances in a heartbeat', () => {
+  it('survive invalid neighbours and unknown values', () => {
+    const given = { shop, '../x': shop, blog: 7, next: { ...shop, state: 'resting', port: 'x' } };
+    expect(instancesSchema.parse(given)).toEqual({ shop, next: { ...shop, state: 'unhealthy' } });
+    for (const junk of [null, 'x', [shop]]) expect(instancesSchema.parse(junk)).toEqual({});
+  });
+
+  it('fit the limit of the voter, and lose their reasons first', () => {
+    expect(servicesField({}, maxReportBytes)).toEqual({});
+    expect(servicesField(failing(200), maxReportBytes).services).toEqual(failing(200));
+    expect(Object.values(servicesField(failing(400), maxReportBytes).services ?? {})).toEqual(Array(400).fill(shop));
+    expect(JSON.stringify(servicesField(failing(400), olderReportBytes)).length).toBeLessThan(6_200);
+  });
+
+  it('prevent the removal of their node only while they run', () => {
+    const running = runningServices({ shop, blog: { ...shop, state: 'stopped' }, old: { ...shop, state: 'absent' } });
+    expect(() => refuseWithServices('n1', running, ['n2'])).toThrow(/^n1 still runs shop$/);
+    expect(() => refuseWithServices('n1', runningServices(undefined), ['n2'])).not.toThrow();
+  });
+});

@@ -1,0 +1,77 @@
+/** The instances of services in a node's record: how they are read, how large they get, and what they prevent. */
+import { z } from 'zod';
+import { isServiceName } from '../base/service-names.ts';
+import { ClusterError } from '../errors.ts';
+import type { InstanceSummary } from '../ports/services.ts';
+
+type Instances = Record<string, InstanceSummary>;
+
+const text = (length: number) => z.string().transform((value) => value.slice(0, length));
+const summarySchema = z.object({
+  release: text(64),
+  version: text(128).catch(''),
+  state: z.enum(['healthy', 'starting', 'unhealthy', 'stopped', 'absent']).catch('unhealthy'),
+  reason: text(120).optional().catch(undefined),
+  port: z.int().min(1).max(65_535).optional().catch(undefined),
+  onTrial: z.literal(true).optional().catch(undefined),
+});
+
+/** It never fails: an invalid entry must hide neither the node nor its other instances (P11). */
+export const instancesSchema = z.unknown().transform((value): Instances => {
+  const instances: Instances = {};
+  for (const [name, entry] of typeof value === 'object' && value !== null ? Object.entries(value) : []) {
+    const { data } = summarySchema.safeParse(entry);
+    if (data === undefined || !isServiceName(name)) continue;
+    const { reason, port, onTrial, ...always } = data;
+    instances[name] = {
+      ...always,
+      ...(reason ? { reason } : {}),
+      ...(port ? { port } : {}),
+      ...(onTrial && { onTrial }),
+    };
+  }
+  return instances;
+});
+
+/** Room for the other fields of a record. */
+const otherFieldsBytes = 2_048;
+
+/** The `services` field of a record of at most `recordBytes`. If it is too large, reasons go first, then instances. */
+export function servicesField(instances: Instances, recordBytes: number): { services?: Instances } {
+  const entries = Object.entries(instances);
+  if (entries.length === 0) return {};
+  const bytesOf = (value: unknown): number => Buffer.byteLength(JSON.stringify(value));
+  let leftBytes = recordBytes - otherFieldsBytes;
+  if (bytesOf(instances) <= leftBytes) return { services: instances };
+  const services: Instances = {};
+  entries.sort(([, one], [, two]) => Number(one.state === 'absent') - Number(two.state === 'absent'));
+  for (const [name, { reason: _, ...summary }] of entries) {
+    leftBytes -= bytesOf({ [name]: summary });
+    if (leftBytes >= 0) services[name] = summary;
+  }
+  return { services };
+}
+
+/** The services that run on a node, or are about to. */
+export function runningServices(instances: Instances = {}): string[] {
+  const runs = ({ state, onTrial }: InstanceSummary): boolean => onTrial || (state !== 'absent' && state !== 'stopped');
+  return Object.entries(instances).flatMap(([name, one]) => (runs(one) ? [name] : []));
+}
+
+/**
+ * Throws ClusterError 'refused' if the node runs services, because nothing would manage them after its removal.
+ * @param others the nodes that could run the first service instead
+ */
+export function refuseWithServices(nodeId: string, services: string[], others: string[]): void {
+  const [first] = services;
+  if (first === undefined) return;
+  const hosts = others.length > 10 ? 'list the other nodes under `hosts`' : `set \`hosts: [${others.join(', ')}]\``;
+  const move =
+    others.length === 0 ? '' : `${hosts} in the claudecluster.yaml of ${first} and run \`claudecluster deploy\`, or `;
+  const rest = services.length === 1 ? '' : `; do the same for ${services.slice(1).join(', ')}`;
+  throw new ClusterError('refused', `${nodeId} still runs ${services.join(', ')}`, {
+    nodeId,
+    wanted: 'a node without running services',
+    next: `${move}remove ${first} from all nodes: \`claudecluster services remove ${first}\`${rest}`,
+  });
+}

@@ -1,0 +1,311 @@
+/** Follows the health of one instance: closely while it starts or is on trial, and cheaply while it is idle. */
+import { asClusterError } from '../../errors.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { InstanceState, InstanceSummary, ServiceSpec } from '../../ports/services.ts';
+import { releasePath } from '../../release/store.ts';
+import { readInstalled } from '../../trial/trial-view.ts';
+import { emptyRelease } from '../base.ts';
+import { isStopped } from '../guard/files.ts';
+import { describeExit } from '../guard/start.ts';
+import type { CheckNote, ServiceHost, ServiceProcess } from '../service-host.ts';
+import { readSpec } from '../spec.ts';
+import { type CheckResult, checkHealth, type Probe } from './checks.ts';
+import { openTrialOf } from './hold.ts';
+
+export interface MonitorDeps {
+  host: ServiceHost;
+  probe: Probe;
+  clock: Clock;
+  logger: Logger;
+  bootId: string;
+  /** Called when the summary changes. */
+  onChange(): void;
+}
+
+interface DiskFacts {
+  process: ServiceProcess | null;
+  installed: string;
+  /** Of the installed release. null for the empty release, and if it cannot be read. */
+  spec: ServiceSpec | null;
+  onTrial: boolean;
+}
+
+export interface InstanceStatus extends DiskFacts {
+  state: InstanceState;
+  reason: string;
+  healthyForMs: number;
+}
+
+/** No method throws or rejects. */
+export interface Monitor {
+  /** Combines the disk as it is now with the checks so far. */
+  status(): InstanceStatus;
+  lastNote(): CheckNote | null;
+  /** Reads nothing. */
+  summary(): InstanceSummary;
+  /** Checks the instance, unless a check ended less than `maxAgeMs` ago. Callers share a running check. */
+  check(maxAgeMs: number): Promise<void>;
+  /** Follows the instance closely for a few seconds, because a command changes it. */
+  expectChange(): void;
+  run(signal: AbortSignal): Promise<void>;
+}
+
+/** The checks of one incarnation. */
+interface Checks {
+  incarnation: string;
+  lastMs: number;
+  /** The first check of the current series of passed ones; null after a failure. */
+  passingSinceMs: number | null;
+  wasHealthy: boolean;
+  failuresInRow: number;
+  seen: string;
+  ownerSeenMs: number;
+}
+
+const never = Number.NEGATIVE_INFINITY;
+/** Intervals between checks, in ms. An `exec` check starts a process, so it runs less often. */
+const intervals = {
+  socket: { starting: 200, trial: 500, failing: 2_000, idle: 10_000 },
+  exec: { starting: 500, trial: 1_000, failing: 10_000, idle: 30_000 },
+};
+/** How often the process of an idle instance is read. */
+const pollMs = 2_000;
+const ownerMs = 60_000;
+const expectMs = 3_000;
+/** A longer time between two rounds means that the daemon was frozen. */
+const gapMs = 3 * pollMs;
+const noteMs = 1_000;
+/** After a crash, a process without a health check is healthy again when it has run this long. */
+const recoverMs = 5_000;
+/** After a boot, the daemon may start this much earlier than a service. */
+const bootMs = 60_000;
+
+const restarting = describeExit({ how: 'requested', exitCode: null, signal: null });
+
+function noChecks(incarnation: string): Checks {
+  const times = { lastMs: never, passingSinceMs: null, ownerSeenMs: never };
+  return { incarnation, ...times, wasHealthy: false, failuresInRow: 0, seen: 'not checked yet' };
+}
+
+export function createMonitor(deps: MonitorDeps, name: string): Monitor {
+  const { clock, logger } = deps;
+  const readFacts = createFactsReader(deps, name);
+  const notes = createNotes(deps, name);
+  let checks = noChecks('');
+  let crash = '';
+  let watchingSinceMs = clock.nowMs();
+  let awakeMs = watchingSinceMs;
+  let expectUntilMs = never;
+  let wake = new AbortController();
+  let checking: Promise<void> | null = null;
+  let summary: InstanceSummary | null = null;
+
+  const status = (): InstanceStatus => {
+    const { stopped, ...facts } = readFacts();
+    const { process, onTrial } = facts;
+    const nowMs = clock.nowMs();
+    if (checks.incarnation !== (process?.incarnation ?? '')) checks = noChecks(process?.incarnation ?? '');
+    const [state, reason] = judge(facts, checks, { nowMs, watchingSinceMs, crash: onTrial ? '' : crash, stopped });
+    if (onTrial || state !== 'unhealthy') crash = '';
+    else if (process?.state === 'exited') crash = reason;
+    const healthyForMs = state === 'healthy' ? checks.lastMs - (checks.passingSinceMs ?? checks.lastMs) : 0;
+    const now = { ...facts, state, reason, healthyForMs };
+    const before = summary;
+    summary = summarise(now);
+    if (JSON.stringify(before) !== JSON.stringify(summary)) deps.onChange();
+    if (before?.state !== state) logger.info({ service: name, state, reason }, 'service state changed');
+    return now;
+  };
+
+  const noticeGap = (): void => {
+    if (clock.nowMs() - awakeMs > gapMs) {
+      watchingSinceMs = clock.nowMs();
+      checks.passingSinceMs = null;
+    }
+    awakeMs = clock.nowMs();
+  };
+
+  const checkOnce = async (): Promise<void> => {
+    const before = status();
+    const { process, onTrial } = before;
+    const mine = checks;
+    const ownsSocket = !onTrial && mine.failuresInRow === 0 && clock.nowMs() - mine.ownerSeenMs < ownerMs;
+    const { seen, portTaken } = await examine(deps, name, before, ownsSocket).catch((thrown: unknown) => ({
+      seen: `cannot run the health check: ${asClusterError(thrown).message}`,
+      portTaken: false,
+    }));
+    noticeGap();
+    const atMs = clock.nowMs();
+    record(mine, seen, atMs);
+    if (!ownsSocket) mine.ownerSeenMs = atMs;
+    const after = status();
+    if (process === null || !after.onTrial) return;
+    // The answer may have come from a process that has ended since.
+    const healthy = checks === mine && after.state === 'healthy';
+    notes.write(process, watchingSinceMs, { healthy, seen: healthy ? '' : seen || after.reason, portTaken });
+  };
+
+  const check = async (maxAgeMs: number): Promise<void> => {
+    if (clock.nowMs() - checks.lastMs < maxAgeMs) return;
+    checking ??= checkOnce().finally(() => {
+      checking = null;
+    });
+    await checking;
+  };
+
+  return {
+    status,
+    summary: () => summary ?? summarise(status()),
+    check,
+    lastNote: notes.last,
+    expectChange() {
+      crash = '';
+      expectUntilMs = clock.nowMs() + expectMs;
+      wake.abort();
+    },
+    async run(signal) {
+      signal.addEventListener('abort', () => wake.abort(), { once: true });
+      while (!signal.aborted) {
+        if (wake.signal.aborted) wake = new AbortController();
+        noticeGap();
+        const now = status();
+        const everyMs = intervalOf(now, checks);
+        // The loop goes on while a check hangs. The last check ended a little after the last round began.
+        void check(everyMs - Math.min(everyMs, pollMs) / 2);
+        if (now.onTrial && now.process !== null) notes.keepFresh(now.process, watchingSinceMs);
+        const nowMs = clock.nowMs();
+        // Idle instances wake up together, which costs less than one after the other.
+        const untilPollMs = nowMs < expectUntilMs ? intervals.socket.starting : pollMs - (nowMs % pollMs);
+        const pauseMs = everyMs < pollMs ? everyMs : untilPollMs + 1;
+        await clock.sleep(pauseMs, wake.signal);
+      }
+    },
+  };
+}
+
+/** Passes the checks of a trial on to the guard, which reads an old note as a daemon that is away. */
+function createNotes({ host, clock, bootId }: MonitorDeps, name: string) {
+  type Result = CheckResult & { healthy: boolean };
+  let last: CheckNote | null = null;
+  const write = ({ incarnation, release }: ServiceProcess, watchingSinceMs: number, result: Result): void => {
+    last = { ...result, incarnation, release, bootId, atMs: clock.nowMs(), watchingSinceMs };
+    host.note(name, last);
+  };
+  return {
+    write,
+    last: () => last,
+    /** Repeats the latest result while a slow check runs. */
+    keepFresh(process: ServiceProcess, watchingSinceMs: number): void {
+      if (last !== null && clock.nowMs() - last.atMs < noteMs) return;
+      const unanswered = { healthy: false, seen: 'no response to the health check', portTaken: false };
+      write(process, watchingSinceMs, last?.incarnation === process.incarnation ? last : unanswered);
+    },
+  };
+}
+
+/** An unreadable disk gives facts without a manifest, which make the instance unhealthy. */
+function createFactsReader({ host, logger }: MonitorDeps, name: string) {
+  const base = host.baseOf(name);
+  let installed = '';
+  let spec: ServiceSpec | null = null;
+  let logged = '';
+  return (): DiskFacts & { stopped: boolean } => {
+    const onTrial = openTrialOf(base) !== null;
+    let process: ServiceProcess | null = null;
+    try {
+      process = host.process(name);
+      const now = readInstalled(base) ?? emptyRelease;
+      if (now !== installed) [installed, spec] = [now, null];
+      if (now !== emptyRelease) spec ??= readSpec(releasePath(base, now));
+      return { process, installed, spec, onTrial, stopped: process === null && spec !== null && isStopped(base) };
+    } catch (thrown) {
+      const { message } = asClusterError(thrown);
+      if (message !== logged) logger.warn({ service: name, error: message }, 'cannot read the files of a service');
+      logged = message;
+      return { process, installed, spec: null, onTrial, stopped: false };
+    }
+  };
+}
+
+async function examine(
+  deps: MonitorDeps,
+  name: string,
+  now: InstanceStatus,
+  ownsSocket: boolean,
+): Promise<CheckResult> {
+  const { process, spec, installed, reason } = now;
+  const failed = { seen: reason || 'not running', portTaken: false };
+  if (spec === null || process?.release !== installed) return failed;
+  const { port, state } = process;
+  if (state === 'running') return checkHealth(deps, { name, health: spec.health, port, ownsSocket });
+  if (!now.onTrial || port === null) return failed;
+  // Most applications exit at once if their port is taken.
+  return { ...failed, portTaken: (await deps.host.listener(name, port)).owner === 'other' };
+}
+
+function record(checks: Checks, seen: string, atMs: number): void {
+  const passed = seen === '';
+  checks.lastMs = atMs;
+  checks.seen = seen;
+  checks.wasHealthy ||= passed;
+  checks.failuresInRow = passed ? 0 : checks.failuresInRow + 1;
+  checks.passingSinceMs = passed ? (checks.passingSinceMs ?? atMs) : null;
+}
+
+interface Circumstances {
+  nowMs: number;
+  watchingSinceMs: number;
+  /** How the previous process ended, if it crashed outside a trial; otherwise ''. */
+  crash: string;
+  stopped: boolean;
+}
+
+type Verdict = [state: InstanceState, reason: string];
+
+function judge(facts: DiskFacts, checks: Checks, around: Circumstances): Verdict {
+  const { process, installed, spec, onTrial } = facts;
+  const isPrevious = process !== null && process.release !== installed;
+  if (isPrevious && process.state === 'running') return ['starting', 'the previous release is stopping'];
+  if (installed === emptyRelease) return ['absent', 'not deployed on this node'];
+  if (spec === null) return ['unhealthy', "cannot read the installed release; see the daemon's log"];
+  if (around.stopped) return ['stopped', 'stopped'];
+  if (process === null)
+    return [around.nowMs - around.watchingSinceMs < bootMs ? 'starting' : 'unhealthy', 'not started'];
+  if (isPrevious && (onTrial || process.state === 'exited')) return ['starting', 'not started'];
+  if (process.state === 'stopped') return ['stopped', process.why || 'stopped'];
+  if (process.state === 'exited') return [process.why === restarting ? 'starting' : 'unhealthy', process.why];
+  return judgeRunning({ spec, onTrial, upMs: around.nowMs - process.startedAtMs }, checks, around.crash);
+}
+
+function judgeRunning(
+  { spec, onTrial, upMs }: { spec: ServiceSpec; onTrial: boolean; upMs: number },
+  { wasHealthy, failuresInRow, seen }: Checks,
+  crash: string,
+): Verdict {
+  // A crash loop keeps one state and one reason, so that it does not rewrite the node's record at each start (P12).
+  const isRecovering = spec.health.kind === 'process' ? upMs < recoverMs : !wasHealthy && upMs < spec.readyMs;
+  if (crash !== '' && isRecovering) return ['unhealthy', crash];
+  if (!wasHealthy) return [upMs < spec.readyMs || failuresInRow === 0 ? 'starting' : 'unhealthy', seen];
+  // Outside a trial, a second check must confirm a failure.
+  return failuresInRow < (onTrial ? 1 : 2) ? ['healthy', ''] : ['unhealthy', seen];
+}
+
+function intervalOf({ state, spec, onTrial, process }: InstanceStatus, { failuresInRow }: Checks): number {
+  const every = spec?.health.kind === 'exec' ? intervals.exec : intervals.socket;
+  if (state === 'starting') return every.starting;
+  if (onTrial) return every.trial;
+  return process?.state === 'running' && failuresInRow > 0 ? every.failing : every.idle;
+}
+
+function summarise({ installed, spec, state, reason, process, onTrial }: InstanceStatus): InstanceSummary {
+  const port = spec === null ? null : (process?.port ?? spec.port);
+  return {
+    release: installed,
+    version: spec?.version ?? '',
+    state,
+    ...(reason === '' || state === 'absent' ? {} : { reason: reason.slice(0, 120) }),
+    ...(port === null ? {} : { port }),
+    ...(onTrial ? { onTrial } : {}),
+  };
+}

@@ -1,0 +1,203 @@
+/**
+ * The services of one node, as its daemon sees them. A failing service never affects the node's own health.
+ * - commands.ts: the leader's commands that change an instance
+ * - hold.ts: one disruption at a time
+ * - monitor.ts, checks.ts: the health of each instance
+ * - announce.ts: extra heartbeats
+ * - releases.ts: fetching, receiving and serving releases
+ */
+import { checkServiceName } from '../../base/service-names.ts';
+import { whenAborted } from '../../base/signals.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { ReleaseRef } from '../../ports/releases.ts';
+import type { InstanceReport, InstanceSummary, ServiceAgent } from '../../ports/services.ts';
+import { readServiceVersion } from '../../release/service-tree.ts';
+import { releasePath } from '../../release/store.ts';
+import { releaseRef } from '../../release/version.ts';
+import { emptyRelease, emptyReleaseRef } from '../base.ts';
+import { readInstance } from '../guard/instance.ts';
+import type { HostRequest } from '../service-host.ts';
+import { createAnnouncer, waitAtMost } from './announce.ts';
+import { type CommandDeps, createChangeCommands, type Handlers } from './commands.ts';
+import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts';
+import { createMonitor, type Monitor, type MonitorDeps } from './monitor.ts';
+
+export interface ServiceNodeDeps extends CommandDeps, Omit<MonitorDeps, 'onChange'> {
+  /** The base directory of claudecluster itself. */
+  base: string;
+  releases: Handlers<'inspect' | 'stage'>;
+  draining(): boolean;
+  /** Resolves when a heartbeat that began after the call is recorded. */
+  touch(): Promise<void>;
+  /** Throws ClusterError 'refused' if this host cannot run services. Default: it can. */
+  requireSupport?(): void;
+}
+
+export interface ServiceNode extends ServiceAgent {
+  /** Checks the instances until `signal` aborts. Without services it sets no timer. Never rejects. */
+  run(signal: AbortSignal): Promise<void>;
+  /** For the heartbeat. Never throws. */
+  summaries(): Record<string, InstanceSummary>;
+  /** The deployment that holds the host. Never throws. */
+  heldBy(): Holder | null;
+  /** Finds the services that were added or removed without a command, as by a push. Never throws. */
+  rescan(): void;
+}
+
+/** A report asks for a new check if the last one is older than this, and waits briefly for it. */
+const reportAgeMs = 2_000;
+const reportWaitMs = 300;
+
+export function createServiceNode(deps: ServiceNodeDeps): ServiceNode {
+  const { nodeId, host, clock, releases } = deps;
+  const announcer = createAnnouncer(clock, deps.touch);
+  const monitors = createMonitors({
+    ...deps,
+    onChange() {
+      announcer.changed();
+      // End a finished hold now: a later restart of the service must not look like part of it.
+      hold.expire();
+    },
+  });
+  const { rescan, monitorOf } = monitors;
+  const hold = createHostHold({
+    nodeId,
+    clock,
+    ownUpdate: () => ownUpdateOf(deps),
+    serviceOnTrial() {
+      for (const service of monitors.names()) {
+        const updateId = openTrialOf(host.baseOf(service));
+        if (updateId !== null) return { service, updateId };
+      }
+      return null;
+    },
+  });
+
+  const request = async (service: string, change: HostRequest): Promise<void> => {
+    try {
+      await host.request(service, change);
+    } finally {
+      rescan();
+      monitorOf(service)?.expectChange();
+      monitorOf(service)?.status();
+      await announcer.flush();
+    }
+  };
+
+  const handlers: Handlers = {
+    ...createChangeCommands(deps, { hold, monitorOf, request }),
+    async report(service) {
+      hold.keepPlace(service);
+      if (monitorOf(service) === undefined) rescan();
+      const monitor = monitorOf(service);
+      if (monitor?.status().onTrial === false) await waitAtMost(clock, reportWaitMs, monitor.check(reportAgeMs));
+      const heldBy = hold.deployment() ?? ownUpdateOf(deps);
+      const report = { ...readReport(deps, service, monitor), heldBy };
+      // The end of a deployment follows such a report, and `claudecluster services` may follow that at once.
+      if (report.trial === null) await announcer.flush();
+      return report;
+    },
+    facts: (service, { requires }) => host.facts(service, requires),
+    inspect: releases.inspect,
+    async stage(service, asked, signal) {
+      if (asked.release === emptyRelease) return { bytesTransferred: 0 };
+      if (asked.from.nodeId !== nodeId) return releases.stage(service, asked, signal).finally(rescan);
+      await releases.inspect(service, asked);
+      return { bytesTransferred: 0 };
+    },
+  };
+
+  rescan();
+  return {
+    async call(service, command, asked, limits) {
+      try {
+        checkServiceName(service);
+        if (command !== 'report') deps.requireSupport?.();
+        return await handlers[command](service, asked, limits?.signal);
+      } catch (thrown) {
+        const isSystemError = thrown instanceof Error && 'syscall' in thrown;
+        const { code, message, detail } = asClusterError(thrown, isSystemError ? 'disk' : 'internal');
+        throw new ClusterError(code, message, { ...detail, nodeId }, thrown);
+      }
+    },
+    run: monitors.run,
+    summaries: monitors.summaries,
+    heldBy: hold.deployment,
+    rescan,
+  };
+}
+
+/** One monitor for each service that has a base directory. */
+function createMonitors(deps: MonitorDeps) {
+  const all = new Map<string, { monitor: Monitor; end: AbortController }>();
+  let running: AbortSignal | null = null;
+  const start = ({ monitor, end }: { monitor: Monitor; end: AbortController }): void => {
+    if (running?.aborted === false) void monitor.run(end.signal);
+  };
+  const listNames = (): string[] => {
+    try {
+      return deps.host.names();
+    } catch (thrown) {
+      deps.logger.warn({ error: asClusterError(thrown).message }, 'cannot list the services of this host');
+      return [...all.keys()];
+    }
+  };
+  return {
+    names: () => all.keys(),
+    monitorOf: (name: string) => all.get(name)?.monitor,
+    summaries: () => Object.fromEntries([...all].map(([name, { monitor }]) => [name, monitor.summary()])),
+    rescan(): void {
+      const names = listNames();
+      for (const [name, { end }] of all) {
+        if (names.includes(name)) continue;
+        end.abort();
+        all.delete(name);
+        deps.onChange();
+      }
+      for (const name of names.filter((one) => !all.has(one))) {
+        const one = { monitor: createMonitor(deps, name), end: new AbortController() };
+        all.set(name, one);
+        start(one);
+      }
+    },
+    async run(signal: AbortSignal): Promise<void> {
+      running = signal;
+      for (const one of all.values()) start(one);
+      await whenAborted(signal);
+      for (const { end } of all.values()) end.abort();
+    },
+  };
+}
+
+function readReport(
+  { host, clock, bootId }: ServiceNodeDeps,
+  service: string,
+  monitor: Monitor | undefined,
+): Omit<InstanceReport, 'heldBy'> {
+  const base = host.baseOf(service);
+  const runDir = host.runDirOf?.(service);
+  const options = { clock, bootId, note: monitor?.lastNote() ?? null, ...(runDir === undefined ? {} : { runDir }) };
+  const { stopped: _, ...onDisk } = readInstance(base, options);
+  const absent = { state: 'absent', reason: 'not deployed on this node', healthyForMs: 0, process: null } as const;
+  const { state, reason, healthyForMs, process } = monitor?.status() ?? absent;
+  const release = describeRelease(base, process?.release ?? onDisk.installed);
+  return {
+    ...onDisk,
+    state,
+    reason,
+    healthyForMs,
+    release,
+    incarnation: process?.incarnation ?? '',
+    port: process?.port ?? null,
+  };
+}
+
+function describeRelease(base: string, buildHash: string): ReleaseRef {
+  if (buildHash === emptyRelease) return emptyReleaseRef;
+  try {
+    return { ...releaseRef(readServiceVersion(releasePath(base, buildHash))), buildHash };
+  } catch {
+    // A damaged release must not hide its instance from the deployment that replaces it.
+    return { buildHash, version: 'unknown', gitCommit: '' };
+  }
+}
