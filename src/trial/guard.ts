@@ -24,7 +24,7 @@ import { nodePaths } from '../base/paths.ts';
 import { committedHere, forgetCommitted } from '../release/committed.ts';
 import { decide, startsFile } from './decide.ts';
 import type { Decision, DistState, Effect, TrialInput } from './decision.ts';
-import { rollbackRecord } from './evidence.ts';
+import { type RollbackRecord, rollbackRecord } from './evidence.ts';
 import { readHolders } from './holders-file.ts';
 import { probationCountFile } from './probation-file.ts';
 import { completeReleases, findReleaseDamage, markDamaged } from './release-integrity.ts';
@@ -52,6 +52,9 @@ export interface GuardDeps {
   disk?: Disk;
   /** Set when the leader or an operator requests a rollback, regardless of the trial's limits. */
   rollback?: { cause: RollbackCause; why: string };
+  /** For services: adapts the input of each decision, and completes the evidence of a rollback. */
+  adaptInput?(input: TrialInput): TrialInput;
+  completeEvidence?(record: RollbackRecord): RollbackRecord;
 }
 
 /** The guard's result. Daemons of other versions read it as JSON (P11). */
@@ -166,7 +169,8 @@ class GuardRun {
   /** Makes one decision and applies it. Returns null if another round is needed. */
   round(): GuardResult | null {
     const { deps } = this;
-    const input = gather(deps, this.commandRunning, this.verified);
+    const gathered = gather(deps, this.commandRunning, this.verified);
+    const input = deps.adaptInput?.(gathered) ?? gathered;
     const decision = this.settle(input);
     this.last = decision;
     if (decision.needsLock && !this.haveLock) {
@@ -365,8 +369,10 @@ function applyEffect(deps: GuardDeps, effect: Effect, disk: Disk): void {
       return;
     case 'evidence': {
       const { lastRollback } = nodePaths(deps.base);
+      const record = rollbackRecord(deps.base, { ...effect, atIso: deps.wallIso });
+      const evidence = deps.completeEvidence?.(record) ?? record;
       disk.mkdir(dirname(lastRollback));
-      writeJsonAtomic(lastRollback, rollbackRecord(deps.base, { ...effect, atIso: deps.wallIso }), disk);
+      writeJsonAtomic(lastRollback, evidence, disk);
     }
   }
 }

@@ -12,6 +12,7 @@ import { examples, optionsOf, type Register, withGlobals } from '../register.ts'
 
 interface SuperviseOptions extends GlobalOptions {
   takeOver?: boolean;
+  servicesOf?: string;
 }
 
 export const register: Register = ({ program, ctx, run }) => {
@@ -19,12 +20,14 @@ export const register: Register = ({ program, ctx, run }) => {
     .description('run the guard and keep the daemon running on a host without systemd')
     // Only a supervisor passes this flag, to its successor (docs/adr/0018). Other releases depend on its name.
     .addOption(new Option('--take-over', 'take over from the supervisor that started this one').hideHelp())
+    .addOption(new Option('--services-of <base>', 'supervise the services of a node instead of its daemon').hideHelp())
     .addHelpText('after', examples('claudecluster supervise --config /srv/node/config.yaml'))
     .addHelpText('after', '\nOn SIGTERM or SIGINT the supervisor stops the daemon and exits. Logs go to stderr.')
     .action((_, self) => run(supervise(ctx, optionsOf<SuperviseOptions>(self))));
 };
 
 export async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitCode> {
+  if (options.servicesOf !== undefined) return superviseServices(ctx, options.servicesOf);
   const [{ loadNodeConfig }, { runSupervisor }, { predecessorOf }, { convertDist }, { importerOf }] = await Promise.all(
     [
       import('../../daemon/config.ts'),
@@ -60,6 +63,23 @@ export async function supervise(ctx: Context, options: SuperviseOptions): Promis
     codeDir: dirname(ctx.bundle),
     verify: verifyRelease,
     ...(predecessor === undefined ? {} : { predecessor }),
+  });
+  return exit.done;
+}
+
+async function superviseServices(ctx: Context, base: string): Promise<ExitCode> {
+  const [{ runServiceSupervisor }, { stderrDestination }, { pino }] = await Promise.all([
+    import('../../services/supervisor/supervise.ts'),
+    import('../../base/stderr.ts'),
+    import('pino'),
+  ]);
+  const logger = pino({ base: null }, stderrDestination());
+  await runServiceSupervisor({
+    base,
+    program: ctx.program,
+    clock: ctx.clock,
+    logger,
+    signal: ctx.interrupts('ignore'),
   });
   return exit.done;
 }

@@ -5,6 +5,7 @@ import { basename, dirname, join, sep } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
 import { createSupervisorClient } from '../../host/managers/supervisor/control-socket.ts';
 import type { Clock } from '../../ports/clock.ts';
+import { stopServiceSupervisor } from '../../services/supervisor/control.ts';
 import type { DevNode } from './layout.ts';
 
 /** The supervisor gives its daemon 10 s to stop. After this wait, the remaining processes are killed. */
@@ -81,6 +82,8 @@ export async function stopNodes(nodes: DevNode[], clock: Clock): Promise<string[
     for (const { pid } of nodes.flatMap(processesOf)) signal(pid, 'SIGKILL');
     await waitUntil(clock, killWaitMs, () => nodes.flatMap(processesOf).length === 0);
   }
+  // Services come last, because a running daemon would start them again.
+  await Promise.all(nodes.map((node) => stopServiceSupervisor(node.base, clock)));
   return killed;
 }
 

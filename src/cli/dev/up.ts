@@ -7,6 +7,7 @@ import { findPrograms } from '../../daemon/etcd/find.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Context } from '../../front/context.ts';
 import { formatDuration } from '../../front/duration.ts';
+import { resumeServices } from '../../services/supervisor/control.ts';
 import { importHere } from '../compose/releases.ts';
 import { completeCertificates, createDevCluster, issueCertificates, readDevCluster } from './create.ts';
 import { claimDirectory, refuseForeignDirectory } from './directory.ts';
@@ -62,6 +63,8 @@ async function start(ctx: Context, cluster: DevCluster, request: UpRequest): Pro
   );
   try {
     await untilHealthy(ctx, cluster, started, request);
+    // A daemon of 0.4.0 does not know that its node has services.
+    for (const { base } of cluster.nodes) resumeServices(base, ctx.program);
     return cluster;
   } catch (thrown) {
     const error = asClusterError(thrown);

@@ -48,6 +48,7 @@ export async function commit(deps: NodeCommandDeps, request: CommitRequest): Pro
     await requireIntact(deps, trial);
     // Check again, because hashing takes time. Everything from here to the commit is synchronous.
     requireRunning(deps, trial, request.incarnation);
+    deps.beforeCommit?.();
     startProbation(deps, trial);
     if (!claimCommit(deps)) return commitAgain(deps, updateId);
     await afterCommit(deps, trial);
@@ -71,6 +72,7 @@ async function requireIntact(deps: NodeCommandDeps, { release }: Trial): Promise
 
 /** The update relies on probation, so the commit fails if probation cannot be recorded. */
 function startProbation(deps: NodeCommandDeps, trial: Trial): void {
+  if (deps.probation === false) return;
   try {
     beginProbation(deps.base, trial, deps.clock.wallIso(), deps.disk);
   } catch (cause) {

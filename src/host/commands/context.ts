@@ -20,7 +20,7 @@ export interface NodeCommandDeps {
   nodeId: string;
   service: string;
   clock: Clock;
-  serviceManager: ServiceManager;
+  serviceManager: Omit<ServiceManager, 'kind'> & Partial<Pick<ServiceManager, 'kind'>>;
   /**
    * The node's final, linearizable check before it stops (P1). Throws ClusterError 'quorum-unsafe' or 'unavailable'.
    */
@@ -39,6 +39,12 @@ export interface NodeCommandDeps {
   notifyUsers?(text: string): Promise<void>;
   /** How long to wait for another node command to finish, in ms. Default 10,000. */
   lockWaitMs?: number;
+  /** Replaces the daemon's guard with that of a service. */
+  guard?(rollback?: { cause: RollbackCause; why: string }): GuardResult;
+  /** A last check, immediately before the commit. Throws ClusterError 'refused'. */
+  beforeCommit?(): void;
+  /** Whether a commit starts a probation. Default true. */
+  probation?: boolean;
   disk?: Disk;
   bootId?: string;
 }
@@ -83,6 +89,7 @@ export async function exclusively<T>(deps: NodeCommandDeps, what: string, action
 
 /** Runs the guard under the node command lock, to finish or clear what a crash left. `rollback` also ends the trial. */
 export function guard(deps: NodeCommandDeps, rollback?: { cause: RollbackCause; why: string }): GuardResult {
+  if (deps.guard !== undefined) return deps.guard(rollback);
   const { base, clock } = deps;
   const bootId = deps.bootId ?? readBootId();
   const disk = deps.disk ?? createDisk();

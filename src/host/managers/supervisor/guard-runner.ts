@@ -3,7 +3,7 @@
  * first (P7).
  */
 import { createHash } from 'node:crypto';
-import { existsSync, lstatSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { monotonicMs, readBootId } from '../../../base/boot.ts';
@@ -11,7 +11,6 @@ import { readLinkHash, readTextOrNull } from '../../../base/files.ts';
 import { lockHolder } from '../../../base/lock.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import { asClusterError } from '../../../errors.ts';
-import type { Clock } from '../../../ports/clock.ts';
 import type { Logger } from '../../../ports/logger.ts';
 import { committedHere } from '../../../release/committed.ts';
 import { readManifest } from '../../../release/hash.ts';
@@ -20,8 +19,9 @@ import { runGuard } from '../../../trial/guard.ts';
 import { askGuard, type GuardAnswer, guardLimitMs } from '../../../trial/guard-process.ts';
 import { type Probation, parseProbation } from '../../../trial/probation-file.ts';
 import { completeReleases } from '../../../trial/release-integrity.ts';
-import { deadlines, parseTrial, progressOf, progressPath, type Trial } from '../../../trial/trial-file.ts';
-import { readTrialView } from '../../../trial/trial-view.ts';
+import { parseTrial } from '../../../trial/trial-file.ts';
+
+export { checkDueInMs } from '../../../trial/check-due.ts';
 
 export interface GuardRun extends GuardAnswer {
   /** Names the guard that responded, for the log. */
@@ -56,36 +56,6 @@ export async function guardRun(
 /** Passes damage that the guard found to the daemon in its environment, because a full disk cannot record it. */
 export function damageEnv({ damaged }: GuardAnswer['result']): Record<string, string | undefined> {
   return { CLAUDECLUSTER_DAMAGED: damaged?.why };
-}
-
-/** Returns the ms until the next guard check (0 means now), or null if there is nothing to watch. */
-export function checkDueInMs(base: string, clock: Clock, bootId: string): number | null {
-  const paths = nodePaths(base);
-  if (textOf(paths.trialEnding) !== null || textOf(paths.probationEnding) !== null) return 0;
-  const text = textOf(paths.trial);
-  const busy = lockHolder(paths.commandLock) !== null;
-  if (text === null) return pathExists(paths.distBak) && !busy ? 0 : null;
-  const trial = parseTrial(text);
-  if (trial === null || startUncounted(base, trial, { bootId, nowMs: clock.nowMs() })) return 0;
-  const view = readTrialView(base, clock, bootId);
-  if (view === null) return null;
-  if (!view.switched) return busy ? null : 0;
-  return view.healthyInMs === null ? view.commitInMs : Math.min(view.healthyInMs, view.commitInMs);
-}
-
-/** Detects that the guard could not record this boot's start. Deadlines from another boot would never expire. */
-function startUncounted(base: string, trial: Trial, now: { bootId: string; nowMs: number }): boolean {
-  const progress = progressOf(trial, textOf(progressPath(base)));
-  return progress !== 'unreadable' && deadlines(trial, progress, now).timeBaseLost;
-}
-
-function pathExists(path: string): boolean {
-  try {
-    lstatSync(path);
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 /** Returns whether the running release differs from the installed one, with no trial or node command in progress. */

@@ -1,0 +1,67 @@
+/**
+ * The guard of a service: the daemon's guard and node commands, applied to the service's base directory. systemd's
+ * root programs, the service supervisor and the simulation share it. This file lists what they provide.
+ * - requests.ts: the daemon's requests
+ * - start.ts: before each start, and after each exit
+ * - watch.ts: the deadline watcher
+ * - run.ts: one run of the guard, with the evidence of a rollback
+ * - excuse.ts: failures that do not count against a release
+ * - files.ts, instance.ts: the state on disk, and the daemon's view of it
+ */
+import type { Disk } from '../../base/files.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { HostFacts, ServiceSpec } from '../../ports/services.ts';
+
+export interface UnitFacts extends Pick<HostFacts, 'missing' | 'envFile' | 'envProblem'> {
+  diskFull: boolean;
+  /** Another program listens on the service's port. Default: as in the daemon's last check. */
+  portTaken?: boolean;
+}
+
+/** One service in its service manager. */
+export interface ServiceUnit {
+  /**
+   * Stops the service if it runs, then calls `beforeStart` and follows its plan, which may be to run nothing. Returns
+   * when the request is accepted. A request during the stop joins it. Throws ClusterError 'service-manager'.
+   */
+  restart(): Promise<void>;
+  /** Ensures that `watchTrial` runs. Throws ClusterError 'service-manager'. */
+  watch(): Promise<void>;
+  /** For a manager that polls for exits: calls `afterExit` if the process has ended. */
+  refresh?(): Promise<void>;
+  /** The last lines that this release wrote, oldest first. */
+  logTail(release: string): string[];
+  /** The daemon's latest `CheckNote` as JSON, or null. */
+  readNote(): string | null;
+  facts(spec: ServiceSpec): UnitFacts;
+  /** The value of PORT. Default: the port of the manifest. */
+  portOf?(spec: ServiceSpec): number | null;
+}
+
+/** The slow operations on a service's releases. All throw ClusterError. */
+export interface ServiceReleases {
+  /** Hashes releases/<hash> (P7). */
+  verify(hash: string): Promise<unknown>;
+  /** Ensures that releases/<hash> is an intact copy of the release in the inbox. */
+  import(hash: string): Promise<unknown>;
+  /** Removes old releases, except those in use and those in `protect`. */
+  prune(protect: string[]): Promise<unknown>;
+  /** Deletes the base directory. */
+  removeAll(): Promise<unknown>;
+}
+
+export interface InstanceFiles {
+  base: string;
+  /** An existing directory for the files of this boot, best on a tmpfs. Default: `<base>/run`. */
+  runDir?: string;
+  bootId: string;
+}
+
+export interface ServiceGuardDeps extends InstanceFiles {
+  service: string;
+  clock: Clock;
+  /** The daemon must be able to read the files that it creates. */
+  disk: Disk;
+  unit: ServiceUnit;
+  releases: ServiceReleases;
+}

@@ -1,0 +1,83 @@
+/** Decides whether the host, and not the release, explains a failed trial (P10). Pure. */
+import type { Excuse } from '../../ports/services.ts';
+import type { CheckNote } from '../service-host.ts';
+import type { UnitFacts } from './deps.ts';
+
+export interface ExcuseInput {
+  /** The cause of the rollback; null while the trial is open. */
+  cause: string | null;
+  nowMs: number;
+  healthTimeoutMs: number;
+  /** When the latest process of the trial started; null if none did in this boot. */
+  startedAtMs: number | null;
+  port: number | null;
+  /** How many processes of the trial ended on their own. */
+  crashes: number;
+  /** The release changed its own files. */
+  modified: boolean;
+  rebooted: boolean;
+  byHand: boolean;
+  /** The daemon's latest check in this trial. */
+  note: CheckNote | null;
+  facts: UnitFacts;
+  logTail: string[];
+}
+
+export const diskFullExcuse: Excuse = {
+  code: 'disk-full',
+  seen: 'the disk is full or not writable',
+  next: 'free up disk space on the host, then deploy again',
+};
+
+/** Returns null if the failure counts against the release. */
+export function findExcuse(input: ExcuseInput): Excuse | null {
+  if (input.modified) return null;
+  const environment = environmentExcuse(input.facts);
+  if (environment !== null) return environment;
+  if (input.facts.diskFull) return diskFullExcuse;
+  if (failedOnPort(input)) {
+    const seen = `another process listens on ${input.port === null ? 'its port' : `port ${input.port}`}`;
+    return {
+      code: 'port-taken',
+      seen,
+      next: 'stop that process (`ss -ltnp` names it) or change `port`, then deploy again',
+    };
+  }
+  // The remaining causes interrupt a trial, but none of them makes a process crash.
+  if (input.crashes > 0) return null;
+  const next = 'deploy again';
+  if (input.rebooted) return { code: 'reboot', seen: 'the host rebooted during the trial', next };
+  if (input.byHand)
+    return { code: 'by-hand', seen: 'the service was stopped or restarted by hand during the trial', next };
+  if (daemonWasAway(input)) {
+    const seen = 'the daemon did not check the service throughout the trial';
+    return { code: 'daemon-away', seen, next: 'check that claudecluster runs on the host, then deploy again' };
+  }
+  if (input.note?.healthy && (input.cause === null || input.cause === 'commit-deadline')) {
+    const seen = 'the service was healthy, but the leader did not commit it in time';
+    return { code: 'leader-away', seen, next: 'check `claudecluster status`, then deploy again' };
+  }
+  return null;
+}
+
+/** Returns why the host's environment file does not allow a trial, or null. */
+export function environmentExcuse({ missing, envFile, envProblem }: UnitFacts): Excuse | null {
+  if (envProblem === '' && missing.length === 0) return null;
+  const seen = envProblem || `${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} not set`;
+  return { code: 'missing-variable', seen, next: `edit ${envFile} on the host, then deploy again` };
+}
+
+/** A release's output can rule out the port as the cause of a crash. It can never establish an excuse. */
+function failedOnPort({ facts, note, crashes, logTail }: ExcuseInput): boolean {
+  if (!facts.portTaken && !note?.portTaken) return false;
+  const mentionsPort = (line: string): boolean => /in ?use|\bbind|\blisten|\bport\b/i.test(line);
+  return crashes === 0 || logTail.length === 0 || logTail.some(mentionsPort);
+}
+
+function daemonWasAway({ note, nowMs, startedAtMs, healthTimeoutMs }: ExcuseInput): boolean {
+  if (note === null || startedAtMs === null) return true;
+  const maxGapMs = Math.min(10_000, Math.max(3_000, healthTimeoutMs / 2));
+  if (nowMs - note.atMs > maxGapMs) return true;
+  const cameLate = note.watchingSinceMs - startedAtMs > maxGapMs;
+  return cameLate && nowMs - note.watchingSinceMs < healthTimeoutMs;
+}

@@ -1,0 +1,99 @@
+/** The files that a service has in addition to those of a trial, with their parsers. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { isBuildHash } from '../../base/build-hash.ts';
+import { quietly, writeJsonAtomic } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import { readOrEmpty } from '../../trial/guard.ts';
+import {
+  fieldsOf,
+  isCount,
+  isText,
+  progressOf,
+  progressPath,
+  type Trial,
+  type TrialProgress,
+} from '../../trial/trial-file.ts';
+import { readInstalled } from '../../trial/trial-view.ts';
+import type { CheckNote, ServiceProcess } from '../service-host.ts';
+import { readSpec } from '../spec.ts';
+import type { InstanceFiles, ServiceGuardDeps } from './deps.ts';
+
+/** `process.json`: the latest start, and what happened to the processes of its trial in this boot. */
+export interface ProcessRecord extends ServiceProcess {
+  bootId: string;
+  /** '' outside a trial. */
+  trialId: string;
+  /** Whether this start used up one of the trial's starts. */
+  counted: boolean;
+  crashes: number;
+  byHand: boolean;
+}
+
+type RunFile = 'process.json' | 'last-rollback.json';
+
+export const runFile = ({ base, runDir }: InstanceFiles, name: RunFile): string =>
+  join(runDir ?? nodePaths(base).run, name);
+
+/** The fields of a JSON file. A missing or corrupt file has none. */
+export function readFields(path: string): Record<string, unknown> {
+  const text = readOrEmpty(path);
+  return (text === null ? null : fieldsOf(text)) ?? {};
+}
+
+/** Never throws. A full disk has no room for a second copy, so the file is then overwritten in place. */
+export function writeRunFile(deps: ServiceGuardDeps, name: RunFile, value: object): void {
+  try {
+    writeJsonAtomic(runFile(deps, name), value, deps.disk);
+  } catch {
+    quietly(() => writeFileSync(runFile(deps, name), JSON.stringify(value), { mode: 0o640 }));
+  }
+}
+
+/** The latest start in this boot, or null. */
+export function readProcess(files: InstanceFiles): ProcessRecord | null {
+  const fields = readFields(runFile(files, 'process.json'));
+  const { incarnation, release, state, why, startedAtMs, port, bootId, trialId, crashes } = fields;
+  if (bootId !== files.bootId || !isText(incarnation) || !isBuildHash(release) || !isText(why, 500)) return null;
+  if (state !== 'running' && state !== 'exited' && state !== 'stopped') return null;
+  if (!isCount(startedAtMs) || !isText(trialId) || !isCount(crashes)) return null;
+  const history = { trialId, crashes, counted: fields.counted === true, byHand: fields.byHand === true };
+  return { incarnation, release, state, why, startedAtMs, port: isCount(port) ? port : null, bootId, ...history };
+}
+
+/** Parses a note of the daemon. Returns null if any field is invalid. */
+export function parseNote(text: string | null): CheckNote | null {
+  if (text === null) return null;
+  const { incarnation, release, bootId, atMs, watchingSinceMs, healthy, seen, portTaken } = fieldsOf(text) ?? {};
+  if (!isText(incarnation) || !isBuildHash(release) || !isText(bootId) || typeof seen !== 'string') return null;
+  if (!isCount(atMs) || !isCount(watchingSinceMs) || typeof healthy !== 'boolean') return null;
+  const check = { healthy, seen: seen.slice(0, 500), portTaken: portTaken === true };
+  return { incarnation, release, bootId, atMs, watchingSinceMs, ...check };
+}
+
+/**
+ * The mark of `claudecluster stop`. An activation adds `except: HASH`, so the one rename that switches `dist` also
+ * starts the service, and the rename of a rollback stops it again.
+ */
+export const stopMark = (base: string): string => join(nodePaths(base).data, 'stopped.json');
+
+export function isStopped(base: string, release: string | null = readInstalled(base)): boolean {
+  const text = readOrEmpty(stopMark(base));
+  return text !== null && fieldsOf(text)?.except !== release;
+}
+
+/** Returns null if the progress is corrupt. */
+export function readProgress(base: string, trial: Trial): TrialProgress | null {
+  const progress = progressOf(trial, readOrEmpty(progressPath(base)));
+  return progress === 'unreadable' ? null : progress;
+}
+
+/** Returns null for the empty release, and for a release whose settings cannot be read. */
+export function specOf(base: string, release: string): ServiceSpec | null {
+  try {
+    return readSpec(join(nodePaths(base).releases, release));
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,116 @@
+/** Reads the state of a service from its files. It changes nothing, so the daemon can use it on root's directories. */
+import { join } from 'node:path';
+import { nodePaths } from '../../base/paths.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { InstanceReport, ServiceRollback } from '../../ports/services.ts';
+import type { RollbackRecord } from '../../trial/evidence.ts';
+import { readOrEmpty } from '../../trial/guard.ts';
+import { completeReleases, readDamage } from '../../trial/release-integrity.ts';
+import { endedTrialFile, isCount, parseTrial, type Trial } from '../../trial/trial-file.ts';
+import { readInstalled, readLastRollback, readTrialView } from '../../trial/trial-view.ts';
+import { emptyRelease } from '../base.ts';
+import type { CheckNote } from '../service-host.ts';
+import type { InstanceFiles, UnitFacts } from './deps.ts';
+import { diskFullExcuse, type ExcuseInput, findExcuse } from './excuse.ts';
+import { isStopped, readFields, readProcess, readProgress, runFile, specOf } from './files.ts';
+
+type Reader = InstanceFiles & { clock: Clock };
+export type ServiceRollbackRecord = RollbackRecord & ServiceRollback;
+
+export interface InstanceOnDisk
+  extends Pick<InstanceReport, 'trial' | 'excuse' | 'lastRollback' | 'installed' | 'staged'> {
+  /** By `claudecluster stop`. */
+  stopped: boolean;
+}
+
+export const noFacts: UnitFacts = { missing: [], envFile: '', envProblem: '', diskFull: false };
+
+/** A missing base directory reads as the empty release. `note` is the daemon's latest check. Throws errno errors. */
+export function readInstance(
+  base: string,
+  options: Omit<Reader, 'base'> & { note?: CheckNote | null },
+): InstanceOnDisk {
+  const reader = { ...options, base };
+  const trial = openTrial(base);
+  const installed = readInstalled(base) ?? emptyRelease;
+  const damaged = readDamage(base).map((one) => one.release);
+  return {
+    trial: readTrialView(base, trialClock(reader), reader.bootId),
+    excuse: trial === null ? null : findExcuse(observeTrial(reader, trial, options.note ?? null)),
+    lastRollback: readServiceRollback(reader),
+    installed,
+    staged: [...new Set([...completeReleases(base).filter((hash) => !damaged.includes(hash)), emptyRelease])],
+    stopped: isStopped(base, installed),
+  };
+}
+
+/** The trial, even if a rollback has claimed it. Never throws. */
+export function openTrial(base: string): Trial | null {
+  const paths = nodePaths(base);
+  const text = readOrEmpty(paths.trial) ?? readOrEmpty(paths.trialEnding);
+  return text === null ? null : parseTrial(text);
+}
+
+/** The time from SIGKILL to the next start on a busy host. */
+const killMarginMs = 10_000;
+
+/** How long a trial that has not started yet has waited for the old process to stop. It is bounded (P3). */
+export function stopDelayMs({ base, clock, bootId }: Reader, trial: Trial): number {
+  const progress = readProgress(base, trial);
+  if (progress?.bootsUsed !== 0 || progress.bootId !== bootId || progress.startedAtMs !== trial.startedAtMs) return 0;
+  const allowedMs = (specOf(base, trial.knownGood)?.stopMs ?? 0) + killMarginMs;
+  return Math.max(0, Math.min(clock.nowMs() - trial.startedAtMs, allowedMs));
+}
+
+/** The clock of the trial's deadlines. It stands still while the old process stops. */
+export function trialClock(reader: Reader): Clock {
+  const nowMs = (): number => {
+    const trial = openTrial(reader.base);
+    const delayMs = trial === null ? 0 : stopDelayMs(reader, trial);
+    return reader.clock.nowMs() - delayMs;
+  };
+  return { ...reader.clock, nowMs };
+}
+
+/** Gathers what the files say about a trial. The guard adds the cause, the host's facts and the log. */
+export function observeTrial(reader: Reader, trial: Trial, note: CheckNote | null): ExcuseInput {
+  const latest = readProcess(reader);
+  const own = latest?.trialId === trial.id ? latest : null;
+  const rebooted = trial.bootId !== reader.bootId;
+  const current =
+    note?.release === trial.release && note.bootId === reader.bootId && (rebooted || note.atMs >= trial.startedAtMs);
+  return {
+    cause: null,
+    nowMs: reader.clock.nowMs(),
+    healthTimeoutMs: trial.healthTimeoutMs,
+    startedAtMs: own?.startedAtMs ?? null,
+    port: own?.port ?? null,
+    crashes: own?.crashes ?? 0,
+    modified: readDamage(reader.base).some((one) => one.release === trial.release),
+    rebooted,
+    byHand: own?.byHand ?? false,
+    note: current ? note : null,
+    facts: noFacts,
+    logTail: [],
+  };
+}
+
+/** The recorded rollbacks: the durable one, and its copy for a full disk. Only the guard writes these files. */
+export function readRollbackRecords(files: InstanceFiles): ServiceRollbackRecord[] {
+  return [nodePaths(files.base).lastRollback, runFile(files, 'last-rollback.json')]
+    .map((path) => readFields(path) as Partial<ServiceRollbackRecord>)
+    .filter((record): record is ServiceRollbackRecord => isCount(record.starts) && Array.isArray(record.logTail));
+}
+
+function readServiceRollback(files: InstanceFiles): ServiceRollback | null {
+  const records = readRollbackRecords(files);
+  // A rollback switches `dist` before it moves its trial file, so the claimed trial comes first.
+  const ids = [nodePaths(files.base).trialEnding, join(files.base, endedTrialFile)].map((path) => readFields(path).id);
+  const [record] = [ids[0], '', ids[1]].flatMap((id) => records.filter((one) => one.trialId === id));
+  if (record !== undefined) {
+    const { trialId: _id, epoch: _epoch, ...rollback } = record;
+    return rollback;
+  }
+  const bare = readLastRollback(files.base);
+  return bare === null ? null : { excuse: diskFullExcuse, starts: 0, lastCheck: '', ...bare };
+}

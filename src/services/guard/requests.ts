@@ -1,0 +1,235 @@
+/** Carries out the daemon's requests for one service. Repeating a request has no further effect. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { errno, quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { activate } from '../../host/commands/activate.ts';
+import { commit } from '../../host/commands/commit.ts';
+import {
+  guard,
+  type NodeCommandDeps,
+  otherTrialError,
+  requireBuildHash,
+  requireUpdateId,
+} from '../../host/commands/context.ts';
+import { rollback } from '../../host/commands/rollback.ts';
+import type { Fenced } from '../../ports/services.ts';
+import { unmarkDamaged } from '../../trial/release-integrity.ts';
+import { readInstalled } from '../../trial/trial-view.ts';
+import { createServiceBase, emptyRelease } from '../base.ts';
+import type { HostRequest } from '../service-host.ts';
+import { readSpec } from '../spec.ts';
+import type { ServiceGuardDeps } from './deps.ts';
+import { isStopped, readFields, readProcess, stopMark } from './files.ts';
+import { openTrial } from './instance.ts';
+import { markHealthy, runServiceGuard } from './run.ts';
+
+type Request<V> = HostRequest & { verb: V };
+
+/**
+ * The caller runs one request at a time for each service, and the daemon has checked its epoch (P6). Throws
+ * ClusterError, with the codes of the node commands.
+ */
+export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest): Promise<void> {
+  try {
+    if (request.verb === 'import') return await importRelease(deps, request.release);
+    if (request.verb === 'remove') return await remove(deps);
+    requireUpdateId(request.updateId);
+    // A node that has never seen the service runs the empty release, so there is nothing to change.
+    if (request.verb !== 'activate' && !existsSync(deps.base)) return;
+    await deps.unit.refresh?.().catch(() => {});
+    await withCommands(deps, request.epoch, (commands) => {
+      if (request.verb === 'activate') return activateRelease(deps, commands, request);
+      if (request.verb === 'commit') return commitRelease(deps, commands, request);
+      if (request.verb === 'rollback') return rollBack(deps, commands, request);
+      return operate(deps, commands, request.verb, request.updateId);
+    });
+  } catch (thrown) {
+    if (!/^E[A-Z]+$/.test(errno(thrown))) throw asClusterError(thrown);
+    const detail = { seen: errno(thrown), next: 'free up disk space or make the disk writable' };
+    throw new ClusterError('disk', `cannot ${request.verb} ${deps.service}`, detail, thrown);
+  }
+}
+
+/** Adapts the node commands. Any of them may find an expired trial, and every rollback ends with a start. */
+async function withCommands(
+  deps: ServiceGuardDeps,
+  epoch: number,
+  work: (commands: NodeCommandDeps) => Promise<void>,
+): Promise<void> {
+  const { base, service, clock, disk, bootId, unit } = deps;
+  let restartDue = false;
+  const commands: NodeCommandDeps = {
+    base,
+    service,
+    clock,
+    disk,
+    bootId,
+    nodeId: 'this node',
+    probation: false,
+    quorumCheck: async () => {},
+    storeEpoch: async () => epoch,
+    verifyRelease: (_base, hash) => verify(deps, hash),
+    prune: () => deps.releases.prune([emptyRelease]),
+    guard(forced) {
+      const result = runServiceGuard(deps, 'verb', forced);
+      restartDue ||= result.rolledBack !== null;
+      return result;
+    },
+    serviceManager: {
+      armTrial: () => unit.watch(),
+      // The watcher ends when it finds no trial.
+      disarmTrial: async () => {},
+      async requestRestart() {
+        await unit.restart();
+        restartDue = false;
+      },
+    },
+  };
+  try {
+    await work(commands);
+  } finally {
+    if (restartDue) await unit.restart();
+  }
+}
+
+async function verify(deps: ServiceGuardDeps, release: string): Promise<void> {
+  if (release === emptyRelease) return;
+  await deps.releases.verify(release);
+  quietly(() => unmarkDamaged(deps.base, release, deps.disk));
+}
+
+async function importRelease(deps: ServiceGuardDeps, release: string): Promise<void> {
+  requireBuildHash(release);
+  createServiceBase(deps.base, deps.disk);
+  if (release === emptyRelease) return;
+  await deps.releases.import(release);
+  quietly(() => unmarkDamaged(deps.base, release, deps.disk));
+  // A node that only stores releases for others never commits one.
+  await deps.releases.prune([emptyRelease, release]).catch(() => {});
+}
+
+async function activateRelease(
+  deps: ServiceGuardDeps,
+  commands: NodeCommandDeps,
+  request: Request<'activate'>,
+): Promise<void> {
+  const { base, disk, service } = deps;
+  const { release, updateId } = request;
+  if (!existsSync(base)) createServiceBase(base, disk);
+  // This runs once the release is verified, and only if a new trial follows.
+  const admit = async (dir: string): Promise<'unasked'> => {
+    const seen = readSpec(dir)?.name ?? service;
+    if (seen !== service) {
+      throw new ClusterError('release-invalid', 'the release belongs to another service', { seen, wanted: service });
+    }
+    recordOperation(deps, `start ${updateId}`, null);
+    removeDurable(nodePaths(base).lastExit, disk);
+    if (isStopped(base)) writeJsonAtomic(stopMark(base), { v: 1, except: release }, disk);
+    else removeDurable(stopMark(base), disk);
+    return 'unasked';
+  };
+  const { changed, trial } = await activate({ ...commands, admit }, request);
+  if (!changed && trial === null && release !== emptyRelease) await operate(deps, commands, 'start', updateId);
+}
+
+async function commitRelease(
+  deps: ServiceGuardDeps,
+  commands: NodeCommandDeps,
+  request: Request<'commit'>,
+): Promise<void> {
+  const checked = () => {
+    const latest = readProcess(deps);
+    const runs = latest?.state === 'running' || latest?.release === emptyRelease;
+    return runs && latest.incarnation === request.incarnation ? latest : null;
+  };
+  const beforeCommit = (): void => {
+    if (checked() !== null) return;
+    throw new ClusterError('refused', `the process of ${deps.service} that passed the health checks has ended`, {
+      seen: readProcess(deps)?.why || 'it was restarted',
+      wanted: `incarnation ${request.incarnation}, running`,
+      next: 'wait until the service is healthy; otherwise it rolls back automatically',
+    });
+  };
+  const verifyRelease = async (_base: string, hash: string): Promise<void> => {
+    await verify(deps, hash);
+    await deps.unit.refresh?.().catch(() => {});
+  };
+  // The request itself says that this incarnation is healthy.
+  const healthy = checked();
+  if (healthy !== null) markHealthy(deps, healthy);
+  try {
+    await commit({ ...commands, beforeCommit, verifyRelease }, request);
+  } catch (thrown) {
+    const { code, message: seen } = asClusterError(thrown);
+    if (code !== 'verify-failed' && code !== 'release-invalid') throw thrown;
+    const next = 'releases are read-only, so write to $STATE_DIRECTORY instead';
+    guard(commands, { cause: 'boots', why: `it wrote into its own release (${seen}); ${next}` });
+    throw new ClusterError('refused', `${deps.service} wrote into its own release`, { seen, next }, thrown);
+  }
+  if (!isStopped(deps.base)) quietly(() => removeDurable(stopMark(deps.base), deps.disk));
+}
+
+async function rollBack(deps: ServiceGuardDeps, commands: NodeCommandDeps, { updateId, epoch }: Fenced): Promise<void> {
+  const trial = openTrial(deps.base);
+  try {
+    await rollback(commands, { updateId, epoch });
+  } catch (thrown) {
+    if (asClusterError(thrown).code !== 'disk') throw thrown;
+    // A full disk has no room for the lock. The rollback itself only renames files (P3).
+    if (trial !== null && trial.updateId !== updateId) throw otherTrialError(commands, trial, updateId);
+    guard(commands, { cause: 'leader', why: 'requested by the leader' });
+    if (openTrial(deps.base) !== null) throw thrown;
+  }
+  // An earlier attempt may have died between its switch and its restart.
+  if (trial === null && readProcess(deps)?.release !== readInstalled(deps.base)) await deps.unit.restart();
+}
+
+async function operate(
+  deps: ServiceGuardDeps,
+  commands: NodeCommandDeps,
+  action: 'restart' | 'stop' | 'start',
+  updateId: string,
+): Promise<void> {
+  const { base, disk } = deps;
+  const key = `${action} ${updateId}`;
+  const latest = readProcess(deps);
+  const incarnation = latest?.incarnation ?? '';
+  const { keys, replaces } = readOperations(base);
+  const repeated = keys.includes(key);
+  // The latest operation is unfinished until the incarnation has changed.
+  if (repeated && (keys.at(-1) !== key || replaces !== incarnation)) return;
+  const trial = openTrial(base);
+  if (trial !== null) throw otherTrialError(commands, trial, updateId);
+  if (!repeated && action === 'start' && latest?.state === 'running' && !isStopped(base))
+    return recordOperation(deps, key, null);
+  if (!repeated) recordOperation(deps, key, incarnation);
+  if (action === 'stop') writeJsonAtomic(stopMark(base), { v: 1 }, disk);
+  else removeDurable(stopMark(base), disk);
+  await deps.unit.restart();
+}
+
+const operationsFile = (base: string): string => join(nodePaths(base).data, 'operations.json');
+
+/** The recent operations, oldest first, and the incarnation that the latest one replaces. */
+function readOperations(base: string): { keys: unknown[]; replaces: unknown } {
+  const { keys, replaces } = readFields(operationsFile(base));
+  return { keys: Array.isArray(keys) ? keys : [], replaces };
+}
+
+function recordOperation({ base, disk }: ServiceGuardDeps, key: string, replaces: string | null): void {
+  const keys = [...readOperations(base).keys, key].slice(-32);
+  writeJsonAtomic(operationsFile(base), { v: 1, keys, replaces }, disk);
+}
+
+async function remove(deps: ServiceGuardDeps): Promise<void> {
+  const installed = readInstalled(deps.base) ?? emptyRelease;
+  if (installed !== emptyRelease || openTrial(deps.base) !== null || readProcess(deps)?.state === 'running') {
+    throw new ClusterError('refused', `${deps.service} is still deployed on this node`, {
+      wanted: 'no installed release, trial or process',
+      next: `claudecluster services remove ${deps.service}`,
+    });
+  }
+  await deps.releases.removeAll();
+}

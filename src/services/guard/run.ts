@@ -1,0 +1,119 @@
+/** One run of the guard on a service's base directory. It never hashes a release, so it takes milliseconds. */
+import { type Disk, errno, quietly, writeJsonAtomic } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
+import type { TrialInput } from '../../trial/decision.ts';
+import type { RollbackRecord } from '../../trial/evidence.ts';
+import { type GuardDeps, type GuardResult, runGuard } from '../../trial/guard.ts';
+import { readDamage } from '../../trial/release-integrity.ts';
+import { readHealthyMarker } from '../../trial/trial-view.ts';
+import { emptyRelease } from '../base.ts';
+import type { CheckNote, ServiceProcess } from '../service-host.ts';
+import type { ServiceGuardDeps, UnitFacts } from './deps.ts';
+import { findExcuse } from './excuse.ts';
+import { parseNote, readProcess, readProgress, specOf, writeRunFile } from './files.ts';
+import {
+  noFacts,
+  observeTrial,
+  openTrial,
+  readRollbackRecords,
+  type ServiceRollbackRecord,
+  trialClock,
+} from './instance.ts';
+
+/** Disk errors do not throw. Unless `reason` is 'start', the caller restarts the service after a rollback. */
+export function runServiceGuard(
+  deps: ServiceGuardDeps,
+  reason: GuardDeps['reason'],
+  rollback?: GuardDeps['rollback'],
+): GuardResult {
+  const { base, bootId, clock } = deps;
+  acceptNote(deps);
+  let writeFailed = false;
+  const create: Disk['create'] = (...args) => {
+    try {
+      deps.disk.create(...args);
+    } catch (error) {
+      writeFailed ||= ['ENOSPC', 'EDQUOT', 'EROFS', 'EIO'].includes(errno(error));
+      throw error;
+    }
+  };
+  return runGuard({
+    base,
+    reason,
+    bootId,
+    disk: { ...deps.disk, create },
+    nowMs: trialClock(deps).nowMs(),
+    wallIso: clock.wallIso(),
+    ...(rollback === undefined ? {} : { rollback }),
+    adaptInput: (input) => adaptInput(base, input),
+    completeEvidence(record) {
+      // A guard that finishes an interrupted rollback knows less than the one that began it.
+      const earlier = readRollbackRecords(deps).find((one) => one.trialId !== '' && one.trialId === record.trialId);
+      // A full disk loses the reason between the claim and the evidence.
+      const evidence = earlier ?? collectEvidence(deps, writeFailed ? { ...record, ...rollback } : record, writeFailed);
+      writeRunFile(deps, 'last-rollback.json', evidence);
+      return { ...evidence, knownGood: record.knownGood };
+    },
+  });
+}
+
+function adaptInput(base: string, input: TrialInput): TrialInput {
+  const damage = new Map(readDamage(base).map((one) => [one.release, one.why]));
+  return {
+    ...input,
+    // The watcher hashes releases and marks the damaged ones.
+    verified: Object.fromEntries(input.complete.map((hash) => [hash, damage.get(hash) ?? ''])),
+    // A damaged release is better than none (P2), so the empty release is no substitute.
+    committed: input.committed.filter((hash) => hash !== emptyRelease),
+    // Failed starts never replace a committed release.
+    startsText: null,
+  };
+}
+
+function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFailed: boolean): ServiceRollbackRecord {
+  const trial = openTrial(deps.base);
+  if (trial === null) return { ...record, excuse: null, starts: 0, lastCheck: '' };
+  const progress = readProgress(deps.base, trial);
+  const starts = (progress?.bootsUsed ?? 0) + (progress?.spared ?? 0);
+  const lines = starts === 0 ? [] : orElse(() => deps.unit.logTail(trial.release), []);
+  const logTail = lines.slice(-30).map((line) => line.slice(0, 500));
+  const seen = observeTrial(deps, trial, noteOf(deps));
+  const facts = { ...factsOf(deps, trial.release), ...(writeFailed ? { diskFull: true } : {}) };
+  const excuse = findExcuse({ ...seen, cause: record.cause, facts, logTail });
+  return { ...record, logTail, excuse, starts, lastCheck: seen.note?.seen ?? '' };
+}
+
+/** Never throws. */
+export function factsOf(deps: ServiceGuardDeps, release: string): UnitFacts {
+  const spec = specOf(deps.base, release);
+  return spec === null ? noFacts : orElse(() => deps.unit.facts(spec), noFacts);
+}
+
+const noteOf = (deps: ServiceGuardDeps): CheckNote | null => orElse(() => parseNote(deps.unit.readNote()), null);
+
+/** Missing evidence must not prevent a rollback (P3). */
+function orElse<T>(read: () => T, fallback: T): T {
+  try {
+    return read();
+  } catch {
+    return fallback;
+  }
+}
+
+/** A passed check of the latest process meets the trial's health deadline. Never throws. */
+export function acceptNote(deps: ServiceGuardDeps): void {
+  const note = noteOf(deps);
+  const latest = note?.healthy ? readProcess(deps) : null;
+  if (latest !== null && latest.incarnation === note?.incarnation) markHealthy(deps, latest);
+}
+
+/** Never throws. Without the marker the trial rolls back. */
+export function markHealthy(
+  { base, bootId, clock, disk }: ServiceGuardDeps,
+  { incarnation, release }: ServiceProcess,
+): void {
+  quietly(() => {
+    if (openTrial(base)?.release !== release || readHealthyMarker(base)?.incarnation === incarnation) return;
+    writeJsonAtomic(nodePaths(base).healthy, { incarnation, release, bootId, atMs: clock.nowMs() }, disk);
+  });
+}

@@ -1,0 +1,76 @@
+/** Starts and stops the service supervisor of a node from another process. */
+import { spawn } from 'node:child_process';
+import { closeSync, openSync, rmSync } from 'node:fs';
+import { isSameProcess } from '../../base/boot.ts';
+import { quietly } from '../../base/files.ts';
+import { lockHolder } from '../../base/lock.ts';
+import { supervisorLock } from '../../host/managers/supervisor/ownership.ts';
+import type { Clock } from '../../ports/clock.ts';
+import { serviceNames, servicePaths, supervisorPaths } from './layout.ts';
+import { endFamily, membersOf, recordedFamily, scanProcesses } from './processes.ts';
+import { shutdownGraceMs } from './runner.ts';
+
+export const supervisorArgv = (base: string, program: readonly string[]): string[] => [
+  ...program,
+  'supervise',
+  '--services-of',
+  base,
+];
+export const hasNodeSupervisor = (base: string): boolean => lockHolder(supervisorLock(base)) !== null;
+export const hasServiceSupervisor = (base: string): boolean => lockHolder(supervisorPaths(base).lock) !== null;
+
+/** Starts it in a new session, so that it outlives the daemon. If two start at once, one exits. Never throws. */
+export function startServiceSupervisor(base: string, program: readonly string[]): void {
+  if (hasServiceSupervisor(base) || !hasNodeSupervisor(base)) return;
+  const [file = '', ...args] = supervisorArgv(base, program);
+  let log = 'ignore' as number | 'ignore';
+  quietly(() => {
+    log = openSync(supervisorPaths(base).log, 'a', 0o600);
+  });
+  quietly(() => {
+    const child = spawn(file, args, {
+      cwd: '/',
+      env: { PATH: process.env.PATH },
+      detached: true,
+      stdio: ['ignore', log, log],
+    });
+    child.on('error', () => {}).unref();
+  });
+  if (log !== 'ignore') closeSync(log);
+}
+
+/** Starts the service supervisor if the node has services. */
+export function resumeServices(base: string, program: readonly string[]): void {
+  if (serviceNames(base).length > 0) startServiceSupervisor(base, program);
+}
+
+/** Ends the service supervisor and all services. Stop the node first. */
+export async function stopServiceSupervisor(base: string, clock: Clock): Promise<void> {
+  const holder = lockHolder(supervisorPaths(base).lock);
+  if (holder !== null) {
+    quietly(() => process.kill(holder.pid, 'SIGTERM'));
+    const untilMs = clock.nowMs() + shutdownGraceMs + 5_000;
+    while (isSameProcess(holder) && clock.nowMs() < untilMs) await clock.sleep(50);
+    if (isSameProcess(holder)) quietly(() => process.kill(holder.pid, 'SIGKILL'));
+  }
+  await endLeftovers(base, clock);
+}
+
+/** Ends the services and checks of a supervisor that was killed. */
+export async function endLeftovers(base: string, clock: Clock): Promise<void> {
+  const all = serviceNames(base).map((name) => servicePaths(base, name));
+  if (all.length === 0) return;
+  const table = scanProcesses();
+  const families = all.flatMap((paths) => {
+    const family = recordedFamily(paths);
+    // The record may be old, and another session may have had the same id since.
+    const main = family.main !== null && isSameProcess(family.main) ? family.main : null;
+    return [
+      { ...family, main },
+      { mark: `${paths.base}/check`, main: null, known: [] },
+    ];
+  });
+  const alive = families.filter((family) => membersOf(family, table).length > 0);
+  await Promise.all(alive.map((family) => endFamily(family, () => 2_000, clock)));
+  for (const paths of all) quietly(() => rmSync(paths.main));
+}

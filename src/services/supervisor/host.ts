@@ -1,0 +1,121 @@
+/** The daemon's ServiceHost on a node without systemd. It reads files, and sends changes to the service supervisor. */
+import { renameSync, writeFileSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { readBootId } from '../../base/boot.ts';
+import { errno, makeDir, quietly } from '../../base/files.ts';
+import { exchangeLine } from '../../base/line-socket.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import { readDiskSpace } from '../../release/disk-space.ts';
+import { fieldsOf } from '../../trial/trial-file.ts';
+import { createServiceBase } from '../base.ts';
+import { envFacts } from '../env-file.ts';
+import { readProcess } from '../guard/files.ts';
+import type { ServiceHost } from '../service-host.ts';
+import { hasNodeSupervisor, hasServiceSupervisor, startServiceSupervisor } from './control.ts';
+import { serviceNames, servicePaths, supervisorPaths } from './layout.ts';
+import { readLog } from './log-files.ts';
+import { findListener } from './ports.ts';
+import { recordedFamily } from './processes.ts';
+import { type Message, replySchema, requestTimeoutMs } from './protocol.ts';
+
+export interface SupervisedHostDeps {
+  /** The node's base directory. */
+  base: string;
+  /** The arguments that start claudecluster. */
+  program: readonly string[];
+  clock: Clock;
+  logger: Logger;
+  /** Releases kept for each service in addition to those in use. Default 3. */
+  keepReleases?: number | undefined;
+  reserveBytes?: number | undefined;
+}
+
+const startTimeoutMs = 30_000;
+const startRetryMs = 5_000;
+
+/** The service supervisor starts at the first request, or when the node turns out to have services. */
+export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
+  const { clock, keepReleases = 3 } = deps;
+  const base = resolve(deps.base);
+  const bootId = readBootId();
+  const pathsOf = (name: string) => servicePaths(base, name);
+  const { ensureRunning, ask } = createClient({ ...deps, base });
+  return {
+    names() {
+      const names = serviceNames(base);
+      if (names.length > 0) ensureRunning();
+      return names;
+    },
+    baseOf: (name) => pathsOf(name).base,
+    inboxOf(name) {
+      makeDir(supervisorPaths(base).services);
+      createServiceBase(pathsOf(name).base);
+      return pathsOf(name).base;
+    },
+    async request(service, request) {
+      await ask({ cmd: 'request', service, request, keepReleases }, requestTimeoutMs);
+    },
+    process(name) {
+      const latest = readProcess({ base: pathsOf(name).base, bootId });
+      if (latest === null || ensureRunning() || latest.state !== 'running') return latest;
+      return { ...latest, state: 'exited', why: 'the service supervisor is not running' };
+    },
+    note(name, note) {
+      quietly(() => {
+        const file = pathsOf(name).note;
+        writeFileSync(`${file}.tmp`, JSON.stringify(note));
+        renameSync(`${file}.tmp`, file);
+      });
+    },
+    listener: async (name, port) => findListener(recordedFamily(pathsOf(name)), port),
+    execCheck: (service, timeoutMs) => ask({ cmd: 'check', service, timeoutMs }, timeoutMs + 5_000),
+    async facts(name, requires) {
+      // The plan tells the user to create the environment file in this directory.
+      quietly(() => makeDir(supervisorPaths(base).services));
+      const { freeBytes, reserveBytes } = await readDiskSpace(base, deps.reserveBytes);
+      const diskAvailableBytes = Math.max(0, freeBytes - reserveBytes);
+      return { ...envFacts(pathsOf(name).envFile, requires), assignsPorts: true, diskAvailableBytes };
+    },
+    logs: async (query) => readLog(pathsOf(query.service).log, query, clock.wallIso()),
+  };
+}
+
+function createClient({ base, program, clock, logger }: SupervisedHostDeps) {
+  const paths = supervisorPaths(base);
+  let nextStartMs = 0;
+  /** Returns whether it runs already. */
+  const ensureRunning = (): boolean => {
+    if (hasServiceSupervisor(base)) return true;
+    if (clock.nowMs() >= nextStartMs && hasNodeSupervisor(base)) {
+      nextStartMs = clock.nowMs() + startRetryMs;
+      logger.info({ log: paths.log }, 'starting the service supervisor');
+      startServiceSupervisor(base, program);
+    }
+    return false;
+  };
+  const exchange = async (message: Message, timeoutMs: number) => {
+    const untilMs = clock.nowMs() + Math.min(timeoutMs, startTimeoutMs);
+    while (ensureRunning() || hasNodeSupervisor(base)) {
+      try {
+        return replySchema.parse(fieldsOf(await exchangeLine(paths.socket, JSON.stringify(message), timeoutMs)));
+      } catch (cause) {
+        if (!['ENOENT', 'ECONNREFUSED'].includes(errno(cause)) || clock.nowMs() >= untilMs) {
+          const detail = { seen: asClusterError(cause).message, next: `see ${paths.log}` };
+          throw new ClusterError('unavailable', 'the service supervisor did not respond', detail, cause);
+        }
+      }
+      await clock.sleep(50);
+    }
+    const next = 'start the node with `claudecluster dev up` or `claudecluster supervise`';
+    throw new ClusterError('service-manager', 'a node without a supervisor cannot run services', { next });
+  };
+  const ask = async (message: Message, timeoutMs: number): Promise<string> => {
+    const reply = await exchange(message, timeoutMs);
+    if ('result' in reply) return reply.result;
+    const { code, message: text, ...detail } = reply.error;
+    throw new ClusterError(code, text, detail);
+  };
+  return { ensureRunning, ask };
+}

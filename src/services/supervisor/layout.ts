@@ -1,0 +1,48 @@
+/** The files of services on a node without systemd. */
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { nodePaths } from '../../base/paths.ts';
+import { checkServiceName, isServiceName } from '../../base/service-names.ts';
+
+export function supervisorPaths(nodeBase: string) {
+  const { run, log } = nodePaths(nodeBase);
+  const services = join(nodeBase, 'services');
+  return {
+    services,
+    lock: join(run, 'services.lock'),
+    socket: join(run, 'services.sock'),
+    log: join(log, 'services.log'),
+  };
+}
+
+export interface ServicePaths {
+  base: string;
+  log: string;
+  /** The daemon's latest check. */
+  note: string;
+  /** The identity of the main process. */
+  main: string;
+  /** These two are outside the base directory, so they outlive the service. */
+  state: string;
+  envFile: string;
+}
+
+/** Throws ClusterError 'usage' for an invalid name. */
+export function servicePaths(nodeBase: string, name: string): ServicePaths {
+  const base = join(nodeBase, 'services', checkServiceName(name));
+  const { run, log } = nodePaths(base);
+  const state = join(nodeBase, 'service-state', name);
+  return { base, log, note: join(run, 'check.json'), main: join(run, 'main.json'), state, envFile: `${base}.env` };
+}
+
+export const serviceNames = (nodeBase: string): string[] =>
+  namesIn(supervisorPaths(nodeBase).services).filter(isServiceName);
+
+/** An unreadable directory has no entries. */
+export function namesIn(dir: string): string[] {
+  try {
+    return readdirSync(dir);
+  } catch {
+    return [];
+  }
+}

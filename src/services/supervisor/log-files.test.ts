@@ -1,0 +1,27 @@
+import { appendFileSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import type { LogQuery } from '../../ports/services.ts';
+import { createLogWriter, readLog } from './log-files.ts';
+
+it("a cursor follows a service's log across half a line, a new writer and rotations", async () => {
+  const dir = mkdtempSync(join(tmpdir(), 'service-log-'));
+  onTestFinished(() => rmSync(dir, { recursive: true }));
+  const line = (n: number) => ({ at: '2026-01-01T00:00:00Z', release: `r${n % 2}`, version: '1', text: `é${n}` });
+  const read = (query: Partial<LogQuery>) =>
+    readLog(dir, { service: 'shop', limit: 3, ...query }, '2026-01-01T00:01:00Z');
+  createLogWriter(dir)([line(0)]);
+  appendFileSync(join(dir, '1.jsonl'), '{"at');
+  const { cursor } = await read({});
+  const write = createLogWriter(dir, 120);
+  for (let n = 1; n <= 5; n++) write([line(n)]);
+  const page = await read({ cursor });
+  expect(page).toMatchObject({ lines: [1, 2, 3].map(line), more: true });
+  expect(await read({ cursor: page.cursor })).toMatchObject({ lines: [4, 5].map(line), more: false });
+  expect((await read({ release: 'r0', limit: 2 })).lines).toEqual([2, 4].map(line));
+  expect((await read({ sinceMs: 1000 })).lines).toEqual([]);
+  await expect(read({ cursor: 'x' })).rejects.toMatchObject({ code: 'usage' });
+  for (let n = 0; n < 40; n++) write([line(n)]);
+  expect(readdirSync(dir)).toHaveLength(10);
+});

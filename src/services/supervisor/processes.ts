@@ -1,0 +1,103 @@
+/**
+ * Tracks the processes of a service without a control group. A process belongs to it if it has the service's mark in
+ * its environment, shares the session of the main process, or descends from such a process.
+ */
+import { asIdentity, type ProcessIdentity, readBootId, statFields } from '../../base/boot.ts';
+import { quietly } from '../../base/files.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { ServiceLimits } from '../../ports/services.ts';
+import { readOrEmpty } from '../../trial/guard.ts';
+import { readFields } from '../guard/files.ts';
+import { namesIn, type ServicePaths } from './layout.ts';
+
+export const markVariable = 'CLAUDECLUSTER_INSTANCE';
+
+export interface ProcessRow {
+  pid: number;
+  parent: number;
+  session: number;
+  startTime: string;
+  mark: string;
+}
+
+export interface Family {
+  mark: string;
+  main: ProcessIdentity | null;
+  /** Members that were found earlier. They stay members when their parent exits. */
+  known: ProcessRow[];
+}
+
+/** The family of a service that another process started. */
+export function recordedFamily(paths: ServicePaths): Family {
+  const main = asIdentity(readFields(paths.main));
+  return { mark: paths.base, main: main?.bootId === readBootId() ? main : null, known: [] };
+}
+
+/** Lists the live processes. Only the environments of this user's processes are readable. */
+export function scanProcesses(): ProcessRow[] {
+  const pids = namesIn('/proc')
+    .map(Number)
+    .filter((pid) => pid > 1 && pid !== process.pid);
+  return pids.flatMap((pid) => {
+    const fields = statFields(pid);
+    if (fields === null || fields[0] === 'Z' || fields[0] === 'X' || fields[3] === '0') return [];
+    const entry = readOrEmpty(`/proc/${pid}/environ`)
+      ?.split('\0')
+      .find((one) => one.startsWith(`${markVariable}=`));
+    const mark = entry?.slice(markVariable.length + 1) ?? '';
+    return [{ pid, parent: Number(fields[1]), session: Number(fields[3]), startTime: fields[19] ?? '', mark }];
+  });
+}
+
+export function membersOf({ mark, main, known }: Family, table: ProcessRow[]): ProcessRow[] {
+  const reused = table.some((row) => row.pid === main?.pid && row.startTime !== main.startTime);
+  const earlier = new Map(known.map((row) => [row.pid, row.startTime]));
+  const members = new Set(
+    table.filter(
+      (row) => row.mark === mark || (!reused && row.session === main?.pid) || earlier.get(row.pid) === row.startTime,
+    ),
+  );
+  for (const member of members) for (const row of table) if (row.parent === member.pid) members.add(row);
+  return [...members];
+}
+
+const killWaitMs = 3_000;
+
+/** Sends SIGTERM, and SIGKILL after `graceMs()`, which may shrink meanwhile. Returns how many processes it found. */
+export async function endFamily(family: Family, graceMs: () => number, clock: Clock): Promise<number> {
+  const sinceMs = clock.nowMs();
+  let left = membersOf(family, scanProcesses());
+  const found = left.length;
+  if (graceMs() > 0) signalAll(left, 'SIGTERM');
+  let killedAtMs = Number.POSITIVE_INFINITY;
+  for (
+    let pauseMs = 10;
+    left.length > 0 && clock.nowMs() - killedAtMs < killWaitMs;
+    pauseMs = Math.min(2 * pauseMs, 200)
+  ) {
+    if (clock.nowMs() - sinceMs >= graceMs()) {
+      signalAll(left, 'SIGKILL');
+      killedAtMs = Math.min(killedAtMs, clock.nowMs());
+    }
+    await clock.sleep(pauseMs);
+    left = membersOf({ ...family, known: left }, scanProcesses());
+  }
+  return found;
+}
+
+function signalAll(rows: ProcessRow[], signal: NodeJS.Signals): void {
+  for (const { pid } of rows) quietly(() => process.kill(pid, signal));
+}
+
+/** Returns which limit the processes exceed together, or ''. Mapped files do not count: the kernel can drop them. */
+export function exceededLimit(members: ProcessRow[], { memoryBytes, tasks }: ServiceLimits): string {
+  const statuses = members.map(({ pid }) => readOrEmpty(`/proc/${pid}/status`) ?? '').join('');
+  const sum = (field: RegExp): number =>
+    [...statuses.matchAll(field)].reduce((total, match) => total + Number(match[1]), 0);
+  const usedBytes = 1024 * (sum(/^(?:RssAnon|RssShmem|VmSwap):\s*(\d+)/gm) || sum(/^VmRSS:\s*(\d+)/gm));
+  if (memoryBytes !== undefined && usedBytes > memoryBytes)
+    return `out of memory (limit ${Math.round(memoryBytes / 2 ** 20)} MiB)`;
+  return tasks !== undefined && sum(/^Threads:\s*(\d+)/gm) > tasks
+    ? `too many processes and threads (limit ${tasks})`
+    : '';
+}

@@ -1,0 +1,44 @@
+/** The messages on the service supervisor's socket. It outlives updates of the daemon, so fields may only be added. */
+import { z } from 'zod';
+import { isBuildHash } from '../../base/build-hash.ts';
+import { isServiceName } from '../../base/service-names.ts';
+import { errorCodes } from '../../errors.ts';
+
+const service = z.string().refine(isServiceName);
+const release = z.string().refine(isBuildHash);
+const count = z.int().min(0);
+const fenced = { updateId: z.string(), epoch: count };
+
+const request = z.discriminatedUnion('verb', [
+  z.object({ verb: z.literal('import'), release }),
+  z.object({
+    verb: z.literal('activate'),
+    release,
+    trialMs: count,
+    healthTimeoutMs: count,
+    bootsMax: count,
+    ...fenced,
+  }),
+  z.object({ verb: z.literal('commit'), incarnation: z.string(), ...fenced }),
+  z.object({ verb: z.enum(['rollback', 'restart', 'stop', 'start']), ...fenced }),
+  z.object({ verb: z.literal('remove') }),
+]);
+
+export const messageSchema = z.discriminatedUnion('cmd', [
+  z.object({ cmd: z.literal('request'), service, request, keepReleases: count }),
+  z.object({ cmd: z.literal('check'), service, timeoutMs: z.number().positive() }),
+]);
+export type Message = z.infer<typeof messageSchema>;
+
+const detail = z.string().exactOptional();
+const error = z.object({
+  code: z.enum(errorCodes).catch('internal'),
+  message: z.string(),
+  seen: detail,
+  wanted: detail,
+  next: detail,
+});
+export const replySchema = z.union([z.object({ result: z.string() }), z.object({ error })]);
+
+/** A request may hash a large release. */
+export const requestTimeoutMs = 600_000;

@@ -1,0 +1,170 @@
+/** Keeps one service running, as its systemd unit does on an installed host. */
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { totalmem } from 'node:os';
+import { quietly } from '../../base/files.ts';
+import { whenAborted } from '../../base/signals.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import type { ServiceGuardDeps } from '../guard/deps.ts';
+import { openTrial } from '../guard/instance.ts';
+import { afterExit, beforeStart, describeExit, type StartPlan } from '../guard/start.ts';
+import { type Launched, type LaunchOptions, launch, serviceEnvironment, within } from './launch.ts';
+import type { ServicePaths } from './layout.ts';
+import { createLogWriter } from './log-files.ts';
+import { exceededLimit, membersOf, type ProcessRow } from './processes.ts';
+
+export interface RunnerDeps {
+  guard: ServiceGuardDeps;
+  paths: ServicePaths;
+  logger: Logger;
+  /** Added to the environment of every process. */
+  env: Record<string, string>;
+  port(): number | null;
+}
+
+interface Run {
+  spec: ServiceSpec;
+  options: LaunchOptions;
+  launched: Launched;
+  startedAtMs: number;
+  /** The limit that it is being killed for, or ''. */
+  exceeded: string;
+  lastCheck: string;
+}
+
+const backoff = { minMs: 250, maxMs: 10_000, resetAfterMs: 10_000 };
+/** `dev down` waits at most this long for a service. */
+export const shutdownGraceMs = 10_000;
+/** The time to stop for processes whose main process has exited. */
+const leftoverGraceMs = 2_000;
+/** A new process is measured often for this long. */
+const youngMs = 15_000;
+
+export class Runner {
+  private readonly deps: RunnerDeps;
+  private readonly writeLog: ReturnType<typeof createLogWriter>;
+  /** Aborts to end the current run or pause. */
+  private interrupt = new AbortController();
+  private loop: Promise<void> | null = null;
+  private closed = false;
+  private run: Run | null = null;
+  private check: Promise<string> | null = null;
+  /** The evidence is kept in memory, because the disk may be full. */
+  private tail = { release: '', lines: [] as string[] };
+
+  constructor(deps: RunnerDeps) {
+    this.deps = deps;
+    this.writeLog = createLogWriter(deps.paths.log);
+  }
+
+  restart(): void {
+    this.interrupt.abort();
+    this.loop ??= this.keepRunning();
+  }
+
+  async close(): Promise<void> {
+    this.closed = true;
+    this.interrupt.abort();
+    await Promise.all([this.loop, this.check]);
+  }
+
+  logTail(release: string): string[] {
+    return this.tail.release === release ? this.tail.lines : [];
+  }
+
+  /** Kills the service if it exceeds a limit. A settled service is searched for new processes only if `thorough`. */
+  enforceLimits(table: () => ProcessRow[], thorough: boolean): void {
+    const { run } = this;
+    if (run === null || run.exceeded !== '') return;
+    const { family } = run.launched;
+    if (thorough || this.deps.guard.clock.nowMs() - run.startedAtMs < youngMs)
+      family.known = membersOf(family, table());
+    else if (run.spec.limits.memoryBytes === undefined) return;
+    run.exceeded = exceededLimit(family.known, { memoryBytes: totalmem() / 2, tasks: 1024, ...run.spec.limits });
+    if (run.exceeded !== '') void run.launched.end(() => 0);
+  }
+
+  /** Returns '' or why the check failed. Its output goes to the log, which viewers cannot read. */
+  execCheck(timeoutMs: number): Promise<string> {
+    this.check ??= this.runCheck(timeoutMs).finally(() => {
+      this.check = null;
+    });
+    return this.check;
+  }
+
+  private async runCheck(timeoutMs: number): Promise<string> {
+    const { run } = this;
+    if (run === null) return 'the service is not running';
+    if (run.spec.health.kind !== 'exec') return 'the running release has no exec check';
+    let output: string[] = [];
+    const onLines = (lines: string[]): void => {
+      output = [...output, ...lines].slice(-5);
+    };
+    const check = launch({ ...run.options, argv: run.spec.health.argv, mark: `${run.options.mark}/check`, onLines });
+    const exit = await within(run.options.clock, timeoutMs, check.exited);
+    await check.end(() => 0);
+    const status = exit === null ? `no result within ${timeoutMs} ms` : describeExit({ how: 'itself', ...exit });
+    const failure = exit?.exitCode === 0 ? '' : `the check failed: ${status}`;
+    if (failure !== '' && failure !== run.lastCheck) run.options.onLines(output.map((line) => `health check: ${line}`));
+    run.lastCheck = failure;
+    return failure;
+  }
+
+  private async keepRunning(): Promise<void> {
+    const { guard, logger } = this.deps;
+    let pauseMs = backoff.minMs;
+    while (!this.closed) {
+      this.interrupt = new AbortController();
+      const { signal } = this.interrupt;
+      const sinceMs = guard.clock.nowMs();
+      await this.runOnce(signal).catch((thrown: unknown) =>
+        logger.error({ seen: String(thrown) }, 'cannot start; retrying'),
+      );
+      if (guard.clock.nowMs() - sinceMs >= backoff.resetAfterMs || openTrial(guard.base) !== null)
+        pauseMs = backoff.minMs;
+      await guard.clock.sleep(pauseMs, signal);
+      pauseMs = signal.aborted ? backoff.minMs : Math.min(2 * pauseMs, backoff.maxMs);
+    }
+  }
+
+  private async runOnce(signal: AbortSignal): Promise<void> {
+    const { guard, logger, paths } = this.deps;
+    const { release, run: planned, why, notes } = beforeStart(guard);
+    logger.info({ release, notes }, why || 'starting');
+    if (this.tail.release !== release) this.tail = { release, lines: [] };
+    if (planned === null) return whenAborted(signal);
+    const run = this.start(release, planned);
+    this.run = run;
+    const exit = await Promise.race([run.launched.exited, whenAborted(signal).then(() => null)]);
+    this.run = null;
+    if (exit !== null) {
+      if (run.exceeded !== '') run.options.onLines([`claudecluster: killed: ${run.exceeded}`]);
+      afterExit(guard, { how: 'itself', ...exit, ...(run.exceeded === '' ? {} : { why: run.exceeded }) });
+    }
+    const graceMs = exit === null ? run.spec.stopMs : Math.min(run.spec.stopMs, leftoverGraceMs);
+    const found = await run.launched.end(() => (this.closed ? Math.min(graceMs, shutdownGraceMs) : graceMs));
+    quietly(() => rmSync(paths.main));
+    if (exit === null)
+      afterExit(guard, { how: this.closed ? 'by-hand' : 'requested', exitCode: null, signal: 'SIGTERM' });
+    else if (exit.exitCode === 0 && found > 0) {
+      run.options.onLines(['claudecluster: the program forked into the background; `run` must stay in the foreground']);
+    }
+  }
+
+  private start(release: string, { dir, spec }: NonNullable<StartPlan['run']>): Run {
+    const { paths, guard } = this.deps;
+    const { clock } = guard;
+    const { tail } = this;
+    const onLines = (lines: string[]): void => {
+      const at = clock.wallIso();
+      tail.lines = [...tail.lines, ...lines].slice(-30);
+      this.writeLog(lines.map((text) => ({ at, release, version: spec.version, text })));
+    };
+    quietly(() => mkdirSync(paths.state, { recursive: true, mode: 0o700 }));
+    const env = { ...serviceEnvironment(paths, spec, this.deps.port()), ...this.deps.env };
+    const options = { argv: spec.run, cwd: dir, env, limits: spec.limits, mark: paths.base, clock, onLines };
+    const launched = launch(options);
+    quietly(() => writeFileSync(paths.main, JSON.stringify(launched.family.main)));
+    return { spec, options, launched, startedAtMs: clock.nowMs(), exceeded: '', lastCheck: '' };
+  }
+}
