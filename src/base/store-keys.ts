@@ -63,12 +63,23 @@ export const keys = {
     state: `${root}/notices/state`,
     letters: `${root}/notices/letters/`,
     letter: (number: number): string => `${root}/notices/letters/${String(number).padStart(10, '0')}`,
+    /** One key per service, with the deployments and unhealthy instances that were reported. */
+    services: `${root}/notices/services/`,
     receivers: `${root}/notices/receivers/`,
     receiver: (name: string): string => `${root}/notices/receivers/${name}`,
     place: (name: string): string => `${root}/notices/places/${name}`,
   },
   /** Each node's last evaluated probation rollback. It is outside `quarantine`, which older releases list. */
   fall: (nodeId: string): string => `${root}/falls/${nodeId}`,
+  /** Everything below this prefix has the layout of the keys above (cluster/deployments/service-journal.ts). */
+  service: (name: string): string => `${root}/services/${name}/`,
+  /** The definitions of all services share a prefix, so that one read finds every change (P12). */
+  definitions: `${root}/service-definitions/`,
+  definition: (name: string): string => `${root}/service-definitions/${name}`,
+  /** The id of each running deployment, and of the one that began last. */
+  deployments: `${root}/deploying/`,
+  deploying: (name: string): string => `${root}/deploying/${name}`,
+  lastDeployment: `${root}/last-deployment`,
   quarantine: `${root}/quarantine/`,
   quarantined: (hash: string): string => `${root}/quarantine/${hash}`,
 };

@@ -31,6 +31,8 @@ export interface CompleteRecoveryDeps {
 /** A generation's epochs start at a million times its number, which no former leader ever reaches (P6). */
 const epochsPerGeneration = 1_000_000;
 
+export const generationOfEpoch = (epoch: number): number => Math.floor(epoch / epochsPerGeneration);
+
 const clusterSchema = z.looseObject({ clusterId: z.string() });
 
 /**

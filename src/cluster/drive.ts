@@ -5,10 +5,12 @@
  */
 import { asClusterError, type ClusterError, errorMeanings } from '../errors.ts';
 import type { LiveWait } from '../ports/agent.ts';
+import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
-import { type ExecuteDeps, execute } from './execute.ts';
+import type { Raft } from '../ports/raft.ts';
+import { execute } from './execute.ts';
 import type { Journal } from './journal/journal.ts';
-import { createObserver, nodesToPoll, type Observer, type ObserverDeps } from './observe.ts';
+import { createObserver, nodesToPoll, type ObserverDeps } from './observe.ts';
 import {
   noteLeader,
   noteRaftLeader,
@@ -19,7 +21,7 @@ import {
 } from './update/change.ts';
 import { refuseNewerRecord } from './update/features.ts';
 import type { Observation } from './update/observation.ts';
-import { awaited, plan } from './update/plan.ts';
+import { awaited, type PlanRules, plan, updateRules } from './update/plan.ts';
 import {
   currentTask,
   describeStep,
@@ -27,6 +29,7 @@ import {
   nodeOf,
   type Step,
   type StepKind,
+  type StepOutcome,
   type UpdateRecord,
 } from './update/record.ts';
 import { answerKeys, isSameWait, noteAwait, noteStep, waitsAt } from './update/waits.ts';
@@ -46,11 +49,46 @@ const noteEveryMs = 5_000;
 /** The update ends when the same internal error has occurred this many times. */
 const maxInternalErrors = 3;
 
-export interface DriveDeps extends ObserverDeps, Omit<ActDeps, 'since' | 'sleep' | 'signal'> {}
+export interface DriveDeps {
+  journal: Journal;
+  raft: Pick<Raft, 'isLeader' | 'leadership'>;
+  clock: Clock;
+  logger: Logger;
+  selfNodeId: string;
+  subject: Subject;
+}
+
+/** The thing that the loop changes: claudecluster itself, or one service (deployments/). */
+export interface Subject {
+  rules: PlanRules;
+  /** `since` has the loop's timers. The nodes in `busy` are running a command and are not polled. */
+  observe(
+    since: Map<string, number>,
+    record: UpdateRecord | undefined,
+    busy: ReadonlySet<string>,
+  ): Promise<Observation>;
+  /** Throws only 'stale-epoch'. */
+  execute(step: Step, record: UpdateRecord, signal: AbortSignal | undefined): Promise<StepOutcome>;
+  /** Returns the time until the current wait is expected to end, in ms; infinity if unknown. */
+  dueInMs(observation: Observation, record: UpdateRecord): number;
+}
+
+export function createDaemonSubject(deps: ObserverDeps): Subject {
+  const observer = createObserver(deps);
+  return {
+    rules: updateRules,
+    observe(since, record, busy) {
+      const waits = waitsAt(since, deps.clock.nowMs());
+      if (record === undefined) return observer.observe(waits);
+      return observer.observe(waits, (infos) => nodesToPoll(record, infos, busy));
+    },
+    execute: (step, record, signal) => execute(step, record, signal === undefined ? deps : { ...deps, signal }),
+    dueInMs: untilHeartbeatMs,
+  };
+}
 
 export class Drive {
   private readonly deps: DriveDeps;
-  private readonly observer: Observer;
   private readonly acting: ActDeps;
   /** When each wait began, and when each step ran first and last, by this leader's monotonic clock. */
   private readonly since = new Map<string, number>();
@@ -67,7 +105,6 @@ export class Drive {
 
   constructor(deps: DriveDeps) {
     this.deps = deps;
-    this.observer = createObserver(deps);
     this.acting = { ...deps, since: this.since, sleep: (ms) => this.sleep(ms) };
   }
 
@@ -86,10 +123,9 @@ export class Drive {
 
   /** Observes the cluster. Without a record it polls every node. */
   async observe(record?: UpdateRecord, underWay: Step[] = []): Promise<Observation> {
-    const waits = waitsAt(this.since, this.deps.clock.nowMs());
-    if (record === undefined) return this.observer.observe(waits);
+    if (record === undefined) return this.deps.subject.observe(this.since, record, new Set());
     const busy = new Set(underWay.map((step) => nodeOf(step) ?? ''));
-    const observation = await this.observer.observe(waits, (infos) => nodesToPoll(record, infos, busy));
+    const observation = await this.deps.subject.observe(this.since, record, busy);
     return { ...observation, underWay };
   }
 
@@ -169,6 +205,7 @@ export class Drive {
     done: (record: UpdateRecord) => boolean,
   ): Promise<UpdateRecord> {
     let record = !isEnded(from) && from.epoch !== epoch ? await this.adopt(from, epoch) : from;
+    const { rules, dueInMs } = this.deps.subject;
     let pollMs = pollFirstMs;
     while (!isEnded(record) && !done(record) && this.deps.raft.isLeader()) {
       this.concurrent.rethrow();
@@ -186,11 +223,11 @@ export class Drive {
       if (step.kind === 'await' && underWay.some((one) => !running.includes(one))) continue;
       this.waits = step.kind === 'await' ? { updateId: record.id, ...step.waiting } : null;
       if (step.kind === 'await') {
-        for (const key of awaited(observation, record)) noteAwait(this.since, key, this.deps.clock.nowMs());
+        for (const key of awaited(observation, record, rules)) noteAwait(this.since, key, this.deps.clock.nowMs());
         const changed = await this.wait(record, step, epoch);
         const minPollMs = Math.max(pollFirstMs, pollPerNodeMs * observation.nodes.filter(({ asked }) => asked).length);
         pollMs = changed ? minPollMs : Math.max(minPollMs, Math.min(pollMaxMs, Math.ceil(pollMs * 1.3)));
-        const nextMs = Math.max(minPollMs, Math.min(pollMs, untilHeartbeatMs(observation)));
+        const nextMs = Math.max(minPollMs, Math.min(pollMs, dueInMs(observation, record)));
         await this.sleep(answerKeys.includes(step.key) ? pollMaxMs : nextMs);
         continue;
       }
@@ -207,7 +244,7 @@ export class Drive {
     const { concurrent, acting, deps } = this;
     for (;;) {
       const underWay = [...new Set([...(observation.underWay ?? []), ...concurrent.steps()])];
-      const step = plan({ ...observation, underWay }, record);
+      const step = plan({ ...observation, underWay }, record, deps.subject.rules);
       if (!runsConcurrently(record, step)) return step;
       concurrent.start(step, (signal) => {
         const sleep = (ms: number): Promise<void> => deps.clock.sleep(ms, signal);
@@ -268,9 +305,9 @@ function untilHeartbeatMs({ nodes, heartbeatMs }: Observation): number {
 /** Delay before a retry after a missing response or an internal error, ms. */
 export const backOffMs = 300;
 
-export interface ActDeps extends ExecuteDeps {
-  journal: Journal;
-  logger: Logger;
+export interface ActDeps extends DriveDeps {
+  /** Aborts when the result of the step is no longer needed. Default: never. */
+  signal?: AbortSignal;
   /** When each wait began, and when each step ran first and last (update/waits.ts). */
   since: Map<string, number>;
   /** Sleeps for `ms`, or until the loop is woken. */
@@ -293,7 +330,7 @@ export async function act(
   const nodeId = nodeOf(step);
   const intended = await journal.change(id, epoch, (now) => recordIntent(now, step, observation));
   logger.info({ updateId: id, epoch, target: nodeId, step: step.kind }, describeStep(step));
-  const outcome = await execute(step, intended, deps);
+  const outcome = await deps.subject.execute(step, intended, deps.signal);
   const durations = partDurations(since, step, nodeId, clock.nowMs());
   noteStep(since, step, outcome, clock.nowMs());
   if (step.kind === 'handOver' && outcome.kind === 'ok') return intended; // The next leader writes from here on.
@@ -315,7 +352,8 @@ function partDurations(
   nowMs: number,
 ): Record<string, number> {
   const parts: Partial<Record<Step['kind'], string>> = { trial: 'health', commit: 'stable', rolledBack: 'rollback' };
-  const part = parts[step.kind];
+  const interrupted = since.has(`stable:${nodeId}`) ? 'stable' : 'health';
+  const part = step.kind === 'rollback' ? interrupted : parts[step.kind];
   if (part === undefined) return {};
   const begun = since.get(`${part}:${nodeId}`);
   const name = part === 'stable' ? 'stability' : part;

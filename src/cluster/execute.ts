@@ -156,21 +156,33 @@ export async function stageNode(
   deps: { clientPool: ClientPool; clock: Clock; signal?: AbortSignal },
 ): Promise<StepOutcome> {
   const [node = { nodeId: '', address: '' }] = step.nodes;
-  const { nodeId } = node;
-  const startMs = deps.clock.nowMs();
   const timeoutMs = record.options.stageTimeoutMs;
   // Without this flag the command times out after ten minutes. Every build supports the flag.
   const limit = ['--timeout', `${timeoutMs}ms`];
   const argv = ['claudecluster', 'node', 'stage', step.release, '--from', step.from, ...limit, '--json'];
-  try {
+  return outcomeOfStaging(step, deps, async () => {
     const answer = await executeNodeCommand(deps, node, argv, timeoutMs, deps.signal);
+    return Number(answer.bytesTransferred ?? 0);
+  });
+}
+
+/** Runs `fetch`, which returns the bytes that it transferred. `advice` is as for `failureFrom`. Never throws. */
+export async function outcomeOfStaging(
+  step: Extract<Step, { kind: 'stage' }>,
+  deps: { clock: Clock },
+  fetch: () => Promise<number>,
+  advice?: string,
+): Promise<StepOutcome> {
+  const nodeId = step.nodes[0]?.nodeId ?? '';
+  const startMs = deps.clock.nowMs();
+  try {
+    const bytesTransferred = await fetch();
     const ms = deps.clock.nowMs() - startMs;
-    const bytesTransferred = Number(answer.bytesTransferred ?? 0);
     return { kind: 'staged', ms, results: [{ nodeId, ms, bytesTransferred, failure: null }] };
   } catch (thrown) {
     const error = asClusterError(thrown);
     const ms = deps.clock.nowMs() - startMs;
-    const failure = failureFrom(nodeId, 'pending', error, 'fetch');
+    const failure = failureFrom(nodeId, 'pending', error, 'fetch', advice);
     // A node that does not respond may be restarting, so it gets the gate timeout.
     const again = step.attempt < stageAttempts || (error.code === 'unavailable' && step.patient);
     // If the node's own copy is damaged, it can fetch the release from another node (P7).
@@ -191,12 +203,16 @@ const kindOfCode: Partial<Record<ErrorCode, FailureKind>> = {
   'quorum-unsafe': 'quorum',
 };
 
-/** @param otherwise the kind of failure for any other error code */
+/**
+ * @param otherwise the kind of failure for any other error code
+ * @param advice what to do next if the error does not say
+ */
 export function failureFrom(
   nodeId: string,
   phase: NodeTask['phase'],
   error: ClusterError,
   otherwise: FailureKind,
+  advice = `check the log of ${nodeId}, fix the cause, then start the update again`,
 ): Failure {
   const { seen, wanted, next, evidence = [] } = error.detail;
   return {
@@ -205,7 +221,7 @@ export function failureFrom(
     phase,
     seen: seen === undefined ? error.message : `${error.message}: ${seen}`,
     wanted: wanted ?? 'the step to succeed',
-    next: next ?? `check the log of ${nodeId}, fix the cause, then start the update again`,
+    next: next ?? advice,
     evidence: [`${error.code}: ${error.message}`, ...evidence],
   };
 }

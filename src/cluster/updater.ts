@@ -35,13 +35,13 @@ import type { Membership, NodeInfo } from '../ports/membership.ts';
 import type { Raft } from '../ports/raft.ts';
 import type { LocalReleases } from '../ports/releases.ts';
 import type { Backups } from './backups.ts';
-import { backOffMs, Drive } from './drive.ts';
+import { backOffMs, createDaemonSubject, Drive } from './drive.ts';
 import type { Journal } from './journal/journal.ts';
 import { observeVerified } from './observe.ts';
 import { createDrainReconciler } from './reconcilers/drained-nodes.ts';
 import { createProtocolReconciler } from './reconcilers/protocol.ts';
 import { createStragglerReconciler, type StragglerReconciler } from './reconcilers/stragglers.ts';
-import { updateProtocol } from './update/features.ts';
+import { servicesProtocol, updateProtocol } from './update/features.ts';
 import type { Observation } from './update/observation.ts';
 import { defaultOptions, resolveUpdateOptions } from './update/options.ts';
 import { judgeNode } from './update/plan-node.ts';
@@ -55,6 +55,9 @@ const idleMs = 1_000;
 /** Polling interval of a leader that has just seen that no update is running, ms. */
 const leaderIdleMs = ({ heartbeatMs }: Pick<RollingUpdaterDeps, 'heartbeatMs'>): number =>
   Math.max(idleMs, heartbeatMs);
+
+const unmanagedNote =
+  'this release cannot manage services: they keep running unmanaged, and are managed again after the next update';
 
 export interface RollingUpdaterDeps {
   membership: Membership;
@@ -86,7 +89,7 @@ export class RollingUpdater {
 
   constructor(deps: RollingUpdaterDeps) {
     this.deps = deps;
-    this.drive = new Drive(deps);
+    this.drive = new Drive({ ...deps, subject: createDaemonSubject(deps) });
     this.stallLogger = createStallLogger(deps.logger);
     this.leftDrained = createDrainReconciler(deps);
     this.agreement = createProtocolReconciler(deps);
@@ -118,7 +121,10 @@ export class RollingUpdater {
     const quarantine = 'invalid' in release ? null : await this.deps.journal.quarantine(release.version.buildHash);
     const workers = observation.nodes.filter(({ role }) => role === 'worker').length;
     const protocol = 'invalid' in release ? 0 : updateProtocol(observation.nodes, release.version);
+    const dropsServices = !('invalid' in release) && release.version.protocol.max < servicesProtocol;
+    const deployments = dropsServices ? await this.deps.journal.deployments() : null;
     return preflight({
+      deployments: deployments ?? [],
       observation,
       unverified,
       options: resolveUpdateOptions(request.options ?? {}, workers, protocol),
@@ -130,7 +136,7 @@ export class RollingUpdater {
       cas,
       leader: leadership.leader,
       planHash: request.planHash ?? null,
-      notes: warning === null ? [] : [warning],
+      notes: [warning, deployments === null ? null : unmanagedNote].filter((note) => note !== null),
     });
   }
 

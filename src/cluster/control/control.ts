@@ -21,6 +21,7 @@ import type { Store } from '../../ports/store.ts';
 import type { Journal } from '../journal/journal.ts';
 import { lastNotifications } from '../notifications/outbox.ts';
 import type { NotificationRequest, NotificationResponse } from '../notifications/request.ts';
+import type { Change } from '../update/change.ts';
 import { type EventDraft, isEnded, type UpdateEvent, type UpdateRecord } from '../update/record.ts';
 import type { UpdatePlan } from '../update/request.ts';
 import type { RollingUpdater } from '../updater.ts';
@@ -71,18 +72,7 @@ export function createControl(deps: ControlDeps): Control {
 
   const controlUpdate = async (id: string, action: ControlAction, by: string, why: string): Promise<UpdateRecord> => {
     const update = await resolveId(journal, id);
-    const asked = journal.request(update, (now) => {
-      const resumes = action === 'resume';
-      const requested = resumes ? null : action;
-      refuseBeyondEventLimit(now, requested);
-      const text = `${by} asked to ${action}${why === '' ? '' : `: ${why}`}`;
-      const event: EventDraft = { kind: 'step', nodeId: null, text };
-      return {
-        record: { ...now, requested, canaryPassed: now.canaryPassed || (resumes && !liftsEarlyPause(now)) },
-        events: [event],
-        quarantine: null,
-      };
-    });
+    const asked = journal.request(update, (now) => recordRequest(now, action, by, why));
     const record = await asked.catch(async (thrown) => {
       throw action === 'revert' ? await explainLateRevert(journal, update, asClusterError(thrown)) : thrown;
     });
@@ -123,6 +113,20 @@ export function createControl(deps: ControlDeps): Control {
   };
 }
 
+/** Records an operator's request, which the leader acts on at the next safe point. */
+export function recordRequest(now: UpdateRecord, action: ControlAction, by: string, why: string): Change {
+  const resumes = action === 'resume';
+  const requested = resumes ? null : action;
+  refuseBeyondEventLimit(now, requested);
+  const text = `${by} asked to ${action}${why === '' ? '' : `: ${why}`}`;
+  const event: EventDraft = { kind: 'step', nodeId: null, text };
+  return {
+    record: { ...now, requested, canaryPassed: now.canaryPassed || (resumes && !liftsEarlyPause(now)) },
+    events: [event],
+    quarantine: null,
+  };
+}
+
 /**
  * A finished update accepts no requests. For a revert, the error explains how to return to the previous release (P8).
  */
@@ -145,8 +149,8 @@ function liftsEarlyPause({ requested, tasks }: UpdateRecord): boolean {
 }
 
 /** Runs `here` on the leader, or forwards with `there`. Throws 'no-leader', or 'not-leader' naming the leader. */
-async function atLeader<T>(
-  deps: ControlDeps,
+export async function atLeader<T>(
+  deps: Pick<ControlDeps, 'selfNodeId' | 'membership' | 'controlAt'> & { raft: Pick<Raft, 'leadership'> },
   here: () => Promise<T>,
   there: (control: Control) => Promise<T>,
 ): Promise<T> {

@@ -16,6 +16,7 @@ import type { Logger } from '../../ports/logger.ts';
 import type { Compare, Store } from '../../ports/store.ts';
 import type { UpdateSummary } from '../control/control-api.ts';
 import type { Change } from '../update/change.ts';
+import { servicesProtocol } from '../update/features.ts';
 import type { UpdateEvent, UpdateRecord } from '../update/record.ts';
 import { readVoterHold, type VoterHold, voterHoldError } from '../voter-hold.ts';
 import { agreeOn, lowerAgreed } from './agreed-protocol.ts';
@@ -31,6 +32,7 @@ import {
   unlessUnreadable,
 } from './stored-record.ts';
 import {
+  type Companion,
   createFence,
   createWriteQueue,
   maxOps,
@@ -67,8 +69,18 @@ export interface Journal extends Quarantine {
   voterHold(): Promise<VoterHold | null>;
   /** Returns the step of the running CA rotation, or null. No update begins during a rotation. */
   caStep(): Promise<string | null>;
+  /** Returns the ids of the running deployments, or null if the cluster has never deployed a service. */
+  deployments(): Promise<string[] | null>;
   /** Raises the agreed protocol as the leader of `epoch`, unless an update is running (agreed-protocol.ts). */
   agree(protocol: number, epoch: number): Promise<boolean>;
+}
+
+/** The parts in which the journal of a service differs. */
+export interface JournalVariant {
+  atBegin: Companion;
+  atEnd: Companion;
+  /** Total number of events kept. */
+  keptEvents: number;
 }
 
 /** @param keep number of ended updates whose record is kept */
@@ -78,8 +90,9 @@ export function createJournal(
   selfNodeId: string,
   logger: Logger,
   keep: number = keptUpdates,
+  variant?: JournalVariant,
 ): Journal {
-  const deps = { store, clock, selfNodeId };
+  const deps = { store, clock, selfNodeId, ...variant };
   const fence = createFence(store, selfNodeId);
   const running = createRunningRecord(deps);
   const enqueue = createWriteQueue(deps, running, fence);
@@ -96,7 +109,7 @@ export function createJournal(
       const set = setFor(record, clock.randomId(4));
       const room = maxOps - started.ops.length;
       const tasks = await writeTasks(deps, { record: started.record, before: [], set, fences, room });
-      const agreed = await lowerAgreed(store, clock, record.protocol ?? 1);
+      const agreed = await (variant?.atBegin(record) ?? beginUpdate(store, clock, record));
       // Check again what preflight checked: no other update, no voter hold (P1) and no quarantine (P10).
       const none = [keys.update, keys.byHand, keys.quarantined(buildHash)];
       const free = none.map((key): Compare => ({ key, modRevision: 0 }));
@@ -105,7 +118,7 @@ export function createJournal(
       if (modRevision > 0) {
         running.note({ record: started.record, modRevision, set: tasks.set });
         // The update has begun even if pruning fails. The next update prunes again.
-        await pruneUpdates(store, keep).catch((thrown) => {
+        await pruneUpdates(store, keep, variant?.keptEvents).catch((thrown) => {
           logger.warn({ err: asClusterError(thrown).toJSON() }, 'could not remove old updates');
         });
         return started.record;
@@ -140,9 +153,30 @@ export function createJournal(
       const progress = await readCaProgress(store);
       return progress === null || progress.step === 'done' ? null : progress.step;
     },
+    deployments: async () => (await readDeployments(store)).ids,
     agree: async (protocol, epoch) => agreeOn(store, clock, protocol, await fence.read(epoch)),
     ...createQuarantine(store, fence.read),
   };
+}
+
+/** `unchanged` holds until another deployment begins. */
+async function readDeployments(store: Store): Promise<{ ids: string[] | null; unchanged: Compare }> {
+  const last = await store.get(keys.lastDeployment);
+  const ids = last === null ? null : (await store.list(keys.deployments)).map(({ value }) => String(JSON.parse(value)));
+  return { ids, unchanged: { key: keys.lastDeployment, modRevision: last?.modRevision ?? 0 } };
+}
+
+/** Lowers the agreed protocol, and excludes deployments if the target could not continue them (P11). */
+async function beginUpdate(store: Store, clock: Clock, record: UpdateRecord): ReturnType<Companion> {
+  const agreed = await lowerAgreed(store, clock, record.protocol ?? 1);
+  if (record.target.protocol.max >= servicesProtocol) return agreed;
+  const { ids, unchanged } = await readDeployments(store);
+  const [id] = ids ?? [];
+  if (id === undefined) return { ...agreed, compares: [...agreed.compares, unchanged] };
+  throw new ClusterError('update-running', `deployment ${id} is running`, {
+    wanted: `no running deployment, because ${record.target.version} cannot manage services`,
+    next: `\`claudecluster updates watch ${id}\``,
+  });
 }
 
 function quarantinedError(buildHash: string): ClusterError {
@@ -255,7 +289,7 @@ const keepEvents = 100_000;
 /**
  * Removes the oldest updates and excess events. A record may outlive its events, but events never outlive their record.
  */
-export async function pruneUpdates(store: Store, keep: number = keptUpdates): Promise<void> {
+export async function pruneUpdates(store: Store, keep: number = keptUpdates, maxEvents = keepEvents): Promise<void> {
   const all = await store.list(keys.updates, { keysOnly: true });
   const ids = all.map((kv) => kv.key.slice(keys.updates.length)).sort();
   const old = ids.splice(0, Math.max(0, ids.length - keep));
@@ -263,6 +297,6 @@ export async function pruneUpdates(store: Store, keep: number = keptUpdates): Pr
   let events = 0;
   for (const id of ids.toReversed()) {
     events += (await store.changes(keys.events(id), Number.MAX_SAFE_INTEGER - 1)).count;
-    if (events > keepEvents) await store.txn([], [{ removeAll: keys.events(id) }]);
+    if (events > maxEvents) await store.txn([], [{ removeAll: keys.events(id) }]);
   }
 }

@@ -145,7 +145,12 @@ export interface WriteDeps {
   store: Store;
   clock: Clock;
   selfNodeId: string;
+  /** Replaces the writes that accompany the end of an update. */
+  atEnd?: Companion;
 }
+
+/** Returns compares and writes for the same transaction as the record. */
+export type Companion = (record: UpdateRecord) => Promise<{ compares: Compare[]; ops: Op[] }>;
 
 /**
  * Limit for task and event writes. etcd allows 128 operations per transaction; the head and other keys need the rest.
@@ -190,7 +195,13 @@ export async function writeChange(
   if (isEnded(record)) {
     main.push({ remove: keys.update }, { removeAll: keys.tasks(record.id) });
     main.push({ put: keys.updateRecord(record.id), value: JSON.stringify(record) });
-    main.push(...(await releaseOps(store, clock, record)), ...holdForUnfinishedTrial(record)); // P1
+    if (deps.atEnd === undefined) {
+      main.push(...(await releaseOps(store, clock, record)), ...holdForUnfinishedTrial(record)); // P1
+    } else {
+      const more = await deps.atEnd(record);
+      main.push(...more.ops);
+      compares.push(...more.compares);
+    }
   } else {
     const room = maxOps - ops.length;
     const parts = await writeTasks(deps, { record, before: before.record.tasks, set, fences, room });

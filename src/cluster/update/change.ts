@@ -3,7 +3,7 @@
  * failures, waits and leader changes. Pure; the journal writes the results with compare-and-swap.
  * An illegal transition of a phase or a state is an internal error and throws.
  */
-import type { Observation } from './observation.ts';
+import { findNode, type Observation } from './observation.ts';
 import {
   currentTask,
   describeFailure,
@@ -12,6 +12,7 @@ import {
   type Failure,
   type FailureKind,
   inFlightPhases,
+  isDown,
   type NodeTask,
   nodeOf,
   type Outcome,
@@ -30,6 +31,7 @@ import { describeWait, stepWaitReason } from './waits.ts';
 /** Records the step as the intent, together with everything that must be stored before it runs (P1, P5). */
 export function recordIntent(record: UpdateRecord, step: Step, observation: Observation): Change {
   let next: UpdateRecord = { ...record, intent: step, waiting: null };
+  if (record.deployment !== undefined) next = noteStateBefore(next, step, observation);
   if (step.kind === 'drain') {
     // Only voters are reserved, because workers do not count towards the quorum (P1).
     if (currentTask(next, step.nodeId).role === 'voter') next = { ...next, reservation: step.nodeId };
@@ -50,6 +52,26 @@ export function recordIntent(record: UpdateRecord, step: Step, observation: Obse
   }
   const text = describeStep(step);
   return { record: next, events: [{ kind: 'step', nodeId: nodeOf(step), text, step }], quarantine: null };
+}
+
+/** Records the state of an instance just before a deployment changes it. It may differ from the state in the plan. */
+function noteStateBefore(record: UpdateRecord, step: Step, observation: Observation): UpdateRecord {
+  if (step.kind !== 'activate' || phaseOf(record, step.nodeId) !== 'draining') return record;
+  const stateBefore = findNode(observation, step.nodeId)?.instanceState;
+  return stateBefore === undefined ? record : changeTask(record, step.nodeId, (task) => ({ ...task, stateBefore }));
+}
+
+/** Applies `change` after recording a failure that changes no task, if there is one. */
+function afterFailure(
+  record: UpdateRecord,
+  failure: Failure | undefined,
+  change: (record: UpdateRecord) => Change,
+): Change {
+  if (failure === undefined) return change(record);
+  const changed = change({ ...record, failure: record.failure ?? failure });
+  if (currentTask(record, failure.nodeId).failure !== null) return changed; // Its event is written already.
+  const event: EventDraft = { kind: 'failure', nodeId: failure.nodeId, text: describeFailure(failure), failure };
+  return { ...changed, events: [event, ...changed.events] };
 }
 
 /** Returns the record after the step. `partDurations` has the waits that ended with the step, in ms by name. */
@@ -98,6 +120,9 @@ export function recordOutcome(
       }));
       return phaseChange(withoutFailure, step.nodeId, 'committed', 'stable, committed');
     }
+    case 'rollback':
+      // A deployment shows how long the failed release ran.
+      return withoutEvents(base.deployment === undefined ? base : addDurations(base, step.nodeId, partDurations));
     case 'rolledBack':
       return recordRolledBack(base, step.nodeId, step.failure, partDurations);
     case 'failed':
@@ -109,9 +134,9 @@ export function recordOutcome(
     case 'canaryPassed':
       return withoutEvents({ ...base, canaryPassed: true });
     case 'revert':
-      return beginRevert(base);
+      return afterFailure(base, step.failure, beginRevert);
     case 'finish':
-      return finish(base, step.outcome, step.operatorMust);
+      return afterFailure(base, step.failure, (now) => finish(now, step.outcome, step.operatorMust));
     default:
       return withoutEvents(base);
   }
@@ -168,7 +193,7 @@ function recordStaged(record: UpdateRecord, results: StageResult[]): Change {
 function beginRevert(record: UpdateRecord): Change {
   const updated = record.tasks.filter((task) => task.direction === 'forward' && task.phase === 'committed');
   const back: NodeTask[] = updated.toReversed().flatMap((task) =>
-    task.from === null
+    task.from === null || (record.deployment !== undefined && task.from.buildHash === task.to)
       ? []
       : [
           {
@@ -241,7 +266,14 @@ export function spareWorkers(record: UpdateRecord): number {
 }
 
 /** Whether the update continues despite this failure. It never does after an operator's request or while stopping. */
-export function isTolerated(record: UpdateRecord, { nodeId, kind }: Pick<Failure, 'nodeId' | 'kind'>): boolean {
+export function isTolerated(
+  record: UpdateRecord,
+  { nodeId, kind, postponed }: Pick<Failure, 'nodeId' | 'kind' | 'postponed'>,
+): boolean {
+  if (record.deployment !== undefined) {
+    // An instance that did not serve before must not block the release that fixes the others.
+    return kind !== 'operator' && (postponed === true || isDown(currentTask(record, nodeId).stateBefore));
+  }
   const maxFailed = record.options.maxFailedWorkers ?? 0;
   if (maxFailed === 0 || record.state !== 'running' || kind === 'operator') return false;
   const { role, direction } = currentTask(record, nodeId);
@@ -364,7 +396,9 @@ export function addDurations(record: UpdateRecord, nodeId: string, durations: Re
 
 export function withPhase(record: UpdateRecord, nodeId: string, phase: TaskPhase): UpdateRecord {
   return changeTask(record, nodeId, (task) => {
-    if (!taskTransitions[task.phase].includes(phase)) {
+    // A deployment has nothing to roll back after a restart, and leaves an unreachable host to its guard.
+    const givesUp = record.deployment !== undefined && task.phase === 'trial' && phase === 'failed';
+    if (!taskTransitions[task.phase].includes(phase) && !givesUp) {
       throw new Error(`illegal transition of ${nodeId} in ${record.id}: ${task.phase} -> ${phase}`);
     }
     return { ...task, phase };

@@ -103,6 +103,9 @@ export const features = {
 
 export type Feature = keyof typeof features;
 
+/** The first protocol that supports services. */
+export const servicesProtocol = 3;
+
 /** The protocol of a record that does not name one. */
 const firstProtocol = 1;
 

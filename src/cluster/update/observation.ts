@@ -3,6 +3,7 @@ import type { NodeHealth } from '../../ports/agent.ts';
 import type { HostPackage, NodeRole, NodeStatus } from '../../ports/membership.ts';
 import type { RaftPeer } from '../../ports/raft.ts';
 import type { ReleaseRef } from '../../ports/releases.ts';
+import type { InstanceReport, InstanceState } from '../../ports/services.ts';
 import { type NodeTask, nodeOf, type Step, type UpdateRecord } from './record.ts';
 
 export interface Observation {
@@ -62,6 +63,10 @@ export interface NodeObservation {
   lag: number | null;
   /** Milliseconds since the lag last became smaller; null without lag. */
   lagStandsStillMs: number | null;
+  /** In a deployment: the report that `health` is derived from. */
+  instance?: InstanceReport;
+  /** In a deployment: the state from that report, or else from the heartbeat. Absent if the node is offline. */
+  instanceState?: InstanceState;
 }
 
 /** Caches each observation's nodes by nodeId, because every rule looks up as many as 1,000 nodes (P12). */

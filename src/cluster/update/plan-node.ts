@@ -200,6 +200,10 @@ export function planActive(observation: Observation, record: UpdateRecord, task:
   if (record.requested === 'abort' && !isCommitted(record, task, node)) {
     return rollBack(task, 'operator', 'an operator aborted the update', 'the update to continue', []);
   }
+  const { heldBy, trial, draining } = node?.health ?? {};
+  if (task.phase === 'activating' && heldBy !== undefined && trial === null && draining === true) {
+    return waitForHost(observation, task, heldBy);
+  }
   return task.phase === 'activating'
     ? planActivating(observation, record, task, node)
     : planTrial(observation, record, task, node);
@@ -235,6 +239,8 @@ function planDraining(
       [],
     );
   }
+  // A draining node grants no new host hold, so deployments cannot keep the update waiting forever.
+  if (node?.health?.heldBy !== undefined) return waitForHost(observation, task, node.health.heldBy);
   const closed = gateBefore(observation, record, task);
   const running = node?.health?.runningTasks ?? 0;
   const key = `drain:${task.nodeId}`;
@@ -439,7 +445,7 @@ export function judgeNode(
 }
 
 /** The kind of failure for each cause of a rollback. */
-const kindOfCause: Record<string, FailureKind> = {
+export const kindOfCause: Record<string, FailureKind> = {
   boots: 'start',
   'healthy-deadline': 'health',
   'commit-deadline': 'stability',
@@ -598,6 +604,16 @@ export function waitFor(
   atMostMs: number,
 ): Step {
   return { kind: 'await', key, waiting: { nodeId, code, what, seen, waitedMs: waited(observation, key), atMostMs } };
+}
+
+/** Waits for another disruption of the host. That one has its own deadlines, so this wait has no limit. */
+export function waitForHost(
+  observation: Observation,
+  { nodeId }: NodeTask,
+  heldBy: { service: string; updateId: string },
+): Step {
+  const reason = waitReason('host-hold', nodeId, heldBy.service);
+  return waitFor(observation, `host-hold:${nodeId}`, nodeId, reason, `held by ${heldBy.updateId || heldBy.service}`, 0);
 }
 
 export function failureOf(

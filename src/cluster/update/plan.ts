@@ -17,19 +17,37 @@ import { detectRollback, failStep, planActive, planNext, waitFor } from './plan-
 import { inFlightPhases, type NodeTask, nodeOf, type Step, type UpdateRecord } from './record.ts';
 import { stepWaitReason, waitCode, waitReason } from './waits.ts';
 
-export function plan(observation: Observation, record: UpdateRecord): Step {
+/** The rules in which a deployment differs from an update. */
+export interface PlanRules {
+  /** Plans a node in flight. */
+  planActive(observation: Observation, record: UpdateRecord, task: NodeTask): Step;
+  /** Returns the `drain` of the next node if it may be taken out of service. */
+  planNext(observation: Observation, record: UpdateRecord, task: NodeTask): Step;
+  /** Plans while no node is in flight. */
+  planBetweenNodes(observation: Observation, record: UpdateRecord): Step;
+}
+
+export const updateRules: PlanRules = { planActive, planNext, planBetweenNodes };
+
+export function plan(observation: Observation, record: UpdateRecord, rules = updateRules): Step {
   const busy = busyNodes(observation);
   // A concurrent step may not be recorded yet, but its node already counts as in flight.
   const active = record.tasks.filter(
     (task) => inFlightPhases.includes(task.phase) || (task.phase === 'staged' && busy.has(task.nodeId)),
   );
-  const steps = active.filter((task) => !busy.has(task.nodeId)).map((task) => planActive(observation, record, task));
+  const steps = active
+    .filter((task) => !busy.has(task.nodeId))
+    .map((task) => rules.planActive(observation, record, task));
   // Plan each worker's wait once, so that all timers start now and not one after another.
   const unstartedWait = steps.find((one) => one.kind === 'await' && waited(observation, one.key) === 0);
-  const actionStep = steps.find((one) => one.kind !== 'await') ?? planMoreWorkers(observation, record, active);
+  const actionStep = steps.find((one) => one.kind !== 'await') ?? planMoreWorkers(observation, record, active, rules);
   const step = actionStep ?? unstartedWait ?? steps[0];
   if (step !== undefined) return step;
   if (active.length > 0) return waitForAnswer(observation);
+  return rules.planBetweenNodes(observation, record);
+}
+
+function planBetweenNodes(observation: Observation, record: UpdateRecord): Step {
   // Check this even if the update is already stopping: the final record must be correct for every node.
   const probationRollback = planProbationRollback(observation, record);
   if (probationRollback !== null) return probationRollback;
@@ -41,15 +59,15 @@ export function plan(observation: Observation, record: UpdateRecord): Step {
 }
 
 /** Returns the keys of the waits of all nodes in flight, so that their timers run concurrently. */
-export function awaited(observation: Observation, record: UpdateRecord): string[] {
+export function awaited(observation: Observation, record: UpdateRecord, rules = updateRules): string[] {
   const busy = busyNodes(observation);
   const active = record.tasks.filter((task) => inFlightPhases.includes(task.phase) && !busy.has(task.nodeId));
-  const steps = active.map((task) => planActive(observation, record, task));
+  const steps = active.map((task) => rules.planActive(observation, record, task));
   return steps.flatMap((step) => (step.kind === 'await' ? [step.key] : []));
 }
 
 /** Waits while every node in flight is running a command. Each command has its own timeout. */
-function waitForAnswer(observation: Observation): Step {
+export function waitForAnswer(observation: Observation): Step {
   const [first, ...others] = observation.underWay ?? [];
   const nodeId = first === undefined ? null : nodeOf(first);
   const seen = others.length === 0 ? 'in progress' : `in progress, along with ${others.length} more`;
@@ -136,14 +154,19 @@ function planProbationRollback(observation: Observation, record: UpdateRecord): 
 }
 
 /** Starts another worker if only workers are in flight. A voter is always updated alone (P1). */
-function planMoreWorkers(observation: Observation, record: UpdateRecord, active: NodeTask[]): Step | null {
+function planMoreWorkers(
+  observation: Observation,
+  record: UpdateRecord,
+  active: NodeTask[],
+  rules: PlanRules,
+): Step | null {
   const { canary, maxUnavailableWorkers } = record.options;
   const mayContinue = record.failure === null && record.requested === null && (!canary || record.canaryPassed);
   if (!mayContinue || active.length === 0 || active.length >= maxUnavailableWorkers) return null;
   if (active.some((task) => task.role !== 'worker')) return null;
   const next = record.tasks.find((task) => task.phase === 'staged' && !active.includes(task));
   if (next === undefined || next.role !== 'worker') return null;
-  const step = planNext(observation, record, next);
+  const step = rules.planNext(observation, record, next);
   return step.kind === 'drain' ? step : null;
 }
 
@@ -165,7 +188,7 @@ function planRehearsal(observation: Observation, record: UpdateRecord): Step {
 }
 
 /** Pauses after the first node until an operator resumes the update or the canary period ends. */
-function planCanary(observation: Observation, record: UpdateRecord, toGo: number): Step | null {
+export function planCanary(observation: Observation, record: UpdateRecord, toGo: number): Step | null {
   const { canary, canaryMs } = record.options;
   const first = record.tasks.find((task) => task.phase === 'committed');
   if (!canary || record.canaryPassed || record.revertBegun || first === undefined) return null;

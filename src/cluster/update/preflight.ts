@@ -137,7 +137,7 @@ function selectNodes({ observation, options }: PreflightInput, target: string | 
 /**
  * Converts a plan's refusals into one error. The message lists all of them, and the details are the first one's (P8).
  */
-export function refusedBy(plan: UpdatePlan): ClusterError {
+export function refusedBy(plan: Pick<UpdatePlan, 'refusals'>): ClusterError {
   const lines = plan.refusals.map((one) => `${one.nodeId ?? 'cluster'}: ${one.code}: ${one.seen}`);
   const [first] = plan.refusals;
   return new ClusterError('refused', `preflight refused: ${lines.join('; ')}`, {
@@ -175,7 +175,11 @@ export interface UpdateStart {
 }
 
 /** Creates the initial record from a plan. Its id sorts by time. */
-export function newRecord(plan: UpdatePlan, options: UpdateOptions, beginning: UpdateStart): UpdateRecord {
+export function newRecord(
+  plan: Pick<UpdatePlan, 'order' | 'target' | 'protocol' | 'planHash'>,
+  options: UpdateOptions,
+  beginning: UpdateStart,
+): UpdateRecord {
   const { service, startedAt, suffix, by, leader, epoch } = beginning;
   return {
     v: 1,
@@ -211,7 +215,7 @@ export function newRecord(plan: UpdatePlan, options: UpdateOptions, beginning: U
   };
 }
 
-function newTask(one: UpdatePlan['order'][number], to: string): NodeTask {
+export function newTask(one: UpdatePlan['order'][number], to: string): NodeTask {
   return {
     nodeId: one.nodeId,
     address: one.address,

@@ -5,7 +5,7 @@
  */
 import type { NodeRole } from '../../ports/membership.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/releases.ts';
-import type { InstanceState, Placement } from '../../ports/services.ts';
+import type { InstanceState, Placement, ServiceSpec } from '../../ports/services.ts';
 import type { UpdateOptions } from './options.ts';
 
 export interface UpdateRecord {
@@ -70,6 +70,27 @@ export interface Deployment {
   soakMs: number;
   /** The target was quarantined by this deployment. */
   blocked?: true;
+  /** The target was the service's release already. A failure never blocks it. */
+  isCurrent?: true;
+  /** The settings of the target, and the longest times of the releases that it replaces. */
+  settings?: ReleaseSettings;
+  timingBefore?: ReleaseTiming;
+  /** Nodes that had the target on disk at the start. */
+  sources?: string[];
+  /** Nodes that were offline at the start. */
+  later?: string[];
+  /** Nodes whose tasks a revert dropped before they began. */
+  untouched?: string[];
+}
+
+export type ReleaseTiming = Pick<ServiceSpec, 'readyMs' | 'soakMs' | 'stopMs'>;
+
+/** The part of a manifest that the leader needs. It has no command and no values of variables. */
+export type ReleaseSettings = ReleaseTiming & Pick<ServiceSpec, 'port' | 'atOnce' | 'requires'> & { sizeBytes: number };
+
+/** Whether an instance exists but does not serve. Changing it interrupts nothing. */
+export function isDown(state: InstanceState | 'offline' | undefined): boolean {
+  return state === 'unhealthy' || state === 'stopped' || state === 'starting';
 }
 
 /** The longest gap between store writes that any voter's probe measured during the update. */
@@ -192,8 +213,9 @@ export type Step =
   | { kind: 'rolledBack'; nodeId: string; failure: Failure }
   | { kind: 'failed'; nodeId: string; failure: Failure }
   | { kind: 'handOver'; to: string }
-  | { kind: 'revert' }
-  | { kind: 'finish'; outcome: Outcome; operatorMust: string | null }
+  /** A deployment gives a `failure` here and in 'finish' if no task has stopped it. */
+  | { kind: 'revert'; failure?: Failure }
+  | { kind: 'finish'; outcome: Outcome; operatorMust: string | null; failure?: Failure }
   | { kind: 'await'; key: string; waiting: Waiting };
 
 export type StepKind = Step['kind'];
@@ -252,6 +274,10 @@ export interface Failure {
   next: string;
   /** Available details, such as the last lines of output, exit codes and deadlines. */
   evidence: string[];
+  /** In a deployment: the host named a cause that does not count against the release. */
+  excused?: true;
+  /** In a deployment: the host went offline before it was changed, and follows when it returns. */
+  postponed?: true;
 }
 
 /** One numbered entry in the timeline of an update. */

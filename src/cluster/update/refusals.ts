@@ -31,6 +31,11 @@ export function refuseCluster(input: PreflightInput, target: VersionInfo): Refus
     const next = `\`claudecluster updates watch ${running.id}\`, or abort it`;
     found.push(refusal('update-running', null, seen, 'no other update', next));
   }
+  for (const id of input.deployments ?? []) {
+    const wanted = `no running deployment, because ${target.version} cannot manage services`;
+    const next = `\`claudecluster updates watch ${id}\`, or abort it`;
+    found.push(refusal('update-running', null, `deployment ${id} is running`, wanted, next));
+  }
   if (voterHold !== null) {
     const wanted = 'no voter hold';
     found.push(refusal('by-hand', voterHold.nodeId, voterHold.seen, wanted, voterHold.next)); // P1

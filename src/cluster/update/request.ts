@@ -87,7 +87,15 @@ export type RefusalCode =
   | 'limits'
   | 'unknown-node'
   | 'no-way-back'
-  | 'plan-changed';
+  | 'plan-changed'
+  // Only for deployments.
+  | 'no-hosts'
+  | 'port'
+  | 'requires'
+  | 'env-file'
+  | 'not-created'
+  | 'denied'
+  | 'stopped';
 
 /** Everything that preflight checks. */
 export interface PreflightInput {
@@ -108,6 +116,8 @@ export interface PreflightInput {
   leader: string | null;
   /** The hash of the approved plan, or null to accept any plan. */
   planHash: string | null;
+  /** The running deployments that the target could not continue. Default: none. */
+  deployments?: string[];
   /** Additional warnings for the plan. Default: none. */
   notes?: string[];
 }

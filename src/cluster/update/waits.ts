@@ -47,6 +47,7 @@ const waitTexts = {
   'catch-up': { what: '$1 to catch up' },
   'next-leader': { what: 'a voter that can take over from $1' },
   // A node in flight.
+  'host-hold': { what: '$1 to finish its change of $2' },
   drain: { what: '$1 to finish its tasks' },
   health: { what: '$1 to be healthy on $2' },
   stability: { what: '$1 to be stable on $2' },
@@ -145,6 +146,10 @@ export const answerKeys: readonly string[] = ['answer', 'staging'];
 /** Starts the timer of a wait, unless it is already running. */
 export function noteAwait(since: Map<string, number>, key: string, nowMs: number): void {
   if (!since.has(key)) since.set(key, nowMs);
+  if (!key.startsWith('host-hold:')) return;
+  // The time that another disruption holds the host counts against no limit.
+  const nodeId = key.slice('host-hold:'.length);
+  for (const timer of ['first:drain', 'first:activate', 'health', 'held']) since.delete(`${timer}:${nodeId}`);
 }
 
 /**

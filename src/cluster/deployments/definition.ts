@@ -1,0 +1,243 @@
+/**
+ * The definition of a service says which release should run where. It changes in the transactions that begin and end
+ * a deployment, so it never disagrees with the records (P5).
+ */
+import { z } from 'zod';
+import { parseAs } from '../../base/parse-as.ts';
+import { keys } from '../../base/store-keys.ts';
+import { ClusterError } from '../../errors.ts';
+import type { ReleaseRef, VersionInfo } from '../../ports/releases.ts';
+import type { Placement, ServiceRelease } from '../../ports/services.ts';
+import type { Compare, Op, Store } from '../../ports/store.ts';
+import { emptyRelease } from '../../services/base.ts';
+import { generationOfEpoch } from '../complete-recovery.ts';
+import { summarise } from '../journal/journal.ts';
+import { releaseFailureKinds } from '../update/change.ts';
+import type { NodeTask, ReleaseSettings, UpdateRecord } from '../update/record.ts';
+import type { DeploymentSummary } from './service-api.ts';
+import { deploymentOf } from './tasks.ts';
+
+export interface KnownRelease {
+  version: VersionInfo;
+  settings: ReleaseSettings;
+  /** Only workers vouch for it: it was found on them, and no deployment brought it (P9). */
+  fromWorkers?: true;
+}
+
+export interface Definition {
+  v: 1;
+  name: string;
+  createdBy: string;
+  /** The buildHashes of the committed release and of the one before it. */
+  current: string | null;
+  previous: string | null;
+  /** The targets of recent deployments, newest first. */
+  releases: KnownRelease[];
+  hosts: Placement;
+  stopped: boolean;
+  /** When it was removed, ISO 8601. The definition then stays as a tombstone for the hosts in `missed`. */
+  removedAt: string | null;
+  /** The nodes that the latest stop, start or removal has not reached. */
+  missed: string[];
+  /** Failed attempts to bring a node up to date, as pairs of nodeId and count. */
+  attempts: [string, number][];
+  /** The cluster generation in which a deployment confirmed this definition. In any other one, the hosts know better. */
+  generation: number | null;
+  running: { id: string; port: number | null; hosts: Placement } | null;
+  /** The running deployment, or else the last one. */
+  last: DeploymentSummary | null;
+}
+
+/** The leader leaves a node alone after this many attempts, until the next deployment. */
+export const maxAttempts = 3;
+const keptReleases = 20;
+
+const placement = z.looseObject({ names: z.array(z.string()), roles: z.array(z.string()) });
+const settings = z.looseObject({
+  readyMs: z.number(),
+  soakMs: z.number(),
+  stopMs: z.number(),
+  atOnce: z.number(),
+  sizeBytes: z.number(),
+  port: z.number().nullable(),
+  requires: z.array(z.string()),
+});
+const schema = z.looseObject({
+  v: z.literal(1),
+  name: z.string(),
+  current: z.string().nullable(),
+  previous: z.string().nullable(),
+  releases: z.array(
+    z.looseObject({ version: z.looseObject({ buildHash: z.string(), version: z.string() }), settings }),
+  ),
+  hosts: placement,
+  stopped: z.boolean(),
+  removedAt: z.string().nullable(),
+  missed: z.array(z.string()),
+  attempts: z.array(z.tuple([z.string(), z.number()])),
+  generation: z.number().nullable(),
+  running: z.looseObject({ id: z.string(), hosts: placement }).nullable(),
+  last: z.looseObject({ id: z.string() }).nullable(),
+}) as unknown as z.ZodType<Definition>;
+
+/** Returns an empty definition. One that replaces a tombstone still knows the releases on offline hosts. */
+export function newDefinition(name: string, createdBy: string, tombstone: Definition | null): Definition {
+  return {
+    v: 1,
+    name,
+    createdBy,
+    current: null,
+    previous: null,
+    releases: tombstone?.releases ?? [],
+    hosts: { names: [], roles: [] },
+    stopped: false,
+    removedAt: null,
+    missed: [],
+    attempts: [],
+    generation: tombstone?.generation ?? null,
+    running: null,
+    last: null,
+  };
+}
+
+/** Returns null for a tombstone. */
+export const unlessRemoved = (definition: Definition | null): Definition | null =>
+  definition?.removedAt === null ? definition : null;
+
+export function findRelease(definition: Definition | null, hash: string | null | undefined): KnownRelease | undefined {
+  return definition?.releases.find(({ version }) => version.buildHash === hash);
+}
+
+export const refOf = ({ buildHash, version, gitCommit }: ReleaseRef): ReleaseRef => ({ buildHash, version, gitCommit });
+
+export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): KnownRelease {
+  const { port, readyMs, soakMs, stopMs, atOnce, requires } = spec;
+  return { version, settings: { port, readyMs, soakMs, stopMs, atOnce, requires, sizeBytes } };
+}
+
+/** Returns the list with `release` first. The current and the previous release are never dropped. */
+export function releasesWith({ releases, current, previous }: Definition, release: KnownRelease): KnownRelease[] {
+  const all = [release, ...releases.filter(({ version }) => version.buildHash !== release.version.buildHash)];
+  return all.filter(({ version }, at) => at < keptReleases || [current, previous].includes(version.buildHash));
+}
+
+export const summariseDeployment = (record: UpdateRecord): DeploymentSummary => ({
+  ...summarise(record),
+  action: deploymentOf(record).action,
+});
+
+export function definitionAtBegin(stored: Definition | null, record: UpdateRecord): Definition {
+  const { action, hosts, settings, isFirst } = deploymentOf(record);
+  const before =
+    (record.kind === 'straggler' ? stored : unlessRemoved(stored)) ??
+    newDefinition(record.service, record.startedBy, stored);
+  const next = {
+    ...before,
+    running: { id: record.id, port: settings?.port ?? null, hosts },
+    last: summariseDeployment(record),
+  };
+  const bringsRelease = record.kind === 'update' && (action === 'deploy' || action === 'rollback');
+  if (!bringsRelease || settings === undefined) return next;
+  const releases = releasesWith(before, { version: record.target, settings });
+  return { ...next, releases, ...(isFirst ? { hosts, generation: generationOfEpoch(record.epoch) } : {}) };
+}
+
+export function definitionAtEnd(before: Definition, record: UpdateRecord): Definition {
+  const next = { ...before, running: null, last: summariseDeployment(record) };
+  const { action, hosts, later = [] } = deploymentOf(record);
+  if (action === 'restart') return next;
+  const done = new Set(record.tasks.filter(isDone).map(({ nodeId }) => nodeId));
+  const stillMissed = before.missed.filter((nodeId) => !done.has(nodeId));
+  if (record.kind === 'straggler')
+    return { ...next, missed: stillMissed, attempts: countAttempts(before.attempts, record) };
+  if (record.outcome !== 'committed') return afterFailure(next, record);
+
+  const stopped = action === 'stop' || (action === 'rollback' && before.stopped);
+  const notReached = [...later, ...record.tasks.filter((task) => !isDone(task)).map(({ nodeId }) => nodeId)];
+  const isSwitch = stopped !== before.stopped || (action !== 'deploy' && action !== 'rollback');
+  const current = record.target.buildHash === emptyRelease ? null : record.target.buildHash;
+  const previous = current === before.current ? before.previous : before.current;
+  return {
+    ...next,
+    current,
+    previous,
+    hosts,
+    stopped,
+    removedAt: action === 'remove' ? record.endedAt : null,
+    missed: isSwitch ? notReached : stillMissed,
+    attempts: countAttempts([], record),
+    generation: generationOfEpoch(record.epoch),
+  };
+}
+
+const isDone = ({ phase }: NodeTask): boolean => phase === 'committed' || phase === 'skipped';
+
+/** After an abort the changed hosts keep what they have. All others return to the definition. */
+function afterFailure(before: Definition, record: UpdateRecord): Definition {
+  const attempts = new Map(before.attempts);
+  const missed = new Set(before.missed);
+  const isAborted = record.tasks.some(({ direction, failure }) => direction === 'back' && failure?.kind === 'operator');
+  for (const { nodeId, phase, direction } of record.tasks) {
+    const isKept =
+      direction === 'forward'
+        ? phase === 'committed' && !record.revertBegun && record.failure !== null
+        : isAborted && phase !== 'committed';
+    if (isKept) attempts.set(nodeId, maxAttempts);
+    else if (direction === 'back' && phase === 'rolled-back') attempts.set(nodeId, 1);
+    if (before.stopped) missed.add(nodeId);
+  }
+  return { ...before, attempts: [...attempts], missed: [...missed] };
+}
+
+/** A failure of the release on a host is final. Other failures get a few more attempts. */
+function countAttempts(before: Definition['attempts'], record: UpdateRecord): Definition['attempts'] {
+  const attempts = new Map(before);
+  const endedAll = record.failure?.kind === 'operator' || record.failure?.kind === 'internal';
+  for (const task of record.tasks) {
+    const { nodeId, failure } = task;
+    if (isDone(task)) attempts.delete(nodeId);
+    else if (endedAll || (failure !== null && releaseFailureKinds.includes(failure.kind)))
+      attempts.set(nodeId, maxAttempts);
+    else if (failure !== null && failure.postponed !== true) attempts.set(nodeId, (attempts.get(nodeId) ?? 0) + 1);
+  }
+  return [...attempts];
+}
+
+export const definitionOp = (definition: Definition): Op => ({
+  put: keys.definition(definition.name),
+  value: JSON.stringify(definition),
+});
+
+/** `unchanged` holds until the definition is written. Throws 'operator-needed' if this build cannot read it (P11). */
+export async function readDefinition(
+  store: Store,
+  name: string,
+): Promise<{ definition: Definition | null; unchanged: Compare }> {
+  const key = keys.definition(name);
+  const kv = await store.get(key);
+  const parsed = kv === null ? { value: null } : parseAs(kv.value, schema);
+  if ('value' in parsed) return { definition: parsed.value, unchanged: { key, modRevision: kv?.modRevision ?? 0 } };
+  throw new ClusterError('operator-needed', `this build cannot read the definition of ${name}`, {
+    seen: parsed.problem,
+    next: 'it is damaged or was written by a newer build; update to the newest build',
+  });
+}
+
+/** Returns a reader of all readable definitions, by name. A call transfers only those that changed (P12). */
+export function createDefinitionReader(store: Store): () => Promise<Definition[]> {
+  let cache = { revision: 0, byKey: new Map<string, Definition | null>() };
+  return async () => {
+    for (let from = cache; ; from = { revision: 0, byKey: new Map() }) {
+      const { changed, count, revision } = await store.changes(keys.definitions, from.revision);
+      const byKey = new Map(from.byKey);
+      for (const { key, value } of changed) {
+        const parsed = parseAs(value, schema);
+        byKey.set(key, 'value' in parsed ? parsed.value : null);
+      }
+      // A key was removed, or the store was restored.
+      if (from.revision > 0 && (byKey.size !== count || revision < from.revision)) continue;
+      cache = { revision, byKey };
+      return [...byKey.values()].filter((one) => one !== null).sort((one, two) => (one.name < two.name ? -1 : 1));
+    }
+  };
+}

@@ -1,0 +1,159 @@
+/**
+ * Deploys services with the loop, the planner, the records and the journal of updates (../updater.ts).
+ *
+ *   deployer.ts                            begins and drives the deployments of one service
+ *   gather.ts, preflight.ts, refusals.ts   turn a request into a plan and a record
+ *   observe.ts, execute.ts                 give the loop the instances instead of the daemons
+ *   plan.ts, plan-host.ts, tasks.ts        have the planner's rules that differ (pure)
+ *   service-journal.ts, definition.ts      keep the service's records, and what should run where
+ *   drift.ts, reconcile.ts                 bring hosts up to date between deployments
+ *   views.ts, route.ts                     serve clients (service-api.ts)
+ */
+import { checkServiceName, isServiceName } from '../../base/service-names.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import { matchesPlacement } from '../../services/spec.ts';
+import { atLeader } from '../control/control.ts';
+import type { Control } from '../control/control-api.ts';
+import type { Journal } from '../journal/journal.ts';
+import { createStallLogger } from '../updater.ts';
+import {
+  createDefinitionReader,
+  type Definition,
+  definitionOp,
+  newDefinition,
+  readDefinition,
+  unlessRemoved,
+} from './definition.ts';
+import { createDeployer, type Deployer } from './deployer.ts';
+import { type DeploymentsDeps, readMembers } from './deps.ts';
+import { type GatherDeps, gather } from './gather.ts';
+import { preflight } from './preflight.ts';
+import { routeDeployments } from './route.ts';
+import type { ServiceControl } from './service-api.ts';
+import { createServiceJournal } from './service-journal.ts';
+import { listServices, showService } from './views.ts';
+
+export interface Deployments {
+  control: ServiceControl;
+  /** The daemon's loop. While this node is the leader, it drives all deployments, including another leader's. */
+  lead(signal: AbortSignal): Promise<void>;
+  /** Makes the loop check immediately, for example after a change of leader. */
+  wake(): void;
+  /** Returns a `Control` that also accepts the ids of deployments. */
+  route(control: Control): Control;
+  exists(name: string): Promise<boolean>;
+  /** Voters may fetch any service's releases, and workers those of the services that they should run (P9). */
+  mayFetch(nodeId: string, name: string): Promise<boolean>;
+  journalOf(name: string): Journal;
+}
+
+/** Bounds the cache of journals, and the definitions that reports of hosts can create. */
+const maxServices = 500;
+const maxTombstones = 100;
+
+export function createDeployments(ports: DeploymentsDeps): Deployments {
+  const { store, raft, clock } = ports;
+  const journals = new Map<string, Journal>();
+  const deployers = new Map<string, Deployer>();
+  let wakeUp = new AbortController();
+  const wake = (): void => wakeUp.abort();
+
+  const journalOf = (name: string): Journal => {
+    if (journals.size > maxServices) journals.clear();
+    const journal = journals.get(name) ?? createServiceJournal(ports, checkServiceName(name));
+    journals.set(name, journal);
+    return journal;
+  };
+  const deps: GatherDeps = { ...ports, journalOf, definitions: createDefinitionReader(store) };
+
+  const deployerOf = (name: string): Deployer => {
+    const deployer = deployers.get(name) ?? createDeployer(deps, name, wake);
+    deployers.set(name, deployer);
+    return deployer;
+  };
+
+  /** One round makes three reads, whatever the number of services (P12). */
+  const tendAll = async (signal: AbortSignal): Promise<void> => {
+    const [definitions, members] = await Promise.all([deps.definitions(), readMembers(deps)]);
+    const services = servicesOf(definitions, members);
+    for (const [name, deployer] of deployers) if (!services.has(name) && deployer.isIdle()) deployers.delete(name);
+    if (services.size === 0) return;
+    const { epoch, leader } = await raft.leadership();
+    if (leader !== deps.selfNodeId) return; // P6
+    const newestSurplus =
+      definitions
+        .flatMap(({ removedAt }) => removedAt ?? [])
+        .sort()
+        .at(-maxTombstones - 1) ?? '';
+    for (const [name, definition] of services) {
+      const isSurplus = definition?.removedAt != null && definition.removedAt <= newestSurplus;
+      deployerOf(name).tend(definition, { members, epoch, isSurplus }, signal);
+    }
+  };
+
+  return {
+    control: createServiceControl(deps, deployerOf),
+    async lead(signal) {
+      const stalls = createStallLogger(deps.logger);
+      signal.addEventListener('abort', wake, { once: true });
+      while (!signal.aborted) {
+        wakeUp = new AbortController();
+        if (raft.isLeader())
+          await tendAll(signal).then(stalls.reset, (thrown) => stalls.report(asClusterError(thrown)));
+        await clock.sleep(raft.isLeader() ? Math.max(2_000, deps.heartbeatMs) : 1_000, wakeUp.signal);
+      }
+      for (const deployer of deployers.values()) deployer.wake();
+    },
+    wake,
+    route: (control) => routeDeployments(deps, control, (name) => deployers.get(name)?.wake()),
+    exists: async (name) =>
+      isServiceName(name) && unlessRemoved((await readDefinition(store, name)).definition) !== null,
+    mayFetch: (nodeId, name) => mayFetch(deps, nodeId, name),
+    journalOf,
+  };
+}
+
+/** Returns the services by name, with null for one that only hosts report. */
+function servicesOf(definitions: Definition[], members: NodeInfo[]): Map<string, Definition | null> {
+  const services = new Map<string, Definition | null>(definitions.map((one) => [one.name, one]));
+  for (const name of members.flatMap((node) => Object.keys(node.services ?? {}))) {
+    if (!services.has(name) && services.size < maxServices && isServiceName(name)) services.set(name, null);
+  }
+  return services;
+}
+
+async function mayFetch(deps: GatherDeps, nodeId: string, name: string): Promise<boolean> {
+  const node = (await readMembers(deps)).find((one) => one.nodeId === nodeId);
+  if (node === undefined || !isServiceName(name)) return false;
+  if (node.role === 'voter') return true;
+  const { definition } = await readDefinition(deps.store, name);
+  if (definition?.current != null && matchesPlacement(definition.hosts, node)) return true;
+  return definition?.running != null && matchesPlacement(definition.running.hosts, node);
+}
+
+function createServiceControl(deps: GatherDeps, deployerOf: (name: string) => Deployer): ServiceControl {
+  const { store } = deps;
+  const asLeader = <T>(work: () => Promise<T>): Promise<T> => atLeader({ ...deps, controlAt: null }, work, work);
+  return {
+    list: () => listServices(deps),
+    async show(name) {
+      const definition = unlessRemoved((await readDefinition(store, checkServiceName(name))).definition);
+      if (definition !== null) return showService(deps, definition);
+      throw new ClusterError('not-found', `there is no service ${name}`, {
+        seen: name,
+        next: '`claudecluster services` lists the services',
+      });
+    },
+    async create(name, by) {
+      for (;;) {
+        const { definition, unchanged } = await readDefinition(store, checkServiceName(name));
+        if (unlessRemoved(definition) !== null) return;
+        const created = { ...newDefinition(name, by, definition), running: definition?.running ?? null };
+        if ((await store.txn([unchanged], [definitionOp(created)])) > 0) return;
+      }
+    },
+    plan: (request) => asLeader(async () => preflight(await gather(deps, request, null))),
+    start: (request) => asLeader(() => deployerOf(request.service).start(request)),
+  };
+}

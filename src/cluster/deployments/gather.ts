@@ -1,0 +1,244 @@
+/** Gathers everything that the plan of a deployment depends on into one plain value. It changes nothing. */
+import pMap from 'p-map';
+import { isBuildHash } from '../../base/build-hash.ts';
+import { asClusterError, isTransient } from '../../errors.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import type { HostFacts, InstanceReport, Placement } from '../../ports/services.ts';
+import { emptyReleaseRef } from '../../services/base.ts';
+import { matchesPlacement } from '../../services/spec.ts';
+import type { Journal } from '../journal/journal.ts';
+import type { QuarantineEntry } from '../journal/quarantine.ts';
+import type { UpdateRecord } from '../update/record.ts';
+import { refusal } from '../update/refusals.ts';
+import type { Refusal } from '../update/request.ts';
+import {
+  asKnownRelease,
+  type Definition,
+  findRelease,
+  type KnownRelease,
+  readDefinition,
+  unlessRemoved,
+} from './definition.ts';
+import {
+  concurrency,
+  type DeploymentsDeps,
+  hasInstance,
+  isOnline,
+  pollReports,
+  readMembers,
+  summaryOf,
+} from './deps.ts';
+import { refuseOlderNodes } from './refusals.ts';
+import type { DeployRequest } from './service-api.ts';
+import { checkOwnUpdate } from './service-journal.ts';
+import { defaultTiming } from './tasks.ts';
+
+export interface DeployInput {
+  request: DeployRequest;
+  /** The nodes that the leader brings up to date on its own, or null for a user's request. */
+  stragglers: ReadonlySet<string> | null;
+  self: string;
+  members: NodeInfo[];
+  /** null if the service does not exist. */
+  definition: Definition | null;
+  others: Definition[];
+  running: UpdateRecord | null;
+  target: KnownRelease;
+  hosts: Placement;
+  blocked: QuarantineEntry | null;
+  /** By nodeId. A node without a report counts as offline. */
+  reports: Map<string, InstanceReport>;
+  facts: Map<string, HostFacts>;
+  /** The nodes that have the target on disk. */
+  sources: string[];
+  /** The reasons why no plan can be made. The hosts were not asked if there is one. */
+  obstacles: Refusal[];
+}
+
+export interface GatherDeps extends DeploymentsDeps {
+  definitions(): Promise<Definition[]>;
+  journalOf(name: string): Journal;
+}
+
+/** Time to hash a large release on a slow disk, ms. */
+export const inspectTimeoutMs = 120_000;
+const factsTimeoutMs = 15_000;
+const maxSources = 3;
+
+const nothing: KnownRelease = {
+  version: { ...emptyReleaseRef, builtAt: '', protocol: { min: 0, max: 0 }, node: '' },
+  settings: { ...defaultTiming, soakMs: 0, port: null, atOnce: 1, requires: [], sizeBytes: 0 },
+};
+
+export async function gather(
+  deps: GatherDeps,
+  request: DeployRequest,
+  stragglers: DeployInput['stragglers'],
+): Promise<DeployInput> {
+  const { service } = request;
+  const journal = deps.journalOf(service);
+  // The record is read first: if it has ended, the definition already has its result.
+  const running = await journal.current();
+  const [members, stored, all, update] = await Promise.all([
+    readMembers(deps),
+    readDefinition(deps.store, service),
+    deps.definitions(),
+    checkOwnUpdate(deps.store),
+  ]);
+  const definition = stragglers === null ? unlessRemoved(stored.definition) : stored.definition;
+  const input: DeployInput = {
+    request,
+    stragglers,
+    self: deps.selfNodeId,
+    members,
+    definition,
+    running,
+    others: all.filter(({ name, removedAt }) => name !== service && removedAt === null),
+    target: nothing,
+    hosts: definition?.hosts ?? { names: [], roles: [] },
+    blocked: null,
+    reports: new Map(),
+    facts: new Map(),
+    sources: [],
+    obstacles: [
+      ...update.refusals,
+      ...refuseOlderNodes(members, deps.selfNodeId),
+      ...refuseCaller(request, definition),
+    ],
+  };
+  if (input.obstacles.length > 0) return input;
+  const found =
+    request.action === 'deploy' && stragglers === null ? await inspectUpload(deps, input) : chooseRelease(input);
+  if ('code' in found) return { ...input, obstacles: [found] };
+  return askHosts(deps, { ...input, ...found, blocked: await journal.quarantine(found.target.version.buildHash) });
+}
+
+function refuseCaller(
+  { service, action, isOperator = false }: DeployRequest,
+  definition: Definition | null,
+): Refusal[] {
+  if (action === 'remove' && !isOperator) {
+    return [
+      refusal(
+        'denied',
+        null,
+        'only operators remove services',
+        'an operator',
+        `ask an operator to run \`claudecluster services remove ${service}\``,
+      ),
+    ];
+  }
+  if (definition !== null || (action === 'deploy' && isOperator)) return [];
+  const next =
+    action === 'deploy'
+      ? `ask an operator to run \`claudecluster services create ${service}\``
+      : '`claudecluster services` lists the services';
+  return [refusal('not-created', null, `there is no service ${service}`, 'an existing service', next)];
+}
+
+async function inspectUpload(
+  deps: GatherDeps,
+  { request, members, self }: DeployInput,
+): Promise<Pick<DeployInput, 'target' | 'hosts' | 'sources'> | Refusal> {
+  const { service, release = '' } = request;
+  const invalid = (seen: string, next = 'upload it again with `claudecluster deploy`'): Refusal =>
+    refusal('release-invalid', self, seen, `a verified release of ${service}`, next);
+  const leader = members.find(({ nodeId }) => nodeId === self);
+  if (!isBuildHash(release) || leader === undefined) return invalid('the request names no release on the leader');
+  try {
+    const found = await deps.agents(leader).call(service, 'inspect', { release }, { timeoutMs: inspectTimeoutMs });
+    if (found.spec.name !== service) return invalid(`a release of ${found.spec.name}`);
+    return { target: asKnownRelease(found), hosts: found.spec.hosts, sources: [self] };
+  } catch (thrown) {
+    const error = asClusterError(thrown);
+    if (isTransient(error.code)) throw error;
+    return invalid(error.message, error.detail.next);
+  }
+}
+
+/** Chooses the target among the releases that the definition knows. */
+function chooseRelease(input: DeployInput): Pick<DeployInput, 'target'> | Refusal {
+  const {
+    definition,
+    request: { action, service, release = '' },
+  } = input;
+  if (action === 'remove' || definition === null) return { target: nothing };
+  const none = (seen: string): Refusal =>
+    refusal(
+      'no-way-back',
+      null,
+      seen,
+      'a release that was deployed before',
+      `\`claudecluster services show ${service}\` lists its releases, and \`claudecluster deploy\` adds one`,
+    );
+  const current = findRelease(definition, definition.current);
+  if (current === undefined) return none(`${service} has no committed release`);
+  if (action !== 'rollback') return { target: current };
+  const previous = findRelease(definition, definition.previous);
+  if (release === '') {
+    // After an aborted deployment, the release before it is still the current one.
+    const latest = definition.releases[0]?.version.buildHash;
+    const isPartial =
+      latest !== definition.current &&
+      input.members.some(
+        (node) => summaryOf(node, service)?.release === latest && summaryOf(node, service)?.onTrial !== true,
+      );
+    const target = isPartial ? current : previous;
+    return target === undefined ? none(`${service} has no previous release`) : { target };
+  }
+  const named = definition.releases.filter(({ version }) => version.version === release);
+  const found =
+    named.length > 0 || release.length < 4
+      ? named
+      : definition.releases.filter(({ version }) => version.buildHash.startsWith(release));
+  const [target, ...more] = found.length > 1 ? found.filter((one) => one !== current) : found;
+  if (target === undefined) return none(`${service} has no release ${JSON.stringify(release.slice(0, 64))}`);
+  if (more.length === 0) return { target };
+  const seen = `${release} matches ${found.map(({ version }) => version.buildHash.slice(0, 12)).join(', ')}`;
+  return refusal('no-way-back', null, seen, 'one release', `name its hash: \`claudecluster rollback ${service} HASH\``);
+}
+
+async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInput> {
+  const {
+    request: { service, action },
+    target,
+    hosts,
+    definition,
+    stragglers,
+  } = input;
+  const hash = target.version.buildHash;
+  const online = input.members.filter(isOnline);
+  const isHost = (node: NodeInfo): boolean =>
+    stragglers?.has(node.nodeId) ??
+    (hasInstance(node, service) ||
+      matchesPlacement(hosts, node) ||
+      (definition !== null && matchesPlacement(definition.hosts, node)));
+  const holders = online.filter((node) => summaryOf(node, service)?.release === hash).slice(0, maxSources);
+  const asked = online.filter((node) => isHost(node) || holders.includes(node) || node.nodeId === input.self);
+  const { reports } = await pollReports(deps, service, asked);
+  const facts = new Map<string, HostFacts>();
+  const readFacts = async (node: NodeInfo): Promise<void> => {
+    try {
+      facts.set(
+        node.nodeId,
+        await deps
+          .agents(node)
+          .call(service, 'facts', { requires: target.settings.requires }, { timeoutMs: factsTimeoutMs }),
+      );
+    } catch (thrown) {
+      // The host checks the same before it starts the release, so one host cannot block a fix here.
+      deps.logger.warn(
+        { service, nodeId: node.nodeId, err: asClusterError(thrown).toJSON() },
+        'host not checked before the deployment',
+      );
+    }
+  };
+  if (action !== 'stop' && action !== 'remove')
+    await pMap(
+      asked.filter((node) => isHost(node) && reports.has(node.nodeId)),
+      readFacts,
+      { concurrency },
+    );
+  const onDisk = asked.map(({ nodeId }) => nodeId).filter((nodeId) => reports.get(nodeId)?.staged.includes(hash));
+  return { ...input, reports, facts, sources: [...new Set([...input.sources, ...onDisk])].slice(0, maxSources) };
+}

@@ -1,0 +1,77 @@
+import { describe, expect, it } from 'vitest';
+import { keys } from '../../base/store-keys.ts';
+import { runningShop } from '../testing/fake-services.ts';
+
+describe('between deployments the leader', () => {
+  it('asks no host while nothing differs, and leaves an instance that was stopped by hand', async () => {
+    const world = await runningShop();
+    world.host('h2').instance('shop').stopped = true;
+    await world.clock.pass(30_000);
+    expect(world.calls).toEqual([]);
+  });
+
+  it('deploys to new hosts, and neither retries nor blocks a release that fails on one', async () => {
+    const world = await runningShop();
+    world.host('h4').broken.add('1');
+    world.host('h5');
+    await world.clock.pass(90_000);
+    expect(world.runs()).toBe('1 1 1 absent 1');
+    expect(world.calls.filter((call) => call === 'activate h4')).toHaveLength(1);
+    expect((await world.control.show('shop')).releases).toMatchObject([{ role: 'current', blocked: null }]);
+  });
+
+  it('gives way to a fix while a straggler is on trial', async () => {
+    const world = await runningShop({ soakMs: 10_000 });
+    world.host('h4');
+    await world.clock.pass(3_000);
+    expect(world.host('h4').report('shop').trial).not.toBeNull();
+    await world.deploy('2');
+    expect(world.runs()).toBe('2 2 2 2');
+  });
+
+  it('applies a stop, a start and a removal to a host that returns', async () => {
+    const world = await runningShop();
+    for (const [action, state] of [
+      ['stop', 'stopped'],
+      ['start', '1'],
+      ['remove', 'absent'],
+    ] as const) {
+      world.host('h3').online = false;
+      await world.run({ action });
+      world.host('h3').online = true;
+      await world.clock.pass(20_000);
+      expect(world.runs()).toBe(`${state} ${state} ${state}`);
+    }
+    expect(world.calls).toContain('remove h3');
+    expect(await world.control.list()).toEqual([]);
+    world.clock.wallIso = () => '2026-01-02T00:00:00.000Z';
+    await world.clock.pass(4_000);
+    expect(Object.keys(world.memory.held).filter((key) => key.includes('shop'))).toEqual([]);
+  });
+
+  it('retires a host that returns and no longer matches', async () => {
+    const world = await runningShop();
+    world.host('h3').online = false;
+    await world.deploy('2', { hosts: { names: ['h1', 'h2'], roles: [] } });
+    world.host('h3').online = true;
+    await world.clock.pass(5_000);
+    expect(world.runs()).toBe('2 2 absent');
+  });
+
+  it.each([
+    ['an older definition', true],
+    ['no definition', false],
+  ])('follows most hosts after a recovery with %s', async (_, isKnown) => {
+    const world = await runningShop();
+    const key = keys.definition('shop');
+    const value = world.memory.held[key] ?? '';
+    world.host('h3').online = false;
+    await world.deploy('2');
+    await world.memory.store.txn([], [isKnown ? { put: key, value } : { remove: key }]);
+    world.host('h3').online = true;
+    world.elect('h3', 1_000_001);
+    await world.clock.pass(10_000);
+    expect(world.runs()).toBe('2 2 2');
+    expect((await world.control.show('shop')).release?.version).toBe('2');
+  });
+});

@@ -1,0 +1,81 @@
+/** Describes services for clients, from their definitions and the heartbeats. No host is asked. */
+import { keys } from '../../base/store-keys.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import { matchesPlacement } from '../../services/spec.ts';
+import { parseUpdateRecord } from '../journal/stored-record.ts';
+import type { UpdateRecord } from '../update/record.ts';
+import { type Definition, findRelease, refOf, summariseDeployment } from './definition.ts';
+import { hasInstance, isOnline, readMembers, summaryOf } from './deps.ts';
+import type { GatherDeps } from './gather.ts';
+import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from './service-api.ts';
+import { serviceStore } from './service-journal.ts';
+
+export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
+  const definitions = (await deps.definitions()).filter(({ removedAt }) => removedAt === null);
+  const members = definitions.length === 0 ? [] : await readMembers(deps);
+  return Promise.all(
+    definitions.map(async (one) =>
+      viewOf(one, members, one.running === null ? null : await deps.journalOf(one.name).current()),
+    ),
+  );
+}
+
+export async function showService(deps: GatherDeps, definition: Definition): Promise<ServiceDetail> {
+  const { name, current, previous } = definition;
+  const journal = deps.journalOf(name);
+  const [members, running, blocked] = await Promise.all([readMembers(deps), journal.current(), journal.quarantined()]);
+  const ended = (await serviceStore(deps.store, name).list(keys.updates, { descending: true })).map(({ value }) =>
+    parseUpdateRecord(value),
+  );
+  const records = running === null || ended.some(({ id }) => id === running.id) ? ended : [running, ...ended];
+  const releases = definition.releases.map(({ version }): ServiceReleaseRow => {
+    const { buildHash } = version;
+    const entry = blocked.find((one) => one.buildHash === buildHash);
+    const last = records.find(({ kind, target }) => kind === 'update' && target.buildHash === buildHash);
+    return {
+      ...refOf(version),
+      role: buildHash === current ? 'current' : buildHash === previous ? 'previous' : 'other',
+      blocked: entry === undefined ? null : { why: entry.why, at: entry.at },
+      failure: entry?.evidence ?? last?.failure ?? null,
+    };
+  });
+  return { ...viewOf(definition, members, running), releases, deployments: records.map(summariseDeployment) };
+}
+
+function viewOf(definition: Definition, members: NodeInfo[], running: UpdateRecord | null): ServiceView {
+  const { name, hosts, stopped, last } = definition;
+  const current = findRelease(definition, definition.current);
+  const isPlaced = (node: NodeInfo): boolean =>
+    (current !== undefined || running !== null) && matchesPlacement(hosts, node);
+  return {
+    name,
+    release: current === undefined ? null : refOf(current.version),
+    hosts,
+    stopped,
+    nodes: members
+      .filter((node) => hasInstance(node, name) || isPlaced(node))
+      .map((node) => instanceOf(definition, node)),
+    deployment: running === null ? last : summariseDeployment(running),
+  };
+}
+
+function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
+  const { nodeId, address } = node;
+  const summary = summaryOf(node, definition.name);
+  if (summary === undefined || !hasInstance(node, definition.name)) {
+    const [state, reason] = isOnline(node)
+      ? (['absent', 'not deployed yet'] as const)
+      : (['offline', 'the node is offline'] as const);
+    return { nodeId, healthy: false, state, url: null, reason, release: null, onTrial: false };
+  }
+  const { state, port, release, version, reason = state, onTrial = false } = summary;
+  return {
+    nodeId,
+    healthy: state === 'healthy',
+    state,
+    url: port === undefined ? null : `http://${address.replace(/:\d+$/, '')}:${port}`,
+    reason: state === 'healthy' ? '' : reason,
+    release: { buildHash: release, version, gitCommit: findRelease(definition, release)?.version.gitCommit ?? '' },
+    onTrial,
+  };
+}

@@ -1,0 +1,310 @@
+/** A cluster for unit tests of deployments: a store in memory, a stepped clock, and hosts that follow a script. */
+import { createHash } from 'node:crypto';
+import { steppedClock } from '../../../test/support/stepped-clock.ts';
+import { keys } from '../../base/store-keys.ts';
+import { ClusterError } from '../../errors.ts';
+import type { TrialView } from '../../ports/agent.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import type {
+  Excuse,
+  HostFacts,
+  InstanceCommand,
+  InstanceCommands,
+  InstanceReport,
+  InstanceState,
+  ServiceAgent,
+  ServiceRelease,
+  ServiceRollback,
+  ServiceSpec,
+} from '../../ports/services.ts';
+import { emptyRelease, emptyReleaseRef } from '../../services/base.ts';
+import type { Control } from '../control/control-api.ts';
+import { createDeployments } from '../deployments/deployments.ts';
+import type { DeployRequest } from '../deployments/service-api.ts';
+import { isEnded, type UpdateRecord } from '../update/record.ts';
+import { memoryStore } from './memory-store.ts';
+
+interface Instance {
+  installed: string;
+  staged: Set<string>;
+  starts: number;
+  startedMs: number;
+  stopped: boolean;
+  trial: TrialView | null;
+  lastRollback: ServiceRollback | null;
+}
+
+type Commands = { [C in InstanceCommand]: (request: InstanceCommands[C]['request']) => unknown };
+
+const startMs = 200;
+const crashLoopMs = 600;
+
+class FakeHost {
+  online = true;
+  /** The versions that crash on this host. */
+  broken = new Set<string>();
+  excuse: Excuse | null = null;
+  heldBy: InstanceReport['heldBy'] = null;
+  info: Partial<NodeInfo> = {};
+  facts: HostFacts = { missing: [], envFile: 'shop.env', envProblem: '', assignsPorts: false, diskAvailableBytes: 1e9 };
+  readonly instances = new Map<string, Instance>();
+  private readonly clock: Clock;
+  private readonly releases: Map<string, ServiceRelease>;
+
+  constructor(clock: Clock, releases: Map<string, ServiceRelease>) {
+    this.clock = clock;
+    this.releases = releases;
+  }
+
+  instance(service: string): Instance {
+    const instance = this.instances.get(service) ?? {
+      installed: emptyRelease,
+      staged: new Set([emptyRelease]),
+      starts: 0,
+      startedMs: 0,
+      stopped: false,
+      trial: null,
+      lastRollback: null,
+    };
+    this.instances.set(service, instance);
+    return instance;
+  }
+
+  report(service: string): InstanceReport {
+    const one = this.instance(service);
+    if (this.stateOf(one) === 'unhealthy' && this.clock.nowMs() - one.startedMs >= crashLoopMs)
+      this.rollBack(one, 'boots');
+    const state = this.stateOf(one);
+    const { installed, trial, lastRollback } = one;
+    return {
+      state,
+      installed,
+      trial,
+      lastRollback,
+      reason: state === 'healthy' ? '' : state,
+      incarnation: `#${one.starts}`,
+      release: this.releases.get(installed)?.version ?? emptyReleaseRef,
+      healthyForMs: state === 'healthy' ? this.clock.nowMs() - one.startedMs - startMs : 0,
+      port: null,
+      excuse: null,
+      staged: [...one.staged],
+      heldBy: this.heldBy,
+    };
+  }
+
+  commands(service: string): Commands {
+    const one = this.instance(service);
+    const checkHold = (updateId: string): void => {
+      if (this.heldBy?.updateId !== updateId) throw new ClusterError('unavailable', 'the host is busy');
+    };
+    return {
+      report: () => this.report(service),
+      facts: () => this.facts,
+      inspect: ({ release }) => this.releases.get(release),
+      stage: ({ release }) => ({ bytesTransferred: one.staged.add(release).size }),
+      hold: ({ updateId, held }) => {
+        if (held) this.heldBy ??= { service, updateId };
+        checkHold(updateId);
+        if (!held && one.trial === null) this.heldBy = null;
+      },
+      activate: ({ updateId, epoch, release }) => {
+        checkHold(updateId);
+        one.trial = {
+          updateId,
+          epoch,
+          release,
+          knownGood: one.installed,
+          switched: true,
+          bootsUsed: 1,
+          bootsMax: 3,
+          healthyInMs: null,
+          commitInMs: 1,
+        };
+        this.run(one, release);
+      },
+      commit: () => {
+        if (this.report(service).healthyForMs < (this.releases.get(one.installed)?.spec.soakMs ?? 0))
+          throw new ClusterError('refused', 'not stable');
+        one.trial = null;
+        this.heldBy = null;
+      },
+      rollback: () => this.rollBack(one, 'leader'),
+      operate: ({ updateId, action }) => {
+        checkHold(updateId);
+        this.run(one, one.installed, action === 'stop');
+      },
+      remove: () => this.instances.delete(service),
+    };
+  }
+
+  node(nodeId: string): NodeInfo {
+    const services = [...this.instances.keys()].map((name) => {
+      const { installed, release, state, trial } = this.report(name);
+      return [
+        name,
+        { release: installed, version: release.version, state, ...(trial === null ? {} : { onTrial: true }) },
+      ];
+    });
+    return {
+      nodeId,
+      address: `${nodeId}:1`,
+      role: 'voter',
+      status: this.online ? 'active' : 'offline',
+      lastSeen: 0,
+      lastSeenMsAgo: 0,
+      incarnation: '1',
+      heartbeatSeq: 1,
+      release: null,
+      trial: null,
+      protocol: { min: 1, max: 3 },
+      services: Object.fromEntries(this.online ? services : []),
+      ...this.info,
+    };
+  }
+
+  private stateOf({ installed, stopped, startedMs }: Instance): InstanceState {
+    if (installed === emptyRelease) return 'absent';
+    if (stopped) return 'stopped';
+    if (this.clock.nowMs() - startedMs < startMs) return 'starting';
+    return this.broken.has(this.releases.get(installed)?.version.version ?? '') ? 'unhealthy' : 'healthy';
+  }
+
+  private run(one: Instance, installed: string, stopped = false): void {
+    Object.assign(one, { installed, stopped, starts: one.starts + 1, startedMs: this.clock.nowMs() });
+  }
+
+  private rollBack(one: Instance, cause: string): void {
+    if (one.trial === null) return;
+    one.lastRollback = {
+      ...one.trial,
+      cause,
+      why: cause,
+      exitCode: 1,
+      signal: null,
+      logTail: ['boom'],
+      at: '',
+      excuse: this.excuse,
+      starts: 3,
+      lastCheck: '',
+    };
+    this.run(one, one.trial.knownGood);
+    one.trial = null;
+    this.heldBy = null;
+  }
+}
+
+function releaseOf(version: string, more: Partial<ServiceSpec>): ServiceRelease {
+  const spec: ServiceSpec = {
+    v: 1,
+    name: 'shop',
+    version,
+    run: ['app'],
+    port: null,
+    health: { kind: 'process' },
+    hosts: { names: [], roles: [] },
+    env: {},
+    requires: [],
+    readyMs: 3_000,
+    soakMs: 1_000,
+    stopMs: 1_000,
+    atOnce: 1,
+    limits: {},
+    ...more,
+  };
+  const buildHash = createHash('sha256').update(JSON.stringify(spec)).digest('hex');
+  return {
+    spec,
+    sizeBytes: 100,
+    inodes: 1,
+    version: { buildHash, version, gitCommit: '', builtAt: '', node: '', protocol: { min: 0, max: 0 } },
+  };
+}
+
+/** Hosts h1 to h3, with h1 as the leader. The loops stop with the clock. */
+export function fakeServices() {
+  const clock = steppedClock();
+  const memory = memoryStore();
+  const releases = new Map<string, ServiceRelease>();
+  const hosts = new Map<string, FakeHost>();
+  const host = (nodeId: string): FakeHost => {
+    const found = hosts.get(nodeId) ?? new FakeHost(clock, releases);
+    hosts.set(nodeId, found);
+    return found;
+  };
+  for (const nodeId of ['h1', 'h2', 'h3']) host(nodeId);
+  /** Every call to a host, as "command nodeId". */
+  const calls: string[] = [];
+  const quiet = (): void => undefined;
+  const logger: Logger = { debug: quiet, info: quiet, warn: quiet, error: quiet, child: () => logger };
+  const agents = ({ nodeId }: { nodeId: string }): ServiceAgent => ({
+    async call(service, command, request) {
+      if (!host(nodeId).online) throw new ClusterError('unavailable', 'no response');
+      calls.push(`${command} ${nodeId}`);
+      return host(nodeId).commands(service)[command](request) as never;
+    },
+  });
+  let leadership = { leader: '', epoch: 0 };
+  const lead = (leader: string, epoch: number) => {
+    leadership = { leader, epoch };
+    memory.put(keys.epoch, String(epoch));
+    const deployments = createDeployments({
+      store: memory.store,
+      clock,
+      logger,
+      agents,
+      selfNodeId: leader,
+      heartbeatMs: 1_000,
+      membership: { getAllNodes: async () => [...hosts].map(([nodeId, one]) => one.node(nodeId)) },
+      raft: { isLeader: () => leadership.epoch === epoch, leadership: async () => leadership },
+    });
+    void deployments.lead(new AbortController().signal);
+    return { deployments, control: deployments.control, updates: deployments.route({} as Control) };
+  };
+  const world = {
+    clock,
+    memory,
+    logger,
+    host,
+    calls,
+    ...lead('h1', 1),
+    elect: (leader: string, epoch: number): void => void Object.assign(world, lead(leader, epoch)),
+    upload(version: string, spec: Partial<ServiceSpec> = {}): DeployRequest {
+      const release = releaseOf(version, spec);
+      const { buildHash } = release.version;
+      releases.set(buildHash, release);
+      host(leadership.leader).instance(release.spec.name).staged.add(buildHash);
+      return { service: release.spec.name, action: 'deploy', release: buildHash, by: 'ann', isOperator: true };
+    },
+    async until({ id }: UpdateRecord, holds = isEnded): Promise<UpdateRecord> {
+      for (let step = 0; ; step += 1) {
+        const record = await world.updates.getUpdate(id);
+        if (holds(record)) return record;
+        if (step > 400) throw new Error(`timed out: ${JSON.stringify(record.waiting ?? record.failure)}`);
+        await clock.pass(400);
+      }
+    },
+    run: async (request: Partial<DeployRequest>): Promise<UpdateRecord> =>
+      world.until(
+        await world.control.start({ service: 'shop', action: 'deploy', by: 'ann', isOperator: true, ...request }),
+      ),
+    deploy: (version: string, spec: Partial<ServiceSpec> = {}): Promise<UpdateRecord> =>
+      world.run(world.upload(version, spec)),
+    /** For each host: the version if it is healthy, otherwise the state. */
+    runs: (): string =>
+      [...hosts.values()]
+        .map((one) => one.report('shop'))
+        .map(({ state, release }) => (state === 'healthy' ? release.version : state))
+        .join(' '),
+  };
+  return world;
+}
+
+/** A cluster that runs version 1 of "shop". */
+export async function runningShop(spec: Partial<ServiceSpec> = {}): Promise<ReturnType<typeof fakeServices>> {
+  const world = fakeServices();
+  await world.deploy('1', spec);
+  world.calls.length = 0;
+  return world;
+}
