@@ -6,6 +6,8 @@ import { type FakeWorld, fakeSession, fakeStatus, fakeWorld, run, unavailable } 
 const commands: string[][] = [
   ['status'],
   ['update'],
+  ...['deploy', 'rollback', 'logs', 'restart', 'stop', 'start'].map((command) => [command]),
+  ...['list', 'show', 'check', 'create', 'remove'].map((subcommand) => ['services', subcommand]),
   ...['list', 'show', 'report', 'watch', 'pause', 'resume', 'abort', 'revert'].map((subcommand) => [
     'updates',
     subcommand,

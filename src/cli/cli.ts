@@ -11,6 +11,15 @@ type Loader = () => Promise<{ register: Register }>;
 
 /** The commands under their headings, in the order of `--help`. A call loads only its own, so node commands start fast. */
 const groups: Record<string, Record<string, Loader>> = {
+  'Services:': {
+    deploy: () => import('./commands/deploy.ts'),
+    rollback: () => import('./commands/rollback.ts'),
+    logs: () => import('./commands/logs.ts'),
+    services: () => import('./commands/services.ts'),
+    restart: async () => (await import('./commands/operate.ts')).operation('restart'),
+    stop: async () => (await import('./commands/operate.ts')).operation('stop'),
+    start: async () => (await import('./commands/operate.ts')).operation('start'),
+  },
   'Common commands:': {
     init: () => import('./commands/init.ts'),
     join: () => import('./commands/join.ts'),
@@ -140,7 +149,7 @@ async function registerAll(registration: Registration): Promise<void> {
 
 function createProgram(ctx: Context): Command {
   const program = withGlobals(new Command('claudecluster'))
-    .description('Run a cluster of Linux hosts that updates itself without downtime and rolls back automatically')
+    .description('Deploy applications to a self-updating cluster of Linux hosts, with automatic rollback')
     .exitOverride()
     .configureOutput({
       writeOut: (text) => void ctx.stdout.write(text),
@@ -159,7 +168,8 @@ function createProgram(ctx: Context): Command {
         'claudecluster dev up --nodes 3 --detach       or start a local development cluster',
         'export CLAUDECLUSTER_CONFIG=$PWD/.claudecluster-dev/config.yaml',
         'claudecluster status --watch',
-        'claudecluster update dist                     roll out the build in ./dist',
+        'claudecluster deploy                          deploy the application in this directory',
+        'claudecluster update dist                     update claudecluster itself to the build in ./dist',
       ),
     )
     .addHelpText('after', exitCodesHelp);

@@ -36,6 +36,8 @@ export async function collect(ctx: Context, options: GlobalOptions): Promise<Map
   await add('host.json', () => host(ctx));
   await add('status.json', () => withSession(ctx, options, ({ control }) => control.status()));
   await add('updates.json', () => updates(ctx, options));
+  // Only the list: the details of a service and the records of its deployments quote the application's output.
+  await add('services.json', () => withSession(ctx, options, ({ services }) => services.list()));
   let config: NodeConfig | null = null;
   await add('config.json', async () => {
     config = loadNodeConfig(configFile(ctx, options, 'node'));

@@ -40,7 +40,7 @@ export interface FollowRequest {
 export const verboseHelp = 'print every step, wait and reconnect on its own line';
 
 /** Redraws are infrequent, so that a terminal on a slow connection keeps up. */
-const redrawMs = 200;
+export const redrawMs = 200;
 const statusEveryMs = 1000;
 
 /** Shows the update until it ends or the user interrupts. Returns the exit code. */
@@ -59,26 +59,39 @@ export async function showProgress(ctx: Context, session: Session, request: Foll
 }
 
 /** Detects that the last event was already seen. Waiting for another one would never end. */
-function alreadyEnded({ record, after }: FollowRequest): Followed | null {
+export function alreadyEnded({ record, after }: FollowRequest): Followed | null {
   return record !== null && record.outcome !== null && after >= record.lastEvent ? { kind: 'ended', record } : null;
 }
 
-async function reportDetached(
+/** Says how to watch or stop what continues in the cluster. `known` adds fields to the JSON line. */
+export async function reportDetached(
   ctx: Context,
   request: FollowRequest,
   followed: Exclude<Followed, { kind: 'ended' }>,
+  known: object = {},
 ): Promise<ExitCode> {
+  const { record } = request;
+  const subject = record?.deployment ? `deployment of ${record.service}` : 'update';
+  // Without an ID, `updates abort` means claudecluster's own update.
+  const abort = record?.deployment ? `abort ${record.id}` : 'abort';
   const next = `claudecluster updates watch ${request.updateId} --from ${followed.lastEvent}`.replace('  ', ' ');
   const why = followed.kind === 'lost' ? followed.why.message : 'you stopped watching';
   if (request.json) {
-    await jsonLine(ctx, { outcome: null, updateId: request.updateId, lastEvent: followed.lastEvent, why, next });
+    await jsonLine(ctx, {
+      ...known,
+      outcome: null,
+      updateId: request.updateId,
+      lastEvent: followed.lastEvent,
+      why,
+      next,
+    });
   }
   await ctx.stderr.write(
     paintAll(
       [
-        line(`${why}: the update continues in the cluster.`),
+        line(`${why}: the ${subject} continues in the cluster.`),
         line(`  watch it:  ${next}`),
-        line(`  stop it:   claudecluster updates abort   (or pause, revert)`),
+        line(`  stop it:   claudecluster updates ${abort}   (or pause, revert)`),
       ],
       false,
     ),
@@ -88,13 +101,13 @@ async function reportDetached(
 
 type Show = (ctx: Context, session: Session, request: FollowRequest, signal: AbortSignal) => Promise<Followed>;
 
-const showJson: Show = (ctx, session, { updateId, after }, signal) =>
+export const showJson: Show = (ctx, session, { updateId, after }, signal) =>
   followUpdate(ctx, session, updateId, after, signal, {
     event: (event) => jsonLine(ctx, { event }),
     reconnecting: () => undefined,
   });
 
-const showLog: Show = (ctx, session, { updateId, after, record, startedMs, verbose }, signal) => {
+export const showLog: Show = (ctx, session, { updateId, after, record, startedMs, verbose }, signal) => {
   const lineOf = verbose ? eventText : createProgressLog(record, after);
   const omitted = createHeldLine(ctx.clock);
   const print = (text: string): Promise<void> => {

@@ -6,6 +6,8 @@ import { fit, type Line, paint } from './render/text.ts';
 export interface LiveScreen {
   /** Resolves when the terminal has accepted the frame, so that frames do not pile up on a slow connection. */
   draw(lines: Line[]): Promise<void>;
+  /** Erases the last frame. */
+  clear(): Promise<void>;
   /** Leaves the last frame on the screen and shows the cursor again. */
   end(): Promise<void>;
 }
@@ -35,6 +37,10 @@ export function createLiveScreen(output: Output, color: boolean): LiveScreen {
   return {
     draw(lines) {
       redraw(lines.map((row) => paint(fit(row, output.columns() - 1), color)).join('\n'));
+      return taken;
+    },
+    clear() {
+      redraw.clear();
       return taken;
     },
     async end() {

@@ -169,7 +169,7 @@ function styleOf({ phase, activity, reverts }: NodeView): PhaseStyle {
 }
 
 /** Shorter interruptions are normal, because every update restarts the leader. */
-const disconnectWarningMs = 10_000;
+export const disconnectWarningMs = 10_000;
 /** Columns of a node's line that hold mark, phase and time. The name gets the rest, but at least `minNameWidth`. */
 const fixedWidth = 29;
 const minNameWidth = 8;
@@ -251,7 +251,7 @@ function fitName(name: string, width: number): string {
 }
 
 /** "12s", "2m 05s". Fractions would change the line at every redraw. */
-function wholeSeconds(ms: number): string {
+export function wholeSeconds(ms: number): string {
   const seconds = Math.max(0, Math.floor(ms / 1000));
   return seconds < 60 ? `${seconds}s` : formatDuration(seconds * 1000);
 }

@@ -1,6 +1,6 @@
 /** The final report of an update: the last line of `update --json`, and the source of the summary for people. */
 import type { Failure, Outcome, UpdateRecord } from '../cluster/update/record.ts';
-import type { Refusal, UpdatePlan } from '../cluster/update/request.ts';
+import type { Refusal } from '../cluster/update/request.ts';
 import type { ReleaseRef } from '../ports/releases.ts';
 
 interface NodeReport {
@@ -69,8 +69,15 @@ export function reportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: n
   };
 }
 
+/** What the plans of an update and of a deployment have in common. */
+interface PlanOutline {
+  target: ReleaseRef;
+  order: { nodeId: string; from: ReleaseRef | null }[];
+  refusals: Refusal[];
+}
+
 /** The report of an update that never started and changed nothing. `plan` is null if it failed before planning. */
-export function refusedReport(plan: UpdatePlan | null, pushedBytes: number, elapsedMs: number): UpdateReport {
+export function refusedReport(plan: PlanOutline | null, pushedBytes: number, elapsedMs: number): UpdateReport {
   const nodes = (plan?.order ?? []).map((node) => ({
     nodeId: node.nodeId,
     before: node.from,

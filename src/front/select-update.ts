@@ -1,4 +1,5 @@
 /** Selects the update for commands that are called without an ID. */
+import { checkServiceName } from '../base/service-names.ts';
 import type { ControlAction } from '../cluster/control/control-api.ts';
 import { ClusterError } from '../errors.ts';
 import type { Session } from './session.ts';
@@ -37,4 +38,11 @@ export async function updateToShow(session: Session, message: string, next: stri
   const id = await runningOrLastUpdate(session);
   if (id !== null) return id;
   throw new ClusterError('not-found', message, { seen: 'no update is running or recorded', next });
+}
+
+/** The ID of the service's running deployment, or else of its latest one. Throws ClusterError 'not-found'. */
+export async function deploymentOf(session: Session, service: string): Promise<string> {
+  const { deployment } = await session.services.show(checkServiceName(service));
+  if (deployment !== null) return deployment.id;
+  throw new ClusterError('not-found', `${service} has no deployment yet`, { next: 'claudecluster deploy DIR' });
 }

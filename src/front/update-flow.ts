@@ -45,7 +45,11 @@ export async function ensureReleaseOnLeader(
   }
   const release = await ctx.inspectRelease(path);
   try {
-    const bytesTransferred = await pushToLeader(ctx, session, release, report);
+    const bytesTransferred = await pushToLeader(ctx, session, report, {
+      name: release.version.buildHash.slice(0, 10),
+      send: (leader) => pushWithRuntime(session, leader, release, report),
+      explain: (error) => explainPushFailure(ctx, release, error),
+    });
     return { buildHash: release.version.buildHash, bytesTransferred };
   } finally {
     await release.done();
@@ -91,24 +95,34 @@ async function explainPushFailure(
   );
 }
 
-async function pushToLeader(
-  ctx: Pick<Context, 'clock' | 'inspectRelease'>,
+interface Push {
+  /** Names the release in progress messages. */
+  name: string;
+  /** Returns the bytes transferred. */
+  send(leader: NodeEndpoint): Promise<number>;
+  /** Replaces the error of the last attempt with a more precise one. */
+  explain?(error: ClusterError): Promise<ClusterError>;
+}
+
+/** Pushes a release until the current leader has it. Returns the bytes transferred. Throws ClusterError. */
+export async function pushToLeader(
+  ctx: Pick<Context, 'clock'>,
   session: Session,
-  release: InspectedRelease,
   report: (text: string) => Promise<void>,
+  push: Push,
 ): Promise<number> {
   let bytes = 0;
   for (let attempt = 1; ; attempt++) {
     const leader = leaderOf(await session.control.status());
     if (leader) {
-      await report(`pushing ${release.version.buildHash.slice(0, 10)} to ${leader.nodeId}, the leader`);
-      const sent = await pushOnce(session, leader, release, report);
+      await report(`pushing ${push.name} to ${leader.nodeId}, the leader`);
+      const sent = await pushOnce(push, leader);
       bytes += sent.bytes;
       const after = leaderOf(await session.control.status());
       // The leader makes the plan and needs the release. After a leader change it is pushed to the new leader too.
       if (sent.error === null && after?.nodeId === leader.nodeId) return bytes;
       if (sent.error !== null && (after?.nodeId === leader.nodeId || attempt >= pushAttempts))
-        throw await explainPushFailure(ctx, release, sent.error);
+        throw (await push.explain?.(sent.error)) ?? sent.error;
     }
     if (attempt >= pushAttempts) {
       throw new ClusterError('no-leader', 'cannot push the release to the leader', {
@@ -121,14 +135,9 @@ async function pushToLeader(
   }
 }
 
-async function pushOnce(
-  session: Session,
-  node: NodeEndpoint,
-  release: InspectedRelease,
-  report: (text: string) => Promise<void>,
-): Promise<{ bytes: number; error: ClusterError | null }> {
+async function pushOnce(push: Push, node: NodeEndpoint): Promise<{ bytes: number; error: ClusterError | null }> {
   try {
-    return { bytes: await pushWithRuntime(session, node, release, report), error: null };
+    return { bytes: await push.send(node), error: null };
   } catch (thrown) {
     return { bytes: 0, error: asClusterError(thrown, 'transfer-failed') };
   }

@@ -162,6 +162,7 @@ const escapeRoff = (words: string): string =>
 
 const overview = [
   'Each host runs one node. Voters keep the cluster state in etcd and elect a leader; workers do not vote.',
+  'A service is an application with a claudecluster.yaml. A deployment rolls it out host by host and checks each one.',
   'An update copies a release to the nodes and restarts the voters one at a time, so the cluster keeps its quorum.',
   'Each node runs the new release on trial, and rolls back unless it becomes healthy and the leader commits it.',
   'Run "claudecluster COMMAND --help" for examples.',
@@ -178,7 +179,7 @@ export function manPage(commands: CommandInfo[], version: string, exitCodes: str
   return `${[
     `.TH CLAUDECLUSTER 8 "" "claudecluster ${version}" "System administration"`,
     '.SH NAME',
-    `claudecluster \\- ${escapeRoff('run and update a self-updating cluster')}`,
+    `claudecluster \\- ${escapeRoff('deploy applications to a self-updating cluster')}`,
     '.SH SYNOPSIS',
     '.B claudecluster',
     escapeRoff('COMMAND [options]'),
@@ -192,6 +193,8 @@ export function manPage(commands: CommandInfo[], version: string, exitCodes: str
     escapeRoff(exitCodes.trim()),
     '.fi',
     '.SH FILES',
+    ...entry('claudecluster.yaml', 'manifest of a service, in the deployed directory'),
+    ...entry('/etc/claudecluster/services/NAME.env', 'environment variables of a service on this host'),
     ...entry('/etc/claudecluster/config.yaml', "configuration of this host's node"),
     ...entry('/etc/claudecluster/defaults.yaml', 'initial node settings, applied by init and join'),
     ...entry('/etc/claudecluster/operator/', "root's client configuration and operator certificate"),

@@ -8,6 +8,7 @@ import { createLiveScreen } from '../../front/live-screen.ts';
 import { errorLines } from '../../front/render/error.ts';
 import { statusLines } from '../../front/render/status.ts';
 import { type Line, paintAll } from '../../front/render/text.ts';
+import { servicesStatusLines } from '../../front/services/service-text.ts';
 import type { Session } from '../../front/session.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
@@ -35,9 +36,17 @@ export async function status(ctx: Context, options: StatusOptions): Promise<Exit
     if (options.watch || options.every !== undefined) return watchStatus(ctx, session, options.json === true, everyMs);
     const seen = await session.control.status();
     if (options.json) await jsonLine(ctx, seen);
-    else await ctx.stdout.write(paintAll(statusLines(seen), wantsColor(ctx)));
+    else {
+      await ctx.stdout.write(paintAll(statusLines(seen), wantsColor(ctx)));
+      await ctx.stdout.write(paintAll(await serviceLines(session), wantsColor(ctx)));
+    }
     return exit.done;
   });
+}
+
+/** Older nodes know no services, and the status must be shown whatever else fails. */
+function serviceLines(session: Session): Promise<Line[]> {
+  return session.services.list().then(servicesStatusLines, () => []);
 }
 
 async function watchStatus(ctx: Context, session: Session, json: boolean, everyMs: number): Promise<ExitCode> {
@@ -52,7 +61,7 @@ async function watchStatus(ctx: Context, session: Session, json: boolean, everyM
   };
   try {
     while (!stop.aborted) {
-      await show(...(await pollStatus(session, json || !ctx.stdout.isTty ? undefined : ctx.stdout.rows() - 1)));
+      await show(...(await pollStatus(session, json, ctx.stdout.isTty ? ctx.stdout.rows() - 1 : undefined)));
       await ctx.clock.sleep(everyMs, stop);
     }
   } finally {
@@ -62,10 +71,15 @@ async function watchStatus(ctx: Context, session: Session, json: boolean, everyM
 }
 
 /** Returns the status as text (at most `maxRows` lines) and as a JSON document. */
-async function pollStatus(session: Session, maxRows?: number): Promise<[Line[], unknown]> {
+async function pollStatus(
+  session: Session,
+  json: boolean,
+  maxRows = Number.POSITIVE_INFINITY,
+): Promise<[Line[], unknown]> {
   try {
     const seen: ClusterStatus = await session.control.status();
-    return [statusLines(seen, maxRows), seen];
+    const services = json ? [] : await serviceLines(session);
+    return [[...statusLines(seen, maxRows - services.length), ...services], seen];
   } catch (thrown) {
     const error = asClusterError(thrown);
     // A cluster responds again after a leader change. Waiting does not fix other errors.

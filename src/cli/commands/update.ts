@@ -1,8 +1,6 @@
 /** `claudecluster update` */
 
 import { join } from 'node:path';
-import { checkHashPrefix } from '../../base/build-hash.ts';
-import { shellWord } from '../../base/shell.ts';
 import type { StartRequest } from '../../cluster/control/control-api.ts';
 import type { UpdatePlan } from '../../cluster/update/request.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -15,6 +13,7 @@ import { refusedReport } from '../../front/report.ts';
 import type { Session } from '../../front/session.ts';
 import { ensureReleaseOnLeader } from '../../front/update-flow.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { checkConsent, isConfirmed } from '../consent.ts';
 import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';
 import { addUpdateFlags, updateOptionsOf } from '../update-flags.ts';
 
@@ -71,8 +70,7 @@ async function updateFromArguments(
 
 export async function update(ctx: Context, dist: string | undefined, options: UpdateCommandOptions): Promise<ExitCode> {
   const updateOptions = updateOptionsOf(options);
-  if (options.plan !== undefined) checkHashPrefix(options.plan, '--plan');
-  checkConsent(ctx, dist, options);
+  checkConsent(ctx, options, 'update', ['update', dist]);
   const request: StartRequest = { by: ctx.user, options: updateOptions };
   if (options.plan) request.planHash = options.plan;
   const progress: CommandProgress = { startedMs: ctx.clock.nowMs(), pushedBytes: 0, plan: null, began: false };
@@ -87,22 +85,6 @@ export async function update(ctx: Context, dist: string | undefined, options: Up
     await jsonLine(ctx, { ...report, outcome: code === exit.refused ? 'refused' : 'failed', error });
     return code;
   }
-}
-
-/** An update needs confirmation, either at the prompt or by a flag (docs/adr/0017). */
-function isConfirmed({ yes, plan }: UpdateCommandOptions): boolean {
-  return yes === true || plan !== undefined;
-}
-
-/** Throws ClusterError 'usage', before anything is pushed, if no flag confirms the update and no prompt is possible. */
-function checkConsent(ctx: Context, dist: string | undefined, options: UpdateCommandOptions): void {
-  if (options.dryRun || isConfirmed(options) || (ctx.canAsk && !options.json)) return;
-  const command = ['claudecluster update', ...(dist === undefined ? [] : [shellWord(dist)])].join(' ');
-  throw new ClusterError('usage', 'cannot ask for confirmation of the update', {
-    seen: options.json ? '--json disables the prompt' : 'no terminal on standard input and output',
-    wanted: '--yes to accept any plan, or --plan HASH to accept only that plan',
-    next: `${command} --dry-run shows the plan and its hash`,
-  });
 }
 
 /** How far the command got, for the report after an error. */

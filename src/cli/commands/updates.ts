@@ -2,30 +2,41 @@
 
 import { writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
+import type { Command } from 'commander';
+import { checkServiceName, serviceOfId } from '../../base/service-names.ts';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
 import { parseCount } from '../../front/duration.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { showProgress, verboseHelp } from '../../front/follow.ts';
-import { recordHead, reportLines, updatesTable } from '../../front/render/report.ts';
-import { line, paintAll } from '../../front/render/text.ts';
+import { failureLines, nodesTable, recordHead, reportLines, updatesTable } from '../../front/render/report.ts';
+import { type Line, line, paintAll } from '../../front/render/text.ts';
 import { reportOf } from '../../front/report.ts';
-import { updateToControl, updateToShow } from '../../front/select-update.ts';
+import { deploymentOf, updateToControl, updateToShow } from '../../front/select-update.ts';
+import { showDeployment } from '../../front/services/progress.ts';
+import { deployReportOf } from '../../front/services/result.ts';
+import { deployResultLines } from '../../front/services/result-text.ts';
+import { deploymentsTable } from '../../front/services/service-text.ts';
+import type { Session } from '../../front/session.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
-interface ListOptions extends GlobalOptions {
+interface ServiceOptions extends GlobalOptions {
+  service?: string;
+}
+interface ListOptions extends ServiceOptions {
   limit?: string;
 }
-interface WatchOptions extends GlobalOptions {
+interface WatchOptions extends ServiceOptions {
   from?: string;
   verbose?: boolean;
 }
-interface ReportOptions extends GlobalOptions {
+interface ReportOptions extends ServiceOptions {
   html?: string;
   svg?: string;
 }
-interface ControlOptions extends GlobalOptions {
+interface ControlOptions extends ServiceOptions {
   why?: string;
 }
 
@@ -36,22 +47,36 @@ const actions: Record<ControlAction, string> = {
   revert: 'return the updated nodes to their previous releases, in reverse order',
 };
 
+function withService(command: Command): Command {
+  return withGlobals(command).option(
+    '--service <name>',
+    "use this service's deployments (default: updates of claudecluster itself)",
+  );
+}
+
 export const register: Register = ({ program, ctx, run }) => {
-  const updates = program.command('updates').description('list, inspect, watch and control updates');
-  withGlobals(updates.command('list'))
+  const updates = program.command('updates').description('list, inspect, watch and control updates and deployments');
+  withService(updates.command('list'))
     .description('list updates, newest first')
     .option('--limit <count>', 'maximum number of updates (default 20)')
-    .addHelpText('after', examples('claudecluster updates list', 'claudecluster updates list --limit 5 --json'))
+    .addHelpText(
+      'after',
+      examples(
+        'claudecluster updates list',
+        'claudecluster updates list --service shop',
+        'claudecluster updates list --limit 5 --json',
+      ),
+    )
     .action((_, self) => run(list(ctx, optionsOf<ListOptions>(self))));
-  withGlobals(updates.command('show'))
+  withService(updates.command('show'))
     .description('show an update: its state, the step durations of each node, and any failure')
-    .argument('<ID>', 'an update ID from `updates list`')
+    .argument('[ID]', 'an ID from `updates list`; required without --service')
     .addHelpText(
       'after',
       examples('claudecluster updates show u-3f9c0a51', 'claudecluster updates show u-3f9c0a51 --json'),
     )
-    .action((id: string, _: unknown, self) => run(show(ctx, id, optionsOf(self))));
-  withGlobals(updates.command('report'))
+    .action((id: string | undefined, _: unknown, self) => run(show(ctx, id, optionsOf<ServiceOptions>(self))));
+  withService(updates.command('report'))
     .description('write a timeline report of an update, for a post-mortem or a change ticket')
     .argument('[ID]', 'default: the running update, or else the latest one')
     .option('--html <file>', 'write a self-contained HTML page (default: ./update-ID.html)')
@@ -62,7 +87,7 @@ export const register: Register = ({ program, ctx, run }) => {
     )
     .addHelpText('after', exitCodesHelp)
     .action((id: string | undefined, _: unknown, self) => run(report(ctx, id ?? '', optionsOf<ReportOptions>(self))));
-  withGlobals(updates.command('watch'))
+  withService(updates.command('watch'))
     .description('show the progress of an update until it ends')
     .argument('[ID]', 'default: the running update, or else the latest one')
     .option('--from <number>', 'show only events after this event number (default 0)')
@@ -74,13 +99,17 @@ export const register: Register = ({ program, ctx, run }) => {
     .addHelpText('after', exitCodesHelp)
     .action((id: string | undefined, _: unknown, self) => run(watch(ctx, id ?? '', optionsOf<WatchOptions>(self))));
   for (const [action, help] of Object.entries(actions) as [ControlAction, string][]) {
-    withGlobals(updates.command(action))
+    withService(updates.command(action))
       .description(help)
       .argument('[ID]', 'default: the running update')
       .option('--why <text>', 'the reason, recorded with the update (default: none)')
       .addHelpText(
         'after',
-        examples(`claudecluster updates ${action}`, `claudecluster updates ${action} --why 'maintenance'`),
+        examples(
+          `claudecluster updates ${action}`,
+          `claudecluster updates ${action} --service shop`,
+          `claudecluster updates ${action} --why 'maintenance'`,
+        ),
       )
       .addHelpText('after', exitCodesHelp)
       .action((id: string | undefined, _: unknown, self) =>
@@ -89,9 +118,25 @@ export const register: Register = ({ program, ctx, run }) => {
   }
 };
 
+/** The given ID, or the running or latest deployment of `--service`. Null if neither is given. */
+async function namedId(session: Session, id: string, { service }: ServiceOptions): Promise<string | null> {
+  if (service === undefined) return id || null;
+  if (id === '') return deploymentOf(session, service);
+  if (serviceOfId(id) === service) return id;
+  throw new ClusterError('usage', `${id} is not a deployment of ${service}`, {
+    next: 'pass either an ID or --service',
+  });
+}
+
 export async function list(ctx: Context, options: ListOptions): Promise<ExitCode> {
   const limit = parseCount(options.limit ?? '20', '--limit');
   return withSession(ctx, options, async (session) => {
+    if (options.service !== undefined) {
+      const deployments = (await session.services.show(checkServiceName(options.service))).deployments.slice(0, limit);
+      if (options.json) await jsonLine(ctx, deployments);
+      else await ctx.stdout.write(paintAll(deploymentsTable(deployments), wantsColor(ctx)));
+      return exit.done;
+    }
     const rows = await session.control.listUpdates(limit);
     if (options.json) await jsonLine(ctx, rows);
     else await ctx.stdout.write(paintAll(updatesTable(rows), wantsColor(ctx)));
@@ -99,36 +144,47 @@ export async function list(ctx: Context, options: ListOptions): Promise<ExitCode
   });
 }
 
-export async function show(ctx: Context, id: string, options: GlobalOptions): Promise<ExitCode> {
+export async function show(ctx: Context, id: string | undefined, options: ServiceOptions): Promise<ExitCode> {
+  if (id === undefined && options.service === undefined) {
+    throw new ClusterError('usage', "missing required argument 'ID'", { next: 'claudecluster updates --help' });
+  }
   return withSession(ctx, options, async (session) => {
-    const record = await session.control.getUpdate(id);
+    const record = await session.control.getUpdate((await namedId(session, id ?? '', options)) ?? '');
     if (options.json) await jsonLine(ctx, record);
     else {
-      const rows = [...recordHead(record), [], ...reportLines(reportOf(record, 0, 0))];
+      const rows = [...recordHead(record), [], ...recordBody(record)];
       await ctx.stdout.write(paintAll(rows, wantsColor(ctx)));
     }
     return exit.done;
   });
 }
 
+function recordBody(record: UpdateRecord): Line[] {
+  if (!record.deployment) return reportLines(reportOf(record, 0, 0));
+  const failure = record.failure ? [[], ...failureLines(record.failure)] : [];
+  return [...deployResultLines(record), [], ...nodesTable(deployReportOf(record, 0, 0).nodes, line('-')), ...failure];
+}
+
 export async function report(ctx: Context, id: string, options: ReportOptions): Promise<ExitCode> {
-  const [{ readUpdateEvents, timelineOf }, { renderMarkup }, { timelineChart }, { reportPage }] = await Promise.all([
-    import('../../front/timeline/timeline.ts'),
-    import('../../front/render/html.ts'),
-    import('../../front/timeline/chart.ts'),
-    import('../../front/timeline/report-page.ts'),
-  ]);
+  const [{ readUpdateEvents, timelineOf }, { renderMarkup }, { timelineChart }, { reportPage, reportTitle }] =
+    await Promise.all([
+      import('../../front/timeline/timeline.ts'),
+      import('../../front/render/html.ts'),
+      import('../../front/timeline/chart.ts'),
+      import('../../front/timeline/report-page.ts'),
+    ]);
   return withSession(ctx, options, async (session) => {
     const next = 'start one with: claudecluster update DIST';
-    const updateId = id === '' ? await updateToShow(session, 'there is no update to report on', next) : id;
+    const updateId =
+      (await namedId(session, id, options)) ?? (await updateToShow(session, 'there is no update to report on', next));
     const record = await session.control.getUpdate(updateId);
     const events = await readUpdateEvents(session, record);
     const timeline = timelineOf(record, events);
-    const finalReport = reportOf(record, 0, timeline.totalMs);
+    const finalReport = (record.deployment ? deployReportOf : reportOf)(record, 0, timeline.totalMs);
     if (options.json) await jsonLine(ctx, { ...finalReport, timeline });
     const files: [string, string][] = [];
     if (options.svg !== undefined)
-      files.push([options.svg, renderMarkup(timelineChart(timeline, `Update ${updateId}`))]);
+      files.push([options.svg, renderMarkup(timelineChart(timeline, reportTitle(record)))]);
     if (options.html !== undefined || (files.length === 0 && !options.json)) {
       const page = reportPage({ record, events, timeline, report: finalReport });
       files.push([options.html ?? `update-${updateId}.html`, page]);
@@ -155,11 +211,10 @@ export async function watch(ctx: Context, id: string, options: WatchOptions): Pr
   const startedMs = ctx.clock.nowMs();
   return withSession(ctx, options, async (session) => {
     const updateId =
-      id === ''
-        ? await updateToShow(session, 'there is no update to watch', 'start one with: claudecluster update DIST')
-        : id;
+      (await namedId(session, id, options)) ??
+      (await updateToShow(session, 'there is no update to watch', 'start one with: claudecluster update DIST'));
     const record = await session.control.getUpdate(updateId);
-    return showProgress(ctx, session, {
+    return (record.deployment ? showDeployment : showProgress)(ctx, session, {
       updateId,
       after,
       record,
@@ -179,11 +234,17 @@ export async function requestAction(
 ): Promise<ExitCode> {
   return withSession(ctx, options, async (session) => {
     const updateId =
-      id === '' ? await updateToControl(session, action, 'claudecluster updates list shows finished updates') : id;
+      (await namedId(session, id, options)) ??
+      (await updateToControl(
+        session,
+        action,
+        'claudecluster updates list shows finished updates; for a deployment, add --service NAME',
+      ));
     const record = await session.control.controlUpdate(updateId, action, ctx.user, options.why ?? '');
     if (options.json) await jsonLine(ctx, record);
     else {
-      const text = `${action} requested for ${record.id} (${record.state}). Watch it: claudecluster updates watch ${record.id}`;
+      const subject = record.deployment ? `the deployment of ${record.service}` : record.id;
+      const text = `${action} requested for ${subject} (${record.state}). Watch it: claudecluster updates watch ${record.id}`;
       await ctx.stdout.write(paintAll([line(text)], false));
     }
     return exit.done;

@@ -50,7 +50,7 @@ function bullets(texts: string[]): Line[] {
 }
 
 /** "  node-stale n3: seen …" and below it what was wanted and what to do. */
-function refusalLines(refusal: Refusal): Line[] {
+export function refusalLines(refusal: Refusal): Line[] {
   const rows: Line[] = [
     [
       span('  '),

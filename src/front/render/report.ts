@@ -49,7 +49,7 @@ function ranBefore(nodes: UpdateReport['nodes']): string | null {
 const stepOrder = ['stage', 'drain', 'activate', 'health', 'stability', 'commit', 'rollback'];
 
 /** Each node's current release and step durations, and its previous release if those differ between nodes. */
-function nodesTable(nodes: UpdateReport['nodes']): Line[] {
+export function nodesTable(nodes: UpdateReport['nodes'], noRelease = line('unknown', 'bad')): Line[] {
   const mixed = ranBefore(nodes) === null;
   const taken = new Set(nodes.flatMap(({ durationsMs }) => Object.keys(durationsMs)));
   const steps = [...new Set([...stepOrder, ...taken])].filter((step) => taken.has(step));
@@ -57,7 +57,7 @@ function nodesTable(nodes: UpdateReport['nodes']): Line[] {
   const rows = nodes.map(({ nodeId, phase, before, after, durationsMs }) => [
     line(nodeId, 'bold'),
     line(phase),
-    line(after === null ? 'unknown' : releaseText(after), after === null ? 'bad' : 'plain'),
+    after === null ? noRelease : line(releaseText(after)),
     ...(mixed ? [line(releaseText(before))] : []),
     ...steps.map((step) => line(durationsMs[step] === undefined ? '-' : formatDuration(durationsMs[step]))),
   ]);
@@ -71,7 +71,7 @@ export function stepsText(durationsMs: Record<string, number>): string {
     .join(', ');
 }
 
-function failureLines(failure: Failure): Line[] {
+export function failureLines(failure: Failure): Line[] {
   const rows: Line[] = [
     [span(`${failure.nodeId} failed`, 'bad'), span(` (${failure.kind}, in phase ${failure.phase}): ${failure.seen}`)],
     // The release's own output is the most useful part, so it comes before our advice.
@@ -87,7 +87,7 @@ const maxUserWidth = 11;
  * Extracts "ann" from "operator/ann (as root@host1)" or the older "root@host1 (operator/ann)". `--json` has the full
  * value.
  */
-const userOf = (by: string): string => {
+export const userOf = (by: string): string => {
   const [, identity = by] = /^(\w+\/[^ ]+) \(as /.exec(by) ?? /\((\w+\/[^ )]+)\)$/.exec(by) ?? [];
   return identity.replace(/^(operator|deployer|viewer)\//, '');
 };
@@ -108,14 +108,14 @@ export function updatesTable(updates: UpdateSummary[]): Line[] {
   );
 }
 
-function outcomeCell({ kind, state, outcome }: UpdateSummary): Line {
+export function outcomeCell({ kind, state, outcome }: UpdateSummary): Line {
   const of = kind === 'straggler' ? ' (straggler)' : '';
   if (outcome === null) return line(`${state}${of}`);
   return line(`${outcome}${of}`, (outcomeText[outcome] ?? unknownOutcome(outcome)).style);
 }
 
 /** "2026-02-17 15:00Z"; the seconds are in `--json`. */
-const minuteOf = (iso: string): string => (iso === '' ? '-' : `${iso.slice(0, 16).replace('T', ' ')}Z`);
+export const minuteOf = (iso: string): string => (iso === '' ? '-' : `${iso.slice(0, 16).replace('T', ' ')}Z`);
 
 /** Longer lists of nodes are shown as a count. `--json` has all names. */
 const maxNames = 3;
@@ -123,9 +123,15 @@ const namesText = (names: string[]): string =>
   names.length > maxNames ? `${names.length} nodes` : names.join(',') || '-';
 
 export function recordHead(record: UpdateRecord): Line[] {
+  const { deployment, service } = record;
+  const target = deployment?.action === 'remove' ? 'none' : releaseText(record.target);
   const rows: Line[] = [
-    [span('update '), span(record.id, 'bold'), span(` ${record.state}`)],
-    line(`target ${releaseText(record.target)}, plan ${short(record.planHash)}`),
+    [
+      span(deployment ? `${deployment.action} ${service}: ` : 'update '),
+      span(record.id, 'bold'),
+      span(` ${record.state}`),
+    ],
+    line(`target ${target}, plan ${short(record.planHash)}`),
     line(
       `by ${record.startedBy || '-'}, started ${record.startedAt || '-'}` +
         (record.endedAt ? `, ended ${record.endedAt}` : ''),

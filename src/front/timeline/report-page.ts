@@ -26,17 +26,22 @@ export interface ReportInput {
   report: UpdateReport;
 }
 
+export function reportTitle({ id, service, deployment }: UpdateRecord): string {
+  return deployment ? `Deployment ${id} (${deployment.action} ${service})` : `Update ${id}`;
+}
+
 /** The page's Content-Security-Policy forbids all scripts and requests. */
 export function reportPage({ record, events, timeline, report }: ReportInput): string {
   const outcome = record.outcome ?? record.state;
-  const title = `Update ${record.id}: ${outcome}`;
+  const title = `${reportTitle(record)}: ${outcome}`;
+  const noRelease = record.deployment ? '-' : 'unknown';
   const rows = report.nodes.map(
     (node) =>
-      html`<tr><th scope="row">${node.nodeId}</th><td>${releaseText(node.before)}</td><td>${node.after === null ? 'unknown' : releaseText(node.after)}</td><td>${node.phase}</td><td>${stepsText(node.durationsMs) || '-'}</td></tr>`,
+      html`<tr><th scope="row">${node.nodeId}</th><td>${releaseText(node.before)}</td><td>${node.after === null ? noRelease : releaseText(node.after)}</td><td>${node.phase}</td><td>${stepsText(node.durationsMs) || '-'}</td></tr>`,
   );
   return documentOf(html`<html lang="en"><head><meta charset="utf-8" /><meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'" /><meta name="viewport" content="width=device-width" /><title>${title}</title>${style}</head>
 <body><main><h1>${title}</h1>
-<p>To ${releaseText(record.target)}, by ${record.startedBy || 'unknown'}, ${record.startedAt.slice(0, 19).replace('T', ' ')} UTC, ${formatDuration(timeline.totalMs)}. ${formatBytes(report.bytesTransferred)} transferred; leader changes: ${record.leaderMoves}.${record.writeGap === undefined ? '' : ` Longest gap between store writes: ${formatDuration(record.writeGap.ms)}.`}</p>
+<p>${record.deployment?.action === 'remove' ? 'Removal' : `To ${releaseText(record.target)}`}, by ${record.startedBy || 'unknown'}, ${record.startedAt.slice(0, 19).replace('T', ' ')} UTC, ${formatDuration(timeline.totalMs)}. ${formatBytes(report.bytesTransferred)} transferred; leader changes: ${record.leaderMoves}.${record.writeGap === undefined ? '' : ` Longest gap between store writes: ${formatDuration(record.writeGap.ms)}.`}</p>
 ${record.operatorMust === null ? null : html`<p><strong>Action required:</strong> ${record.operatorMust}</p>`}
 <div class="scroll" tabindex="0">${timelineChart(timeline, `Timeline of ${record.id} by node`)}</div>
 ${record.failure === null ? null : failureOf(record.failure)}

@@ -1,0 +1,97 @@
+import { describe, expect, it, vi } from 'vitest';
+import { ClusterError } from '../../errors.ts';
+import type { Session } from '../../front/session.ts';
+import { fakeServiceDetail, fakeServices } from '../../front/testing/services.ts';
+import type { LogPage } from '../../ports/services.ts';
+import { type FakeWorld, fakeSession, fakeStatus, fakeWorld, newRelease, run, unavailable } from '../testing/fakes.ts';
+
+const at = (second: number): string => `2026-02-17T15:00:0${second}.000Z`;
+const page = (...seconds: number[]): LogPage => ({
+  lines: seconds.map((second) => ({ at: at(second), release: '', version: '1.8.0', text: `\u001b[2Jline ${second}` })),
+  cursor: String(seconds.at(-1) ?? ''),
+  more: false,
+});
+const worldOf = (serviceLogs: Session['serviceLogs'], detail = fakeServiceDetail(), status = fakeStatus()): FakeWorld =>
+  fakeWorld(
+    fakeSession({ status: async () => status }, { serviceLogs, services: fakeServices({ show: async () => detail }) }),
+  );
+
+describe('logs', () => {
+  it('merges the latest lines by time, without escape codes, and names an unreachable host', async () => {
+    const pages: Record<string, LogPage> = { n1: page(1, 3), n2: page(2) };
+    const { code, out, err } = await run(
+      ['logs', 'shop', '-n', '2'],
+      worldOf(async ({ nodeId }) => pages[nodeId] ?? Promise.reject(unavailable)),
+    );
+    expect([code, out()]).toEqual([0, `${at(2)} n2 1.8.0 | line 2\n${at(3)} n1 1.8.0 | line 3\n`]);
+    expect(err()).toContain('no log from n3');
+  });
+
+  it.each(['0.2.0', '1f3c1f3c'])('shows the last lines of the failed release %s first', async (release) => {
+    const failure = {
+      nodeId: 'n1',
+      kind: 'start' as const,
+      phase: 'trial' as const,
+      seen: 'exit 1',
+      wanted: '',
+      next: '',
+      evidence: ['boom'],
+    };
+    const read = vi.fn<Session['serviceLogs']>(async () => page(1));
+    const detail = fakeServiceDetail({ releases: [{ ...newRelease, role: 'other', blocked: null, failure }] });
+    const { out } = await run(
+      ['logs', 'shop', '--release', release, '--node', 'n1', '--since', '1m'],
+      worldOf(read, detail),
+    );
+    expect(out()).toMatch(/^n1 0.2.0 \| boom\n.*line 1/);
+    expect(read.mock.calls).toMatchObject([[{ nodeId: 'n1' }, { release: newRelease.buildHash, sinceMs: 60_000 }]]);
+  });
+
+  it.each(['--node n9', '--release 7', '--since 5', '-n 10001'])('refuses %s', async (flags) => {
+    expect((await run(['logs', 'shop', ...flags.split(' ')])).code).toBe(2);
+  });
+
+  it('fails without permission', async () => {
+    expect(
+      (
+        await run(
+          ['logs', 'shop'],
+          worldOf(() => Promise.reject(new ClusterError('denied', 'no'))),
+        )
+      ).code,
+    ).toBe(1);
+  });
+
+  it('asks at most 16 hosts at once', async () => {
+    const many = <T extends { nodeId: string }>(nodes: T[]): T[] =>
+      nodes.flatMap((node) =>
+        Array.from({ length: 20 }, (_, index) => ({ ...node, nodeId: `${node.nodeId}-${index}` })),
+      );
+    let [open, most] = [0, 0];
+    const read = async (): Promise<LogPage> => {
+      most = Math.max(most, ++open);
+      await new Promise(setImmediate);
+      open--;
+      return page(1);
+    };
+    const world = worldOf(
+      read,
+      fakeServiceDetail({ nodes: many(fakeServiceDetail().nodes) }),
+      fakeStatus({ nodes: many(fakeStatus().nodes) }),
+    );
+    expect([(await run(['logs', 'shop', '--json'], world)).json().length, most]).toEqual([60, 16]);
+  });
+
+  it('follows from its cursor through an outage, while other hosts hang', async () => {
+    let calls = 0;
+    const world: FakeWorld = worldOf(async ({ nodeId }, { cursor }) => {
+      if (nodeId !== 'n1') return cursor ? new Promise(() => undefined) : { ...page(), cursor: 'end' };
+      if ([2, 3].includes(++calls)) throw unavailable;
+      if (cursor === '2') world.interrupt.abort();
+      return page(Number(cursor ?? 0) + 1);
+    });
+    const { code, out, err } = await run(['logs', 'shop', '-f'], world);
+    expect([code, out().match(/line \d/g)]).toEqual([0, ['line 1', 'line 2', 'line 3']]);
+    expect(err().match(/no log from n1/g)).toHaveLength(1);
+  });
+});

@@ -1,0 +1,92 @@
+/** `claudecluster logs` */
+import { ClusterError } from '../../errors.ts';
+import { type Context, type GlobalOptions, wantsColor, withSession } from '../../front/context.ts';
+import { parseCount, parseDuration } from '../../front/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
+import { jsonForTerminal, line, paintAll } from '../../front/render/text.ts';
+import { type CollectedLogs, collectLogs, followLogs, type LogRequest, logLine } from '../../front/services/logs.ts';
+import { versionText } from '../../front/services/words.ts';
+import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';
+
+interface LogsOptions extends GlobalOptions {
+  follow?: boolean;
+  node?: string[];
+  release?: string;
+  since?: string;
+  lines?: string;
+}
+
+const defaultLines = 100;
+/** The most that a node returns for one request. */
+const maxLines = 10_000;
+
+export const register: Register = ({ program, ctx, run }) => {
+  withVia(withGlobals(program.command('logs')))
+    .description("show a service's log from all hosts, merged by time")
+    .argument('<NAME>', 'the service')
+    .option('-f, --follow', 'print new lines until Ctrl-C, across restarts (default: print once)')
+    .option(
+      '--node <node>',
+      'only this host; may be repeated (default: all hosts of the service)',
+      (name: string, earlier: string[] | undefined) => [...(earlier ?? []), name],
+    )
+    .option('--release <version|hash>', 'only lines of this release (default: all releases)')
+    .option('--since <duration>', 'only lines of this age or less, such as 30m or 48h (default: any age)')
+    .option('-n, --lines <count>', `how many of the latest lines (default ${defaultLines}; ${maxLines} with --since)`)
+    .addHelpText(
+      'after',
+      examples(
+        'claudecluster logs shop -f',
+        'claudecluster logs shop --node host2 --since 1h',
+        'claudecluster logs shop --release 1.9.0    if it failed, its last lines come first',
+      ),
+    )
+    .addHelpText('after', exitCodesHelp)
+    .action((name: string, _: unknown, self) => run(logs(ctx, name, optionsOf<LogsOptions>(self))));
+};
+
+function requestOf(service: string, { node, release, since, lines }: LogsOptions): LogRequest {
+  const sinceMs = since === undefined ? undefined : parseDuration(since, '--since');
+  const limit = parseCount(lines ?? String(since === undefined ? defaultLines : maxLines), '--lines', 0);
+  if (limit <= maxLines) return { service, nodes: node, release, sinceMs, limit };
+  throw new ClusterError('usage', '--lines: too many', { seen: String(limit), wanted: `at most ${maxLines}` });
+}
+
+async function logs(ctx: Context, service: string, options: LogsOptions): Promise<ExitCode> {
+  const request = requestOf(service, options);
+  const print = (part: CollectedLogs): Promise<void> => (options.json ? printJson : printText)(ctx, part);
+  await withSession(ctx, options, async (session) => {
+    if (options.follow) return followLogs(ctx.clock, session, request, ctx.interrupts(), print);
+    const collected = await collectLogs(session, request);
+    await print(collected);
+    if (options.json) return;
+    const count = collected.lines.length;
+    if (count === 0 && collected.failure === null) await ctx.stderr.write(`No log lines of ${service} were found.\n`);
+    if (count === maxLines) await ctx.stderr.write(`Only the last ${maxLines} lines are shown.\n`);
+  });
+  return exit.done;
+}
+
+function printJson(ctx: Context, { failure, lines, unreachable }: CollectedLogs): Promise<void> {
+  const documents = [
+    ...(failure ? [{ failure }] : []),
+    ...lines,
+    ...unreachable.map((host) => ({ unreachable: host })),
+  ];
+  return ctx.stdout.write(documents.map((one) => `${jsonForTerminal(one)}\n`).join(''));
+}
+
+/** Standard output gets only log lines, each with its host and release. */
+async function printText(ctx: Context, { failure, lines, unreachable }: CollectedLogs): Promise<void> {
+  const remark = (text: string): Promise<void> => ctx.stderr.write(paintAll([line(text)], false));
+  if (failure !== null) {
+    const { nodeId, release, seen } = failure;
+    const source = { at: '', nodeId, release: release.buildHash, version: release.version };
+    const last = failure.lines.map((text) => logLine({ ...source, text }));
+    await remark(`${versionText(release)} failed on ${nodeId}: ${seen}.${last.length > 0 ? ' Its last lines:' : ''}`);
+    await ctx.stdout.write(paintAll(last, wantsColor(ctx)));
+    if (lines.length > 0) await remark('');
+  }
+  await ctx.stdout.write(paintAll(lines.map(logLine), wantsColor(ctx)));
+  for (const { nodeId, why } of unreachable) await remark(`warning: no log from ${nodeId}: ${why}`);
+}

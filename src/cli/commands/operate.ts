@@ -1,0 +1,27 @@
+/** `claudecluster restart`, `stop` and `start` */
+import { optionsOf, type Register } from '../register.ts';
+import { changeNamedService } from '../services/change.ts';
+import { type ChangeOptions, withChangeFlags } from '../services/flags.ts';
+
+const descriptions = {
+  restart: 'restart a service host by host, and check each one',
+  stop: 'stop a service until `start` or `deploy`, also across reboots',
+  start: 'start a stopped service host by host, and check each one',
+};
+
+export function operation(action: keyof typeof descriptions): { register: Register } {
+  return {
+    register({ program, ctx, run }) {
+      withChangeFlags(
+        program.command(action),
+        `claudecluster ${action} shop`,
+        `claudecluster ${action} shop --yes --json`,
+      )
+        .description(descriptions[action])
+        .argument('<NAME>', 'the service')
+        .action((name: string, _: unknown, self) =>
+          run(changeNamedService(ctx, action, name, optionsOf<ChangeOptions>(self))),
+        );
+    },
+  };
+}

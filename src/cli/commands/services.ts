@@ -1,0 +1,98 @@
+/** `claudecluster services …` */
+import { checkServiceName } from '../../base/service-names.ts';
+import { ClusterError } from '../../errors.ts';
+import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
+import { formatBytes } from '../../front/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
+import { type Line, line, paintAll, short, span } from '../../front/render/text.ts';
+import { noteLine } from '../../front/services/plan-text.ts';
+import { placementText, serviceDetailLines, servicesLines } from '../../front/services/service-text.ts';
+import { packApplication } from '../../front/services/upload.ts';
+import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';
+import { changeNamedService } from '../services/change.ts';
+import { type ChangeOptions, versionHelp, withChangeFlags } from '../services/flags.ts';
+
+interface CheckOptions extends GlobalOptions {
+  version?: string;
+}
+
+export const register: Register = ({ program, ctx, run }) => {
+  const services = withGlobals(program.command('services'))
+    .description('list, inspect, check, create and remove services')
+    .addHelpText('after', examples('claudecluster services', 'claudecluster services show shop'));
+  withVia(withGlobals(services.command('list', { isDefault: true })))
+    .description('show what runs where, on which release, and its health (the default)')
+    .addHelpText('after', examples('claudecluster services', 'claudecluster services list --json'))
+    .action((_, self) => run(list(ctx, optionsOf(self))));
+  // Without this, a mistyped subcommand would be reported as a surplus argument of `list`.
+  services.hook('preSubcommand', ({ args: [word] }, subcommand) => {
+    if (word === undefined || word.startsWith('-') || word === subcommand.name()) return;
+    const wanted = services.commands.map((one) => one.name()).join(', ');
+    throw new ClusterError('usage', `unknown command 'services ${word}'`, {
+      wanted,
+      next: 'claudecluster services --help',
+    });
+  });
+  withVia(withGlobals(services.command('show')))
+    .description('show the hosts, releases and deployments of a service')
+    .argument('<NAME>', 'the service')
+    .addHelpText('after', examples('claudecluster services show shop'))
+    .action((name: string, _: unknown, self) => run(show(ctx, name, optionsOf(self))));
+  withGlobals(services.command('check'))
+    .description("validate an application's manifest and files, without a cluster")
+    .argument('[DIR|ARCHIVE]', 'default: this directory')
+    .option('--version <version>', versionHelp)
+    .addHelpText('after', examples('claudecluster services check', 'claudecluster services check ./shop --json'))
+    .addHelpText('after', exitCodesHelp)
+    .action((path: string | undefined, _: unknown, self) =>
+      run(check(ctx, path ?? '.', optionsOf<CheckOptions>(self))),
+    );
+  withVia(withGlobals(services.command('create')))
+    .description('create a service, so that a deployer can deploy it')
+    .argument('<NAME>', 'the name in its manifest')
+    .option('--yes', 'accepted for scripts (default: this command never asks)')
+    .addHelpText('after', examples('claudecluster services create shop'))
+    .action((name: string, _: unknown, self) => run(create(ctx, name, optionsOf(self))));
+  withChangeFlags(services.command('remove'), 'claudecluster services remove shop')
+    .description('stop a service and delete its releases; its data stays on the hosts')
+    .argument('<NAME>', 'the service')
+    .action((name: string, _: unknown, self) =>
+      run(changeNamedService(ctx, 'remove', name, optionsOf<ChangeOptions>(self))),
+    );
+};
+
+async function print(ctx: Context, { json }: GlobalOptions, document: object, rows: Line[]): Promise<ExitCode> {
+  if (json) await jsonLine(ctx, document);
+  else await ctx.stdout.write(paintAll(rows, wantsColor(ctx)));
+  return exit.done;
+}
+
+async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
+  const services = await withSession(ctx, options, (session) => session.services.list());
+  return print(ctx, options, { services }, servicesLines(services));
+}
+
+async function show(ctx: Context, name: string, options: GlobalOptions): Promise<ExitCode> {
+  checkServiceName(name);
+  const detail = await withSession(ctx, options, ({ services }) => services.show(name));
+  return print(ctx, options, detail, serviceDetailLines(detail));
+}
+
+async function create(ctx: Context, name: string, options: GlobalOptions): Promise<ExitCode> {
+  checkServiceName(name);
+  await withSession(ctx, options, ({ services }) => services.create(name, ctx.user));
+  return print(ctx, options, { service: name }, [line(`${name} is created. Deploy it with: claudecluster deploy DIR`)]);
+}
+
+async function check(ctx: Context, path: string, options: CheckOptions): Promise<ExitCode> {
+  const packed = await packApplication(ctx, { path, version: options.version });
+  await packed.done();
+  const { spec, sizeBytes, notes } = packed;
+  const { version, buildHash, gitCommit } = packed.version;
+  const document = { service: spec.name, target: { version, buildHash, gitCommit }, sizeBytes, spec, notes };
+  const facts = `  ${formatBytes(sizeBytes)}, release ${short(buildHash)}, for ${placementText(spec.hosts)}`;
+  return print(ctx, options, document, [
+    [span(`${spec.name} ${version} is valid.`, 'good'), span(facts, 'dim')],
+    ...notes.map(noteLine),
+  ]);
+}

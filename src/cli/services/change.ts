@@ -1,0 +1,147 @@
+/** The steps of every command that changes a service: plan, confirm, start, watch. */
+import { checkServiceName } from '../../base/service-names.ts';
+import type { DeployPlan, DeployRequest } from '../../cluster/deployments/service-api.ts';
+import { asClusterError } from '../../errors.ts';
+import { type Context, jsonLine, wantsColor, withSession } from '../../front/context.ts';
+import { type ExitCode, exit, exitOfError, exitOfPlan } from '../../front/exit-codes.ts';
+import { line, paintAll } from '../../front/render/text.ts';
+import { deployPlanLines } from '../../front/services/plan-text.ts';
+import { showDeployment } from '../../front/services/progress.ts';
+import { type DeployReport, deployReportOf, refusedDeployReport } from '../../front/services/result.ts';
+import type { Session } from '../../front/session.ts';
+import { checkConsent, isConfirmed } from '../consent.ts';
+import { type ChangeOptions, deployOptionsOf } from './flags.ts';
+
+type Action = DeployRequest['action'];
+
+const wording: Record<Action, { command: string[]; noun: string; question: string }> = {
+  deploy: { command: ['deploy'], noun: 'deployment', question: 'Deploy?' },
+  rollback: { command: ['rollback'], noun: 'rollback', question: 'Roll back?' },
+  restart: { command: ['restart'], noun: 'restart', question: 'Restart?' },
+  stop: { command: ['stop'], noun: 'stop', question: 'Stop?' },
+  start: { command: ['start'], noun: 'start', question: 'Start?' },
+  remove: { command: ['services', 'remove'], noun: 'removal', question: 'Remove?' },
+};
+
+/** How far the command got, for the plan and for the report after an error. */
+export interface Attempt {
+  action: Action;
+  service: string | null;
+  startedMs: number;
+  pushedBytes: number;
+  /** Warnings from packing. */
+  notes: string[];
+  plan: DeployPlan | null;
+  began: boolean;
+}
+
+export type Subject = Pick<DeployRequest, 'service' | 'release'>;
+
+interface Change {
+  action: Action;
+  /** The command's arguments, for advice. */
+  args: (string | undefined)[];
+  /** Default: unknown until `prepare` has read the manifest. */
+  service?: string;
+  /** Returns what to change, or null if the user has cancelled. */
+  prepare(session: Session, attempt: Attempt): Promise<Subject | null>;
+}
+
+/** Changes a service without an upload. `release` is the version for a rollback. */
+export function changeNamedService(
+  ctx: Context,
+  action: Action,
+  service: string,
+  options: ChangeOptions,
+  release?: string,
+): Promise<ExitCode> {
+  const prepare = async (): Promise<Subject> => ({
+    service: checkServiceName(service),
+    ...(release === undefined ? {} : { release }),
+  });
+  return changeService(ctx, { action, args: [service, release], service, prepare }, options);
+}
+
+export async function changeService(ctx: Context, change: Change, options: ChangeOptions): Promise<ExitCode> {
+  const { action, args, service = null } = change;
+  const attempt: Attempt = {
+    action,
+    service,
+    startedMs: ctx.clock.nowMs(),
+    pushedBytes: 0,
+    notes: [],
+    plan: null,
+    began: false,
+  };
+  try {
+    const given = {
+      action,
+      by: ctx.user,
+      options: deployOptionsOf(options),
+      ...(options.plan ? { planHash: options.plan } : {}),
+    };
+    checkConsent(ctx, options, wording[action].noun, [...wording[action].command, ...args]);
+    return await withSession(ctx, options, async (session) => {
+      const subject = await change.prepare(session, attempt);
+      return subject === null ? cancel(ctx) : planAndStart(ctx, session, { ...subject, ...given }, options, attempt);
+    });
+  } catch (thrown) {
+    if (!options.json || attempt.began) throw thrown;
+    // The last JSON line always has an outcome, even if the manifest is invalid or the push or the start failed.
+    const error = asClusterError(thrown);
+    const code = exitOfError(error.code);
+    const isRefusal = code === exit.refused || code === exit.usage || error.code === 'denied';
+    await jsonLine(ctx, { ...refusal(ctx, attempt), outcome: isRefusal ? 'refused' : 'failed', error });
+    return code;
+  }
+}
+
+function refusal({ clock }: Context, attempt: Attempt): DeployReport {
+  return refusedDeployReport(attempt, attempt.plan, attempt.pushedBytes, clock.nowMs() - attempt.startedMs);
+}
+
+async function cancel(ctx: Context): Promise<ExitCode> {
+  await ctx.stderr.write('Cancelled. No service was changed.\n');
+  return exit.done;
+}
+
+async function planAndStart(
+  ctx: Context,
+  session: Session,
+  request: DeployRequest,
+  options: ChangeOptions,
+  attempt: Attempt,
+): Promise<ExitCode> {
+  const { json = false, verbose = false, dryRun = false } = options;
+  const planned = await session.services.plan(request);
+  const plan = { ...planned, notes: [...attempt.notes, ...planned.notes] };
+  attempt.plan = plan;
+  if (json) await jsonLine(ctx, dryRun ? plan : { plan });
+  else await ctx.stdout.write(paintAll(deployPlanLines(plan, { detailed: dryRun || verbose }), wantsColor(ctx)));
+  if (dryRun) return exitOfPlan(plan);
+  if (plan.refusals.length > 0) {
+    if (json) await jsonLine(ctx, refusal(ctx, attempt));
+    return exit.refused;
+  }
+  const asks = !isConfirmed(options);
+  if (asks && !(await ctx.ask(`${wording[request.action].question} [y/N] `))) return cancel(ctx);
+  // From here on Ctrl-C stops only the view. An answer at the prompt confirms only the plan that was shown.
+  ctx.interrupts();
+  const record = await session.services.start(asks ? { ...request, planHash: plan.planHash } : request);
+  attempt.began = true;
+  const { startedMs, pushedBytes } = attempt;
+  if (!options.detach)
+    return showDeployment(ctx, session, {
+      updateId: record.id,
+      after: 0,
+      record,
+      pushedBytes,
+      startedMs,
+      json,
+      verbose,
+    });
+  const next = `claudecluster updates watch ${record.id}`;
+  if (json) await jsonLine(ctx, { ...deployReportOf(record, pushedBytes, ctx.clock.nowMs() - startedMs), next });
+  else await ctx.stdout.write(paintAll([line(`Started. Watch it: ${next}`)], false));
+  return exit.done;
+}

@@ -1,0 +1,45 @@
+/** The flags and help texts that all commands which change a service share. */
+import type { Command } from 'commander';
+import type { DeployOptions } from '../../cluster/deployments/service-api.ts';
+import { exitCodesHelp } from '../../front/exit-codes.ts';
+import { verboseHelp } from '../../front/follow.ts';
+import type { ConsentOptions } from '../consent.ts';
+import { examples, withGlobals, withVia } from '../register.ts';
+import { updateOptionsOf } from '../update-flags.ts';
+
+export interface ChangeOptions extends ConsentOptions, Record<string, unknown> {
+  detach?: boolean;
+  verbose?: boolean;
+  again?: boolean;
+}
+
+export function withChangeFlags(command: Command, ...exampleLines: string[]): Command {
+  return withVia(withGlobals(command))
+    .option('--dry-run', 'print the plan, its hash and any refusals (default: make the change)')
+    .option('--yes', 'start without confirmation (default: ask on a terminal, refuse without one)')
+    .option('--plan <hash>', 'start without confirmation if the plan still has this hash (default: any plan)')
+    .option('--detach', 'exit with code 0 once the change has started (default: show it until it ends)')
+    .option('--verbose', `${verboseHelp}, and the whole plan (default: one line for each host)`)
+    .addHelpText('after', examples(...exampleLines))
+    .addHelpText(
+      'after',
+      '\nCtrl-C stops watching; the change continues. To end it: claudecluster updates abort --service NAME',
+    )
+    .addHelpText('after', exitCodesHelp);
+}
+
+/** The flags of the commands that switch to another release. */
+export function withRolloutFlags(command: Command): Command {
+  return command
+    .option('--again', 'try a blocked release once more (default: refuse it)')
+    .option('--canary', 'pause after the first host until `updates resume --service NAME` (default: no pause)')
+    .option('--canary-for <duration>', 'like --canary, but resume after this time, such as 10m (default: no pause)')
+    .option('--on-failure <abort|revert>', 'what happens to hosts already changed when one fails (default revert)');
+}
+
+/** Only the given flags are sent, because the cluster has the defaults. Throws ClusterError 'usage'. */
+export function deployOptionsOf({ onFailure, canary, canaryFor, again }: ChangeOptions): DeployOptions {
+  return { ...updateOptionsOf({ onFailure, canary, canaryFor }), ...(again ? { again } : {}) };
+}
+
+export const versionHelp = 'the version of the release (default: from package.json or git)';

@@ -1,0 +1,58 @@
+/** Proposes a manifest for a directory that has none, and saves it with the user's consent. */
+import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { errno } from '../../base/files.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { type Context, jsonLine } from '../../front/context.ts';
+import { clean, line, paintAll } from '../../front/render/text.ts';
+import { findManifest, manifestName } from '../../services/pack/manifest.ts';
+import { proposeManifest } from '../../services/pack/propose.ts';
+import type { ConsentOptions } from '../consent.ts';
+
+/**
+ * Returns null if the user declines. A dry run gets the proposal as `manifestText` and saves nothing. If no proposal is
+ * needed or possible, the result is empty, and packing reports any problem.
+ */
+export async function offerManifest(
+  ctx: Context,
+  path: string,
+  options: ConsentOptions,
+): Promise<{ manifestText?: string } | null> {
+  const dir = resolve(ctx.cwd, path);
+  if (!existsSync(dir) || !statSync(dir).isDirectory() || findManifest(dir) !== null) return {};
+  const proposal = proposeManifest(dir);
+  if (proposal === null) return {};
+  const file = join(dir, manifestName);
+  const { text, source } = proposal;
+  if (options.json) await jsonLine(ctx, { proposal: { file, source, text } });
+  else {
+    const body = text
+      .trimEnd()
+      .split('\n')
+      .map((row) => line(`  ${row}`));
+    await ctx.stdout.write(
+      paintAll([line(`There is no ${manifestName}. Proposed from ${source}:`), [], ...body, []], false),
+    );
+  }
+  if (options.dryRun) return { manifestText: text };
+  if (!options.yes) {
+    if (!ctx.canAsk || options.json) {
+      throw new ClusterError('refused', `${file} does not exist`, { next: 'add --yes to save the proposed manifest' });
+    }
+    if (!(await ctx.ask(`Save it as ${manifestName}? [y/N] `))) return null;
+  }
+  save(file, text);
+  await ctx.stderr.write(`Saved ${clean(file)}\n`);
+  return {};
+}
+
+/** Never replaces a file, and leaves no partial one. */
+function save(file: string, text: string): void {
+  try {
+    writeFileSync(file, text, { flag: 'wx' });
+  } catch (cause) {
+    if (errno(cause) !== 'EEXIST' && existsSync(file)) rmSync(file);
+    const detail = { seen: asClusterError(cause).message, next: 'create the file yourself, then deploy again' };
+    throw new ClusterError('refused', `cannot save ${file}`, detail, cause);
+  }
+}

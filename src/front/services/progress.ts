@@ -1,0 +1,182 @@
+/** Shows a deployment until it ends. A terminal and a pipe get the same lines; a terminal also shows the busy hosts. */
+import {
+  inFlightPhases,
+  type NodeTask,
+  type TaskPhase,
+  type UpdateEvent,
+  type UpdateRecord,
+  type Waiting,
+} from '../../cluster/update/record.ts';
+import { describeWait, waitCode } from '../../cluster/update/waits.ts';
+import { type Context, jsonLine, wantsColor } from '../context.ts';
+import { type ExitCode, exitOfRecord } from '../exit-codes.ts';
+import { alreadyEnded, type FollowRequest, redrawMs, reportDetached, showJson, showLog } from '../follow.ts';
+import { createLiveScreen } from '../live-screen.ts';
+import { disconnectWarningMs, eventText, wholeSeconds } from '../live-view.ts';
+import { createHeldLine } from '../progress-log.ts';
+import { type Line, line, paintAll, span } from '../render/text.ts';
+import type { Session } from '../session.ts';
+import { type Followed, followUpdate } from '../update-flow.ts';
+import { deployReportOf, withDroppedTasks } from './result.ts';
+import { deployResultLines, isUntouched, labelled, labelWidth, taskLines } from './result-text.ts';
+import { hostsText } from './words.ts';
+
+type DeploymentRequest = FollowRequest & { record: UpdateRecord };
+
+/** Returns the exit code. An interrupt ends only the view. */
+export async function showDeployment(ctx: Context, session: Session, request: DeploymentRequest): Promise<ExitCode> {
+  const signal = ctx.interrupts();
+  const printed = new Set<string>();
+  const show = request.json ? showJson : request.verbose ? showLog : null;
+  const followed =
+    alreadyEnded(request) ??
+    (await (show?.(ctx, session, request, signal) ?? showHosts(ctx, session, request, signal, printed)));
+  if (followed.kind === 'lost' && followed.why.code === 'operator-needed') throw followed.why;
+  const record = followed.kind === 'ended' ? withDroppedTasks(followed.record, request.record) : request.record;
+  const report = deployReportOf(record, request.pushedBytes, ctx.clock.nowMs() - request.startedMs);
+  if (followed.kind !== 'ended') {
+    const { service, action, target } = report;
+    return reportDetached(ctx, request, followed, { service, action, target, nodes: [] });
+  }
+  if (request.json) await jsonLine(ctx, report);
+  else {
+    // The current health says nothing about a deployment that ended earlier. The result is complete without it.
+    const now = request.record.outcome === null ? await session.services.show(record.service).catch(() => null) : null;
+    const rest = record.tasks.filter((task) => !printed.has(keyOf(task)));
+    await ctx.stdout.write(paintAll(deployResultLines(record, now, rest), wantsColor(ctx)));
+  }
+  return exitOfRecord(record);
+}
+
+const keyOf = ({ nodeId, direction, phase }: NodeTask): string => `${nodeId} ${direction} ${phase}`;
+
+/** The record grows with the hosts, so it is read less often in a large cluster. */
+const readPauseMsPerHost = 5;
+
+/** Prints the result of each task when it has one, and adds the task to `printed`. */
+async function showHosts(
+  ctx: Context,
+  session: Session,
+  request: DeploymentRequest,
+  signal: AbortSignal,
+  printed: Set<string>,
+): Promise<Followed> {
+  const { clock, stdout } = ctx;
+  const screen = stdout.isTty ? createLiveScreen(stdout, wantsColor(ctx)) : null;
+  const ended = new AbortController();
+  const remarks = createRemarks(ctx, request.record);
+  const firstSeenMs = new Map<string, number>();
+  let { record } = request;
+  let lastEvent = 0;
+  let lost: { why: string; sinceMs: number } | null = null;
+
+  const ageMs = (task: NodeTask): number => {
+    const sinceMs = firstSeenMs.get(keyOf(task)) ?? clock.nowMs();
+    firstSeenMs.set(keyOf(task), sinceMs);
+    return clock.nowMs() - sinceMs;
+  };
+  const printResults = async (): Promise<void> => {
+    const shown = record;
+    const width = labelWidth(shown);
+    const rows = shown.tasks.flatMap((task) => {
+      const lines = printed.has(keyOf(task)) ? [] : taskLines(shown, task, width);
+      if (lines.length > 0) printed.add(keyOf(task));
+      return lines;
+    });
+    if (rows.length === 0) return;
+    remarks.drop();
+    await screen?.clear();
+    await stdout.write(paintAll(rows, wantsColor(ctx)));
+  };
+  const repaint = async (): Promise<void> => {
+    while (!ended.signal.aborted) {
+      await printResults();
+      const isLost = lost !== null && clock.nowMs() - lost.sinceMs >= disconnectWarningMs;
+      const warning = isLost ? [line(`no response from the cluster: ${lost?.why}`, 'warn')] : [];
+      await screen?.draw([...busyLines(record, ageMs, stdout.rows() - 4), ...warning]);
+      await clock.sleep(redrawMs, ended.signal);
+    }
+  };
+  const refresh = async (): Promise<void> => {
+    while (!ended.signal.aborted) {
+      // A failed read is repeated in the next round.
+      const read = lastEvent > record.lastEvent ? await session.control.getUpdate(record.id).catch(() => null) : null;
+      if (read !== null && read.lastEvent > record.lastEvent) record = read;
+      await clock.sleep(redrawMs + readPauseMsPerHost * record.tasks.length, ended.signal);
+    }
+  };
+
+  const painting = repaint();
+  // The last read may hang on a lost connection. Its deadline ends it, so it is not awaited.
+  void refresh();
+  const followed = await followUpdate(ctx, session, request.updateId, request.after, signal, {
+    event: async (event) => {
+      lost = null;
+      lastEvent = event.number;
+      if (screen === null) await remarks.event(event);
+    },
+    reconnecting: (why) => {
+      lost = { why, sinceMs: lost?.sinceMs ?? clock.nowMs() };
+      if (screen === null) remarks.hold(`looking for the leader: ${why}`);
+    },
+  });
+  ended.abort();
+  remarks.drop();
+  await painting;
+  await screen?.clear();
+  await screen?.end();
+  return followed;
+}
+
+/** Without a terminal, stderr reports a pause or a new leader at once, and any other step after a silence. */
+function createRemarks(ctx: Context, record: UpdateRecord) {
+  const held = createHeldLine(ctx.clock);
+  const print = (text: string): Promise<void> => ctx.stderr.write(paintAll([line(text)], false));
+  const hold = (text: string): void => held.hold(() => print(text));
+  let wasPaused = false;
+  const event = async (next: UpdateEvent): Promise<void> => {
+    const pause = next.waiting && waitCode(next.waiting) === 'operator' ? next.waiting : null;
+    if (pause !== null) held.drop();
+    if (pause !== null && !wasPaused) await print(waitText(record, pause));
+    else if (next.kind === 'leader') await print(eventText(next));
+    else if (pause === null) hold(eventText(next));
+    wasPaused = pause !== null;
+  };
+  return { event, hold, drop: held.drop };
+}
+
+function waitText({ service }: UpdateRecord, waiting: Waiting): string {
+  if (waitCode(waiting) !== 'operator') return `waiting for ${describeWait(waiting)}: ${waiting.seen}`;
+  return `Paused. Continue with: claudecluster updates resume --service ${service}  (${waiting.seen})`;
+}
+
+const activities: Partial<Record<TaskPhase, string>> = {
+  pending: 'receiving the release',
+  staged: 'waiting',
+  draining: 'preparing',
+  activating: 'starting',
+  trial: 'healthy, on trial',
+  'rolling-back': 'rolling back',
+};
+
+/** A line for at most `maxHosts` hosts without a result, the busy ones first, and what the deployment waits for. */
+function busyLines(record: UpdateRecord, ageMs: (task: NodeTask) => number, maxHosts: number): Line[] {
+  const { tasks, waiting, deployment } = record;
+  const width = labelWidth(record);
+  const open = [...tasks.filter(({ phase }) => inFlightPhases.includes(phase)), ...tasks.filter(isUntouched)];
+  const isCheck = waiting !== null && ['health', 'stability', 'response', 'staging'].includes(waitCode(waiting));
+  const stops = deployment?.action === 'stop' || deployment?.action === 'remove';
+  const rows = open.slice(0, Math.max(1, maxHosts)).map((task) => {
+    const activity = activities[task.phase] ?? task.phase;
+    if (isUntouched(task)) return labelled(task.nodeId, width, line(`· ${stops ? 'waiting' : activity}`, 'dim'));
+    const seen = task.failure?.seen ?? (isCheck && waiting.nodeId === task.nodeId ? waiting.seen : '');
+    const label = stops && task.failure === null ? 'stopping' : activity;
+    return labelled(task.nodeId, width, [
+      span(`▸ ${label}`, 'warn'),
+      span(`  ${wholeSeconds(ageMs(task))}  `),
+      span(seen, 'dim'),
+    ]);
+  });
+  if (open.length > rows.length) rows.push(line(`… ${hostsText(open.length - rows.length)} more`, 'dim'));
+  return waiting === null || isCheck ? rows : [...rows, line(waitText(record, waiting))];
+}

@@ -1,0 +1,173 @@
+/** Renders what a deployment did: a line for each host, then a summary. */
+import { shellWord } from '../../base/shell.ts';
+import type { ServiceView } from '../../cluster/deployments/service-api.ts';
+import type { Failure, NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import { emptyRelease } from '../../services/base.ts';
+import { type Line, line, short, span } from '../render/text.ts';
+import { deployReportOf, droppedHosts } from './result.ts';
+import { tellingLine } from './telling-line.ts';
+import { hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
+
+/**
+ * @param now the service right after the deployment. Without it, no host is said to have served throughout.
+ * @param tasks the tasks that get lines of their own; by default all
+ */
+export function deployResultLines(record: UpdateRecord, now: ServiceView | null = null, tasks = record.tasks): Line[] {
+  const width = labelWidth(record);
+  return [
+    ...tasks.flatMap((task) => taskLines(record, task, width)),
+    ...(record.outcome === null ? [] : untouchedLines(record, now, width)),
+    ...summaryLines(record, now),
+  ];
+}
+
+export const isUntouched = ({ phase }: NodeTask): boolean => phase === 'pending' || phase === 'staged';
+
+function untouchedHosts(record: UpdateRecord): string[] {
+  const tasks = record.tasks.filter((task) => task.direction === 'forward' && isUntouched(task));
+  return [...tasks.map(({ nodeId }) => nodeId), ...droppedHosts(record)];
+}
+
+const maxGroupWidth = 32;
+
+function groupLabel(names: string[]): string {
+  const label = names.join(', ');
+  return names.length > 1 && label.length > maxGroupWidth ? hostsText(names.length) : label;
+}
+
+/** The width of the column of host names. After a failure it includes the group of untouched hosts. */
+export function labelWidth(record: UpdateRecord): number {
+  const group = record.failure === null ? 0 : groupLabel(untouchedHosts(record)).length + 1;
+  return record.tasks.reduce((most, { nodeId }) => Math.max(most, nodeId.length), group);
+}
+
+export const labelled = (label: string, width: number, text: Line): Line => [
+  span(label.padEnd(width), 'bold'),
+  span('  '),
+  ...text,
+];
+
+/** The result of a task, or no lines while it has none. */
+export function taskLines(record: UpdateRecord, task: NodeTask, width: number): Line[] {
+  return resultOf(record, task).map((text, index) => labelled(index === 0 ? task.nodeId : '', width, text));
+}
+
+function resultOf(record: UpdateRecord, task: NodeTask): Line[] {
+  const why = task.failure === null ? [] : [failureLine(task.failure)];
+  switch (task.phase) {
+    case 'committed':
+      return [
+        task.direction === 'back' ? revertedLine(record, task) : [span('✓ ', 'good'), span(doneText(record, task))],
+      ];
+    case 'skipped':
+      return [line('no change needed', 'dim')];
+    case 'rolled-back':
+      return [...why, line(rolledBackText(record, task))];
+    case 'failed':
+      return task.failure?.phase === 'rolling-back' ? [...why, line('its rollback is not confirmed', 'bad')] : why;
+    default:
+      return [];
+  }
+}
+
+const timeOf = ({ durations }: NodeTask, ...parts: string[]): number =>
+  parts.reduce((sum, part) => sum + (durations[part] ?? 0), 0);
+
+function doneText({ deployment }: UpdateRecord, task: NodeTask): string {
+  if (task.to === emptyRelease) return 'stopped and removed';
+  if (deployment?.action === 'stop') return 'stopped';
+  // A node commits only after the soak time. A new leader has measured just a part of it.
+  const stableMs = deployment?.soakMs ?? 0;
+  const healthy = `healthy after ${secondsText(timeOf(task, 'activate', 'health'))}`;
+  return stableMs === 0 ? healthy : `${healthy}, stable for ${secondsText(stableMs)}`;
+}
+
+function revertedLine(record: UpdateRecord, { nodeId }: NodeTask): Line {
+  const before = realRelease(record.tasks.find((task) => task.nodeId === nodeId)?.from ?? null);
+  return [span('↺ ', 'warn'), span(before ? `reverted to ${versionText(before, record.target)}` : 'stopped again')];
+}
+
+function rolledBackText({ target }: UpdateRecord, task: NodeTask): string {
+  // Without a measured wait, the sum would only be the time of the command.
+  const waitedMs = timeOf(task, 'health', 'stability', 'rollback');
+  const after = waitedMs === 0 ? '' : ` after ${secondsText(waitedMs + timeOf(task, 'activate'))}`;
+  const before = realRelease(task.from);
+  return before
+    ? `rolled back to ${versionText(before, target)}${after}`
+    : `stopped${after}: it has no earlier release`;
+}
+
+/** "failed: started 3 times, exit code 1: Cannot find module 'pg'" */
+export function failureLine({ kind, seen, evidence, excused }: Failure): Line {
+  if (kind === 'operator') return [span('interrupted: ', 'warn'), span(seen)];
+  const telling = excused || kind === 'internal' ? '' : tellingLine(evidence);
+  return [span('failed: ', 'bad'), span(seen.includes(telling) ? seen : `${seen}: ${telling}`)];
+}
+
+function untouchedLines(record: UpdateRecord, now: ServiceView | null, width: number): Line[] {
+  const wasHealthy = new Set(record.tasks.filter((task) => task.stateBefore === 'healthy').map(({ nodeId }) => nodeId));
+  const served = new Set(
+    now?.nodes.filter((node) => node.healthy && wasHealthy.has(node.nodeId)).map(({ nodeId }) => nodeId),
+  );
+  const hosts = untouchedHosts(record);
+  const group = (names: string[], text: string): Line[] =>
+    names.length === 0 ? [] : [labelled(groupLabel(names), width, line(text))];
+  return [
+    ...group(
+      hosts.filter((name) => served.has(name)),
+      'not touched, served throughout',
+    ),
+    ...group(
+      hosts.filter((name) => !served.has(name)),
+      'not touched',
+    ),
+  ];
+}
+
+function summaryLines(record: UpdateRecord, now: ServiceView | null): Line[] {
+  const { service, outcome, operatorMust } = record;
+  if (outcome === null) return [line(`The deployment of ${service} is still in progress.`, 'warn')];
+  const took = span(`  Took ${secondsText(Date.parse(record.endedAt) - Date.parse(record.startedAt))}`, 'dim');
+  const rows = outcome === 'committed' ? [[span(successText(record, now), 'good'), took]] : setbackLines(record);
+  return operatorMust === null ? rows : [...rows, [span('Action required: ', 'bad'), span(operatorMust)]];
+}
+
+function successText({ service, target, tasks, deployment }: UpdateRecord, now: ServiceView | null): string {
+  if (deployment?.action === 'remove')
+    return `${service} is removed. Its data and environment files stay on the hosts.`;
+  const done = tasks.filter(({ to, phase }) => to !== emptyRelease && (phase === 'committed' || phase === 'skipped'));
+  // Offline hosts have no task, and retired hosts no longer count.
+  const all = new Set([...tasks, ...(now?.nodes ?? [])].map(({ nodeId }) => nodeId));
+  for (const { nodeId, to } of tasks) if (to === emptyRelease) all.delete(nodeId);
+  const hosts = `${done.length} of ${hostsText(all.size)}`;
+  if (deployment?.action === 'stop') return `${service} is stopped on ${hosts}.`;
+  if (deployment?.action === 'rollback' && (now?.stopped ?? done.length === 0)) {
+    return `${service} stays stopped. \`claudecluster start ${service}\` starts ${versionText(target)}.`;
+  }
+  return `${service} ${versionText(target)} runs on ${hosts}.`;
+}
+
+function setbackLines(record: UpdateRecord): Line[] {
+  const { service, failure, target, tasks } = record;
+  const { action, blocked, nodes } = deployReportOf(record, 0, 0);
+  const namesake = tasks.find(({ from }) => from?.version === target.version && from.buildHash !== target.buildHash);
+  const version = versionText(target, namesake?.from);
+  const switches = action === 'deploy' || action === 'rollback';
+  const rows: Line[] = [];
+  if (failure !== null && !tasks.some((task) => task.failure?.seen === failure.seen)) {
+    rows.push(labelled(failure.nodeId, labelWidth(record), failureLine(failure)));
+  }
+  const kept = nodes.filter(({ after }) => after?.buildHash === target.buildHash).map(({ nodeId }) => nodeId);
+  if (switches && kept.length > 0) rows.push(line(`${version} still runs on ${listText(kept)}.`, 'warn'));
+  let verdict = `Could not ${action} ${service} on all hosts.`;
+  if (blocked) verdict = `${version} is blocked on all hosts.`;
+  else if (failure === null || failure.kind === 'operator')
+    verdict = `The deployment of ${service} was ${record.state}.`;
+  else if (switches) verdict = `This failure does not count against ${version}.`;
+  const release = namesake || !/^\w/.test(target.version) ? short(target.buildHash) : shellWord(target.version);
+  const hasLog = blocked || (failure !== null && failure.kind !== 'internal' && failure.evidence.length > 0);
+  const log = `  Log: claudecluster logs ${service}${switches ? ` --release ${release}` : ''}`;
+  rows.push([span(verdict, 'bad'), span(hasLog ? log : '')]);
+  if (!blocked && failure?.next && record.operatorMust === null) rows.push([span('Next: ', 'dim'), span(failure.next)]);
+  return rows;
+}

@@ -1,0 +1,18 @@
+import { expect, it } from 'vitest';
+import { tellingLine } from './telling-line.ts';
+
+it.each([
+  [
+    'Node.js',
+    "  throw err;\n  ^\nError: Cannot find module 'pg'\n    at load (node:x:1:2) {\n}\nNode.js v22.1.0",
+    "Cannot find module 'pg'",
+  ],
+  ['Python', 'Traceback (most recent call last):\n  File "a.py", line 1\n    x["DB"]\nKeyError: DB', 'KeyError: DB'],
+  ['Go', 'panic: no database\n\ngoroutine 1 [running]:\nmain.main()\n\t/a/main.go:5 +0x25', 'panic: no database'],
+  ['a shell', 'run.sh: 3: serve: not found\nbye', 'run.sh: 3: serve: not found'],
+  ['coloured output', 'one\n\u001b[31mtwo\u001b[0m\u0007', 'two'],
+  ['only a stack', '    at load (node:x:1:2)\nNode.js v22.1.0', ''],
+  ['a long line', 'x'.repeat(1e6), `${'x'.repeat(199)}…`],
+])('finds the line that explains a failure in %s', (_, output, wanted) => {
+  expect(tellingLine(output.split('\n'))).toBe(wanted);
+});

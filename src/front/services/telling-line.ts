@@ -1,0 +1,36 @@
+/** Finds the line of an application's last output that says why it failed. */
+import { stripVTControlCharacters } from 'node:util';
+import { clean, fit, line, paint } from '../render/text.ts';
+
+const maxLength = 200;
+
+/** Lines that runtimes and wrappers print around an error. */
+const noise = [
+  /^at .*[:(]/,
+  /^File ".*", line \d/,
+  /^(Node\.js v\d|Traceback \(|Require stack:|goroutine \d|exit status \d|npm (ERR!|error) |note: run with )/,
+  /^(throw|raise) /,
+  /^(- \/|\.\.\. \d+ )/,
+  /^(code|errno|syscall|requireStack): /,
+  /^\S+:\d+( \+0x[0-9a-f]+)?$/,
+  /^[^\p{L}\p{N}]*$/u,
+];
+
+/** The most reliable sign comes first. */
+const signs = [
+  /^(Caused by: |Exception in thread ".*" )?[\w.$]*(Error|Exception)( \[\w+\])?:|^(panic|fatal error):/i,
+  /\b(error|fatal|panic|exception|failed|cannot|unable|denied|refused|not found|no such|missing|not set)\b/i,
+];
+
+/** Removes colours and control characters from a line of an application. */
+export const plainOutput = (text: string): string => clean(stripVTControlCharacters(text));
+
+/** Returns the last error message, or else the last line that is no part of a stack trace, or else ''. */
+export function tellingLine(output: readonly string[]): string {
+  const lines = output
+    .flatMap((text) => text.split('\n'))
+    .map((text) => plainOutput(text.slice(0, 5 * maxLength)).trim())
+    .filter((text) => !noise.some((pattern) => pattern.test(text)));
+  const [found = lines.at(-1) ?? ''] = signs.flatMap((sign) => lines.findLast((text) => sign.test(text)) ?? []);
+  return paint(fit(line(found.replace(/^Error: /, '')), maxLength), false);
+}

@@ -1,0 +1,33 @@
+/** How texts about services name releases, hosts and times. */
+import type { ReleaseRef } from '../../ports/releases.ts';
+import { emptyRelease } from '../../services/base.ts';
+import { formatDuration } from '../duration.ts';
+import { short } from '../render/text.ts';
+
+/** Returns null for the empty release, which only means that nothing runs. */
+export function realRelease(release: ReleaseRef | null): ReleaseRef | null {
+  return release?.buildHash === emptyRelease ? null : release;
+}
+
+/** "1.8.0". The hash is added if `other` is a different release with the same version. */
+export function versionText({ version, buildHash }: ReleaseRef, other?: ReleaseRef | null): string {
+  if (version === '') return short(buildHash);
+  return other?.version === version && other.buildHash !== buildHash ? `${version} (${short(buildHash)})` : version;
+}
+
+const maxNames = 6;
+
+/** "host1, host2 and host3". A long list ends with a count. */
+export function listText(names: string[]): string {
+  const shown =
+    names.length > maxNames ? [...names.slice(0, maxNames - 1), `${names.length - maxNames + 1} more`] : names;
+  return shown.length < 2 ? shown.join('') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`;
+}
+
+export const hostsText = (count: number): string => `${count} ${count === 1 ? 'host' : 'hosts'}`;
+
+/** "0.8s", "38s", "2m 05s". */
+export function secondsText(ms: number): string {
+  if (ms < 4950) return `${Number((Math.max(100, ms) / 1000).toFixed(1))}s`;
+  return ms < 59_500 ? `${Math.round(ms / 1000)}s` : formatDuration(Math.max(60_000, ms));
+}
