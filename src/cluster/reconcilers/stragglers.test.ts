@@ -28,7 +28,7 @@ const rollback = (change: Partial<RollbackView> = {}): RollbackView => ({
 });
 
 /** A cluster that committed `target`, with the `lastRollback` of each straggler; null: it does not respond. */
-function cluster(stragglers: Record<string, RollbackView | 'none' | null>) {
+function cluster(stragglers: Record<string, RollbackView | 'none' | null>, policy: 'update' | 'leave' = 'update') {
   const memory = memoryStore();
   const clock = jumpingClock();
   memory.put(keys.epoch, '1');
@@ -48,7 +48,7 @@ function cluster(stragglers: Record<string, RollbackView | 'none' | null>) {
     logger,
     heartbeatMs,
     selfNodeId: 'n1',
-    stragglers: 'update',
+    stragglers: policy,
     releases: { inspect: async (_hash) => ({}) as never },
     membership: { getAllNodes: async () => nodes },
     raft: { leadership: async () => ({ leader: 'n1', epoch: 1 }) },
@@ -82,6 +82,15 @@ describe('a probation rollback', () => {
     for (let round = 0; round < 4; round += 1) await reconcileOnce();
     expect(await journal.quarantine(target)).toBeNull();
     expect(started[0]).toMatchObject({ kind: 'straggler', options: { only: ['n2'] } });
+  });
+
+  it('quarantines the release with `stragglers: leave` too, and no node is updated', async () => {
+    const { journal, look, started } = cluster({ n2: rollback(), n3: 'none' }, 'leave');
+    await look();
+    expect(await journal.quarantine(target)).toMatchObject({ by: 'u-1' });
+    await journal.setQuarantine({ buildHash: target, lift: true });
+    await look();
+    expect(started).toEqual([]);
   });
 
   it('of another update or at another time quarantines the release again', async () => {

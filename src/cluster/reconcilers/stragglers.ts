@@ -73,7 +73,7 @@ export function createStragglerReconciler(deps: StragglerDeps): StragglerReconci
   return {
     reconcile: async () => {
       const nowMs = deps.clock.nowMs();
-      if (deps.stragglers === 'leave' || (lastMs !== null && nowMs - lastMs < 2 * deps.heartbeatMs)) return;
+      if (lastMs !== null && nowMs - lastMs < 2 * deps.heartbeatMs) return;
       lastMs = nowMs;
       const committed = await deps.journal.committedRelease();
       if (committed === null) return;
@@ -87,6 +87,7 @@ export function createStragglerReconciler(deps: StragglerDeps): StragglerReconci
         for (const { nodeId, last } of rolledBack)
           if (last !== null) await quarantineAfterRollback(deps, nodeId, last, epoch);
       }
+      if (deps.stragglers === 'leave') return;
       for (const { nodeId, last } of behind) {
         const why = await updateStraggler(deps, nodeId, last, committed.buildHash);
         if (why === '') return;
