@@ -99,22 +99,53 @@ interface Copy {
   left: { bytes: number };
 }
 
-function copyTree(copy: Copy, levelsLeft: number): void {
-  const { from, to, owner, left } = copy;
+/** A directory, a link with its target, or an open file. */
+interface Source {
+  to: string;
+  target?: string;
+  fd?: number;
+}
+
+/** Each change of user waits for every thread of the process, so one change opens many files. */
+const sourcesAtOnce = 200;
+
+/** Must be advanced as the owner. */
+function* openSources(copy: Copy, levelsLeft: number): Generator<Source> {
   if (levelsLeft < 0) throw new ClusterError('refused', 'the directories of the fetched release are nested too deeply');
-  for (const entry of asOwner(owner, () => readdirSync(from, { withFileTypes: true }))) {
-    const one: Copy = { ...copy, from: join(from, entry.name), to: join(to, entry.name) };
-    left.bytes -= 4096;
+  for (const entry of readdirSync(copy.from, { withFileTypes: true })) {
+    const [from, to] = [join(copy.from, entry.name), join(copy.to, entry.name)];
     if (entry.isDirectory()) {
-      mkdirSync(one.to, { mode: 0o755 });
-      copyTree(one, levelsLeft - 1);
-    } else if (entry.isSymbolicLink()) {
-      symlinkSync(
-        asOwner(owner, () => readlinkSync(one.from)),
-        one.to,
-      );
-    } else copyFile(one);
-    if (left.bytes < 0) throw new ClusterError('refused', 'the fetched release exceeds the release size limit');
+      yield { to };
+      yield* openSources({ ...copy, from, to }, levelsLeft - 1);
+    } else if (entry.isSymbolicLink()) yield { to, target: readlinkSync(from) };
+    else yield { to, fd: openRegularFile(from, copy.owner, copy.receiver) };
+  }
+}
+
+function copyTree(copy: Copy, levels: number): void {
+  const { owner, left } = copy;
+  const sources = openSources(copy, levels);
+  for (;;) {
+    const batch: Source[] = [];
+    try {
+      asOwner(owner, () => {
+        while (batch.length < sourcesAtOnce) {
+          const next = sources.next();
+          if (next.done) return;
+          batch.push(next.value);
+        }
+      });
+      for (const { to, target, fd } of batch) {
+        left.bytes -= 4096;
+        if (fd !== undefined) copyContent(fd, to, left);
+        else if (target !== undefined) symlinkSync(target, to);
+        else mkdirSync(to, { mode: 0o755 });
+        if (left.bytes < 0) throw new ClusterError('refused', 'the fetched release exceeds the release size limit');
+      }
+    } finally {
+      for (const { fd } of batch) if (fd !== undefined) closeSync(fd);
+    }
+    if (batch.length < sourcesAtOnce) return;
   }
 }
 
@@ -125,20 +156,24 @@ function copyTree(copy: Copy, levelsLeft: number): void {
 export function copyFile({ from, to, owner, receiver, left }: Copy): void {
   const source = openRegularFile(from, owner, receiver);
   try {
-    const { mode, size } = fstatSync(source);
-    const target = openSync(to, 'wx', mode & 0o777);
-    try {
-      const buffer = Buffer.allocUnsafe(Math.min(size + 1024, 1 << 20));
-      for (let length = -1; length !== 0 && left.bytes >= 0; ) {
-        length = readSync(source, buffer, 0, buffer.length, null);
-        for (let at = 0; at < length; ) at += writeSync(target, buffer, at, length - at);
-        left.bytes -= length;
-      }
-    } finally {
-      closeSync(target);
-    }
+    copyContent(source, to, left);
   } finally {
     closeSync(source);
+  }
+}
+
+function copyContent(source: number, to: string, left: Copy['left']): void {
+  const { mode, size } = fstatSync(source);
+  const target = openSync(to, 'wx', mode & 0o777);
+  try {
+    const buffer = Buffer.allocUnsafe(Math.min(size + 1024, 1 << 20));
+    for (let length = -1; length !== 0 && left.bytes >= 0; ) {
+      length = readSync(source, buffer, 0, buffer.length, null);
+      for (let at = 0; at < length; ) at += writeSync(target, buffer, at, length - at);
+      left.bytes -= length;
+    }
+  } finally {
+    closeSync(target);
   }
 }
 
