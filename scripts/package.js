@@ -9,12 +9,14 @@ import {
   copyFile,
   cp,
   lstat,
+  lutimes,
   mkdir,
   mkdtemp,
   readdir,
   readFile,
   rename,
   rm,
+  symlink,
   utimes,
   writeFile,
 } from 'node:fs/promises';
@@ -43,6 +45,11 @@ const programs = [
   { entry: 'src/host/managers/systemd/programs/guard-main.ts', outfile: 'host-guard.js', shebang: false },
   { entry: 'src/host/managers/systemd/programs/helper-main.ts', outfile: 'helper.js', shebang: false },
   { entry: 'src/host/managers/systemd/programs/task-main.ts', outfile: 'task.js', shebang: false },
+  ...['guard', 'helper', 'launch', 'check', 'logs'].map((name) => ({
+    entry: `src/services/systemd/programs/${name}-main.ts`,
+    outfile: `service-${name}.js`,
+    shebang: false,
+  })),
 ];
 
 /** Returns SOURCE_DATE_EPOCH or else the commit time, in Unix seconds. */
@@ -58,7 +65,7 @@ async function settleTimes(dir, seconds) {
   for (const entry of await readdir(dir, { withFileTypes: true })) {
     const path = join(dir, entry.name);
     if (entry.isDirectory()) await settleTimes(path, seconds);
-    else if (entry.isFile()) await utimes(path, seconds, seconds);
+    else await lutimes(path, seconds, seconds);
   }
   await utimes(dir, seconds, seconds);
 }
@@ -87,11 +94,14 @@ async function layOut(root, { release, built, arch, version }) {
   const home = join(root, 'usr/lib/claudecluster');
   await mkdir(home, { recursive: true });
   await cp(release, join(home, 'release'), { recursive: true });
-  for (const name of ['host-guard.js', 'helper.js', 'task.js']) await copyFile(join(built, name), join(home, name));
+  for (const { outfile } of programs) await copyFile(join(built, outfile), join(home, outfile));
+  // The last directory in a service's PATH, for hosts without their own Node.js.
+  await mkdir(join(home, 'bin'));
+  await symlink('../node', join(home, 'bin/node'));
   await layOutRuntime(home, arch);
   // The host reports this to the cluster. The contract comes from this source tree, even with --release.
-  const { claudecluster } = JSON.parse(await readFile(join(repo, 'package.json'), 'utf8'));
-  await writeFile(join(home, 'host.json'), `${JSON.stringify({ version, contract: claudecluster.host })}\n`);
+  const { hostContract } = JSON.parse(await readFile(join(repo, 'packaging/package.json'), 'utf8'));
+  await writeFile(join(home, 'host.json'), `${JSON.stringify({ version, contract: hostContract })}\n`);
   const copies = [
     ['bin', 'usr/bin'],
     ['lib', 'usr/lib/claudecluster'],

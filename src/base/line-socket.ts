@@ -18,7 +18,7 @@ function shortPath(path: string): { path: string; done(): void } {
 }
 
 /** Collects one line, bounded; then calls back once. */
-function onLine(socket: Socket, line: (text: string) => void): void {
+function onLine(socket: Socket, line: (text: string) => void, lengthMax = maxLine): void {
   let text = '';
   let done = false;
   socket.setEncoding('utf8');
@@ -26,7 +26,7 @@ function onLine(socket: Socket, line: (text: string) => void): void {
     if (done) return;
     text += chunk;
     const end = text.indexOf('\n');
-    if (end < 0 && text.length <= maxLine) return;
+    if (end < 0 && text.length <= lengthMax) return;
     done = true;
     line(end < 0 ? '' : text.slice(0, end));
   });
@@ -55,7 +55,7 @@ export async function serveLines(
   handle: (line: string) => string | Promise<string>,
   idleMs = 5_000,
 ): Promise<LineServer> {
-  const bind = (): Promise<Bound> => bindTo(socketPath, (socket) => answer(socket, handle, idleMs));
+  const bind = (): Promise<Bound> => bindTo(socketPath, (socket) => answerLine(socket, handle, idleMs));
   const directory = dirname(socketPath);
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   let bound = await bind();
@@ -129,7 +129,8 @@ function listen(server: Server, path: string): Promise<void> {
   });
 }
 
-function answer(socket: Socket, handle: (line: string) => string | Promise<string>, idleMs: number): void {
+/** Answers the one request of a connection. See `serveLines`. */
+export function answerLine(socket: Socket, handle: (line: string) => string | Promise<string>, idleMs: number): void {
   socket.on('error', () => socket.destroy());
   socket.setTimeout(idleMs, () => socket.destroy());
   onLine(socket, (line) => {
@@ -143,7 +144,12 @@ function answer(socket: Socket, handle: (line: string) => string | Promise<strin
 }
 
 /** Sends one line to `socketPath` and returns the response line. Rejects if the connection fails or times out. */
-export function exchangeLine(socketPath: string, line: string, timeoutMs: number): Promise<string> {
+export function exchangeLine(
+  socketPath: string,
+  line: string,
+  timeoutMs: number,
+  lengthMax = maxLine,
+): Promise<string> {
   return new Promise((resolve, reject) => {
     const short = shortPath(socketPath);
     const socket = connect(short.path);
@@ -160,10 +166,14 @@ export function exchangeLine(socketPath: string, line: string, timeoutMs: number
     socket.once('error', fail);
     socket.once('connect', () => socket.write(`${line}\n`));
     socket.once('end', () => fail(new Error('the peer closed the connection')));
-    onLine(socket, (text) => {
-      socket.removeAllListeners('end');
-      end();
-      resolve(text);
-    });
+    onLine(
+      socket,
+      (text) => {
+        socket.removeAllListeners('end');
+        end();
+        resolve(text);
+      },
+      lengthMax,
+    );
   });
 }

@@ -110,7 +110,7 @@ export async function setup({ provide }: TestProject): Promise<() => void> {
     claudecluster: { ...manifest.claudecluster, host },
   });
   pack('knows-no-hosts', await variant('knows-no-hosts', needing(undefined)));
-  pack('needs-newer-package', await variant('needs-newer-package', needing(2)));
+  pack('needs-newer-package', await variant('needs-newer-package', needing(3)));
   // The release of a newer package.
   const next = await variant('next', (manifest) => ({ ...manifest, version: nextVersion }));
   const [, nextDeb = ''] = await makePackages({ out: join(scratch, 'out'), archs: [arch], release: next });

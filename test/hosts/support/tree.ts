@@ -33,6 +33,7 @@ const packages = [
   'openssl',
   'libfaketime',
   'libatomic1',
+  'libnss-systemd',
 ];
 
 /** The path of the etcd-server package in the tree, for a test that installs it together with claudecluster. */

@@ -1,6 +1,6 @@
 /** The client of the root helper. It writes a request file as the daemon's user and waits for the answer file. */
 import { lstatSync, readdirSync, unlinkSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { z } from 'zod';
 import { errno, quietly, readTextOrNull, writeJsonAtomic } from '../../../base/files.ts';
 import { parseAs } from '../../../base/parse-as.ts';
@@ -16,7 +16,7 @@ export interface RootHelperClientDeps {
 }
 
 /** The time limit once the helper has started a request, in ms. It may have to hash a release on a slow disk. */
-const workMs = 120_000;
+const helperWorkMs = 120_000;
 const pollMs = 20;
 
 const text = z.string().optional();
@@ -39,10 +39,30 @@ const reply = z.union([
  * starts, the request is withdrawn, because the cluster may have moved on. Throws the helper's ClusterError if it
  * refuses, 'service-manager' if it does not respond, and 'disk' if the request cannot be written.
  */
-export async function callRootHelper<T extends object>(deps: RootHelperClientDeps, request: RootRequest): Promise<T> {
-  const { own, run, clock } = deps;
+export function callRootHelper<T extends object>(deps: RootHelperClientDeps, request: RootRequest): Promise<T> {
+  const queue = { dir: requestsOf(deps.own), unit: helperUnit, workMs: helperWorkMs, withdrawOnSignal };
+  return callQueue(deps, queue, request);
+}
+
+export interface RootQueue {
+  dir: string;
+  /** The path unit that watches `dir`. */
+  unit: string;
+  /** The time limit once root has started the request, in ms. */
+  workMs: number;
+  /** For a short-lived caller. A daemon uses `dropRequestsIn` at its next start instead. */
+  withdrawOnSignal?: typeof withdrawOnSignal;
+}
+
+/** Like `callRootHelper`, for any of root's request queues. */
+export async function callQueue<T extends object>(
+  { run, clock }: Pick<RootHelperClientDeps, 'run' | 'clock'>,
+  queue: RootQueue,
+  request: object,
+): Promise<T> {
+  const { dir, unit, workMs } = queue;
   const id = clock.randomId(8);
-  const path = join(requestsOf(own), id);
+  const path = join(dir, id);
   try {
     writeJsonAtomic(path, request);
   } catch (cause) {
@@ -54,7 +74,7 @@ export async function callRootHelper<T extends object>(deps: RootHelperClientDep
       cause,
     );
   }
-  const forget = withdrawOnSignal(path);
+  const forget = queue.withdrawOnSignal?.(path);
   try {
     const answered = async (ms: number): Promise<string | null> => {
       for (const until = clock.nowMs() + ms; ; await clock.sleep(pollMs)) {
@@ -67,8 +87,8 @@ export async function callRootHelper<T extends object>(deps: RootHelperClientDep
     if (withdraw(path)) {
       throw new ClusterError('service-manager', 'the root helper is not responding', {
         seen: `no response within ${requestTtlMs / 1_000} s; the request was withdrawn, and nothing was changed`,
-        wanted: `${helperUnit} to be active`,
-        next: `systemctl status ${helperUnit}`,
+        wanted: `${unit} to be active`,
+        next: `systemctl status ${unit}`,
       });
     }
     const late = await answered(workMs);
@@ -76,10 +96,10 @@ export async function callRootHelper<T extends object>(deps: RootHelperClientDep
     throw new ClusterError('service-manager', 'the root helper started the request but is not responding', {
       seen: `no response within another ${workMs / 1_000} s`,
       wanted: 'a response',
-      next: 'see journalctl -u claudecluster-helper; `claudecluster node status` shows which release this host runs',
+      next: `see journalctl -u ${basename(unit, '.path')}; \`claudecluster node status\` shows which release this host runs`,
     });
   } finally {
-    forget();
+    forget?.();
   }
 }
 
@@ -119,7 +139,11 @@ const pickupMs = 2_000;
  * stay: a local operator may be rolling back a release that keeps crashing. Never throws.
  */
 export function dropRequests(own: string): void {
-  const dir = requestsOf(own);
+  dropRequestsIn(requestsOf(own));
+}
+
+/** Like `dropRequests`, for any of root's request queues. */
+export function dropRequestsIn(dir: string): void {
   quietly(() => {
     for (const name of readdirSync(dir)) {
       quietly(() => {
@@ -129,7 +153,8 @@ export function dropRequests(own: string): void {
   });
 }
 
-function readAnswer<T>(response: string): T {
+/** Returns the answer in a response, or throws its error. */
+export function readAnswer<T>(response: string): T {
   const parsed = parseAs(response, reply);
   if ('problem' in parsed)
     throw new ClusterError('internal', 'invalid response from the root helper', { seen: parsed.problem });

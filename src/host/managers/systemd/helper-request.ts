@@ -3,9 +3,13 @@
  * or options. Both sides use this module, and root treats every request as untrusted.
  */
 import { isBuildHash } from '../../../base/build-hash.ts';
+import { isServiceName } from '../../../base/service-names.ts';
 
-/** 'take-in' imports a fetched release or its Node.js, and 'settle' ends a probation. The rest are node commands. */
-export const rootCommands = ['take-in', 'activate', 'commit', 'rollback', 'verify', 'settle'] as const;
+/**
+ * 'take-in' imports a fetched release or its Node.js, 'settle' ends a probation, and 'open-service' starts a service's
+ * own request queue. The rest are node commands.
+ */
+export const rootCommands = ['take-in', 'activate', 'commit', 'rollback', 'verify', 'settle', 'open-service'] as const;
 
 export interface RootRequest {
   verb: (typeof rootCommands)[number];
@@ -19,6 +23,7 @@ export interface RootRequest {
   trialMs?: number;
   healthTimeoutMs?: number;
   bootsMax?: number;
+  service?: string;
 }
 
 /** The maximum request size, in bytes. */
@@ -46,7 +51,9 @@ const isIdentifier = (value: unknown): boolean =>
   typeof value === 'string' && /^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$/.test(value);
 const isNumber = (value: unknown): boolean => typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
 
-const fields: Record<keyof RootRequest, (value: unknown) => boolean> = {
+export type FieldCheck = (value: unknown) => boolean;
+
+export const requestFields: Record<keyof RootRequest, FieldCheck> = {
   verb: (value) => rootCommands.some((one) => one === value),
   release: isBuildHash,
   runtime: isBuildHash,
@@ -56,10 +63,18 @@ const fields: Record<keyof RootRequest, (value: unknown) => boolean> = {
   trialMs: isNumber,
   healthTimeoutMs: isNumber,
   bootsMax: isNumber,
+  service: isServiceName,
 };
 
 /** Returns the parsed request, or the reason why it is invalid. */
 export function parseRequest(text: string): RootRequest | string {
+  const request = parseFields(text, requestFields) as RootRequest | string;
+  if (typeof request === 'string') return request;
+  return (request.verb === 'open-service') === 'service' in request ? request : 'its service does not match its verb';
+}
+
+/** Returns an object that has a verb and only valid `fields`, or the reason why `text` is none. */
+export function parseFields(text: string, fields: Record<string, FieldCheck>): object | string {
   let value: unknown;
   try {
     value = JSON.parse(text);
@@ -69,9 +84,9 @@ export function parseRequest(text: string): RootRequest | string {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return 'it is not an object';
   for (const [name, given] of Object.entries(value)) {
     if (!Object.hasOwn(fields, name)) return 'it has an unknown field';
-    if (!fields[name as keyof RootRequest](given)) return `its ${name} is invalid`;
+    if (!fields[name]?.(given)) return `its ${name} is invalid`;
   }
-  return 'verb' in value ? (value as RootRequest) : 'it has no verb field';
+  return 'verb' in value ? value : 'it has no verb field';
 }
 
 /** The helper answers only files with such a name. */

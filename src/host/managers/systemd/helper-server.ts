@@ -1,14 +1,12 @@
 /**
- * The root helper's request loop. It runs the node commands that the daemon's user requests, one at a time, and writes
+ * The root helper's commands. It runs the node commands that the daemon's user requests, one at a time, and writes
  * their results. It has no network access, so the caller queries the cluster first.
  */
-import { lstatSync } from 'node:fs';
-import { uptime } from 'node:os';
+import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
-import { type Disk, quietly, writeJsonAtomic } from '../../../base/files.ts';
+import type { Disk } from '../../../base/files.ts';
 import { takeCommandLock } from '../../../base/lock.ts';
 import { nodePaths } from '../../../base/paths.ts';
-import { asClusterError, ClusterError } from '../../../errors.ts';
 import { runtimeProgram } from '../../../release/runtime.ts';
 import { partialPath } from '../../../release/store.ts';
 import { endProbation } from '../../../trial/probation-lifecycle.ts';
@@ -16,11 +14,12 @@ import { readTrial } from '../../../trial/trial-view.ts';
 import { type NodeCommandDeps, requireBuildHash } from '../../commands/context.ts';
 import { activate, commit, rollback } from '../../commands/node-commands.ts';
 import { verifyNodeReleases } from '../../commands/verify.ts';
-import { asOwner, listAsOwner, type Owner, readSmall, removeAsOwner } from './as-owner.ts';
+import type { Owner } from './as-owner.ts';
 import { copyHealthMarker, copyHolders } from './daemon-state.ts';
-import { isRequestName, parseRequest, type RootRequest, requestBytesMax, whyStale } from './helper-request.ts';
-import { answersOf, requestsOf } from './host-paths.ts';
+import { parseRequest, type RootRequest } from './helper-request.ts';
+import { hostPaths, requestsOf } from './host-paths.ts';
 import { importHostRelease, importHostRuntime } from './import-release.ts';
+import { serveQueue } from './request-queue.ts';
 import type { RootLog } from './root-ports.ts';
 
 export interface HelperDeps {
@@ -37,70 +36,10 @@ export interface HelperDeps {
   log: RootLog;
 }
 
-/** The maximum number of requests per run. systemd starts the helper again for the rest. */
-const maxRequestsPerRun = 64;
-
-/** Serves the pending requests. Returns false if one could not be removed, which restarts the helper. Never rejects. */
-export async function serveRequests(deps: HelperDeps): Promise<boolean> {
-  const { own, run, owner, commands, log } = deps;
-  const dir = requestsOf(own);
-  // Files that are still being written start with a dot.
-  const names = listAsOwner(dir, owner).filter((name) => !name.startsWith('.'));
-  let stuck = false;
-  for (const name of names.slice(0, maxRequestsPerRun)) {
-    const request = consumeRequest(dir, name, owner);
-    if (request instanceof ClusterError) log(`refused ${JSON.stringify(name.slice(0, 40))}: ${request.message}`);
-    stuck ||= request instanceof ClusterError && request.code === 'disk';
-    if (!isRequestName(name)) continue;
-    const answer = request instanceof ClusterError ? { error: request } : await answerTo(deps, request);
-    quietly(() => writeJsonAtomic(join(answersOf(run), name), answer, commands.disk));
-  }
-  return !stuck;
-}
-
-/**
- * Reads and removes a request, so that one that crashes the helper cannot do so forever. Returns an error if it is
- * invalid.
- */
-function consumeRequest(dir: string, name: string, owner: Owner): RootRequest | ClusterError {
-  const path = join(dir, name);
-  let text: string | null = null;
-  let stale = '';
-  let why = '';
-  try {
-    text = readSmall(path, owner, requestBytesMax);
-    const { mtimeMs: writtenMs } = asOwner(owner, () => lstatSync(path));
-    stale = whyStale({ writtenMs, nowMs: Date.now(), upMs: uptime() * 1_000 });
-  } catch (error) {
-    why = (error as Error).message;
-  }
-  try {
-    removeAsOwner(dir, name, owner);
-  } catch (error) {
-    return new ClusterError('disk', `a request cannot be removed: ${(error as Error).message}`);
-  }
-  if (text === null) return refusal(why);
-  if (!isRequestName(name)) return refusal('its file name is invalid');
-  const request = parseRequest(text);
-  if (typeof request === 'string') return refusal(request);
-  if (stale === '') return request;
-  return new ClusterError('unavailable', `the request has expired: ${stale}`, { next: 'try again' });
-}
-
-const refusal = (why: string): ClusterError => new ClusterError('usage', `invalid root helper request: ${why}`);
-
-async function answerTo(deps: HelperDeps, request: RootRequest): Promise<object> {
-  const { verb, updateId, release, epoch } = request;
-  const about = { ...(updateId && { updateId }), ...(release && { release }), ...(epoch !== undefined && { epoch }) };
-  try {
-    const answer = await work(deps, request);
-    deps.log(`${verb}: done`, about);
-    return { answer };
-  } catch (thrown) {
-    const error = asClusterError(thrown);
-    deps.log(`${verb}: ${error.message}`, about);
-    return { error };
-  }
+/** Serves the pending requests. See `serveQueue`. */
+export function serveRequests(deps: HelperDeps): Promise<boolean> {
+  const queue = { ...deps, dir: requestsOf(deps.own), disk: deps.commands.disk };
+  return serveQueue<RootRequest>({ ...queue, parse: parseRequest, work: (request) => work(deps, request) });
 }
 
 async function work(deps: HelperDeps, request: RootRequest): Promise<object> {
@@ -139,6 +78,9 @@ async function work(deps: HelperDeps, request: RootRequest): Promise<object> {
       const ofLeader = request.epoch === undefined ? {} : { epoch };
       return rollback(commands, { ...ofLeader, ...(updateId === '' ? {} : { updateId }) });
     }
+    case 'open-service':
+      execFileSync(join(hostPaths().package, 'service-units'), ['open', request.service ?? ''], { timeout: 30_000 });
+      return {};
     case 'verify':
       return verifyNodeReleases(commands);
     case 'settle':

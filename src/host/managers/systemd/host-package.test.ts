@@ -2,6 +2,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import manifest from '../../../../package.json' with { type: 'json' };
+import packaging from '../../../../packaging/package.json' with { type: 'json' };
 import { removeDir, tempDir } from '../../../../test/support/temp.ts';
 import { hostContract, readHostPackage } from './host-package.ts';
 
@@ -26,5 +27,6 @@ it('the host package reports the contract of the active guard', () => {
 });
 
 it('package.json and the source agree on the host contract', () => {
-  expect(manifest.claudecluster.host).toBe(hostContract);
+  expect(packaging.hostContract).toBe(hostContract);
+  expect(manifest.claudecluster.host).toBeLessThanOrEqual(hostContract);
 });

@@ -162,17 +162,22 @@ export interface DropInDeps {
 export async function setDropIn({ dropIns, disk, reload, log }: DropInDeps, dir: string | null): Promise<void> {
   try {
     const wanted = dir === null ? '' : readDropInOrEmpty(dir, log);
-    const [path, unread] = [join(dropIns, dropInFile), join(dropIns, unreadFile)];
-    if ((readTextOrNull(path) ?? '') === wanted && readTextOrNull(unread) === null) return;
-    disk.mkdir(dropIns);
-    if (readTextOrNull(unread) === null) disk.create(unread, '', 0o644);
-    removeDurable(path, disk);
-    if (wanted !== '') disk.create(path, wanted, 0o644);
-    await reload();
-    removeDurable(unread, disk);
+    await writeDropIn({ dropIns, disk, reload }, wanted);
   } catch (thrown) {
     log(`the release's ${unitConfFile} was not applied: ${String(thrown)}`);
   }
+}
+
+/** Makes `wanted` the unit's drop-in ('' removes it), and reloads systemd unless it has read that text. */
+export async function writeDropIn({ dropIns, disk, reload }: Omit<DropInDeps, 'log'>, wanted: string): Promise<void> {
+  const [path, unread] = [join(dropIns, dropInFile), join(dropIns, unreadFile)];
+  if ((readTextOrNull(path) ?? '') === wanted && readTextOrNull(unread) === null) return;
+  disk.mkdir(dropIns);
+  if (readTextOrNull(unread) === null) disk.create(unread, '', 0o644);
+  removeDurable(path, disk);
+  if (wanted !== '') disk.create(path, wanted, 0o644);
+  await reload();
+  removeDurable(unread, disk);
 }
 
 /** An earlier package may have imported the release under looser rules. The release must still be able to start. */

@@ -36,10 +36,20 @@ describe('a unit of the package', () => {
     expect(sandbox('claudecluster-self-test@.service')).toEqual(sandbox('claudecluster-task@.service'));
   });
 
+  it("runs a health check with the service's user and sandbox", () => {
+    const sandbox = (unit: string): string[] => settings(unit).slice(settings(unit).indexOf('DynamicUser=yes'));
+    expect(sandbox('claudecluster-check@.service')).toContain('User=ccs-%i');
+    expect(sandbox('claudecluster-check@.service')).toEqual(sandbox('claudecluster-service@.service'));
+  });
+
+  it("gives root's commands in a service's unit neither its environment nor its working directory", () => {
+    expect(textOf('claudecluster-service@.service')).not.toMatch(/^(Environment|WorkingDirectory)/m);
+  });
+
   it('that listens or watches is started with the node, enabled by the package, and disabled with it', () => {
     const started = textOf('claudecluster.service');
     const [installs, removes] = ['postinst', 'prerm'].map((name) => readFileSync(join(files, 'debian', name), 'utf8'));
-    for (const unit of units.filter((name) => /\.(path|socket)$/.test(name))) {
+    for (const unit of units.filter((name) => /[^@]\.(path|socket)$/.test(name))) {
       expect(started).toMatch(new RegExp(`^Wants=.*${unit}`, 'm'));
       expect(installs).toContain(unit.replace('claudecluster-', ''));
       expect(removes).toContain(unit);

@@ -1,0 +1,52 @@
+/**
+ * The files that the guard exchanges with the script `service-event`, one line of words each. Only root writes them.
+ * - plan: the guard's choice for the next start
+ * - started, ended: what systemd did
+ * - requested: the current stop is ours
+ * - marked: the release last announced in the journal
+ */
+import { join } from 'node:path';
+import { isBuildHash } from '../../base/build-hash.ts';
+import { readTextOrNull } from '../../base/files.ts';
+import type { ServiceExit, StartPlan } from '../guard/start.ts';
+
+export interface UnitStart {
+  invocation: string;
+  /** It equals `invocation` if the service started without its guard. */
+  incarnation: string;
+  release: string;
+  uid: number | null;
+  /** null while it runs. */
+  exit: ServiceExit | null;
+}
+
+export const eventFile = (events: string, name: 'plan' | 'started' | 'ended' | 'requested' | 'marked'): string =>
+  join(events, name);
+
+const wordsOf = (path: string): string[] => (readTextOrNull(path) ?? '').trim().split(' ');
+
+export const parseUid = (text = ''): number | null => (/^\d+$/.test(text) ? Number(text) : null);
+
+/** The version is untrusted and becomes part of a journal entry. */
+export function formatPlan({ incarnation, release, run }: StartPlan): string {
+  return run === null
+    ? `${incarnation} none\n`
+    : `${incarnation} ${release} ${run.spec.version.replace(/\p{C}/gu, '?')}\n`;
+}
+
+/** Returns the start that followed the guard's latest run, or null if there was none. */
+export function readUnitStart(events: string): UnitStart | null {
+  const [invocation = '', incarnation = '', release, uid] = wordsOf(eventFile(events, 'started'));
+  if (!isBuildHash(release)) return null;
+  const [ended, ...status] = wordsOf(eventFile(events, 'ended'));
+  const exit = ended === invocation ? { ...parseExit(status), incarnation } : null;
+  return { invocation, incarnation, release, uid: parseUid(uid), exit };
+}
+
+/** The last three words are systemd's SERVICE_RESULT, EXIT_CODE and EXIT_STATUS. */
+function parseExit([how, result, code, status]: string[]): ServiceExit {
+  const exitCode = code === 'exited' ? Number(status) : null;
+  const signal = code === 'killed' || code === 'dumped' ? `SIG${status}` : null;
+  if (how === 'requested' || how === 'by-hand') return { how, exitCode, signal };
+  return { how: 'itself', exitCode, signal, ...(result === 'oom-kill' && { why: 'out of memory' }) };
+}

@@ -1,0 +1,187 @@
+/**
+ * The daemon's side of services on an installed host. It needs no group and no writable path that the daemon of an
+ * older package lacks, so services work as soon as the package is upgraded.
+ * - paths.ts, events.ts, request.ts: what the daemon, root's programs and the package's scripts share
+ * - unit.ts: the guard's connection to systemd
+ * - launch.ts: the environment and the program of a service
+ * - logs.ts, journal.ts: its log
+ * - listeners.ts: its ports
+ * - programs/, on-demand.ts: the package's programs
+ */
+import { chmodSync, existsSync, readdirSync, renameSync, statSync, writeFileSync } from 'node:fs';
+import { z } from 'zod';
+import { readBootId } from '../../base/boot.ts';
+import { errno, makeDir, quietly } from '../../base/files.ts';
+import { parseAs } from '../../base/parse-as.ts';
+import { nodePaths } from '../../base/paths.ts';
+import { isServiceName } from '../../base/service-names.ts';
+import { asClusterError } from '../../errors.ts';
+import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from '../../host/managers/systemd/helper-client.ts';
+import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { LogPage } from '../../ports/services.ts';
+import { readDiskSpace } from '../../release/disk-space.ts';
+import { removeTree } from '../../release/tree.ts';
+import { createServiceInbox } from '../base.ts';
+import { readProcess, specOf } from '../guard/files.ts';
+import { describeExit } from '../guard/start.ts';
+import type { ServiceHost, ServiceProcess } from '../service-host.ts';
+import { eventFile, readUnitStart } from './events.ts';
+import { findListener } from './listeners.ts';
+import { callOnDemand } from './on-demand.ts';
+import { logsSocket, queueUnit, type ServicePaths, servicePaths, servicesOf, serviceUnit } from './paths.ts';
+import type { QueueRequest, VariablesAnswer } from './request.ts';
+
+export interface SystemdHostDeps {
+  paths: HostPaths;
+  clock: Clock;
+  /** The disk reserve, in bytes. Default: see `readDiskSpace`. */
+  reserveBytes?: number | undefined;
+}
+
+/** Root may have to copy and hash 60,000 files on a slow disk. */
+const workMs = 900_000;
+/** The time that systemd may take to start a program on a busy host. */
+const startMs = 5_000;
+const logsTimeoutMs = 30_000;
+
+/** The check's server runs as the service, so its answer is untrusted. */
+const checkResponse = z.object({ answer: z.object({ failure: z.string().max(300) }) });
+
+export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
+  const { paths: host, clock, reserveBytes } = deps;
+  const bootId = readBootId();
+  const of = (name: string): ServicePaths => servicePaths(host, name);
+  const send = createSender(deps);
+  const names = (): string[] =>
+    existsSync(servicesOf(host.base)) ? readdirSync(servicesOf(host.base)).filter(isServiceName) : [];
+  return {
+    names,
+    baseOf: (name) => of(name).base,
+    runDirOf: (name) => of(name).runDir,
+    inboxOf(name) {
+      const { inbox } = of(name);
+      createServiceInbox(inbox);
+      // rsync receives as another user of the daemon's group.
+      for (const dir of [inbox, nodePaths(inbox).releases]) chmodSync(dir, 0o750);
+      return inbox;
+    },
+    async request(name, request) {
+      await send(of(name), request);
+      if (request.verb === 'remove') await removeTree(of(name).inbox);
+    },
+    process: (name) => currentProcess(of(name), bootId, clock.nowMs()),
+    note(name, note) {
+      // A note is worthless after a reboot, so it is not synced.
+      quietly(() => {
+        const path = of(name).note;
+        writeFileSync(`${path}.new`, JSON.stringify({ ...note, seen: note.seen.slice(0, 500) }));
+        renameSync(`${path}.new`, path);
+      });
+    },
+    listener: async (name, port) => findListener('/proc/net', readUnitStart(of(name).events)?.uid ?? null, port),
+    async execCheck(name, timeoutMs) {
+      const response = await callOnDemand(
+        of(name).checkSocket,
+        `claudecluster-check@${name}`,
+        { timeoutMs },
+        timeoutMs + startMs,
+      );
+      const parsed = parseAs(response, checkResponse);
+      const failure = 'value' in parsed ? parsed.value.answer.failure : 'cannot be run';
+      return failure && `the check failed: ${failure}`;
+    },
+    async facts(name, requires) {
+      const { envFile } = of(name);
+      // Only root can read the file.
+      const set: VariablesAnswer = isAbsent(envFile)
+        ? { names: [], problem: '' }
+        : await send(of(name), { verb: 'variables' });
+      const space = await readDiskSpace(host.base, reserveBytes);
+      return {
+        missing: requires.filter((one) => !set.names.includes(one)),
+        envFile,
+        envProblem: set.problem,
+        assignsPorts: false,
+        diskAvailableBytes: Math.max(0, space.freeBytes - space.reserveBytes),
+      };
+    },
+    logs: async (query) =>
+      readAnswer<LogPage>(await callOnDemand(logsSocket(host), 'claudecluster-logs', query, logsTimeoutMs)),
+  };
+}
+
+/** False also if the daemon may not look. */
+function isAbsent(path: string): boolean {
+  try {
+    statSync(path);
+    return false;
+  } catch (error) {
+    return errno(error) === 'ENOENT';
+  }
+}
+
+/** Sends each service's requests in order. Only the first one needs the root helper, which opens the queue. */
+function createSender({ paths: { own, run }, clock }: SystemdHostDeps) {
+  const tails = new Map<string, Promise<unknown>>();
+  // Someone may have stopped the queue of these services.
+  const unanswered = new Set<string>();
+  const deliver = async <T extends object>(
+    { name, requests, openMark }: ServicePaths,
+    request: QueueRequest,
+  ): Promise<T> => {
+    try {
+      // If this fails, writing the request reports the reason.
+      quietly(() => makeDir(requests));
+      // Any request that is still there came from an earlier daemon.
+      dropRequestsIn(requests);
+      if (unanswered.delete(name) || !existsSync(openMark))
+        await callRootHelper({ own, run, clock }, { verb: 'open-service', service: name });
+      return await callQueue<T>(
+        { run: servicesOf(run), clock },
+        { dir: requests, unit: queueUnit(name), workMs },
+        request,
+      );
+    } catch (thrown) {
+      if (asClusterError(thrown).code === 'service-manager') unanswered.add(name);
+      throw thrown;
+    }
+  };
+  return <T extends object>(paths: ServicePaths, request: QueueRequest): Promise<T> => {
+    const answer = Promise.resolve(tails.get(paths.name)).then(() => deliver<T>(paths, request));
+    const forget = (): boolean => tails.get(paths.name) === tail && tails.delete(paths.name);
+    const tail = answer.then(forget, forget);
+    tails.set(paths.name, tail);
+    return answer;
+  };
+}
+
+/** Combines the guard's record with what systemd has done since. */
+function currentProcess(
+  { name, base, runDir, events }: ServicePaths,
+  bootId: string,
+  nowMs: number,
+): ServiceProcess | null {
+  const start = readUnitStart(events);
+  let latest: ServiceProcess | null = readProcess({ base, runDir, bootId });
+  if (start !== null && start.incarnation === start.invocation) {
+    const { incarnation, release } = start;
+    const writtenMs = statSync(eventFile(events, 'started'), { throwIfNoEntry: false })?.mtimeMs ?? Date.now();
+    const startedAtMs = nowMs - Math.max(0, Math.round(Date.now() - writtenMs));
+    latest = {
+      incarnation,
+      release,
+      state: 'running',
+      why: '',
+      startedAtMs,
+      port: specOf(base, release)?.port ?? null,
+    };
+  }
+  if (latest?.state !== 'running') return latest;
+  if (start?.incarnation !== latest.incarnation) {
+    const why = `systemd has not started it; see systemctl status ${serviceUnit(name)}`;
+    return nowMs - latest.startedAtMs < startMs ? latest : { ...latest, state: 'exited', why };
+  }
+  if (start.exit === null) return latest;
+  return { ...latest, state: start.exit.how === 'by-hand' ? 'stopped' : 'exited', why: describeExit(start.exit) };
+}

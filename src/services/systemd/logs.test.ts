@@ -1,0 +1,88 @@
+import { expect, it } from 'vitest';
+import type { LogQuery } from '../../ports/services.ts';
+import { isBefore, type Journal } from './journal.ts';
+import { readServiceLog } from './logs.ts';
+
+const [one, two] = ['1'.repeat(64), '2'.repeat(64)];
+const line = (MESSAGE: unknown) => ({ MESSAGE, _UID: '7', _SYSTEMD_UNIT: 'claudecluster-service@shop.service' });
+const mark = (release: string) => ({
+  ...line('mark'),
+  _UID: '0',
+  CLAUDECLUSTER_SERVICE: 'shop',
+  CLAUDECLUSTER_MARK: `${release} 7 v${release[0]}`,
+});
+
+/** Reads a journal that has one of `rows` per second. */
+function read(rows: Record<string, unknown>[], query: Partial<LogQuery> = {}) {
+  const journal: Journal = ({ matches, from, reverse, count }) => {
+    const all = rows.map((row, at) => ({
+      cursor: `s=1;i=${at.toString(16)};b=1;m=1;t=1`,
+      fields: { ...row, __REALTIME_TIMESTAMP: `${at}000000` },
+    }));
+    const groups = matches
+      .join(' ')
+      .split(' + ')
+      .map((group) => group.split(' '));
+    const isMatch = (fields: Record<string, unknown>): boolean =>
+      groups.some((group) =>
+        group.map((term) => term.replace(/=.*/, '')).every((key) => group.includes(`${key}=${fields[key]}`)),
+      );
+    if (reverse) all.reverse();
+    const rest = all.slice(from === undefined ? 0 : all.findIndex(({ cursor }) => cursor === from));
+    return { entries: rest.filter(({ fields }) => isMatch(fields)).slice(0, count), cut: false };
+  };
+  const page = readServiceLog(
+    { journal, events: '/nonexistent', nowMs: rows.length * 1_000 },
+    { service: 'shop', limit: 100, ...query },
+  );
+  return { ...page, texts: page.lines.map(({ version, text }) => `${version} ${text}`) };
+}
+
+const rolledBack = [mark(one), line('a'), mark(two), ...[...'bcdef'].map(line), mark(one), line('g')];
+
+it.each<[Partial<LogQuery>, string[]]>([
+  [{ limit: 2 }, ['v2 f', 'v1 g']],
+  [{ limit: 2, release: one }, ['v1 a', 'v1 g']],
+  [{ limit: 2, release: two }, ['v2 e', 'v2 f']],
+  [{ release: '3'.repeat(64) }, []],
+  [{ sinceMs: 3_000 }, ['v2 f', 'v1 g']],
+])('the log of a rolled-back service answers %j', (query, texts) => {
+  expect(read(rolledBack, query).texts).toEqual(texts);
+});
+
+it('following a log from before its first line returns each line once', () => {
+  const texts: string[] = [];
+  for (let page = { ...read([]), more: true }; page.more; texts.push(...page.texts))
+    page = read(rolledBack, { cursor: page.cursor, limit: 1 });
+  expect(texts).toEqual(['v1 a', 'v2 b', 'v2 c', 'v2 d', 'v2 e', 'v2 f', 'v1 g']);
+  expect(read([...rolledBack, line('h')], { cursor: read(rolledBack).cursor }).texts).toEqual(['v1 h']);
+});
+
+it('only root marks a release, and only the service writes its lines', () => {
+  const bare = { SYSLOG_IDENTIFIER: 'ccs-shop', _UID: '7', MESSAGE: 'exited at once' };
+  const rows = [
+    mark(one),
+    { ...mark(two), _UID: '7' },
+    bare,
+    { ...bare, _UID: '8' },
+    { ...bare, _SYSTEMD_UNIT: 'other.service' },
+  ];
+  expect(read(rows).texts).toEqual(['v1 exited at once']);
+});
+
+it('a coloured line keeps its text and its release after the journal deleted its mark', () => {
+  const rows = [line([...Buffer.from('\x1b[1mé')]), { ...mark(two), CLAUDECLUSTER_PREVIOUS: `${one} 7 v1` }];
+  expect(read(rows).texts).toEqual(['v1 \x1b[1mé']);
+});
+
+it('a page of long lines has at most a megabyte', () => {
+  expect(read(Array(50).fill(line('x'.repeat(48_000)))).lines).toHaveLength(20);
+});
+
+it('an invalid log cursor is refused', () => {
+  expect(() => read([], { cursor: '--system' })).toThrow('invalid log cursor');
+});
+
+it('journal entries keep their order when the clock is set back', () => {
+  expect(isBefore('s=1;i=9;b=1;m=1;t=9', 's=2;i=1;b=1;m=2;t=1')).toBe(true);
+});

@@ -1,0 +1,31 @@
+/** `service-check.js NAME` runs the release's `exec` check for the daemon, which chooses only the time limit. */
+import { createTail } from '../../../base/process-output.ts';
+import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
+import { runTask } from '../../../host/tasks/run.ts';
+import { expandArgv } from '../../spec.ts';
+import { readLaunch, whyNotRunnable } from '../launch.ts';
+import { serveOnDemand } from '../on-demand.ts';
+
+let wasFailing = false;
+
+/** Returns '' or why the check failed. Viewers see that text, so the check's output goes only to the log, once per outage. */
+async function check(timeoutMs: number): Promise<string> {
+  const { cwd, spec, env } = readLaunch(hostPaths(), process.argv[2] ?? '');
+  if (spec.health.kind !== 'exec') return 'the running release has no check command';
+  const argv = expandArgv(spec.health.argv, env);
+  const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
+  if (why !== '') return `cannot be run: ${why}`.slice(0, 300);
+  const output = createTail(1_000);
+  const deps = { base: cwd, ownArgv: ['/usr/bin/claudecluster'], killAfterMs: 100 };
+  const status = await runTask(deps, { argv, env, timeoutMs }, { onStdout: output.add, onStderr: output.add });
+  const failing = status.exitCode !== 0 || status.timedOut;
+  const lines = failing && !wasFailing ? output.text().split('\n').filter(Boolean).slice(-5) : [];
+  for (const line of lines) process.stdout.write(`health check: ${line}\n`);
+  wasFailing = failing;
+  if (!failing) return '';
+  if (status.timedOut) return `no result within ${timeoutMs} ms`;
+  if (status.spawnError !== '') return 'cannot be run';
+  return status.signal === null ? `exit code ${status.exitCode}` : `killed by ${status.signal}`;
+}
+
+serveOnDemand(async (request) => ({ failure: await check(Number((request as { timeoutMs?: unknown }).timeoutMs)) }));

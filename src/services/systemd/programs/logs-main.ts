@@ -1,0 +1,22 @@
+/** Answers the daemon's log queries. It can read the whole journal, and returns only the lines of services. */
+import { ClusterError } from '../../../errors.ts';
+import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
+import type { LogQuery } from '../../../ports/services.ts';
+import { isCount, isText } from '../../../trial/trial-file.ts';
+import { createJournal } from '../journal.ts';
+import { readServiceLog } from '../logs.ts';
+import { serveOnDemand } from '../on-demand.ts';
+import { servicePaths } from '../paths.ts';
+
+const journal = createJournal(10_000);
+
+function isQuery(value: unknown): value is LogQuery {
+  const { service, release = '', cursor = '', sinceMs = 0, limit } = Object(value) as Record<string, unknown>;
+  return [service, release, cursor].every((text) => isText(text, 300)) && typeof sinceMs === 'number' && isCount(limit);
+}
+
+serveOnDemand(async (query) => {
+  if (!isQuery(query)) throw new ClusterError('usage', 'invalid log query');
+  const { events } = servicePaths(hostPaths(), query.service);
+  return readServiceLog({ journal, events, nowMs: Date.now() }, query);
+});

@@ -1,0 +1,120 @@
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { afterAll, expect, it } from 'vitest';
+import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import { switchLink } from '../../base/files.ts';
+import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import { createServiceBase } from '../base.ts';
+import { addServiceRelease } from '../testing/service-tree.ts';
+import { eventFile } from './events.ts';
+import { createSystemdHost } from './host.ts';
+import { whyNotRunnable } from './launch.ts';
+import { findListener } from './listeners.ts';
+import { servicePaths } from './paths.ts';
+import { parseQueueRequest } from './request.ts';
+import { createSystemdGuard, formatLimits, prepareStart } from './unit.ts';
+
+const root = tempDir('systemd-service');
+afterAll(() => removeDir(root));
+
+/** A service with one installed release, which systemd has started. */
+async function started(name: string, spec: Partial<ServiceSpec> = {}) {
+  const host = hostPaths(root);
+  const paths = servicePaths(host, name);
+  mkdirSync(dirname(paths.base), { recursive: true });
+  createServiceBase(paths.base);
+  const release = addServiceRelease(paths.base, { name, ...spec });
+  switchLink(join(paths.base, 'dist'), `releases/${release}`);
+  const calls: string[] = [];
+  const done = async (): Promise<void> => {};
+  const guard = createSystemdGuard(
+    host,
+    paths,
+    { verify: done, import: done, prune: done, removeAll: done },
+    async ([verb = '']) => {
+      calls.push(verb);
+      return 'MainPID=42\nActiveState=inactive\n';
+    },
+  );
+  const prepare = () => prepareStart(guard, () => {});
+  await prepare();
+  const [incarnation] = readFileSync(eventFile(paths.events, 'plan'), 'utf8').split(' ');
+  const write = (file: 'started' | 'ended', text: string) => writeFileSync(eventFile(paths.events, file), `${text}\n`);
+  write('started', `inv ${incarnation} ${release} 7`);
+  const latest = () => createSystemdHost({ paths: host, clock: guard.clock }).process(name);
+  return { guard, calls, release, incarnation, prepare, write, latest };
+}
+
+it('the daemon sees how a service ended before the guard runs again', async () => {
+  const { write, latest } = await started('ends');
+  for (const [ended, state, why] of [
+    ['earlier itself exit-code exited 1', 'running', ''],
+    ['inv itself exit-code exited 3', 'exited', 'exit code 3'],
+    ['inv itself oom-kill killed KILL', 'exited', 'out of memory'],
+    ['inv by-hand success killed TERM', 'stopped', 'stopped by hand'],
+  ] as const) {
+    write('ended', ended);
+    expect(latest()).toMatchObject({ state, why });
+  }
+});
+
+it('`systemctl start` of a running service is no new start', async () => {
+  const { prepare, latest, incarnation } = await started('runs');
+  await prepare();
+  expect(latest()).toMatchObject({ incarnation, state: 'running' });
+});
+
+it('a start without the guard is a new incarnation', async () => {
+  const { write, latest, release } = await started('unguarded');
+  write('started', `next next ${release} 7`);
+  expect(latest()).toMatchObject({ incarnation: 'next', release, state: 'running' });
+});
+
+it('unchanged limits need no second reload, and a restart clears the start limit', async () => {
+  const { write, prepare, calls, guard } = await started('limited', { limits: { tasks: 20 } });
+  write('ended', 'inv itself exit-code exited 1');
+  await prepare();
+  await guard.unit.restart();
+  expect(calls).toEqual(['daemon-reload', 'show', 'reset-failed', 'restart']);
+  expect(formatLimits({ stopMs: 30_000, limits: {} })).toBe('');
+  expect(formatLimits({ stopMs: 2_000, limits: { cpuPercent: 50 } })).toBe(
+    '[Service]\nTimeoutStopSec=2000ms\nCPUQuota=50%\n',
+  );
+});
+
+it.each([
+  { verb: 'constructor' },
+  { verb: 'import' },
+  { verb: 'import', release: '../x' },
+  { verb: 'remove', service: 'other' },
+  [],
+])("a service's queue refuses %j", (request) =>
+  expect(parseQueueRequest(JSON.stringify(request))).toBeTypeOf('string'),
+);
+
+it('a port belongs to the service only if no other user can answer its checks', () => {
+  const row = (address: string, uid: number, state = '0A') =>
+    ` 0: ${address} 00000000:0000 ${state} 0:0 0:0 0 ${uid} 0 1\n`;
+  const rows = [
+    row('0100007F:0001', 7),
+    row('0100000A:0001', 8),
+    row('0100000A:0002', 7),
+    row('0100007F:0002', 8),
+    row('0100007F:0003', 7, '01'),
+  ];
+  writeFileSync(join(root, 'tcp'), `  sl  local_address rem_address   st\n${rows.join('')}`);
+  expect([1, 2, 3].map((port) => findListener(root, 7, port).owner)).toEqual(['service', 'other', 'nobody']);
+  expect(findListener(root, 7, 3).ownPorts).toEqual([1, 2]);
+});
+
+it.each([
+  ['./app', '#!/bin/sh\n', /^$/],
+  ['./app', '#!/bin/sh\r\n', /Windows line endings/],
+  ['./app', '#!/home/nobody/.pyenv/python\n', /interpreter.*cannot access \/home/],
+  ['app', '', /Write \.\/app/],
+  ['no-such-program', '', /not found in PATH/],
+])('the launcher explains whether %s with %j can run', (program, text, why) => {
+  writeFileSync(join(root, 'app'), text, { mode: 0o755 });
+  expect(whyNotRunnable(program, root, '/usr/bin')).toMatch(why);
+});

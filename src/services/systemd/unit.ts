@@ -1,0 +1,171 @@
+/** Connects the guard of a service (../guard/) to systemd. It runs as root. */
+import { rmSync, statfsSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { readBootId } from '../../base/boot.ts';
+import { quietly, writeTextAtomic } from '../../base/files.ts';
+import { takeCommandLock } from '../../base/lock.ts';
+import { readSmall } from '../../host/managers/systemd/as-owner.ts';
+import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { createHostDisk, type RootLog, rootClock } from '../../host/managers/systemd/root-ports.ts';
+import { type Systemctl, showUnit, systemctl } from '../../host/managers/systemd/systemctl.ts';
+import { writeDropIn } from '../../host/managers/systemd/unit-conf.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import { envFacts } from '../env-file.ts';
+import type { ServiceGuardDeps, ServiceReleases, UnitFacts } from '../guard/deps.ts';
+import { readProcess } from '../guard/files.ts';
+import { openTrial } from '../guard/instance.ts';
+import { afterExit, beforeStart } from '../guard/start.ts';
+import { eventFile, formatPlan, readUnitStart } from './events.ts';
+import { createJournal } from './journal.ts';
+import { findListener } from './listeners.ts';
+import { readServiceLog } from './logs.ts';
+import { type ServicePaths, serviceUnit, startUnit, watchUnit } from './paths.ts';
+
+export interface SystemdGuard extends ServiceGuardDeps {
+  paths: ServicePaths;
+  systemctl: Systemctl;
+}
+
+/** The start and stop timeouts of claudecluster-start@.service together. */
+const guardTimeoutMs = 11_000;
+/** TimeoutStopSec of claudecluster-service@.service. */
+const templateStopMs = 30_000;
+/** A rollback before a start reads the journal, and must end within the guard's timeout. */
+const journalTimeoutMs = 2_000;
+const noteBytesMax = 8_000;
+const fullBelowBytes = 1 << 20;
+const noStatus = { exitCode: null, signal: null };
+
+/** Throws errno errors if /run is not writable. */
+export function createSystemdGuard(
+  host: HostPaths,
+  paths: ServicePaths,
+  releases: ServiceReleases,
+  run: Systemctl = systemctl,
+): SystemdGuard {
+  const { name: service, base, runDir, events } = paths;
+  const disk = createHostDisk();
+  for (const dir of [runDir, events]) disk.mkdir(dir);
+  const guard: SystemdGuard = {
+    service,
+    base,
+    runDir,
+    paths,
+    disk,
+    releases,
+    bootId: readBootId(),
+    clock: rootClock,
+    systemctl: run,
+    unit: {
+      restart: () => restart(guard),
+      watch: async () => void (await run(['start', watchUnit(service)])),
+      refresh: () => refresh(guard),
+      logTail(release) {
+        const source = { journal: createJournal(journalTimeoutMs), events, nowMs: Date.now() };
+        return readServiceLog(source, { service, release, limit: 50 }).lines.map((line) => line.text);
+      },
+      // The owner of the daemon's directory is the daemon's user. Looking it up by name would start a process.
+      readNote: () => readSmall(paths.note, statSync(host.own), noteBytesMax),
+      facts: (spec) => readFacts(paths, spec),
+    },
+  };
+  return guard;
+}
+
+function readFacts({ base, envFile, events }: ServicePaths, { requires, env, port }: ServiceSpec): UnitFacts {
+  const { bavail, bsize, files, ffree } = statfsSync(base);
+  const diskFull = bavail * bsize < fullBelowBytes || (files > 0 && ffree === 0);
+  const facts: UnitFacts = { ...envFacts(envFile, requires, env), diskFull };
+  quietly(() => {
+    const uid = readUnitStart(events)?.uid ?? null;
+    // This process has a private network. Process 1 has the host's.
+    if (port !== null && uid !== null) facts.portTaken = findListener('/proc/1/net', uid, port).owner === 'other';
+  });
+  return facts;
+}
+
+const stateOf = async (guard: SystemdGuard, unit: string): Promise<string> =>
+  (await showUnit(guard.systemctl, unit, ['ActiveState'])).ActiveState;
+
+async function restart(guard: SystemdGuard): Promise<void> {
+  const { service, clock, paths, disk } = guard;
+  // A restart would join a running guard, which may have read the state before our change.
+  const until = clock.nowMs() + guardTimeoutMs;
+  while ((await stateOf(guard, startUnit(service))) === 'activating' && clock.nowMs() < until) await clock.sleep(50);
+  // This clears a start limit that an operator has added. It fails for a unit that is not loaded.
+  await guard.systemctl(['reset-failed', serviceUnit(service)]).catch(() => '');
+  quietly(() => writeTextAtomic(eventFile(paths.events, 'requested'), '', disk));
+  await guard.systemctl(['restart', '--no-block', serviceUnit(service)]);
+}
+
+/** Keeps a late record of an exit from overwriting the next start. A stuck lock never prevents a start. */
+async function withProcessLock<T>({ paths, clock }: SystemdGuard, work: () => T): Promise<T> {
+  const unlock = await takeCommandLock(join(paths.runDir, 'process.lock'), 'a start or an exit', clock, 2_000).catch(
+    () => null,
+  );
+  try {
+    return work();
+  } finally {
+    unlock?.();
+  }
+}
+
+/** Records an exit. A start that systemd refused during a trial does not count, and is repeated. */
+async function refresh(guard: SystemdGuard): Promise<void> {
+  const latest = readProcess(guard);
+  if (latest?.state !== 'running') return;
+  const start = readUnitStart(guard.paths.events);
+  const { incarnation } = latest;
+  if (start !== null) {
+    const { exit } = start;
+    if (exit !== null) await withProcessLock(guard, () => afterExit(guard, exit));
+    return;
+  }
+  const { ActiveState: state, Job: job } = await showUnit(guard.systemctl, serviceUnit(guard.service), [
+    'ActiveState',
+    'Job',
+  ]);
+  if (job !== '' || !['failed', 'inactive'].includes(state) || readUnitStart(guard.paths.events) !== null) return;
+  // `systemctl stop` cancels a start that waits for its guard.
+  const how = state === 'failed' ? 'never-ran' : 'by-hand';
+  await withProcessLock(guard, () => afterExit(guard, { ...noStatus, how, incarnation }));
+  if (how === 'never-ran' && openTrial(guard.base) !== null) await restart(guard);
+}
+
+/** Runs before each start: records the last exit, runs the guard, and applies the limits of the selected release. */
+export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<void> {
+  const { paths, disk, service } = guard;
+  const last = readUnitStart(paths.events);
+  // `systemctl start` runs the guard even if the service is running.
+  if (last?.exit === null) {
+    const { MainPID: pid } = await showUnit(guard.systemctl, serviceUnit(service), ['MainPID']);
+    if (Number(pid) > 0) return;
+  }
+  const plan = await withProcessLock(guard, () => {
+    rmSync(eventFile(paths.events, 'plan'), { force: true });
+    afterExit(guard, last?.exit ?? { ...noStatus, how: last === null ? 'never-ran' : 'itself' });
+    const next = beforeStart(guard);
+    for (const name of ['started', 'ended', 'requested'] as const)
+      rmSync(eventFile(paths.events, name), { force: true });
+    writeTextAtomic(eventFile(paths.events, 'plan'), formatPlan(next), disk);
+    return next;
+  });
+  const outcome = plan.run === null ? `not starting: ${plan.why}` : `starting ${plan.run.spec.version}`;
+  for (const note of [...plan.notes, outcome]) log(note, { release: plan.release });
+  const reload = (): Promise<string> => guard.systemctl(['daemon-reload']);
+  await writeDropIn({ dropIns: paths.dropIns, disk, reload }, plan.run === null ? '' : formatLimits(plan.run.spec));
+}
+
+/** The drop-in for a release, which has only numbers. It is '' if the template's defaults apply. */
+export function formatLimits({ stopMs, limits }: Pick<ServiceSpec, 'stopMs' | 'limits'>): string {
+  const { memoryBytes, cpuPercent, tasks, openFiles } = limits;
+  const lines = [
+    // The stop time also limits `service-event ended`, which needs a moment on a busy host.
+    stopMs !== templateStopMs && `TimeoutStopSec=${Math.max(stopMs, 1_000)}ms`,
+    memoryBytes && `MemoryMax=${memoryBytes}\nMemorySwapMax=0`,
+    cpuPercent && `CPUQuota=${cpuPercent}%`,
+    tasks && `TasksMax=${tasks}`,
+    openFiles && `LimitNOFILE=${openFiles}`,
+  ].filter(Boolean);
+  return lines.length === 0 ? '' : `[Service]\n${lines.join('\n')}\n`;
+}
