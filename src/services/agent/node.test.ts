@@ -225,6 +225,7 @@ describe('a committed service', () => {
   it('costs six checks a minute and no heartbeat', async () => {
     const { deploy, clock, probe, touch } = setUp();
     await deploy();
+    await clock.pass(15_000); // Idle checks first fall into step with those of other services.
     vi.clearAllMocks();
     await clock.pass(60_000);
     expect(probe).toHaveBeenCalledTimes(6);
