@@ -81,6 +81,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
     },
     listener: async (name, port) => findListener('/proc/net', readUnitStart(of(name).events)?.uid ?? null, port),
     async execCheck(name, timeoutMs) {
+      if (readUnitStart(of(name).events)?.exit !== null) return 'the service is not running';
       const response = await callOnDemand(
         of(name).checkSocket,
         `claudecluster-check@${name}`,

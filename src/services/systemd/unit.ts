@@ -112,7 +112,8 @@ async function withProcessLock<T>({ paths, clock }: SystemdGuard, work: () => T)
 
 /** Records an exit. A start that systemd refused during a trial does not count, and is repeated. */
 async function refresh(guard: SystemdGuard): Promise<void> {
-  const latest = readProcess(guard);
+  // Wait for a guard that is preparing a start. Joining its rollback would record the next process as evidence.
+  const latest = await withProcessLock(guard, () => readProcess(guard));
   if (latest?.state !== 'running') return;
   const start = readUnitStart(guard.paths.events);
   const { incarnation } = latest;
