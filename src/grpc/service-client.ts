@@ -22,6 +22,25 @@ export function lacksServices(error: unknown): boolean {
   return error instanceof ClusterError && error.code === 'refused' && isUnknownCall(error);
 }
 
+const refusalMs = 30_000;
+
+/**
+ * Repeats the refusal of an older cluster for a while. Finding it out asks every node, including those that time out,
+ * which would stall each refresh of `status --watch` and of the page.
+ */
+export function rememberRefusal<T>(read: () => Promise<T>, nowMs = () => performance.now()): () => Promise<T> {
+  let last: { error: unknown; untilMs: number } | null = null;
+  return async () => {
+    if (last !== null && nowMs() < last.untilMs) throw last.error;
+    try {
+      return await read();
+    } catch (error) {
+      if (lacksServices(error)) last = { error, untilMs: nowMs() + refusalMs };
+      throw error;
+    }
+  };
+}
+
 export function createServiceClient(deps: ServiceClientDeps): ServiceControl {
   const { failover, callTimeoutMs: timeoutMs, planTimeoutMs } = deps;
   const { ListServices, GetService, CreateService, PlanDeployment, StartDeployment } = deps.proto.cluster;
@@ -33,7 +52,7 @@ export function createServiceClient(deps: ServiceClientDeps): ServiceControl {
   };
   const ask: FailoverClient['ask'] = (question) => failover.ask(question).catch(explain);
   return {
-    list: () => ask({ method: ListServices, request: {}, read: readServiceViews, timeoutMs }),
+    list: rememberRefusal(() => ask({ method: ListServices, request: {}, read: readServiceViews, timeoutMs })),
     show: (service) => ask({ method: GetService, request: { service }, read: readServiceDetail, timeoutMs }),
     create: (service, by) => ask({ method: CreateService, request: { service, by }, read: () => {}, timeoutMs }),
     plan: (request) =>
