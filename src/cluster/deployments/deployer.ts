@@ -11,11 +11,12 @@ import type { UpdateRecord } from '../update/record.ts';
 import { createStallLogger } from '../updater.ts';
 import type { Definition } from './definition.ts';
 import { createInstanceExecutor } from './execute.ts';
-import { type DeployInput, type GatherDeps, gather } from './gather.ts';
+import { type GatherDeps, gather } from './gather.ts';
 import { createInstanceObserver, untilSoakedMs } from './observe.ts';
 import { deploymentRules } from './plan.ts';
 import { newDeployment, preflight } from './preflight.ts';
 import { createReconciler, type Snapshot } from './reconcile.ts';
+import type { DeployInput } from './refusals.ts';
 import type { DeployRequest } from './service-api.ts';
 
 export interface Deployer {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { record as anUpdate, observation } from '../../../test/scenarios/sample-record.ts';
+import { fakeServices, runningShop } from '../../../test/support/fake-services.ts';
 import { createJournal } from '../journal/journal.ts';
-import { fakeServices, runningShop } from '../testing/fake-services.ts';
 import { plan } from '../update/plan.ts';
 import { currentTask, type TaskPhase, type UpdateRecord } from '../update/record.ts';
 import type { DeployRequest } from './service-api.ts';

@@ -3,12 +3,10 @@ import pMap from 'p-map';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { asClusterError, isTransient } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import type { HostFacts, InstanceReport, Placement } from '../../ports/services.ts';
+import type { HostFacts } from '../../ports/services.ts';
 import { emptyReleaseRef } from '../../services/base.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import type { Journal } from '../journal/journal.ts';
-import type { QuarantineEntry } from '../journal/quarantine.ts';
-import type { UpdateRecord } from '../update/record.ts';
 import { refusal } from '../update/refusals.ts';
 import type { Refusal } from '../update/request.ts';
 import {
@@ -28,32 +26,10 @@ import {
   readMembers,
   summaryOf,
 } from './deps.ts';
-import { refuseOlderNodes } from './refusals.ts';
+import { type DeployInput, refuseOlderNodes } from './refusals.ts';
 import type { DeployRequest } from './service-api.ts';
 import { checkOwnUpdate } from './service-journal.ts';
 import { defaultTiming } from './tasks.ts';
-
-export interface DeployInput {
-  request: DeployRequest;
-  /** The nodes that the leader brings up to date on its own, or null for a user's request. */
-  stragglers: ReadonlySet<string> | null;
-  self: string;
-  members: NodeInfo[];
-  /** null if the service does not exist. */
-  definition: Definition | null;
-  others: Definition[];
-  running: UpdateRecord | null;
-  target: KnownRelease;
-  hosts: Placement;
-  blocked: QuarantineEntry | null;
-  /** By nodeId. A node without a report counts as offline. */
-  reports: Map<string, InstanceReport>;
-  facts: Map<string, HostFacts>;
-  /** The nodes that have the target on disk. */
-  sources: string[];
-  /** The reasons why no plan can be made. The hosts were not asked if there is one. */
-  obstacles: Refusal[];
-}
 
 export interface GatherDeps extends DeploymentsDeps {
   definitions(): Promise<Definition[]>;

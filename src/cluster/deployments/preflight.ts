@@ -12,8 +12,7 @@ import { isDown, type NodeTask, type ReleaseTiming, type UpdateRecord } from '..
 import { refusal } from '../update/refusals.ts';
 import { findRelease, refOf } from './definition.ts';
 import { hasInstance, isOnline } from './deps.ts';
-import type { DeployInput } from './gather.ts';
-import { refuseDeployment } from './refusals.ts';
+import { type DeployInput, refuseDeployment } from './refusals.ts';
 import type { DeployPlan, PlannedHost } from './service-api.ts';
 import { defaultTiming, limitsOf } from './tasks.ts';
 

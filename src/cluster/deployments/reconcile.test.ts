@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
+import { runningShop } from '../../../test/support/fake-services.ts';
 import { keys } from '../../base/store-keys.ts';
-import { runningShop } from '../testing/fake-services.ts';
 
 describe('between deployments the leader', () => {
   it('asks no host while nothing differs, and leaves an instance that was stopped by hand', async () => {

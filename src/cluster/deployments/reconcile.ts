@@ -18,8 +18,9 @@ import {
 } from './definition.ts';
 import { concurrency, hasInstance, isOnline, pollReports, summaryOf } from './deps.ts';
 import { type Correction, findCorrection } from './drift.ts';
-import { type DeployInput, type GatherDeps, gather, inspectTimeoutMs } from './gather.ts';
+import { type GatherDeps, gather, inspectTimeoutMs } from './gather.ts';
 import { preflight } from './preflight.ts';
+import type { DeployInput } from './refusals.ts';
 
 /** Delay before a node is checked again, by the number of its failed attempts, ms. */
 const retryMs = [10_000, 60_000, 600_000];

@@ -1,13 +1,38 @@
 /** Every reason why a deployment cannot begin, each with its remedy (P8). Pure. */
 import type { NodeInfo } from '../../ports/membership.ts';
+import type { HostFacts, InstanceReport, Placement } from '../../ports/services.ts';
 import { matchesPlacement } from '../../services/spec.ts';
+import type { QuarantineEntry } from '../journal/quarantine.ts';
 import { servicesProtocol } from '../update/features.ts';
+import type { UpdateRecord } from '../update/record.ts';
 import { refusal } from '../update/refusals.ts';
 import type { Refusal } from '../update/request.ts';
-import { findRelease } from './definition.ts';
+import { type Definition, findRelease, type KnownRelease } from './definition.ts';
 import { hasInstance, summaryOf } from './deps.ts';
-import type { DeployInput } from './gather.ts';
-import type { PlannedHost } from './service-api.ts';
+import type { DeployRequest, PlannedHost } from './service-api.ts';
+
+/** Everything that the plan of a deployment depends on. gather.ts collects it. */
+export interface DeployInput {
+  request: DeployRequest;
+  /** The nodes that the leader brings up to date on its own, or null for a user's request. */
+  stragglers: ReadonlySet<string> | null;
+  self: string;
+  members: NodeInfo[];
+  /** null if the service does not exist. */
+  definition: Definition | null;
+  others: Definition[];
+  running: UpdateRecord | null;
+  target: KnownRelease;
+  hosts: Placement;
+  blocked: QuarantineEntry | null;
+  /** By nodeId. A node without a report counts as offline. */
+  reports: Map<string, InstanceReport>;
+  facts: Map<string, HostFacts>;
+  /** The nodes that have the target on disk. */
+  sources: string[];
+  /** The reasons why no plan can be made. The hosts were not asked if there is one. */
+  obstacles: Refusal[];
+}
 
 /** The first contract of the host package that runs services. */
 const servicesContract = 2;

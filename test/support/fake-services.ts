@@ -1,12 +1,16 @@
 /** A cluster for unit tests of deployments: a store in memory, a stepped clock, and hosts that follow a script. */
 import { createHash } from 'node:crypto';
-import { steppedClock } from '../../../test/support/stepped-clock.ts';
-import { keys } from '../../base/store-keys.ts';
-import { ClusterError } from '../../errors.ts';
-import type { TrialView } from '../../ports/agent.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { Logger } from '../../ports/logger.ts';
-import type { NodeInfo } from '../../ports/membership.ts';
+import { keys } from '../../src/base/store-keys.ts';
+import type { Control } from '../../src/cluster/control/control-api.ts';
+import { createDeployments } from '../../src/cluster/deployments/deployments.ts';
+import type { DeployRequest } from '../../src/cluster/deployments/service-api.ts';
+import { memoryStore } from '../../src/cluster/testing/memory-store.ts';
+import { isEnded, type UpdateRecord } from '../../src/cluster/update/record.ts';
+import { ClusterError } from '../../src/errors.ts';
+import type { TrialView } from '../../src/ports/agent.ts';
+import type { Clock } from '../../src/ports/clock.ts';
+import type { Logger } from '../../src/ports/logger.ts';
+import type { NodeInfo } from '../../src/ports/membership.ts';
 import type {
   Excuse,
   HostFacts,
@@ -18,13 +22,9 @@ import type {
   ServiceRelease,
   ServiceRollback,
   ServiceSpec,
-} from '../../ports/services.ts';
-import { emptyRelease, emptyReleaseRef } from '../../services/base.ts';
-import type { Control } from '../control/control-api.ts';
-import { createDeployments } from '../deployments/deployments.ts';
-import type { DeployRequest } from '../deployments/service-api.ts';
-import { isEnded, type UpdateRecord } from '../update/record.ts';
-import { memoryStore } from './memory-store.ts';
+} from '../../src/ports/services.ts';
+import { emptyRelease, emptyReleaseRef } from '../../src/services/base.ts';
+import { steppedClock } from './stepped-clock.ts';
 
 interface Instance {
   installed: string;
