@@ -54,7 +54,7 @@ export function refuseRunningServices(
     (host.process(name)?.state ?? 'stopped') !== 'stopped' || openTrialOf(host.baseOf(name)) !== null;
   const running = host.names().filter(runs);
   if (status === null && running.length > 0) {
-    const next = `systemctl disable --now ${running.map((name) => `claudecluster-service@${name}`).join(' ')}`;
+    const next = `systemctl stop ${running.map((name) => `claudecluster-service@${name}`).join(' ')}`;
     const message = `${nodeId} was removed from the cluster, but still runs ${running.join(', ')}`;
     throw new ClusterError('refused', message, { nodeId, next });
   }

@@ -7,6 +7,7 @@ import { type Context, jsonLine } from '../../front/context.ts';
 import { clean, line, paintAll } from '../../front/render/text.ts';
 import { findManifest, manifestName } from '../../services/pack/manifest.ts';
 import { proposeManifest } from '../../services/pack/propose.ts';
+import { refuseHome } from '../../services/pack/secrets.ts';
 import type { ConsentOptions } from '../consent.ts';
 
 /**
@@ -20,6 +21,7 @@ export async function offerManifest(
 ): Promise<{ manifestText?: string } | null> {
   const dir = resolve(ctx.cwd, path);
   if (!existsSync(dir) || !statSync(dir).isDirectory() || findManifest(dir) !== null) return {};
+  refuseHome(dir, ctx.env.HOME);
   const proposal = proposeManifest(dir);
   if (proposal === null) return {};
   const file = join(dir, manifestName);

@@ -111,7 +111,9 @@ export function findRelease(definition: Definition | null, hash: string | null |
 export const refOf = ({ buildHash, version, gitCommit }: ReleaseRef): ReleaseRef => ({ buildHash, version, gitCommit });
 
 export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): KnownRelease {
-  const { port, readyMs, soakMs, stopMs, atOnce, requires } = spec;
+  const { port, readyMs, soakMs, stopMs, atOnce, env } = spec;
+  // A variable that the manifest sets is set on every host.
+  const requires = spec.requires.filter((name) => !Object.hasOwn(env, name) || env[name] === '');
   return { version, settings: { port, readyMs, soakMs, stopMs, atOnce, requires, sizeBytes } };
 }
 
@@ -138,7 +140,9 @@ export function definitionAtBegin(stored: Definition | null, record: UpdateRecor
   };
   const bringsRelease = record.kind === 'update' && (action === 'deploy' || action === 'rollback');
   if (!bringsRelease || settings === undefined) return next;
-  const releases = releasesWith(before, { version: record.target, settings });
+  // Only an upload vouches for a release that was found on workers.
+  const known = action === 'rollback' ? findRelease(before, record.target.buildHash) : undefined;
+  const releases = releasesWith(before, known ?? { version: record.target, settings });
   return { ...next, releases, ...(isFirst ? { hosts, generation: generationOfEpoch(record.epoch) } : {}) };
 }
 

@@ -7,7 +7,7 @@ import { createFence } from '../journal/write-queue.ts';
 import { finish } from '../update/change.ts';
 import { lowestProtocol } from '../update/features.ts';
 import { refusedBy } from '../update/preflight.ts';
-import type { UpdateRecord } from '../update/record.ts';
+import { isEnded, type UpdateRecord } from '../update/record.ts';
 import { createStallLogger } from '../updater.ts';
 import type { Definition } from './definition.ts';
 import { createInstanceExecutor } from './execute.ts';
@@ -39,7 +39,14 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     execute: createInstanceExecutor(deps),
     dueInMs: untilSoakedMs,
   };
-  const drive = new Drive({ ...deps, journal, logger, subject });
+  // A user's deployment ends a straggler's at any moment. The loop then gets the ended record, and stops.
+  const change: typeof journal.change = (id, epoch, apply) =>
+    journal.change(id, epoch, apply).catch(async (thrown: unknown) => {
+      const ended = asClusterError(thrown).code === 'not-found' ? await journal.get(id) : null;
+      if (ended === null || !isEnded(ended)) throw thrown;
+      return ended;
+    });
+  const drive = new Drive({ ...deps, journal: { ...journal, change }, logger, subject });
   const reconciler = createReconciler(deps, service);
   const stalls = createStallLogger(logger);
   const background = new Set<'drive' | 'reconcile'>();
@@ -78,7 +85,6 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     }
     if (first !== undefined) throw refusedBy(plan);
     if (input.running !== null) await end(input.running.id, epoch, `replaced by a deployment of ${input.request.by}`);
-    if (input.blocked !== null) await journal.setQuarantine({ buildHash: input.blocked.buildHash, lift: true });
     // From this agreement on, a leader that cannot manage services is replaced (leadership/supersede.ts).
     await agreeOn(
       deps.store,
@@ -93,7 +99,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     const hosts = record.tasks.filter(({ phase }) => phase !== 'skipped').map(({ nodeId }) => nodeId);
     const what = plan.action === 'remove' ? service : `${service} ${plan.target.version}`;
     const text = `${plan.action} ${what}: ${hosts.join(', ') || 'no host changes'}`;
-    const created = await journal.create(record, text);
+    const created = await journal.create(record, text, { liftsQuarantine: input.blocked !== null });
     logger.info({ updateId: created.id, epoch, by: created.startedBy }, text);
     drive.wake();
     onChange();

@@ -214,10 +214,10 @@ function describeRollback(
 ): string {
   if (cause === 'healthy-deadline')
     return `did not become healthy within ${seconds(readyMs)}${lastCheck === '' ? '' : ` (last: ${lastCheck})`}`;
-  if (cause !== 'boots') return why;
+  // A release that is incomplete or has changed its own files has this cause too, but no exit.
+  if (cause !== 'boots' || (signal === null && exitCode === null)) return why;
   const started = starts === 1 ? 'started once' : `started ${starts} times`;
-  if (signal !== null) return `${started}, signal ${signal}`;
-  return exitCode === null ? started : `${started}, exit code ${exitCode}`;
+  return signal === null ? `${started}, exit code ${exitCode}` : `${started}, signal ${signal}`;
 }
 
 const isOnTrial = ({ report, record }: Host): boolean => report.trial?.updateId === record.id;

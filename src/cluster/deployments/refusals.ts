@@ -86,6 +86,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
   const does = new Map(order.map((one) => [one.nodeId, one.does]));
   const found = [
     ...refuseRelease(input),
+    ...refuseWorkersRelease(input, order),
     ...members.filter(({ nodeId }) => does.has(nodeId)).flatMap(refusePackage),
     ...refusePlacement(input, order),
     ...members.filter(({ nodeId }) => does.get(nodeId) === 'change').flatMap((node) => refuseHost(input, node)),
@@ -115,6 +116,25 @@ function refuseRelease({ request, blocked, target, sources, definition, reports 
       'a copy of the release',
       'upload it again with `claudecluster deploy`',
     ),
+  ];
+}
+
+/** A worker must not get its own code onto other hosts through a user's `start` or `rollback` (P9). */
+function refuseWorkersRelease(
+  { request: { action, service }, target, members, reports, stragglers }: DeployInput,
+  order: PlannedHost[],
+): Refusal[] {
+  if (target.fromWorkers !== true || stragglers !== null || action === 'restart') return [];
+  const { buildHash, version } = target.version;
+  const has = ({ nodeId }: { nodeId: string }): boolean => reports.get(nodeId)?.staged.includes(buildHash) === true;
+  if (
+    members.some((node) => node.role === 'voter' && has(node)) ||
+    order.every((host) => host.does !== 'change' || has(host))
+  )
+    return [];
+  const seen = `only workers have ${service} ${version}, and no recorded deployment brought it`;
+  return [
+    refusal('release-invalid', null, seen, 'a release that a user uploaded', 'upload it with `claudecluster deploy`'),
   ];
 }
 
@@ -205,5 +225,8 @@ function refuseNoChange(
   const seen = definition.stopped
     ? `${service} ${version.version} is stopped`
     : `${service} already runs ${version.version}`;
-  return [refusal('already-at-target', null, seen, 'a host to change', 'nothing to do')];
+  const next = order.some(({ state }) => state === 'unhealthy')
+    ? `it is unhealthy: see \`claudecluster logs ${service}\`, or run \`claudecluster restart ${service}\``
+    : 'nothing to do';
+  return [refusal('already-at-target', null, seen, 'a host to change', next)];
 }

@@ -50,7 +50,7 @@ export interface Journal extends Quarantine {
    * @throws ClusterError 'update-running', 'quorum-unsafe' (a voter hold exists), 'quarantined' (since preflight),
    * 'stale-epoch'
    */
-  create(record: UpdateRecord, text: string): Promise<UpdateRecord>;
+  create(record: UpdateRecord, text: string, options?: { liftsQuarantine?: boolean }): Promise<UpdateRecord>;
   /**
    * Applies `change` to the current record and writes it as the leader of `epoch`. If an operator's request changed the
    * record in between, `change` is applied again. Throws 'stale-epoch' if the leader has changed.
@@ -100,7 +100,7 @@ export function createJournal(
   return {
     current: async () => (await running.read())?.record ?? null,
 
-    create: async (record, text) => {
+    create: async (record, text, { liftsQuarantine = false } = {}) => {
       const fenced = await fence.read(record.epoch);
       const change: Change = { record, events: [{ kind: 'started', nodeId: null, text }], quarantine: null };
       const started = numberEvents(deps, change, record);
@@ -112,8 +112,11 @@ export function createJournal(
       const agreed = await (variant?.atBegin(record) ?? beginUpdate(store, clock, record));
       // Check again what preflight checked: no other update, no voter hold (P1) and no quarantine (P10).
       const none = [keys.update, keys.byHand, keys.quarantined(buildHash)];
-      const free = none.map((key): Compare => ({ key, modRevision: 0 }));
+      // The quarantine ends in the same transaction, so it stays if the record is not written.
+      const lifted = liftsQuarantine ? [keys.quarantined(buildHash)] : [];
+      const free = none.filter((key) => !lifted.includes(key)).map((key): Compare => ({ key, modRevision: 0 }));
       const ops = [...tasks.ops, headOp(started.record, tasks.set), ...agreed.ops, ...started.ops];
+      ops.unshift(...lifted.map((remove) => ({ remove })));
       const modRevision = await store.txn([fenced, ...free, ...agreed.compares], ops);
       if (modRevision > 0) {
         running.note({ record: started.record, modRevision, set: tasks.set });
@@ -127,7 +130,7 @@ export function createJournal(
       const other = (await running.read())?.record;
       const held = other === undefined ? await readVoterHold(store) : null;
       if (held !== null) throw voterHoldError(held);
-      if (other === undefined && (await store.get(keys.quarantined(buildHash))) !== null) {
+      if (other === undefined && !liftsQuarantine && (await store.get(keys.quarantined(buildHash))) !== null) {
         throw quarantinedError(buildHash);
       }
       throw updateRunningError(other);

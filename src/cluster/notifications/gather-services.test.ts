@@ -112,3 +112,19 @@ it('a stopped service and an offline host are not notified as unhealthy', async 
   }
   expect(await types()).toEqual([]);
 });
+
+it('each pause of a deployment is notified once across leaders', async () => {
+  const { shop, leadFor, types } = await setUp();
+  for (const code of ['health', 'operator', 'operator', 'health', 'operator']) {
+    shop.records = [recordOf('d-1', { waiting: { code, what: '', nodeId: 'w0', seen: 'the canary is committed' } })];
+    await leadFor(1);
+  }
+  expect(await types()).toEqual(['deployment.started', 'deployment.action-required', 'deployment.action-required']);
+});
+
+it("a straggler's deployment that a user replaced is not notified as failed", async () => {
+  const { shop, leadFor, types } = await setUp();
+  shop.records = [recordOf('d-1', { ...committed, kind: 'straggler', outcome: 'failed' })];
+  await leadFor(1);
+  expect(await types()).toEqual(['deployment.started', 'deployment.ended']);
+});

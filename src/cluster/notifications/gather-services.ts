@@ -14,7 +14,7 @@ import type { InstanceView, ServiceControl, ServiceView } from '../deployments/s
 import type { Journal } from '../journal/journal.ts';
 import type { NotificationDraft } from './notification.ts';
 import { append, readState } from './outbox.ts';
-import { deploymentEnded, deploymentStarted, healthChanged } from './service-drafts.ts';
+import { deploymentEnded, deploymentPaused, deploymentStarted, healthChanged } from './service-drafts.ts';
 
 export interface ServiceGatherDeps {
   store: Pick<Store, 'get' | 'list' | 'txn'>;
@@ -30,6 +30,8 @@ const reportedSchema = z.object({
   ended: z.array(z.string()),
   /** The nodes whose instance was reported as unhealthy. */
   unhealthy: z.array(z.string()),
+  /** The deployment whose current pause was reported. */
+  paused: z.string().optional(),
 });
 type Reported = z.infer<typeof reportedSchema>;
 
@@ -74,7 +76,7 @@ async function readDeployments(journal: Pick<Journal, 'list' | 'get'>, before: R
 
 /**
  * Returns a poll function, which throws ClusterError 'unavailable'. While nothing changes, a poll reads two lists and
- * writes nothing, for any number of services.
+ * the running deployments, and writes nothing.
  */
 export function createServiceGatherer({ store, deployments, clock, logger }: ServiceGatherDeps): () => Promise<void> {
   /** When each unreported change of health began, by service and then by node and direction. */
@@ -123,9 +125,12 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
       ? { ...before, drafts: [] }
       : await readDeployments(deployments.journalOf(view.name), before, view.deployment?.id ?? '');
     const health = readHealth(view, before.unhealthy);
-    const after = { running, ended, unhealthy: health.unhealthy };
+    const record = running === '' ? null : await deployments.journalOf(view.name).get(running);
+    const pause = record && deploymentPaused(record);
+    const newPause = pause !== null && before.paused !== running ? [pause] : [];
+    const after = { running, ended, unhealthy: health.unhealthy, paused: pause?.subject };
     if (JSON.stringify(after) === JSON.stringify(before)) return;
-    await save(view.name, stored?.modRevision ?? 0, after, [...drafts, ...health.drafts]);
+    await save(view.name, stored?.modRevision ?? 0, after, [...drafts, ...newPause, ...health.drafts]);
   };
 
   const pollRemoved = async (name: string, stored: KeyValue): Promise<void> => {

@@ -20,6 +20,7 @@ export const notificationTypes = [
   'backup.failed',
   'backup.works',
   'deployment.started',
+  'deployment.action-required',
   'deployment.ended',
   'deployment.failed',
   'deployment.blocked',

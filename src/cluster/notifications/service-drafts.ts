@@ -4,6 +4,7 @@
  */
 import type { InstanceView } from '../deployments/service-api.ts';
 import type { UpdateRecord } from '../update/record.ts';
+import { waitCode } from '../update/waits.ts';
 import type { NotificationDraft } from './notification.ts';
 
 const actionNouns: Record<string, string> = { deploy: 'deployment', remove: 'removal' };
@@ -26,6 +27,15 @@ export function deploymentStarted(record: UpdateRecord): NotificationDraft {
   return { type: 'deployment.started', subject, text: `${title} started by ${by}`, data: { ...data, by } };
 }
 
+/** Returns null unless the deployment is paused or waits after its canary. */
+export function deploymentPaused(record: UpdateRecord): NotificationDraft | null {
+  const { id: subject, waiting } = record;
+  if (!waiting || waitCode(waiting) !== 'operator') return null;
+  const { title, data } = describe(record);
+  const text = `${title} is waiting: ${waiting.seen}. Continue with: claudecluster updates resume ${subject}`;
+  return { type: 'deployment.action-required', subject, text, data: { ...data, nodeId: waiting.nodeId } };
+}
+
 /** A failure and a blocked release get notifications of their own, for receivers that subscribe only to those. */
 export function deploymentEnded(record: UpdateRecord): NotificationDraft[] {
   const { id: subject, service, target, outcome, failure, deployment } = record;
@@ -33,7 +43,9 @@ export function deploymentEnded(record: UpdateRecord): NotificationDraft[] {
   const data = { ...about, outcome };
   const drafts: NotificationDraft[] = [{ type: 'deployment.ended', subject, text: `${title}: ${outcome}`, data }];
   const hostFailed = failure !== null && failure.kind !== 'operator';
-  if (outcome === 'failed' || (outcome !== 'committed' && hostFailed)) {
+  // A user's deployment ends that of a straggler without a failure.
+  const wasReplaced = record.kind === 'straggler' && failure === null;
+  if ((outcome === 'failed' && !wasReplaced) || (outcome !== 'committed' && hostFailed)) {
     const where = hostFailed ? ` on ${failure.nodeId} (${failure.kind})` : '';
     const text = `${title} failed${where}. Details: claudecluster updates show ${subject}`;
     const cause = { nodeId: failure?.nodeId ?? null, kind: failure?.kind ?? null };

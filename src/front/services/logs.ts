@@ -8,7 +8,7 @@ import type { ReleaseRef } from '../../ports/releases.ts';
 import type { LogLine, LogQuery } from '../../ports/services.ts';
 import { type Line, releaseText, short, span } from '../render/text.ts';
 import type { NodeEndpoint, Session } from '../session.ts';
-import { plainOutput } from './telling-line.ts';
+import { plainOutput, withoutRepeats } from './telling-line.ts';
 import { listText } from './words.ts';
 
 const hostsAtOnce = 16;
@@ -203,7 +203,7 @@ function failureOf(
   const { buildHash, version, gitCommit } = row;
   const { nodeId, seen, evidence } = row.failure;
   if (nodes.length > 0 && !nodes.includes(nodeId)) return null;
-  return { release: { buildHash, version, gitCommit }, nodeId, seen, lines: evidence };
+  return { release: { buildHash, version, gitCommit }, nodeId, seen, lines: withoutRepeats(evidence) };
 }
 
 /** The sort is stable, so lines of the same millisecond keep their order. */

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { tellingLine } from './telling-line.ts';
+import { tellingLine, withoutRepeats } from './telling-line.ts';
 
 it.each([
   [
@@ -11,8 +11,25 @@ it.each([
   ['Go', 'panic: no database\n\ngoroutine 1 [running]:\nmain.main()\n\t/a/main.go:5 +0x25', 'panic: no database'],
   ['a shell', 'run.sh: 3: serve: not found\nbye', 'run.sh: 3: serve: not found'],
   ['coloured output', 'one\n\u001b[31mtwo\u001b[0m\u0007', 'two'],
+  [
+    'a thrown string',
+    'no database\n(Use `node --trace-uncaught ...` to show where the exception was thrown)',
+    'no database',
+  ],
   ['only a stack', '    at load (node:x:1:2)\nNode.js v22.1.0', ''],
   ['a long line', 'x'.repeat(1e6), `${'x'.repeat(199)}…`],
 ])('finds the line that explains a failure in %s', (_, output, wanted) => {
   expect(tellingLine(output.split('\n'))).toBe(wanted);
+});
+
+it.each([
+  ['a b a b a b', 'a b'],
+  ['c d e a b c d e', 'a b c d e'],
+  ['pid1 x pid22 x', 'pid22 x'],
+  ['x x x', 'x'],
+  ['a b a', 'a b a'],
+  ['step1 step2', 'step1 step2'],
+  ['cause a b a b', 'cause a b a b'],
+])('the last lines "%s" are shown as "%s"', (output, wanted) => {
+  expect(withoutRepeats(output.split(' ')).join(' ')).toBe(wanted);
 });

@@ -10,6 +10,7 @@ const noise = [
   /^File ".*", line \d/,
   /^(Node\.js v\d|Traceback \(|Require stack:|goroutine \d|exit status \d|npm (ERR!|error) |note: run with )/,
   /^(throw|raise) /,
+  /^\(Use `node --trace-/,
   /^(- \/|\.\.\. \d+ )/,
   /^(code|errno|syscall|requireStack): /,
   /^\S+:\d+( \+0x[0-9a-f]+)?$/,
@@ -33,4 +34,20 @@ export function tellingLine(output: readonly string[]): string {
     .filter((text) => !noise.some((pattern) => pattern.test(text)));
   const [found = lines.at(-1) ?? ''] = signs.flatMap((sign) => lines.findLast((text) => sign.test(text)) ?? []);
   return paint(fit(line(found.replace(/^Error: /, '')), maxLength), false);
+}
+
+/**
+ * Keeps only the last of several starts that wrote the same lines, apart from numbers such as times and pids. The
+ * beginning of the first start may be missing.
+ */
+export function withoutRepeats(output: readonly string[]): string[] {
+  const shapes = output.map((text) => text.replace(/\d+/g, '0'));
+  for (let period = 1; period < output.length; period += 1) {
+    // A single line that counts up is progress, and one or two equal lines are chance.
+    const lines = new Set(shapes).size === 1 ? output : shapes;
+    const earlier = lines.slice(0, -period);
+    if (earlier.length >= Math.min(period, 3) && earlier.every((text, at) => text === lines[at + period]))
+      return output.slice(-period);
+  }
+  return [...output];
 }

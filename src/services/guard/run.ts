@@ -48,9 +48,12 @@ export function runServiceGuard(
     adaptInput: (input) => adaptInput(base, input),
     completeEvidence(record) {
       // A guard that finishes an interrupted rollback knows less than the one that began it.
-      const earlier = readRollbackRecords(deps).find((one) => one.trialId !== '' && one.trialId === record.trialId);
+      const earlier = () =>
+        readRollbackRecords(deps).find((one) => one.trialId !== '' && one.trialId === record.trialId);
       // A full disk loses the reason between the claim and the evidence.
-      const evidence = earlier ?? collectEvidence(deps, writeFailed ? { ...record, ...rollback } : record, writeFailed);
+      const collected =
+        earlier() ?? collectEvidence(deps, writeFailed ? { ...record, ...rollback } : record, writeFailed);
+      const evidence = earlier() ?? collected;
       writeRunFile(deps, 'last-rollback.json', evidence);
       return { ...evidence, knownGood: record.knownGood };
     },
@@ -75,10 +78,11 @@ function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFa
   if (trial === null) return { ...record, excuse: null, starts: 0, lastCheck: '' };
   const progress = readProgress(deps.base, trial);
   const starts = (progress?.bootsUsed ?? 0) + (progress?.spared ?? 0);
-  const lines = starts === 0 ? [] : orElse(() => deps.unit.logTail(trial.release), []);
-  const logTail = lines.slice(-30).map((line) => line.slice(0, 500));
   const seen = observeTrial(deps, trial, noteOf(deps));
   const facts = { ...factsOf(deps, trial.release), ...(writeFailed ? { diskFull: true } : {}) };
+  // Reading the log takes seconds, in which the note ages and another guard may start the next process.
+  const lines = starts === 0 ? [] : orElse(() => deps.unit.logTail(trial.release), []);
+  const logTail = lines.slice(-30).map((line) => line.slice(0, 500));
   const excuse = findExcuse({ ...seen, cause: record.cause, facts, logTail });
   return { ...record, logTail, excuse, starts, lastCheck: seen.note?.seen ?? '' };
 }

@@ -21,13 +21,14 @@ import { metadataDir, serviceDepthMax } from '../../release/service-tree.ts';
 import { hostDirectories, printable } from '../../release/tree-hash.js';
 import { visible } from './field-types.ts';
 import { homeExplained, isInHome } from './manifest-fields.ts';
+import { findPrivateKey } from './secrets.ts';
 import { checkVirtualenv, relocateVirtualenv } from './virtualenv.ts';
 
 export const ignoreFile = '.claudeclusterignore';
 /** They hold history, secrets or keys. No pattern includes them again, at any depth. */
 const neverUploaded = ['.git', '.env', '.claudecluster-dev', metadataDir];
-/** Python's caches depend on file times, which a release does not keep. */
-const ignoredByDefault = ['__pycache__/'];
+/** Python's caches depend on file times, which a release does not keep. The others have the user's logins. */
+const ignoredByDefault = ['__pycache__/', '.ssh/', '.aws/', '.netrc', '.npmrc', '.pypirc', '.git-credentials'];
 const entriesPerTurn = 200;
 
 const isBelow = (dir: string, path: string): boolean => `${path}/`.startsWith(`${dir}/`);
@@ -78,6 +79,19 @@ export async function copyProject(project: string, to: string): Promise<string[]
 
   const isVirtualenv = (path: string): boolean => existsSync(join(from, path, 'pyvenv.cfg'));
 
+  const checkForKey = (path: string, sizeBytes: number): void => {
+    const owner = findPrivateKey(from, path, sizeBytes);
+    if (owner === 'cluster')
+      throw cannotUpload(
+        path,
+        'a private key of a cluster',
+        'a release without such keys',
+        'move it out of the deployed directory',
+      );
+    if (owner === 'other')
+      notes.push(`${visible(path)} has a private key and is uploaded. To leave it out, list it in ${ignoreFile}.`);
+  };
+
   const copyEntry = async (path: string): Promise<void> => {
     const [source, copy] = [join(from, path), join(to, path)];
     const stats = lstatSync(source);
@@ -94,6 +108,7 @@ export async function copyProject(project: string, to: string): Promise<string[]
       symlinkSync(portableTarget(path), copy);
       links.push(path);
     } else if (stats.isFile()) {
+      checkForKey(path, stats.size);
       copyFileSync(source, copy, constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE);
       chmodSync(copy, stats.mode & 0o100 ? 0o555 : 0o444);
     } else notes.push(`${visible(path)} is not uploaded: it is a socket, pipe or device.`);

@@ -90,7 +90,7 @@ function readFields(value: unknown, at: Place): Manifest | null {
     health: health.kind === 'http' && health.port === port ? { ...health, port: null } : health,
     hosts: fields.hosts ?? { names: [], roles: [] },
     env,
-    requires: fields.requires ?? [],
+    requires: (fields.requires ?? []).filter((variable) => variable !== 'PORT' || port === null),
     readyMs: fields.ready ?? 60_000,
     soakMs: fields.soak ?? 10_000,
     stopMs: fields.stop ?? 30_000,

@@ -12,6 +12,7 @@ import {
 import { basename, dirname, join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import { createCa } from '../../grpc/ca.ts';
 import { parseManifest } from './manifest.ts';
 import { packService } from './pack.ts';
 import { proposeManifest } from './propose.ts';
@@ -108,4 +109,32 @@ it.each<[Record<string, string>, object]>([
   [{ tool: '#!/bin/sh' }, { run: ['./tool'], port: null }],
 ])('a valid manifest is proposed for %j', (files, manifest) => {
   expect(parseManifest(proposeManifest(project(files))?.text ?? '')).toMatchObject(manifest);
+});
+
+it("packing refuses a cluster's key in any file, and warns about another key", async () => {
+  const [{ keyPem, certPem }, other] = await Promise.all([createCa('one'), createCa('two')]);
+  const indented = `tls: |\n${keyPem}${certPem}`.replaceAll('\n', '\r\n  ');
+  for (const files of [{ ci: keyPem, 'a.pem': certPem }, { ci: indented }, { ci: JSON.stringify([keyPem, certPem]) }]) {
+    await expect(pack(project(files))).rejects.toThrow('cannot upload ci');
+  }
+  expect((await pack(project({ ci: indented, '.claudeclusterignore': 'ci' }))).notes).toEqual([]);
+  expect((await pack(project({ web: other.keyPem, 'a.pem': certPem }))).notes.join()).toContain(
+    'web has a private key',
+  );
+});
+
+it('packing refuses a home directory and its parent, and leaves logins out of a project', async () => {
+  const HOME = project({ '.ssh/id': '', '.npmrc': '' });
+  for (const path of [HOME, root])
+    await expect(packService({ path, env: { HOME } })).rejects.toThrow('your home directory');
+  expect(readdirSync((await pack(HOME)).dir)).toEqual(['.claudecluster', 'claudecluster.yaml']);
+});
+
+it('packing points out a program that is in the release but not on the PATH', async () => {
+  const dir = project({ 'claudecluster.yaml': 'name: a\nrun: gunicorn a:app', '.venv/bin/gunicorn': '' });
+  expect((await pack(dir)).notes.join()).toContain('write .venv/bin/gunicorn');
+});
+
+it('`port` satisfies a required PORT', () => {
+  expect(parseManifest('name: a\nrun: a\nport: 80\nrequires: PORT, A').requires).toEqual(['A']);
 });

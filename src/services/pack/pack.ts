@@ -29,6 +29,7 @@ import { copyProject, ignoreFile } from './copy-project.ts';
 import { visible } from './field-types.ts';
 import { findManifest, type Manifest, manifestName, parseManifest } from './manifest.ts';
 import { askGit, readPackageJson, readProjectFile } from './project.ts';
+import { refuseHome } from './secrets.ts';
 
 export interface PackOptions {
   /** A directory, or a tar or zip file. */
@@ -37,7 +38,7 @@ export interface PackOptions {
   cwd?: string | undefined;
   /** Default: from package.json, git or the content. */
   version?: string | undefined;
-  /** For TMPDIR and git. Default: that of this process. */
+  /** For HOME, TMPDIR and git. Default: that of this process. */
   env?: NodeJS.ProcessEnv | undefined;
   /** A manifest that is not saved in the project, such as a proposal. */
   manifestText?: string | undefined;
@@ -114,6 +115,7 @@ function loadManifest(project: string, { path, manifestText }: PackOptions): Man
 
 async function packProject(project: string, options: PackOptions): Promise<PackedService> {
   const { env = process.env, manifestText } = options;
+  refuseHome(project, env.HOME);
   const manifest = loadManifest(project, options);
   // A repository in an archive is never asked, because its configuration can run programs.
   const git: Git = async (...args) => (project === options.path ? askGit(project, args, env) : '');
@@ -128,6 +130,7 @@ async function packProject(project: string, options: PackOptions): Promise<Packe
     const notes = await copyProject(project, dir);
     if (manifestText !== undefined && findManifest(dir) === null) add(manifestName, manifestText);
     prepareProgram(dir, 'run', manifest.run);
+    notes.push(...notesOnPath(dir, manifest));
     if (manifest.health.kind === 'exec') prepareProgram(dir, 'health.exec', manifest.health.argv);
     if (Object.keys(readPackageJson(dir)?.dependencies ?? {}).length > 0 && !existsSync(join(dir, 'node_modules'))) {
       notes.push(
@@ -165,6 +168,17 @@ async function chooseVersion(project: string, copy: string, git: Git): Promise<s
   return specPatterns.version.test(described)
     ? described
     : `0.0.0+${(await hashRelease(copy, 'service')).hash.slice(0, 8)}`;
+}
+
+/** npm and an activated virtual environment put their programs on the PATH. A host does not. */
+function notesOnPath(dir: string, { run: [program = ''], env }: Manifest): string[] {
+  if (program.includes('/') || env.PATH !== undefined) return [];
+  const own = ['node_modules/.bin', '.venv/bin', 'venv/bin', '.']
+    .map((bin) => `${bin}/${program}`)
+    .find((path) => existsSync(join(dir, path)) && statSync(join(dir, path)).isFile());
+  return own === undefined
+    ? []
+    : [`\`run\` starts the host's ${visible(program)}. For the one in the release, write ${visible(own)}.`];
 }
 
 /** Checks a program that is part of the release, and makes it executable: zip files and Windows lose that mode. */

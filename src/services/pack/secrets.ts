@@ -1,0 +1,58 @@
+/** Keeps credentials out of a release. Every host of a service, and every deployer, can read its files. */
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { existsSync, readdirSync, realpathSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { ClusterError } from '../../errors.ts';
+import { readProjectFile } from './project.ts';
+
+/** A client configuration with its key and certificates is much smaller. */
+const keyFileBytesMax = 32 * 1024;
+/** Packages are many, and some have keys for their tests. */
+const inPackage = /(^|\/)(node_modules|site-packages|vendor)\//;
+
+/** Throws ClusterError 'release-invalid' if `dir` is the user's home directory or contains it. */
+export function refuseHome(dir: string, home = ''): void {
+  if (!existsSync(home) || !join(realpathSync(home), '/').startsWith(join(realpathSync(dir), '/'))) return;
+  // Containers and CI jobs often set HOME to the project.
+  const personal = ['.ssh', '.gnupg', '.aws', '.bash_history', '.zsh_history', '.bashrc', '.profile'];
+  const found = personal.find((name) => existsSync(join(home, name)));
+  if (found === undefined) return;
+  throw new ClusterError('release-invalid', `deploying ${dir} would upload your home directory`, {
+    seen: join(home, found),
+    wanted: 'a directory with only the application',
+    next: 'name that directory: claudecluster deploy DIR',
+  });
+}
+
+/** Returns whose private key a file of the project has, or null if it has none. */
+export function findPrivateKey(project: string, path: string, sizeBytes: number): 'cluster' | 'other' | null {
+  if (sizeBytes > keyFileBytesMax || inPackage.test(path)) return null;
+  const text = readProjectFile(project, path);
+  const keys = pemBlocks(text, 'PRIVATE KEY');
+  if (keys.length === 0) return null;
+  // `claudecluster ca` writes this file into the working directory, without a certificate.
+  if (basename(path) === 'ca-root.key') return 'cluster';
+  const dir = join(project, dirname(path));
+  const beside = readdirSync(dir).filter((name) => /\.(pem|crt|cert)$/.test(name));
+  const texts = [text, ...beside.map((name) => readProjectFile(dir, name))];
+  const certificates = texts.flatMap((one) => pemBlocks(one, 'CERTIFICATE'));
+  return certificates.some((one) => keys.some((key) => isClusterPair(one, key))) ? 'cluster' : 'other';
+}
+
+/** A block may be indented, as in YAML, or have escaped line breaks, as in JSON. */
+function pemBlocks(text: string, label: string): string[] {
+  const blocks = text.matchAll(new RegExp(`-----BEGIN ([A-Z ]*${label})-----([\\w+/=\\s\\\\]{40,})-----END`, 'g'));
+  return [...blocks].map(([, kind, body = '']) => {
+    const lines = body.split(/\\[rn]|\s/).filter(Boolean);
+    return [`-----BEGIN ${kind}-----`, ...lines, `-----END ${kind}-----`].join('\n');
+  });
+}
+
+function isClusterPair(certificatePem: string, keyPem: string): boolean {
+  try {
+    const certificate = new X509Certificate(certificatePem);
+    return certificate.issuer.includes('CN=claudecluster ') && certificate.checkPrivateKey(createPrivateKey(keyPem));
+  } catch {
+    return false;
+  }
+}
