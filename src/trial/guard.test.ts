@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { storeRelease } from '../../test/support/releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
+import { createDisk } from '../base/files.ts';
 import { noteCommitted } from '../release/committed.ts';
 import { runGuard } from './guard.ts';
 import { writeHolders } from './holders-file.ts';
@@ -60,4 +61,20 @@ it('the guard names the release to copy and its source node if nothing can start
   const { action, notes } = guard();
   expect(action).toBe('stuck');
   expect(notes.join()).toContain(`copy releases/${hash} here from n2 (host-2:7000)`);
+});
+
+it('a probation rollback on a full disk logs the damaged release and its substitute (P8)', async () => {
+  const [previous, damaged] = [await release('previous'), await release('damaged')];
+  chmodSync(join(base, 'releases', damaged, 'index.js'), 0o644);
+  appendFileSync(join(base, 'releases', damaged, 'index.js'), '\n');
+  symlinkSync(`releases/${damaged}`, join(base, 'dist'));
+  const probation = { id: 'p1', service: 's', updateId: 'u1', release: damaged, previous, epoch: 1, bootsMax: 1 };
+  writeFileSync(join(base, 'probation.json'), JSON.stringify({ v: 1, ...probation, committedAt: 'x' }));
+  guard();
+  const disk = createDisk(() => {
+    throw Object.assign(new Error('full'), { code: 'ENOSPC' });
+  });
+  const result = runGuard({ base, reason: 'start', bootId: 'b1', nowMs: 2_000, wallIso: 'x', disk });
+  expect(result).toMatchObject({ action: 'disk-refused', release: previous });
+  expect(result.notes.join()).toMatch(new RegExp(`${damaged} is damaged .*${previous} takes its place`));
 });

@@ -225,7 +225,8 @@ class GuardRun {
 
   /** Handles a failed write. If a trial cannot be counted, it rolls back. Otherwise the decision's fallback runs. */
   private refused(decision: Decision, input: TrialInput, error: unknown): GuardResult | null {
-    const what = `disk write failed (${errno(error) || String(error)}): ${decision.why}`;
+    // The reason of a rollback also names a damaged release and its substitute, which the disk cannot record now.
+    const what = `disk write failed (${errno(error) || String(error)}): ${decision.rollback?.why ?? decision.why}`;
     this.note(what);
     if (decision.kind === 'count' || decision.kind === 'rebase') {
       if (this.forced === null && planForced(input, { cause: 'boots', why: what }) !== null) {
