@@ -4,6 +4,7 @@ import { mkdtemp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { errno } from '../base/files.ts';
+import { removeOnTermination } from '../base/termination.ts';
 import { ClusterError } from '../errors.ts';
 import { removeTree } from './tree.ts';
 
@@ -31,7 +32,8 @@ export async function unpackArchive(
       cause,
     );
   });
-  const remove = (): Promise<void> => removeTree(dir);
+  const cancel = removeOnTermination(dir);
+  const remove = (): Promise<void> => removeTree(dir).finally(cancel);
   const program = /\.zip$/i.test(file) ? 'unzip' : 'tar';
   try {
     // Modes are part of the build hash; owners are not. Both programs keep all paths inside the directory.

@@ -34,6 +34,8 @@ export function findCorrection(input: DriftInput): Correction | null {
   const isOutdated =
     definition.generation !== generation || (isDecided && findRelease(definition, most.release) === undefined);
   if (!isOutdated) return correctHosts(input);
+  // Without a recovery, workers alone can neither create a service nor replace its release (P9).
+  if (generation === 0 && most.nodes.every(({ role }) => role === 'worker')) return null;
   const isUnplaced = members.some((node) => hasInstance(node, name) && !matchesPlacement(hosts, node));
   const wasStarted = definition.stopped && most.nodes.some((node) => summaryOf(node, name)?.state !== 'stopped');
   if (most.release !== current || isUnplaced || wasStarted) return { kind: 'follow', ...most };

@@ -17,6 +17,7 @@ import {
 import { rm } from 'node:fs/promises';
 import { basename, join, resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
+import { removeOnTermination } from '../../base/termination.ts';
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/releases.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
@@ -120,7 +121,8 @@ async function packProject(project: string, options: PackOptions): Promise<Packe
   // A repository in an archive is never asked, because its configuration can run programs.
   const git: Git = async (...args) => (project === options.path ? askGit(project, args, env) : '');
   const temporary = realpathSync(mkdtempSync(join(env.TMPDIR || '/var/tmp', 'claudecluster-service-')));
-  const done = (): Promise<void> => rm(temporary, { recursive: true, force: true });
+  const cancel = removeOnTermination(temporary);
+  const done = (): Promise<void> => rm(temporary, { recursive: true, force: true }).finally(cancel);
   const dir = join(temporary, 'release');
   const add = (file: string, text: string): void => {
     writeFileSync(join(dir, file), text, { flag: 'wx' });

@@ -4,6 +4,7 @@ import { basename, join } from 'node:path';
 import { z } from 'zod';
 import { errno, quietly, readTextOrNull, writeJsonAtomic } from '../../../base/files.ts';
 import { parseAs } from '../../../base/parse-as.ts';
+import { onTermination } from '../../../base/termination.ts';
 import { ClusterError, errorCodes } from '../../../errors.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import { type RootRequest, requestTtlMs } from './helper-request.ts';
@@ -111,24 +112,6 @@ function withdraw(path: string): boolean {
   } catch {
     return false;
   }
-}
-
-/**
- * Withdraws the request if this process is terminated, as when the leader stops waiting. Returns a cleanup function.
- */
-function withdrawOnSignal(path: string): () => void {
-  const signals = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
-  const onSignal = (signal: NodeJS.Signals): void => {
-    withdraw(path);
-    forget();
-    // Without another listener, raise the signal again for its default action.
-    if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
-  };
-  const forget = (): void => {
-    for (const signal of signals) process.off(signal, onSignal);
-  };
-  for (const signal of signals) process.on(signal, onSignal);
-  return forget;
 }
 
 /** A working, idle helper picks up a request within this time, in ms. */
