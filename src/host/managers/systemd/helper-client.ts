@@ -114,6 +114,11 @@ function withdraw(path: string): boolean {
   }
 }
 
+/** Withdraws the request if this process is terminated, as when the leader stops waiting. Returns a cleanup function. */
+function withdrawOnSignal(path: string): () => void {
+  return onTermination(() => withdraw(path));
+}
+
 /** A working, idle helper picks up a request within this time, in ms. */
 const pickupMs = 2_000;
 
