@@ -8,6 +8,7 @@ import { crash } from './crash.ts';
 import { crowdIdle } from './crowd-idle.ts';
 import { crowdUpdate } from './crowd-update.ts';
 import { delta } from './delta.ts';
+import { deploy } from './deploy.ts';
 import { growth } from './growth.ts';
 import { guard } from './guard.ts';
 import { hang } from './hang.ts';
@@ -17,7 +18,7 @@ import { leaderKilled } from './leader-killed.ts';
 import { describeMachine } from './machine.ts';
 import { overhead } from './overhead.ts';
 import { page } from './page.ts';
-import { asMarkdown, asText } from './report.ts';
+import { asMarkdown, asText, hasOwnTable, withOwnTable } from './report.ts';
 import { siege } from './siege.ts';
 import { spread } from './spread.ts';
 import { streams } from './streams.ts';
@@ -26,7 +27,7 @@ import { writeGap, writeGapOnDisk } from './write-gap.ts';
 const benchmarks: Benchmark[] = [
   ...[writeGap, writeGapOnDisk, overhead, delta, crash, idle, leaderKilled, hang, guard],
   ...[growth, crowdIdle, crowdUpdate, streams, spread], // large clusters
-  ...[siege, page],
+  ...[siege, page, deploy],
 ];
 
 const help = `Usage: npm run bench -- [--only NAME]… [--runs N] [--json] [--write]
@@ -84,8 +85,13 @@ export async function main(args: string[]): Promise<number> {
 function writePage(machine: string[], results: Result[]): void {
   const page = join(repoRoot, 'docs/figures.md');
   const before = existsSync(page) ? readFileSync(page, 'utf8') : '';
-  const all = benchmarks.map(({ name }) => name);
-  writeFileSync(page, asMarkdown(machine, results, all, before));
+  const shared = benchmarks.map(({ name }) => name).filter((name) => !hasOwnTable(before, name));
+  const inShared = results.filter(({ name }) => shared.includes(name));
+  const after = inShared.length === 0 ? before : asMarkdown(machine, inShared, shared, before);
+  writeFileSync(
+    page,
+    results.reduce((text, result) => withOwnTable(text, machine, result), after),
+  );
 }
 
 interface Options {

@@ -31,27 +31,41 @@ const command = (name: string): string => `\`npm run bench -- --only ${name}\``;
  * those rows were measured on another machine.
  */
 export function asMarkdown(machine: string[], results: Result[], all: string[], before: string): string {
-  const kept = before.split('\n').filter((line) => line.startsWith('| '));
+  // Keep the sections after the table. They name their own machines.
+  const [first = ''] = before.split('\n## ');
+  const kept = first.split('\n').filter((line) => line.startsWith('| '));
   const rows = all.flatMap((name) => {
     const result = results.find((one) => one.name === name);
     return result === undefined ? kept.filter((line) => line.includes(command(name))) : rowsOf(result);
   });
-  const isOther = machine.slice(0, 2).some((line) => !before.includes(line));
+  const isOther = machine.slice(0, 2).some((line) => !first.includes(line));
   if (results.length < all.length && isOther) {
     throw new Error('docs/figures.md was measured on another machine: run all benchmarks to use --write');
   }
-  // Keep the sections after the table.
-  const others = before.indexOf('\n## ');
   return `# Figures
 
-Made by \`npm run bench -- --write\`; do not edit this table by hand. Measured on:
+Made by \`npm run bench -- --write\`; do not edit this table by hand. ${tableOf(machine, rows)}
+${before.slice(first.length)}`;
+}
+
+const ownTable = (name: string): RegExp =>
+  new RegExp(`(?<=<!-- figures: ${name} -->\\n).*?(?=<!-- end of figures -->)`, 's');
+
+/** A benchmark with markers in the page has its own table, so it can be measured on another machine than the others. */
+export const hasOwnTable = (page: string, name: string): boolean => ownTable(name).test(page);
+
+/** Replaces the result's own table, if the page has one. */
+export const withOwnTable = (page: string, machine: string[], result: Result): string =>
+  page.replace(ownTable(result.name), () => `${tableOf(machine, rowsOf(result))}\n`);
+
+function tableOf(machine: string[], rows: string[]): string {
+  return `Measured on:
 
 ${machine.map((line) => `- ${line}`).join('\n')}
 
 | figure | target | median | min | max | runs | met | measured by |
 |---|---|---|---|---|---|---|---|
-${rows.join('\n')}
-${others < 0 ? '' : before.slice(others)}`;
+${rows.join('\n')}`;
 }
 
 function rowsOf({ name, figures }: Result): string[] {

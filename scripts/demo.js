@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// `npm run demo`: a rolling update and an automatic rollback on a local cluster. This file only prepares the clone,
+// `npm run demo`: deployments, a rollback and an update on a local cluster. This file only prepares the clone,
 // because it runs before node_modules exists. The demo itself is in lib/demo.ts.
 import { SetupProblem, setup } from './lib/setup.js';
 

@@ -1,135 +1,152 @@
 /**
- * `npm run demo` starts three nodes and updates them to a good build, then to one that crashes, while a client writes
- * continuously. It shows the CLI's output as an operator would see it.
+ * `npm run demo` starts three nodes and deploys a web application. While a client sends requests, it deploys a good and
+ * a crashing version, and updates claudecluster itself. It shows the CLI's output as an operator would see it.
  */
-import { join, relative } from 'node:path';
-import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import { type Build, makeBuild } from '../../test/support/builds.ts';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { dirname, join, relative } from 'node:path';
+import type { Session } from '../../src/front/session.ts';
+import { makeBuild } from '../../test/support/builds.ts';
+import { repoRoot } from '../../test/support/cli.ts';
 import { type DevCluster, startDevCluster, stopDevCluster } from '../../test/support/dev-cluster.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { nowMs, waitFor } from '../../test/support/wait.ts';
-import { type ProbeReport, startWriteProbe, type WriteProbe } from '../../test/support/write-probe.ts';
-import { heading, keepRecord, pagePath, printLine, updateReport } from './demo-report.ts';
+import { nowMs } from '../../test/support/wait.ts';
+import { type Step, svgPicture, textPicture, trafficText } from './demo-picture.ts';
 import { untilInterrupted } from './interrupts.ts';
+import { openSession, waitForShop, writeShop } from './shop.ts';
+import { startWebClient, type Traffic, type WebClient } from './web-client.ts';
 
-/** Runs the demo. Returns the exit code: 0 only when both updates ended as they should and nothing was left behind. */
+/** Both are shorter than the defaults, to keep the demo short. */
+const soakMs = 1000;
+const heartbeatMs = 1000;
+const clientPauseMs = 40;
+
+/** What the demo has to clean up. */
+interface Resources {
+  dir: string;
+  session?: Session;
+  client?: WebClient;
+}
+
+interface Demo {
+  dir: string;
+  cluster: DevCluster;
+  session: Session;
+  signal: AbortSignal;
+}
+
+/** Runs the demo. Returns the exit code: 0 only when every step ended as it should and nothing was left behind. */
 export async function main(): Promise<number> {
   const beganMs = nowMs();
-  const stage = { dir: tempDir('demo'), probe: null as WriteProbe | null };
+  const resources: Resources = { dir: tempDir('demo') };
   let problem: unknown;
   try {
-    await untilInterrupted((signal) => play(stage, signal));
+    await untilInterrupted((signal) => play(resources, signal));
   } catch (thrown) {
     problem = thrown;
   }
-  const left = await clear(stage);
+  const left = await cleanUp(resources);
   problem ??= left;
   const seconds = ((nowMs() - beganMs) / 1000).toFixed(0);
   if (problem === undefined) {
-    printLine(
-      `Demo finished in ${seconds} s. Both updates ended as expected, and the cluster was stopped and removed.`,
-    );
+    console.log(`Demo finished in ${seconds} s. The cluster was stopped and removed.`);
     return 0;
   }
   console.error(`\ndemo: failed after ${seconds} s: ${problem instanceof Error ? explain(problem) : String(problem)}`);
   return 1;
 }
 
-interface Stage {
-  dir: string;
-  probe: WriteProbe | null;
-}
-
-async function play(stage: Stage, signal: AbortSignal): Promise<void> {
-  heading('Starting three local nodes, each with a daemon and an etcd member');
-  const cluster = await startDevCluster({ nodes: 3, heartbeatMs: 1000, dir: join(stage.dir, 'cluster'), signal });
+async function play(resources: Resources, signal: AbortSignal): Promise<void> {
+  const { dir } = resources;
+  heading('Start three local nodes');
+  const cluster = await startDevCluster({ nodes: 3, heartbeatMs, dir: join(dir, 'cluster'), signal });
+  console.log(`${cluster.nodes.map(({ nodeId }) => nodeId).join(', ')} are healthy.`);
   try {
-    await cluster.cli(['status'], { stdio: 'inherit', signal });
-    stage.probe = await startWriteProbe(cluster);
-    printLine('A client now writes to the store continuously.');
-    await goodUpdate(cluster, stage.probe, stage.dir, signal);
-    await badUpdate(cluster, stage.probe, stage.dir, signal);
-    await accountForWrites(stage.probe);
+    const session = await openSession(cluster);
+    resources.session = session;
+    const demo = { dir, cluster, session, signal };
+
+    heading('Deploy a web application (contrib/examples/node)');
+    const steps = [await deploy(demo, '1.0.0')];
+    resources.client = startWebClient(await waitForShop(session, '1.0.0'), clientPauseMs);
+    console.log('\nA client now sends requests to the hosts in turn.');
+    console.log('Like a load balancer, it retries a failed request on the next host.');
+
+    heading('Deploy version 2, one host at a time');
+    steps.push(await deploy(demo, '2.0.0'));
+
+    heading('Deploy version 3, which crashes at start');
+    steps.push(await deploy(demo, '3.0.0', { crashes: true }));
+    await waitForShop(session, '2.0.0');
+
+    heading('Update claudecluster itself, while the application keeps running');
+    const update = await updateCluster(demo);
+    await waitForShop(session, '2.0.0');
+
+    const traffic = await resources.client.stop();
+    showPicture([...steps, update], traffic);
+    demand(traffic.failed === 0, `an answer to every request, saw ${traffic.failed} without one`);
+    const wasInterrupted = traffic.periods.some(({ fromMs }) => fromMs > update.fromMs);
+    demand(!wasInterrupted, 'every host to serve throughout the update of claudecluster');
   } catch (failed) {
     if (!signal.aborted) console.error(cluster.logs(15));
     throw failed;
   }
 }
 
-async function goodUpdate(cluster: DevCluster, probe: WriteProbe, dir: string, signal: AbortSignal): Promise<void> {
-  const build = await makeBuild({ to: join(dir, 'good-build'), note: 'the second build of the demo' });
-  heading(`Update to build ${short(build)}, one node at a time`);
-  const { code, record, gapMs } = await update(cluster, probe, build, signal);
-  demand(code === 0, `exit code 0 of the update, saw ${code}`);
-  demand(record.outcome === 'committed', `the outcome 'committed', saw '${record.outcome}'`);
-  await everyNodeRuns(cluster, build.version.buildHash);
-  printLine(updateReport(record, gapMs, await keepRecord(record)));
+async function deploy(demo: Demo, version: string, { crashes = false } = {}): Promise<Step> {
+  writeShop(join(demo.dir, 'shop'), { version, soakMs, crashes });
+  const times = await runCli(demo, ['deploy', 'shop', '--yes'], crashes ? 4 : 0);
+  const outcome = (await demo.session.services.show('shop')).deployment?.outcome;
+  const wanted = crashes ? 'rolled-back' : 'committed';
+  demand(outcome === wanted, `the outcome '${wanted}', saw '${outcome}'`);
+  return { title: `deploy ${version}`, outcome: crashes ? 'rolled back' : wanted, ...times };
 }
 
-async function badUpdate(cluster: DevCluster, probe: WriteProbe, dir: string, signal: AbortSignal): Promise<void> {
-  const before = (await cluster.status()).release;
-  const build = await makeBuild({ to: join(dir, 'bad-build'), note: 'the bad build', behaviour: 'crash' });
-  heading(`Update to build ${short(build)}, which crashes at start`);
-  const { code, record, gapMs } = await update(cluster, probe, build, signal);
-  demand(code === 4, `exit code 4 (failed, and rolled back), saw ${code}`);
-  demand(record.outcome === 'rolled-back', `the outcome 'rolled-back', saw '${record.outcome}'`);
-  const rolledBack = record.tasks.filter((task) => task.phase === 'rolled-back').map((task) => task.nodeId);
-  demand(rolledBack.length === 1, `exactly one node to roll back, saw ${rolledBack.join(', ') || 'none'}`);
-  demand(before !== null, 'a committed release');
-  await everyNodeRuns(cluster, before);
-  const page = pagePath(record);
-  await cluster.cli(['updates', 'report', record.id, '--html', page]);
-  printLine(updateReport(record, gapMs, await keepRecord(record)));
-  printLine(`HTML report: ${relative(process.cwd(), page)}`);
-  printLine(`${rolledBack[0]} rolled back automatically. Every node runs the good build ${before.slice(0, 12)}.`);
+async function updateCluster(demo: Demo): Promise<Step> {
+  const build = await makeBuild({ to: join(demo.dir, 'next-build'), note: 'the second build of the demo' });
+  const times = await runCli(demo, ['update', 'next-build', '--yes'], 0);
+  const { release } = await demo.session.control.status();
+  demand(release === build.version.buildHash, `the new build to be committed, saw ${release}`);
+  return { title: 'update claudecluster', outcome: 'committed', ...times };
 }
 
-/** Runs the CLI's own `update` in this terminal, and measures the longest gap between two acknowledged writes meanwhile. */
-async function update(
-  cluster: DevCluster,
-  probe: WriteProbe,
-  build: Build,
-  signal: AbortSignal,
-): Promise<{ code: number | null; record: UpdateRecord; gapMs: number }> {
-  probe.resetGap();
-  const { code } = await cluster.cli(['update', build.dir, '--yes'], { stdio: 'inherit', signal, timeoutMs: 300_000 });
-  const { longestGapMs } = await probe.report();
-  return { code, record: await cluster.record(), gapMs: longestGapMs };
+/** Runs the CLI in this terminal. Throws unless it ends with `exitCode`. */
+async function runCli(
+  { cluster, dir, signal }: Demo,
+  args: string[],
+  exitCode: number,
+): Promise<Pick<Step, 'fromMs' | 'toMs'>> {
+  console.log(`$ claudecluster ${args.join(' ')}`);
+  const fromMs = nowMs();
+  const { code } = await cluster.cli(args, { cwd: dir, stdio: 'inherit', signal, timeoutMs: 300_000 });
+  demand(code === exitCode, `exit code ${exitCode}, saw ${code}`);
+  return { fromMs, toMs: nowMs() };
 }
 
-/** Waits until the status shows every node healthy on that release, with no trial in progress. */
-async function everyNodeRuns(cluster: DevCluster, buildHash: string): Promise<void> {
-  await waitFor(
-    `every node to be healthy on ${buildHash.slice(0, 12)}`,
-    async () => {
-      const { nodes, update } = await cluster.status();
-      const settled = nodes.filter(
-        (node) => node.healthy && node.trial === null && node.release?.buildHash === buildHash,
-      );
-      return update === null && settled.length === 3;
-    },
-    { timeoutMs: 10_000, everyMs: 250 },
-  );
+/** Prints the picture, and saves it in the clone, where it outlives the cluster. */
+function showPicture(steps: Step[], traffic: Traffic): void {
+  heading('What the client saw');
+  console.log(`${textPicture(steps, traffic)}\n\n${trafficText(traffic)}.`);
+  const file = join(repoRoot, '.cache/demo/demo.svg');
+  mkdirSync(dirname(file), { recursive: true });
+  writeFileSync(file, svgPicture(steps, traffic));
+  console.log(`Picture: ${relative(process.cwd(), file)}`);
 }
 
-async function accountForWrites(probe: WriteProbe): Promise<void> {
-  const report: ProbeReport = await probe.stop();
-  printLine(`Client writes: ${report.acknowledged} acknowledged, ${report.lost} lost.`);
-  demand(report.lost === 0, `no acknowledged write to be lost, saw ${report.lost}`);
-}
-
-/** Stops the probe and the cluster. Returns the error if that fails. */
-async function clear(stage: Stage): Promise<unknown> {
-  stage.probe?.kill();
+/** Stops the client and the cluster. Returns the error if that fails. */
+async function cleanUp({ dir, session, client }: Resources): Promise<unknown> {
+  await Promise.allSettled([client?.stop(), session?.close()]);
   try {
-    await stopDevCluster(join(stage.dir, 'cluster'));
+    await stopDevCluster(join(dir, 'cluster'));
     return undefined;
   } catch (left) {
     return left;
   } finally {
-    removeDir(stage.dir);
+    removeDir(dir);
   }
 }
+
+const heading = (text: string): void => console.log(`\n== ${text}\n`);
 
 function demand(held: boolean, wanted: string): asserts held {
   if (!held) throw new Error(`expected ${wanted}`);
@@ -138,5 +155,3 @@ function demand(held: boolean, wanted: string): asserts held {
 function explain(error: Error): string {
   return error.cause instanceof Error ? `${error.message}\n  ${explain(error.cause)}` : error.message;
 }
-
-const short = (build: Build): string => build.version.buildHash.slice(0, 12);
