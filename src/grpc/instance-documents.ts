@@ -124,6 +124,7 @@ const logPage = z.object({
   lines: z.array(z.object({ at: word, release: hashOrNone, version: word, text: clipped(64 * 1024) })).max(maxLogLines),
   cursor: z.string().max(maxCursorLength),
   more: z.boolean(),
+  earlier: z.string().max(maxCursorLength).exactOptional(),
 });
 
 /** Throws like `readInstanceResult`. */

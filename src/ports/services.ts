@@ -199,4 +199,6 @@ export interface LogPage {
   cursor: string;
   /** More lines follow the cursor already. */
   more: boolean;
+  /** Set if the last `limit` lines did not fit. As a cursor, it returns the last lines before this page. */
+  earlier?: string;
 }

@@ -47,6 +47,23 @@ describe('logs', () => {
     expect(read.mock.calls).toMatchObject([[{ nodeId: 'n1' }, { release: newRelease.buildHash, sinceMs: 60_000 }]]);
   });
 
+  it('reads earlier pages if the requested lines do not fit into one', async () => {
+    const read = vi.fn<Session['serviceLogs']>(async (_, { cursor }) =>
+      cursor ? page(1) : { ...page(2, 3), earlier: 'e' },
+    );
+    const { out } = await run(['logs', 'shop', '--node', 'n1', '-n', '5'], worldOf(read));
+    expect(out()).toMatch(/line 1\n.*line 2\n.*line 3\n$/);
+    expect(read.mock.lastCall?.[1]).toMatchObject({ cursor: 'e', limit: 3 });
+  });
+
+  it('warns if a host has too many pages', async () => {
+    const { err } = await run(
+      ['logs', 'shop'],
+      worldOf(async () => ({ ...page(1), earlier: 'e' })),
+    );
+    expect(err()).toContain('last 32 MB');
+  });
+
   it.each(['--node n9', '--release 7', '--since 5', '-n 10001'])('refuses %s', async (flags) => {
     expect((await run(['logs', 'shop', ...flags.split(' ')])).code).toBe(2);
   });

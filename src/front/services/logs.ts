@@ -16,6 +16,8 @@ const pollMs = 500;
 /** How often a follower looks for new hosts, and how long it leaves an unreachable host alone. */
 const refreshMs = 5000;
 const pageLines = 1000;
+/** Bounds the latest lines of one host. A page has at most a megabyte. */
+const maxPages = 32;
 /** A follower stops reading while this many lines wait to be printed. */
 const maxWaitingLines = 20_000;
 
@@ -127,8 +129,9 @@ async function readLatest(session: Session, request: LogRequest) {
   const cursors = new Map<string, string>();
   const read = async (host: Host): Promise<void> => {
     try {
-      const { lines } = await readPage(session, host, latest, cursors);
-      if (limit > 0) logs.lines = byTime([...logs.lines, ...lines]).slice(-limit);
+      for await (const lines of latestPages(session, host, latest, cursors)) {
+        if (limit > 0) logs.lines = byTime([...lines, ...logs.lines]).slice(-limit);
+      }
     } catch (thrown) {
       const error = asClusterError(thrown);
       if (error.code === 'denied' || error.code === 'usage') throw error;
@@ -140,16 +143,35 @@ async function readLatest(session: Session, request: LogRequest) {
   return { logs, query, cursors, hosts };
 }
 
+/** Yields the last `limit` lines of a host, the newest page first. */
+async function* latestPages(
+  session: Session,
+  host: Host,
+  query: LogQuery,
+  cursors: Map<string, string>,
+): AsyncGenerator<HostLogLine[]> {
+  let page = await readPage(session, host, query, cursors);
+  let { limit } = query;
+  for (let count = 1; ; count++) {
+    yield page.lines;
+    limit -= page.lines.length;
+    if (page.earlier === undefined || limit <= 0) return;
+    if (count === maxPages) throw new ClusterError('refused', `lines before its last ${maxPages} MB are left out`);
+    // A follower continues from the newest page, so these cursors are dropped.
+    page = await readPage(session, host, { ...query, limit, cursor: page.earlier }, new Map());
+  }
+}
+
 async function readPage(
   session: Session,
   { nodeId, address, isSkipped }: Host,
   query: LogQuery,
   cursors: Map<string, string>,
-): Promise<{ lines: HostLogLine[]; more: boolean }> {
+): Promise<{ lines: HostLogLine[]; more: boolean; earlier: string | undefined }> {
   if (isSkipped) throw new ClusterError('unavailable', 'the node is offline');
-  const { lines, cursor, more } = await session.serviceLogs({ nodeId, address }, query);
+  const { lines, cursor, more, earlier } = await session.serviceLogs({ nodeId, address }, query);
   if (cursor !== '') cursors.set(nodeId, cursor);
-  return { lines: lines.map((one) => ({ ...one, nodeId })), more };
+  return { lines: lines.map((one) => ({ ...one, nodeId })), more, earlier };
 }
 
 async function findHosts(

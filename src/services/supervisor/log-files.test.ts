@@ -25,3 +25,16 @@ it("a cursor follows a service's log across half a line, a new writer and rotati
   for (let n = 0; n < 40; n++) write([line(n)]);
   expect(readdirSync(dir)).toHaveLength(10);
 });
+
+it('the latest lines that exceed a page continue in an earlier one, across files', async () => {
+  const dir = mkdtempSync(join(tmpdir(), 'service-log-'));
+  onTestFinished(() => rmSync(dir, { recursive: true }));
+  const at = '2026-01-01T00:00:00Z';
+  const numbers = [...Array(100).keys()];
+  const write = createLogWriter(dir, 300_000);
+  for (const n of numbers) write([{ at, release: 'r', version: '1', text: `${n}`.padEnd(16_000) }]);
+  const newest = await readLog(dir, { service: 'shop', limit: 200 }, at);
+  const oldest = await readLog(dir, { service: 'shop', limit: 200, cursor: newest.earlier ?? '' }, at);
+  expect([...oldest.lines, ...newest.lines].map(({ text }) => Number(text))).toEqual(numbers);
+  expect(oldest.earlier).toBeUndefined();
+});

@@ -1,6 +1,6 @@
 /**
  * The log of a service: numbered files with one JSON line for each line of output. Files are never renamed, so a cursor
- * (`FILE:OFFSET`) stays valid across rotations and restarts.
+ * (`FILE:OFFSET`) stays valid across rotations and restarts. `before:FILE:OFFSET` reads backwards.
  */
 import { appendFileSync, createReadStream, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -62,8 +62,10 @@ export async function readLog(dir: string, query: LogQuery, nowIso: string): Pro
     }
     return null;
   };
-  const { cursor, more } = await (query.cursor ? readForwards(dir, query.cursor, fill) : readBackwards(dir, fill));
-  return { lines: query.cursor ? lines : lines.reverse(), cursor, more };
+  const before = /^before:(\d{1,12}):(\d{1,12})$/.exec(query.cursor ?? '');
+  if (query.cursor && before === null) return { lines, ...(await readForwards(dir, query.cursor, fill)) };
+  const { cursor, earlier } = await readBackwards(dir, before?.slice(1).map(Number) ?? [], fill);
+  return { lines: lines.reverse(), cursor, more: false, ...(earlier && lines.length < query.limit ? { earlier } : {}) };
 }
 
 type Fill = (entries: Entry[]) => Entry | null;
@@ -82,14 +84,20 @@ async function readForwards(dir: string, from: string, fill: Fill): Promise<Omit
   return { cursor, more: false };
 }
 
-async function readBackwards(dir: string, fill: Fill): Promise<Omit<LogPage, 'lines'>> {
+async function readBackwards(
+  dir: string,
+  [last = Number.POSITIVE_INFINITY, endOffset = 0]: number[],
+  fill: Fill,
+): Promise<Pick<LogPage, 'cursor' | 'earlier'>> {
   let cursor = '';
   for (const number of fileNumbers(dir).reverse()) {
+    if (number > last) continue;
     const { entries, end } = await readEntries(fileOf(dir, number), 0);
     cursor ||= `${number}:${end}`;
-    if (fill(entries.reverse()) !== null) break;
+    const next = fill(entries.filter(({ offset }) => number < last || offset < endOffset).reverse());
+    if (next !== null) return { cursor, earlier: `before:${number}:${next.offset + next.bytes}` };
   }
-  return { cursor: cursor || '0:0', more: false };
+  return { cursor: cursor || '0:0' };
 }
 
 /** Reads the complete lines from `start` on. A file that was rotated away meanwhile is empty. */

@@ -79,6 +79,15 @@ it('a page of long lines has at most a megabyte', () => {
   expect(read(Array(50).fill(line('x'.repeat(48_000)))).lines).toHaveLength(20);
 });
 
+it('the latest lines that exceed a page continue in an earlier one', () => {
+  const lines = Array.from({ length: 30 }, (_, n) => line(`${n}`.padEnd(48_000)));
+  const rows = [mark(one), ...lines.slice(0, 15), mark(two), ...lines.slice(15)];
+  const newest = read(rows);
+  const oldest = read(rows, { cursor: newest.earlier ?? '' });
+  expect([...oldest.lines, ...newest.lines].map(({ text }) => Number(text))).toEqual([...lines.keys()]);
+  expect(oldest.earlier).toBeUndefined();
+});
+
 it('an invalid log cursor is refused', () => {
   expect(() => read([], { cursor: '--system' })).toThrow('invalid log cursor');
 });

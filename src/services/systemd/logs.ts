@@ -33,16 +33,17 @@ const lineLengthMax = 48 * 1024;
 const marksMax = 2_000;
 /** The cursor of a log that has no line yet. */
 const beginning = 'beginning';
+/** The prefix of a cursor that reads backwards. */
+const before = 'before:';
 
 /** Throws ClusterError 'usage' for an invalid cursor, and 'service-manager'. */
 export function readServiceLog(source: LogSource, query: LogQuery): LogPage {
   const { service, cursor, limit, release, sinceMs = source.nowMs } = query;
-  if (cursor && cursor !== beginning && !isCursor(cursor)) throw new ClusterError('usage', 'invalid log cursor');
+  const { reverse, after } = parseCursor(cursor);
   const spans = readSpans(source, service).filter((span) => !release || span.release === release);
-  const reverse = !cursor;
-  const after = reverse || cursor === beginning ? undefined : cursor;
   const page: LogPage = { lines: [], cursor: cursor || beginning, more: false };
   let bytes = 0;
+  let previous = '';
   for (const { entry, span } of scan(source.journal, service, spans, { reverse, after, count: limit + 2 })) {
     const line = lineOf(entry, span);
     const tooOld = Date.parse(line.at) < source.nowMs - sinceMs;
@@ -50,13 +51,23 @@ export function readServiceLog(source: LogSource, query: LogQuery): LogPage {
     const full = page.lines.length >= limit || bytes > pageBytesMax;
     if (reverse ? page.cursor === beginning : !full) page.cursor = entry.cursor;
     page.more = full && !reverse;
+    if (reverse && bytes > pageBytesMax) page.earlier = before + previous;
     if (full || (tooOld && reverse)) break;
+    previous = entry.cursor;
     if (!tooOld) page.lines.push(line);
     // Do not search older spans for a line that has no room.
     if (reverse && page.lines.length === limit) break;
   }
   if (reverse) page.lines.reverse();
   return page;
+}
+
+function parseCursor(cursor = ''): { reverse: boolean; after: string | undefined } {
+  if (cursor === '' || cursor === beginning) return { reverse: cursor === '', after: undefined };
+  const reverse = cursor.startsWith(before);
+  const after = reverse ? cursor.slice(before.length) : cursor;
+  if (!isCursor(after)) throw new ClusterError('usage', 'invalid log cursor');
+  return { reverse, after };
 }
 
 function lineOf({ fields }: JournalEntry, { release, version }: Span): LogLine {
