@@ -75,7 +75,9 @@ const ownerMs = 60_000;
 const expectMs = 3_000;
 /** A longer time between two rounds means that the daemon was frozen. */
 const gapMs = 3 * pollMs;
-const noteMs = 1_000;
+const noteMs = 250;
+/** A check hangs if it takes this much longer than the one before it. */
+const hangMs = 1_000;
 /** After a crash, a process without a health check is healthy again when it has run this long. */
 const recoverMs = 5_000;
 /** After a boot, the daemon may start this much earlier than a service. */
@@ -131,7 +133,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     const { process, onTrial } = before;
     const mine = checks;
     const ownsSocket = !onTrial && mine.failuresInRow === 0 && clock.nowMs() - mine.ownerSeenMs < ownerMs;
-    const { seen, portTaken } = await examine(deps, name, before, ownsSocket).catch((thrown: unknown) => ({
+    const { seen, portTaken } = await notes.timed(examine(deps, name, before, ownsSocket)).catch((thrown: unknown) => ({
       seen: `cannot run the health check: ${asClusterError(thrown).message}`,
       portTaken: false,
     }));
@@ -188,6 +190,8 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
 function createNotes({ host, clock, bootId }: MonitorDeps, name: string) {
   type Result = CheckResult & { healthy: boolean };
   let last: CheckNote | null = null;
+  let tookMs = 0;
+  let runningSinceMs: number | null = null;
   const write = ({ incarnation, release }: ServiceProcess, watchingSinceMs: number, result: Result): void => {
     last = { ...result, incarnation, release, bootId, atMs: clock.nowMs(), watchingSinceMs };
     host.note(name, last);
@@ -195,11 +199,21 @@ function createNotes({ host, clock, bootId }: MonitorDeps, name: string) {
   return {
     write,
     last: () => last,
-    /** Repeats the latest result while a slow check runs. */
+    timed(check: Promise<CheckResult>): Promise<CheckResult> {
+      const sinceMs = clock.nowMs();
+      runningSinceMs = sinceMs;
+      return check.finally(() => {
+        tookMs = clock.nowMs() - sinceMs;
+        runningSinceMs = null;
+      });
+    },
+    /** Repeats the latest result while a slow check runs. A hanging check replaces the reason of an earlier failure. */
     keepFresh(process: ServiceProcess, watchingSinceMs: number): void {
       if (last !== null && clock.nowMs() - last.atMs < noteMs) return;
       const unanswered = { healthy: false, seen: 'no response to the health check', portTaken: false };
-      write(process, watchingSinceMs, last?.incarnation === process.incarnation ? last : unanswered);
+      const hangs = runningSinceMs !== null && clock.nowMs() - runningSinceMs > tookMs + hangMs;
+      const result = last?.incarnation === process.incarnation ? last : unanswered;
+      write(process, watchingSinceMs, hangs && !result.healthy ? { ...result, seen: unanswered.seen } : result);
     },
   };
 }

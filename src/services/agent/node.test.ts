@@ -167,6 +167,15 @@ describe('the trial of a service', () => {
     expect(clock.nowMs() - host.note.mock.lastCall?.[1].atMs).toBeLessThan(2_000);
   });
 
+  it('no longer reports that nothing listens when the next check hangs', async () => {
+    const { activate, clock, probe, host } = setUp();
+    host.listener.mockResolvedValueOnce({ owner: 'nobody', ownPorts: [] });
+    probe.mockReturnValue(new Promise(() => {}));
+    await activate();
+    await clock.pass(3_000);
+    expect(host.note.mock.lastCall?.[1].seen).toBe('no response to the health check');
+  });
+
   it('is excused if the process exits because its port is taken', async () => {
     const { activate, clock, host, crash, report } = setUp();
     await activate();
