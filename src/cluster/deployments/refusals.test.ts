@@ -22,6 +22,8 @@ it('a release stays blocked until its deployment with --again has begun', async 
 
 it('start and rollback do not spread a release that only a worker reported', async () => {
   const world = fakeServices();
+  // Workers are believed only after a recovery.
+  world.elect('h1', 2_000_000);
   const { release = '' } = world.upload('9');
   world.host('h1').instances.clear();
   world.host('h3').info = { role: 'worker' };
