@@ -23,7 +23,14 @@ async function unknownWords(line: string): Promise<string[]> {
   return words.filter((word) => /^--[a-z-]+$/.test(word) && !help.includes(` ${word} `));
 }
 
-const pages = ['README.md', 'CONTRIBUTING.md', 'docs/install.md', 'docs/operating.md', 'docs/troubleshooting.md'];
+const pages = [
+  'README.md',
+  'CONTRIBUTING.md',
+  'docs/install.md',
+  'docs/services.md',
+  'docs/operating.md',
+  'docs/troubleshooting.md',
+];
 
 describe('the documentation', () => {
   it.each(pages)('%s uses only commands, flags and npm scripts that exist', async (page) => {
