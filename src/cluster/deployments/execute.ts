@@ -6,6 +6,7 @@ import type { Subject } from '../drive.ts';
 import { asRetry, attempt, bestEffort, failureFrom, outcomeOfStaging } from '../execute.ts';
 import {
   currentTask,
+  isEnded,
   type NodeTask,
   nodeOf,
   type Step,
@@ -31,7 +32,7 @@ interface Host {
 export function createInstanceExecutor(deps: DeploymentsDeps): Subject['execute'] {
   return async (step, record, signal) => {
     const nodeId = nodeOf(step);
-    if (nodeId === null) return { kind: 'ok', ms: 0 };
+    if (nodeId === null || isEnded(record)) return { kind: 'ok', ms: 0 };
     const task = currentTask(record, nodeId);
     const fenced = { updateId: record.id, epoch: record.epoch };
     const limits = {

@@ -23,6 +23,7 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
     const asked = members.filter(
       (node) => isOnline(node) && !busy.has(node.nodeId) && (wanted?.has(node.nodeId) ?? true),
     );
+    const askedAtMs = clock.nowMs();
     const { reports, errors } = await pollReports(deps, service, asked);
     const nodes = members.map((node): NodeObservation => {
       const { nodeId, address, status, lastSeenMsAgo, protocol } = node;
@@ -54,9 +55,18 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
       peers: [],
       raftLeader: null,
       heartbeatMs,
-      waits: waitsAt(since, clock.nowMs()),
+      waits: waitsOfReports(since, askedAtMs, clock.nowMs()),
     };
   };
+}
+
+/** One silent host delays all reports by seconds. A report proves a missed deadline only if it was requested after it. */
+function waitsOfReports(since: ReadonlyMap<string, number>, askedAtMs: number, nowMs: number): Observation['waits'] {
+  const waits = { ...waitsAt(since, nowMs) };
+  for (const [key, sinceMs] of since) {
+    if (/^(?:health|ready|stable|unwell):/.test(key)) waits[key] = Math.max(0, askedAtMs - sinceMs);
+  }
+  return waits;
 }
 
 function hostsToPoll(record: UpdateRecord, members: NodeInfo[], since: ReadonlyMap<string, number>): Set<string> {

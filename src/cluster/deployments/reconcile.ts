@@ -1,6 +1,7 @@
 /** Applies the corrections of drift.ts between deployments, at a bounded rate. */
 import pMap from 'p-map';
 import { keys } from '../../base/store-keys.ts';
+import { asClusterError } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Compare, Op } from '../../ports/store.ts';
 import { matchesPlacement } from '../../services/spec.ts';
@@ -118,8 +119,14 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
       for (const { nodeId } of correction.nodes) triedMs.set(nodeId, clock.nowMs());
       if (correction.kind === 'catch-up') return prepare(correction);
       const remove = (node: NodeInfo) =>
-        deps.agents(node).call(name, 'remove', { epoch }, { timeoutMs: inspectTimeoutMs });
-      await pMap(correction.nodes, remove, { concurrency, stopOnError: false });
+        deps
+          .agents(node)
+          .call(name, 'remove', { epoch }, { timeoutMs: inspectTimeoutMs })
+          .catch((thrown: unknown) => {
+            const about = { service: name, nodeId: node.nodeId, err: asClusterError(thrown).toJSON() };
+            logger.warn(about, 'releases of a removed service not deleted, retrying later');
+          });
+      await pMap(correction.nodes, remove, { concurrency });
       return null;
     },
   };

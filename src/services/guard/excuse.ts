@@ -15,6 +15,8 @@ export interface ExcuseInput {
   crashes: number;
   /** The release changed its own files. */
   modified: boolean;
+  /** Another program had the port when a process of the trial started or crashed. */
+  portWasTaken: boolean;
   rebooted: boolean;
   byHand: boolean;
   /** The daemon's latest check in this trial. */
@@ -68,16 +70,18 @@ export function environmentExcuse({ missing, envFile, envProblem }: UnitFacts): 
 }
 
 /** A release's output can rule out the port as the cause of a crash. It can never establish an excuse. */
-function failedOnPort({ facts, note, crashes, logTail }: ExcuseInput): boolean {
-  if (!facts.portTaken && !note?.portTaken) return false;
+function failedOnPort({ facts, note, portWasTaken, crashes, logTail }: ExcuseInput): boolean {
+  if (!facts.portTaken && !note?.portTaken && !(portWasTaken && crashes > 0)) return false;
   const mentionsPort = (line: string): boolean => /in ?use|\bbind|\blisten|\bport\b/i.test(line);
   return crashes === 0 || logTail.length === 0 || logTail.some(mentionsPort);
 }
 
-function daemonWasAway({ note, nowMs, startedAtMs, healthTimeoutMs }: ExcuseInput): boolean {
+function daemonWasAway({ cause, note, nowMs, startedAtMs, healthTimeoutMs }: ExcuseInput): boolean {
   if (note === null || startedAtMs === null) return true;
   const maxGapMs = Math.min(10_000, Math.max(3_000, healthTimeoutMs / 2));
   if (nowMs - note.atMs > maxGapMs) return true;
+  // A short `ready` ends before that gap does.
+  if (cause === 'healthy-deadline' && nowMs - note.atMs > healthTimeoutMs / 2) return true;
   const cameLate = note.watchingSinceMs - startedAtMs > maxGapMs;
   return cameLate && nowMs - note.watchingSinceMs < healthTimeoutMs;
 }

@@ -29,6 +29,8 @@ export interface ProcessRecord extends ServiceProcess {
   counted: boolean;
   crashes: number;
   byHand: boolean;
+  /** Another program had the port at a start or a crash. It may be gone at the rollback. */
+  portWasTaken: boolean;
 }
 
 type RunFile = 'process.json' | 'last-rollback.json';
@@ -58,7 +60,13 @@ export function readProcess(files: InstanceFiles): ProcessRecord | null {
   if (bootId !== files.bootId || !isText(incarnation) || !isBuildHash(release) || !isText(why, 500)) return null;
   if (state !== 'running' && state !== 'exited' && state !== 'stopped') return null;
   if (!isCount(startedAtMs) || !isText(trialId) || !isCount(crashes)) return null;
-  const history = { trialId, crashes, counted: fields.counted === true, byHand: fields.byHand === true };
+  const history = {
+    trialId,
+    crashes,
+    counted: fields.counted === true,
+    byHand: fields.byHand === true,
+    portWasTaken: fields.portWasTaken === true,
+  };
   return { incarnation, release, state, why, startedAtMs, port: isCount(port) ? port : null, bootId, ...history };
 }
 

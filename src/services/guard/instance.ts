@@ -87,6 +87,7 @@ export function observeTrial(reader: Reader, trial: Trial, note: CheckNote | nul
     port: own?.port ?? null,
     crashes: own?.crashes ?? 0,
     modified: readDamage(reader.base).some((one) => one.release === trial.release),
+    portWasTaken: own?.portWasTaken ?? false,
     rebooted,
     byHand: own?.byHand ?? false,
     note: current ? note : null,

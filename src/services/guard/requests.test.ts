@@ -135,6 +135,26 @@ it.each<[string | undefined, (host: Host) => unknown]>([
   expect(host.restart).toHaveBeenCalledTimes(1);
 });
 
+it('a taken port excuses crashes even if it is free again at the rollback', async () => {
+  const host = await onTrial();
+  host.world.log = ['address already in use'];
+  host.world.facts.portTaken = true;
+  host.start('itself');
+  host.start('itself');
+  host.world.facts.portTaken = false;
+  expect(host.start('itself').release).toBe(host.v1);
+  expect(host.view().lastRollback?.excuse?.code).toBe('port-taken');
+});
+
+it('a daemon that stops in the first half of a short `ready` excuses the missed deadline', async () => {
+  const host = await onTrial();
+  await host.deps.clock.sleep(2_200);
+  const last = host.deps.unit.readNote();
+  host.deps.unit.readNote = () => last;
+  await watchTrial(host.deps);
+  expect(host.view().lastRollback?.excuse?.code).toBe('daemon-away');
+});
+
 it('a release whose required variable is missing is not started', async () => {
   const host = await createHost();
   host.world.facts.missing = ['DATABASE_URL'];
@@ -214,4 +234,17 @@ it('an import prunes, and a service can be removed only once the empty release i
   await host.commit();
   await applyRequest(host.deps, { verb: 'remove' });
   expect(existsSync(host.base)).toBe(false);
+});
+
+it('crashes are not excused because the next process starts while the guard reads the log', async () => {
+  const host = await onTrial();
+  host.deps.unit.logTail = () => {
+    writeFileSync(
+      join(host.base, 'run/process.json'),
+      JSON.stringify({ ...readProcess(host.deps), release: host.v1, trialId: '', crashes: 0 }),
+    );
+    return host.world.log;
+  };
+  for (let crash = 0; crash < 3; crash++) host.start('itself');
+  expect(host.view().lastRollback).toMatchObject({ excuse: null, logTail: host.world.log });
 });

@@ -36,8 +36,8 @@ export function beforeStart(deps: ServiceGuardDeps): StartPlan {
   const run = stopped || spec === null || result.run === null ? null : { dir: result.run, spec, port };
   const trialId = result.trial?.release === release ? (openTrial(base)?.id ?? '') : '';
   const previous = readProcess(deps);
-  const { crashes, byHand } =
-    trialId !== '' && previous?.trialId === trialId ? previous : { crashes: 0, byHand: false };
+  const { crashes, byHand, portWasTaken } =
+    trialId !== '' && previous?.trialId === trialId ? previous : { crashes: 0, byHand: false, portWasTaken: false };
   const record: ProcessRecord = {
     incarnation: clock.randomId(16),
     release,
@@ -50,6 +50,7 @@ export function beforeStart(deps: ServiceGuardDeps): StartPlan {
     counted: (result.trial?.bootsUsed ?? 0) > usedBefore,
     crashes,
     byHand,
+    portWasTaken: portWasTaken || (trialId !== '' && factsOf(deps, release).portTaken === true),
   };
   writeRunFile(deps, 'process.json', record);
   if (release === emptyRelease) markHealthy(deps, record);
@@ -108,6 +109,9 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit): void {
     why: describeExit(exit).slice(0, 500),
     crashes: latest.crashes + Number(how === 'itself'),
     byHand: latest.byHand || byHand,
+    portWasTaken:
+      latest.portWasTaken ||
+      (how === 'itself' && latest.trialId !== '' && factsOf(deps, latest.release).portTaken === true),
   } satisfies ProcessRecord);
   const trial = openTrial(deps.base);
   if (trial?.id !== latest.trialId) return;

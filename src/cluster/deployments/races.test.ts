@@ -1,0 +1,51 @@
+/** Deployments with hosts that answer late or not at all. */
+import { expect, it, vi } from 'vitest';
+import { runningShop } from '../../../test/support/fake-services.ts';
+import { ClusterError } from '../../errors.ts';
+import type { InstanceCommand } from '../../ports/services.ts';
+
+type World = Awaited<ReturnType<typeof runningShop>>;
+
+/** Runs `before` ahead of each such command. */
+function intercept(world: World, nodeId: string, command: InstanceCommand, before: () => unknown): void {
+  const host = world.host(nodeId);
+  const commands = host.commands.bind(host);
+  host.commands = (service) => ({
+    ...commands(service),
+    [command]: async (request: never) => {
+      await before();
+      return commands(service)[command](request);
+    },
+  });
+}
+
+it('a report that waited for a slow host does not prove a missed deadline', async () => {
+  const world = await runningShop();
+  const startsForMs = (): number => world.clock.nowMs() - world.host('h1').instance('shop').startedMs;
+  const stall = vi.fn(() => world.clock.sleep(2_900));
+  intercept(world, 'h2', 'report', () => startsForMs() > 0 && startsForMs() < 200 && stall());
+  expect(await world.deploy('2', { atOnce: 2, readyMs: 1_000 })).toMatchObject({ outcome: 'committed' });
+  expect(stall).toHaveBeenCalled();
+});
+
+it("a deployment that replaces a straggler's in the middle of a step causes no internal error", async () => {
+  const world = await runningShop();
+  const warn = vi.spyOn(world.logger, 'warn');
+  intercept(world, 'h4', 'stage', () => world.clock.sleep(100));
+  while (!world.calls.includes('stage h4')) await world.clock.pass(50);
+  const slowReport = vi.fn().mockReturnValueOnce(world.clock.sleep(1_000));
+  intercept(world, 'h4', 'report', slowReport);
+  while (slowReport.mock.calls.length === 0) await world.clock.pass(50);
+  expect(await world.deploy('2')).toMatchObject({ outcome: 'committed' });
+  expect(warn).not.toHaveBeenCalledWith(expect.anything(), expect.stringContaining('internal error'));
+});
+
+it('a host that misses the cleanup of a removed service is asked again without an error', async () => {
+  const world = await runningShop();
+  const error = vi.spyOn(world.logger, 'error');
+  intercept(world, 'h2', 'remove', vi.fn().mockRejectedValueOnce(new ClusterError('unavailable', 'no response')));
+  await world.run({ action: 'remove' });
+  await world.clock.pass(20_000);
+  expect(world.host('h2').instances.size).toBe(0);
+  expect(error).not.toHaveBeenCalled();
+});
