@@ -35,18 +35,18 @@ const { claudecluster } = JSON.parse(readFileSync(join(root, 'package.json'), 'u
 const here: Source = { name: 'HEAD', ...claudecluster, root, verbs: {} };
 
 /**
- * Writes the bundle to `outfile`. `exact` omits `quicker`; `entry` defaults to sim/run.ts. Throws unless each
+ * Writes the bundle to `outfile`. `exact` omits the `shortcuts`; `entry` defaults to sim/run.ts. Throws unless each
  * replacement's text occurs exactly once.
  */
 export async function bundle(
   outfile: string,
   replacements: Replacement[] = [],
-  options: { exact?: boolean; mixed?: Mixed; entry?: string } = {},
+  options: { exact?: boolean; mixed?: Mixed; entry?: string; shortcuts?: Replacement[] } = {},
 ): Promise<void> {
-  const { exact = false, mixed, entry = 'sim/run.ts' } = options;
+  const { exact = false, mixed, entry = 'sim/run.ts', shortcuts = quicker } = options;
   const source = mixed !== undefined && 'sideOf' in mixed ? mixed.sideOf : here;
   const isSide = source !== here;
-  const quick = exact ? [] : quicker.filter(({ passesValues }) => mixed === undefined || passesValues !== true);
+  const quick = exact ? [] : shortcuts.filter(({ passesValues }) => mixed === undefined || passesValues !== true);
   const used = new Set<Replacement>();
   await build({
     entryPoints: [join(root, isSide ? 'sim/world/side.ts' : entry)],

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { bundle } from './bundle.ts';
 import { bundleMixed } from './mixed/bundle.ts';
 import { readOptions } from './options.ts';
+import { bundleServices } from './services/bundle.ts';
 import { runWorker } from './worker.ts';
 
 const help = `npm run sim -- [options]
@@ -12,6 +13,7 @@ const help = `npm run sim -- [options]
   --seeds N   how many seeds (default 1000)
   --seed S    the first one (default 1)
   --times T   runs of each seed; their traces must be equal (default 1)
+  --services  deploy services instead of updating claudecluster; not with --mixed
   --mixed     run this version and released versions in one cluster
   --before V  with --mixed: only with the versions whose name has V in it (default: all)
   --trace     print the trace of one seed
@@ -23,7 +25,7 @@ Exit code 0: no promise was broken, and every repeated seed had the same trace; 
 const options = readOptions(help, {
   numbers: { seeds: 1_000, seed: 1, times: 1, jobs: availableParallelism() },
   texts: { before: '' },
-  flags: ['trace', 'mixed'],
+  flags: ['trace', 'mixed', 'services'],
 });
 
 interface Sum {
@@ -36,6 +38,10 @@ interface Sum {
 }
 
 async function main(): Promise<number> {
+  if (options.services && options.mixed) {
+    process.stderr.write('--services cannot be combined with --mixed: no released version runs services\n');
+    return 2;
+  }
   const dir = await mkdtemp(join(tmpdir(), 'claudecluster-sim-'));
   const startMs = Date.now();
   const total: Sum = { seeds: 0, violations: 0, mismatches: 0, events: 0, hash: 0, outcomes: {} };
@@ -53,7 +59,8 @@ async function main(): Promise<number> {
   };
   try {
     const file = join(dir, 'sim.cjs');
-    await (options.mixed ? bundleMixed(file, [], { before: options.before }) : bundle(file));
+    if (options.services) await bundleServices(file);
+    else await (options.mixed ? bundleMixed(file, [], { before: options.before }) : bundle(file));
     const seeds = options.trace ? 1 : options.seeds;
     const jobs = Math.min(seeds, options.trace ? 1 : options.jobs);
     const runs = Array.from({ length: jobs }, (_, at) => {

@@ -6,6 +6,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { bundle } from './bundle.ts';
 import { mutants } from './mutants/list.ts';
+import { bundleServices } from './services/bundle.ts';
 
 const run = promisify(execFile);
 let dir = '';
@@ -68,4 +69,19 @@ describe('the simulation', () => {
     const gone = { file: 'src/cluster/journal/journal.ts', old: 'text that nobody wrote', new: '' };
     await expect(bundle(join(dir, 'gone.cjs'), [gone])).rejects.toThrow(/found 0 times/);
   }, 60_000);
+});
+
+describe('the simulation of services', () => {
+  it('gives each seed the same trace twice, and in another process without caching', async () => {
+    const told = [];
+    for (const exact of [false, true]) {
+      const file = join(dir, `services-${exact}.cjs`);
+      await bundleServices(file, [], { exact });
+      told.push(await lines(file, ['--seeds', '60', '--trace', '--times', exact ? '1' : '2']));
+    }
+    const [quick = [], exact = []] = told;
+    expect(JSON.parse(quick.at(-1) ?? '{}')).toMatchObject({ sum: { seeds: 60, violations: 0, mismatches: 0 } });
+    expect(exact.join()).toContain('power cut before');
+    expect(quick).toEqual(exact);
+  }, 180_000);
 });

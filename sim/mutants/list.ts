@@ -8,6 +8,8 @@ export interface Mutant {
   changes: Replacement[];
   /** It shows only beside released versions (sim/mixed/). */
   mixed?: true;
+  /** It runs in the simulation of services (sim/services/). */
+  services?: true;
 }
 
 const one = (name: string, promise: string, file: string, old: string, fresh: string): Mutant => ({

@@ -11,6 +11,7 @@ import { mutants } from './list.ts';
 import { makeAll } from './make.ts';
 import { membershipMutants } from './members.ts';
 import { readRemembered, writeRemembered } from './remembered.ts';
+import { serviceMutants } from './services.ts';
 import { tryAll, type Verdict } from './try-all.ts';
 
 const help = `npm run sim:mutants -- [options]
@@ -40,7 +41,7 @@ function printVerdict({ made: { mutant }, caught: [first], searched, error }: Ve
 }
 
 async function main(): Promise<number> {
-  const all = [...mutants, ...membershipMutants, ...compatibility];
+  const all = [...mutants, ...membershipMutants, ...compatibility, ...serviceMutants];
   const chosen = all.filter(({ name }) => name.includes(options.only));
   const limits = { jobs: options.jobs, last: options.seeds, wanted: options.write ? rememberedEach : 1 };
   const remembered = readRemembered();

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import pMap from 'p-map';
 import { bundle } from '../bundle.ts';
 import { bundleMixed } from '../mixed/bundle.ts';
+import { bundleServices } from '../services/bundle.ts';
 import type { Mutant } from './list.ts';
 
 export interface Made {
@@ -21,16 +22,23 @@ export interface Made {
 export async function makeAll(dir: string, mutants: Mutant[], jobs: number): Promise<Made[]> {
   const sound = join(dir, 'sound.cjs');
   const soundMixed = join(dir, 'sound-mixed.cjs');
+  const soundServices = join(dir, 'sound-services.cjs');
   const mixed = mutants.filter((mutant) => mutant.mixed === true);
   const alone = mutants.filter((mutant) => mutant.mixed !== true);
-  if (alone.length > 0) await bundle(sound);
+  if (alone.some(({ services }) => !services)) await bundle(sound);
+  if (alone.some(({ services }) => services)) await bundleServices(soundServices);
   if (mixed.length > 0) await bundleMixed(soundMixed);
   const make = async (mutant: Mutant, at: number): Promise<Made> => {
     const file = join(dir, `mutant-${at}.cjs`);
-    const made = { mutant, file, sound: mutant.mixed === true ? soundMixed : sound, error: '' };
+    const made = {
+      mutant,
+      file,
+      sound: mutant.mixed === true ? soundMixed : mutant.services ? soundServices : sound,
+      error: '',
+    };
     try {
       if (mutant.mixed === true) await bundleMixed(file, mutant.changes, { beside: soundMixed });
-      else await bundle(file, mutant.changes);
+      else await (mutant.services ? bundleServices : bundle)(file, mutant.changes);
     } catch (thrown) {
       made.error = `cannot be made: ${thrown instanceof Error ? thrown.message : thrown}`;
     }

@@ -239,6 +239,9 @@ export function unlinkSync(path: string): void {
   change(at, 'unlink', false, () => set(at, dir, name, null));
 }
 
+/** Not in node:fs: the identity of a file or directory, as a key for caches. */
+export const nodeAt = (path: string): DiskNode | null => find(resolved(path));
+
 /** Not in node:fs: removes a whole directory, for the simulated staging and pruning. */
 export function removeDir(path: string): void {
   const at = resolved(path);

@@ -18,7 +18,11 @@ import type { Host, World } from './types.ts';
 
 const wallStart = Date.UTC(2026, 0, 1);
 
-export function clockOf(world: World, host: Host, proc: Proc): Clock {
+export function clockOf(
+  world: Pick<World, 'sched' | 'random'>,
+  host: Pick<Host, 'bootedAtMs' | 'wallOffsetMs'>,
+  proc: Proc,
+): Clock {
   const { sched } = world;
   return {
     nowMs: () => 1_000 + sched.now() - host.bootedAtMs,

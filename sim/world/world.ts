@@ -6,7 +6,7 @@ import { createCheckers } from '../checkers/index.ts';
 import { planFaults } from '../faults.ts';
 import { startMemberChanges } from '../members.ts';
 import { forgetBuilds, makeBuild } from './builds.ts';
-import { closeAll, type FsTarget } from './fs-shim.ts';
+import type { FsTarget } from './fs-shim.ts';
 import { createGroup } from './group.ts';
 import { bootHost, createHost, powerCut, provision } from './host.ts';
 import { findKnownDefect } from './known-defects.ts';
@@ -16,7 +16,7 @@ import { startOperators } from './operator.ts';
 import { createRandom, type Random } from './random.ts';
 import { createScheduler, endProc, newProc, nobody } from './scheduler.ts';
 import { createStore } from './store.ts';
-import { forgetTexts } from './texts.ts';
+import { installSystem } from './system.ts';
 import { createTrace } from './trace.ts';
 import type { Host, Side, Violation, World } from './types.ts';
 import { createVersionPlan, type VersionPlan } from './version-plan.ts';
@@ -226,16 +226,13 @@ function installGlobals(world: World): void {
   const { sched } = world;
   const byId = new Map([...world.hosts, ...world.spares].map((host) => [host.id, host]));
   const hostNow = (): Host | undefined => byId.get(sched.actor().hostId);
-  let ticks = 0n;
-  const target: FsTarget = {
+  const target: Omit<FsTarget, 'proc' | 'procNames'> = {
     diskOf(id) {
       const host = byId.get(id);
       if (host === undefined) throw new Error(`no disk of ${id}`);
       return host.disk;
     },
     nowMs: sched.now,
-    proc: (path) => procFile(hostNow(), path),
-    procNames: () => [...(hostNow()?.procs.keys() ?? [])].map(String),
     before(hostId, change, path) {
       const actor = sched.actor();
       if (actor.dead) throw new Error(`${actor.name} has ended`);
@@ -259,34 +256,5 @@ function installGlobals(world: World): void {
       world.checkers.diskChanged(host, change, path);
     },
   };
-  closeAll();
-  forgetTexts();
-  globalThis.simFs = target;
-  globalThis.simPid = 1;
-  globalThis.simHrtime = () => {
-    ticks += 1n;
-    return ticks;
-  };
-  globalThis.simStat = (pid) => {
-    const proc = hostNow()?.procs.get(pid);
-    return proc === undefined || proc.dead ? null : { state: 'S', group: pid, session: pid, startTime: String(pid) };
-  };
-  globalThis.simWait = () => 'timed-out';
-  globalThis.simKill = (pid) => {
-    const proc = hostNow()?.procs.get(pid);
-    if (proc === undefined || proc.dead) throw Object.assign(new Error('ESRCH'), { code: 'ESRCH' });
-    return true;
-  };
-}
-
-const zeros = ' 0'.repeat(16);
-
-function procFile(host: Host | undefined, path: string): string | null {
-  if (host === undefined) return null;
-  if (path === '/proc/sys/kernel/random/boot_id') return host.bootId;
-  if (!path.endsWith('/stat')) return null;
-  const pid = Number(path.slice('/proc/'.length, -'/stat'.length));
-  const proc = host.procs.get(pid);
-  if (proc === undefined || proc.dead) return null;
-  return `${pid} (${proc.name}) S 1 ${pid}${zeros} ${pid} 0`;
+  installSystem(target, hostNow);
 }

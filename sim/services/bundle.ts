@@ -1,0 +1,75 @@
+/** Bundles the simulation of services. */
+import { bundle } from '../bundle.ts';
+import { quicker } from '../quicker.ts';
+import type { Replacement } from '../replacement.ts';
+
+/** Caches a function of a release's directory. Simulated releases never change. */
+function ofRelease(name: string, parameter: string, type: string): Replacement {
+  const head = (as: string): string => `function ${as}(${parameter}: string): ${type} {`;
+  return {
+    file: 'src/release/service-tree.ts',
+    old: `export ${head(name)}`,
+    new: `import { nodeAt as ${name}Key } from 'node:fs';
+const ${name}Known = new WeakMap();
+export ${head(name)}
+  const key = ${name}Key(${parameter});
+  const found = ${name}Known.get(key) ?? ${name}Uncached(${parameter});
+  if (found && !${parameter}.endsWith(emptyRelease)) ${name}Known.set(key, found);
+  return found;
+}
+${head(`${name}Uncached`)}`,
+  };
+}
+
+/** Caches a pure function of one text. */
+function ofText(file: string, name: string, parameter: string, type: string): Replacement {
+  const head = (as: string): string => `function ${as}(${parameter}): ${type} {`;
+  return {
+    file,
+    old: head(name),
+    new: `function ${name}(text) {
+  let found = ${name}Known.get(text);
+  if (found !== undefined) return found;
+  if (${name}Known.size > 200) ${name}Known.clear();
+  ${name}Known.set(text, (found = ${name}Uncached(text)));
+  return found;
+}
+const ${name}Known = new Map();
+${head(`${name}Uncached`)}`,
+  };
+}
+
+/** A test compares the traces with and without these. */
+const shortcuts: Replacement[] = [
+  ...quicker,
+  ofText('src/release/committed.ts', 'parseCommitted', 'text: string | null', 'Committed[]'),
+  ofText('src/base/build-hash.ts', 'isBuildHash', 'value: unknown', 'value is string'),
+  {
+    file: 'src/services/agent/monitor.ts',
+    old: 'JSON.stringify(before) !== JSON.stringify(summary)',
+    new: ['release', 'version', 'state', 'reason', 'port', 'onTrial']
+      .map((field) => `before?.${field} !== summary.${field}`)
+      .join(' || '),
+  },
+  ofRelease('isCompleteServiceTree', 'dir', 'boolean'),
+  ofRelease('readSpec', 'releaseDir', 'ServiceSpec | null'),
+  ofRelease('readServiceVersion', 'dir', 'VersionInfo'),
+  {
+    file: 'src/cluster/deployments/definition.ts',
+    old: "import { parseAs } from '../../base/parse-as.ts';",
+    new: 'const parseAs = (text) => ({ value: globalThis.simValue(text) });',
+  },
+  {
+    file: 'src/cluster/deployments/definition.ts',
+    old: 'JSON.stringify(definition)',
+    new: 'globalThis.simText(definition)',
+  },
+];
+
+export function bundleServices(
+  outfile: string,
+  replacements: Replacement[] = [],
+  { exact = false } = {},
+): Promise<void> {
+  return bundle(outfile, replacements, { exact, shortcuts, entry: 'sim/services/run.ts' });
+}

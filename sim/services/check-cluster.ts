@@ -1,0 +1,129 @@
+/** Compares the store with what happened on the hosts: P10, blame, one deployment per service, and true records. */
+import { keys } from '../../src/base/store-keys.ts';
+import type { UpdateEvent, UpdateRecord } from '../../src/cluster/update/record.ts';
+import { asClusterError } from '../../src/errors.ts';
+import type { InstanceCommand } from '../../src/ports/services.ts';
+import type { Trial } from '../../src/trial/trial-file.ts';
+import { readBack } from '../world/texts.ts';
+import type { ClusterChecker, Instance, World } from './types.ts';
+
+const prefix = `${keys.root}/services/`;
+
+export class SimClusterChecker implements ClusterChecker {
+  readonly suspects = new Set<string>();
+  readonly forgiven = new Set<string>();
+  readonly ended: UpdateRecord[] = [];
+  readonly running = new Map<string, Omit<UpdateRecord, 'tasks'>>();
+  private readonly world: World;
+  /** The deployment that blocked each release. */
+  private readonly blocked = new Map<string, string>();
+  /** The ids of the trials that replaced a flawless, serving process, and of the deployments in which one failed. */
+  private readonly interruptions = new Set<string>();
+  private readonly mustBlock = new Set<string>();
+
+  constructor(world: World) {
+    this.world = world;
+    world.store.onPut = (key, value) => {
+      if (!key.startsWith(prefix)) return;
+      const end = key.indexOf('/', prefix.length);
+      const service = key.slice(prefix.length, end);
+      if (key.startsWith('/events/', end)) world.trace.line(`${service}: ${(readBack(value) as UpdateEvent).text}`);
+      else if (key.startsWith('/updates/', end)) this.end(readBack(value) as UpdateRecord);
+      else if (key.startsWith('/update', end)) this.write(readBack(value) as UpdateRecord);
+      else if (key.startsWith('/quarantine/', end)) this.block(service, key.slice(-64));
+    };
+  }
+
+  isRunning(service: string, id: string): boolean {
+    return this.running.get(service)?.id === id;
+  }
+
+  acceptedLate({ name }: Instance, command: InstanceCommand): void {
+    if (command !== 'hold' && command !== 'rollback')
+      this.world.violate('one deployment', `${name} accepts ${command} of a deployment that has ended`);
+  }
+
+  failed(what: string, thrown: unknown): void {
+    const { code, message } = asClusterError(thrown);
+    this.world.trace.line(`${what}: ${code}: ${message}`);
+    if (code === 'internal' || code === 'usage') this.world.violate('internal', `${what}: ${message}`);
+  }
+
+  trialBegins(instance: Instance, { id, release, updateId }: Trial): void {
+    const { world } = this;
+    const { name, service, app } = instance;
+    const record = this.running.get(service);
+    world.trace.line(`${name} puts ${world.label(release)} on trial`);
+    // A revert restores what the host ran before, even if another host has rejected that release.
+    if ((this.blocked.get(release) ?? updateId) !== updateId && !this.forgiven.has(release) && !record?.revertBegun) {
+      world.violate('P10', `${name} puts the blocked ${world.label(release)} on trial`);
+    }
+    if (app?.flaw === null && instance.illness() === '') this.interruptions.add(id);
+    const open = world.hosts.filter((host) => host.instance(service).checker.trial?.updateId === updateId).length;
+    if (world.isCalm && open > (world.releases.get(record?.target.buildHash ?? '')?.spec.atOnce ?? 1)) {
+      world.violate('atOnce', `${service} is on trial on ${open} hosts`);
+    }
+  }
+
+  rolledBack({ name, service }: Instance, { id, release, updateId }: Trial): void {
+    const { world } = this;
+    world.trace.line(`${name} rolls ${world.label(release)} back`);
+    const isNew =
+      release === this.running.get(service)?.target.buildHash && release !== world.definition(service)?.current;
+    if (isNew && this.interruptions.has(id)) this.mustBlock.add(updateId);
+  }
+
+  private write(record: UpdateRecord): void {
+    const { service, id, epoch } = record;
+    const before = this.running.get(service);
+    if ((before?.id ?? id) !== id || this.ended.some((one) => one.id === id))
+      this.world.violate('one deployment', `${id} is written while ${before?.id ?? 'nothing'} runs`);
+    if (epoch < (before?.epoch ?? 0)) this.world.violate('P6', `${id} returns to epoch ${epoch}`);
+    this.running.set(service, record);
+  }
+
+  private block(service: string, release: string): void {
+    const { world } = this;
+    world.count('blocked');
+    if (!this.suspects.has(release))
+      world.violate('blame', `${service} ${world.label(release)} is blocked, but it never failed by its own fault`);
+    this.blocked.set(release, (this.running.get(service) ?? this.ended.at(-1))?.id ?? '');
+  }
+
+  private end(record: UpdateRecord): void {
+    const { world } = this;
+    const { service, outcome, kind, deployment, tasks } = record;
+    this.write(record);
+    this.running.delete(service);
+    this.ended.push(record);
+    world.count(`${kind === 'straggler' ? kind : deployment?.action} ${outcome}`);
+    if (tasks.some(({ failure }) => failure?.excused)) world.count('excused');
+    for (const { nodeId, phase, to } of new Map(tasks.map((task) => [task.nodeId, task])).values()) {
+      const { checker, name } = world.host(nodeId).instance(service);
+      if (phase === 'committed' && checker.committed !== to)
+        world.violate(
+          'record',
+          `${name} is recorded with ${world.label(to)}, but has ${world.label(checker.committed)}`,
+        );
+    }
+    if (deployment?.action === 'remove' && outcome === 'committed') {
+      for (const hash of this.blocked.keys()) if (world.release(hash).spec.name === service) this.blocked.delete(hash);
+    }
+    // The rest of the transaction follows the record.
+    if (world.isCalm && kind === 'update') world.after(0, () => this.checkCalmOutcome(record));
+  }
+
+  /** Without faults, a good release is committed even during an outage of the old one, and a bad one is blocked. */
+  private checkCalmOutcome({ id, outcome, target, tasks, failure }: UpdateRecord): void {
+    const { world } = this;
+    const isGood = [
+      target.buildHash,
+      ...tasks.filter(({ direction }) => direction === 'forward').map(({ to }) => to),
+    ].every((hash) => !world.releases.get(hash)?.flaw);
+    if (isGood && outcome !== 'committed')
+      world.violate('progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
+    if (this.mustBlock.has(id) && (outcome === 'committed' || !this.blocked.has(target.buildHash))) {
+      world.violate('P10', `${id} failed on a healthy host, but its release is not blocked`);
+    }
+  }
+}

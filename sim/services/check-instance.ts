@@ -1,0 +1,161 @@
+/** Checks P2, P3, P4 and the host hold for one instance. It reads the disk and the processes, never a report. */
+import { emptyRelease } from '../../src/services/base.ts';
+import type { HostRequest } from '../../src/services/service-host.ts';
+import type { Trial } from '../../src/trial/trial-file.ts';
+import { readBack } from '../world/texts.ts';
+import { timing } from './releases.ts';
+import type { Daemon, Instance, InstanceChecker } from './types.ts';
+
+/** The watcher's poll, and a start. */
+const slackMs = 1_000;
+/** A check that fails this shortly before a commit arrives while the host hashes the release. */
+const hashingMs = 400;
+
+export class SimInstanceChecker implements InstanceChecker {
+  committed = emptyRelease;
+  trial: Trial | null = null;
+  request: HostRequest | null = null;
+  private readonly instance: Instance;
+  private installed: string | null = null;
+  private switchedAtMs = 0;
+  /** The committed release before a commit that a power cut may still undo. */
+  private beforeCommit: string | null = null;
+  private limits = { sinceMs: 0, starts: 0, wasHealthy: false };
+  private checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };
+  /** The daemon that ordered the restart in progress. Only a trial holds the host beyond the life of a daemon. */
+  private restart: { by: Daemon | null; untilMs: number } | null = null;
+
+  constructor(instance: Instance) {
+    this.instance = instance;
+  }
+
+  diskChanged(change: string, path: string): void {
+    if (change === 'fsync') this.beforeCommit = null;
+    if (change !== 'rename' && change !== 'unlink' && change !== 'rmdir') return;
+    if (change === 'unlink' && path.endsWith('/trial.json') && this.trial !== null) this.commit(this.trial);
+    if (change === 'rmdir' || path.endsWith('/dist') || path.endsWith('trial.json') || path.endsWith('ending.json'))
+      this.readDisk(false);
+  }
+
+  booted(): void {
+    if (this.beforeCommit !== null && this.trialOnDisk() !== null) this.committed = this.beforeCommit;
+    this.request = null;
+    this.limits.sinceMs = this.nowMs;
+    this.readDisk(true);
+  }
+
+  touchedByHand(): void {
+    this.limits.sinceMs = this.nowMs;
+    this.limits.starts -= 1;
+    this.restart = null;
+  }
+
+  restartAsked(): void {
+    const verb = this.request?.verb;
+    if (verb !== 'restart' && verb !== 'stop' && verb !== 'start') return;
+    this.requireFreeHost();
+    this.restart = { by: this.instance.host.daemon, untilMs: this.instance.app === null ? 0 : Infinity };
+  }
+
+  started(release: string): void {
+    const { app, world } = this.instance;
+    this.checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };
+    if (this.restart?.untilMs === Infinity)
+      this.restart.untilMs = app === null || app.listensAtMs === Infinity ? 0 : app.listensAtMs;
+    if (release === this.trial?.release) {
+      if (++this.limits.starts > this.trial.bootsMax)
+        this.violate('P3', `started ${this.limits.starts} times on trial`);
+      if (app?.flaw) world.checker.suspects.add(release);
+    } else if (release !== this.committed) {
+      this.violate('P2', `starts ${world.label(release)}, which is neither committed nor on trial`);
+    }
+  }
+
+  probed(passed: boolean): void {
+    const { checks, nowMs } = this;
+    const { app, world, service } = this.instance;
+    if (app === null || app.release.hash !== this.trial?.release) return;
+    if (!passed) {
+      // A host cannot tell a database outage from a bad release.
+      if (world.outages.has(service)) world.checker.suspects.add(app.release.hash);
+      checks.passingSinceMs = Infinity;
+      checks.provedUntilMs = Math.min(checks.provedUntilMs, nowMs + hashingMs);
+      return;
+    }
+    if (!this.limits.wasHealthy) world.reach('healthy', this.instance);
+    this.limits.wasHealthy = true;
+    checks.passingSinceMs = Math.min(checks.passingSinceMs, nowMs);
+    if (nowMs - checks.passingSinceMs >= app.release.spec.soakMs) checks.provedUntilMs = Infinity;
+  }
+
+  tick(): void {
+    const { trial, limits, nowMs } = this;
+    const { app } = this.instance;
+    const stopMs = timing.stopMs + slackMs;
+    if (app !== null && app.release.hash !== this.installed && nowMs - this.switchedAtMs > stopMs) {
+      this.violate('P3', `still runs ${app.release.spec.version}, which is no longer installed`);
+    }
+    if (trial === null) return;
+    const limitMs = limits.wasHealthy || trial.release === emptyRelease ? trial.trialMs : trial.healthTimeoutMs;
+    // The guard waits ten more seconds for a first start.
+    const startMs = limits.starts > 0 ? 0 : 10_000;
+    if (nowMs - limits.sinceMs > stopMs + startMs + limitMs) this.violate('P3', `is on trial beyond its ${limitMs} ms`);
+  }
+
+  isDisrupted(): boolean {
+    const { restart } = this;
+    return this.trial !== null || (restart?.by?.proc.dead === false && this.nowMs < restart.untilMs);
+  }
+
+  private get nowMs(): number {
+    return this.instance.world.sched.now();
+  }
+
+  private violate(promise: string, text: string): void {
+    this.instance.world.violate(promise, `${this.instance.name} ${text}`);
+  }
+
+  private requireFreeHost(): void {
+    const { host } = this.instance;
+    const other = host.instances.find((one) => one !== this.instance && one.checker.isDisrupted());
+    if (other !== undefined || host.ownUpdate === 'trial')
+      this.violate('one disruption', `is disrupted together with ${other?.service ?? 'claudecluster'}`);
+  }
+
+  private commit({ release }: Trial): void {
+    const { app, world, name } = this.instance;
+    world.trace.line(`${name} commits ${world.label(release)}`);
+    if ((app?.release.hash ?? emptyRelease) !== release) this.violate('P4', 'commits a release that is not running');
+    if (app !== null && this.nowMs > this.checks.provedUntilMs) this.violate('P4', 'commits without a whole soak');
+    this.beforeCommit = this.committed;
+    this.committed = release;
+    this.trial = null;
+  }
+
+  private trialOnDisk(): Trial | null {
+    const { base } = this.instance;
+    const text = globalThis.simReadText(`${base}/trial.json`) ?? globalThis.simReadText(`${base}/trial.ending.json`);
+    return text === null ? null : (readBack(text) as Trial);
+  }
+
+  private readDisk(isBoot: boolean): void {
+    const { instance, trial: before } = this;
+    const { world } = instance;
+    const installed = globalThis.simReadLink(`${instance.base}/dist`)?.slice('releases/'.length) ?? null;
+    if (installed !== this.installed) this.switchedAtMs = this.nowMs;
+    this.installed = installed;
+    if (installed === null ? this.committed !== emptyRelease : !instance.has(installed))
+      this.violate('P2', 'has no complete release at dist');
+    const onDisk = this.trialOnDisk();
+    this.trial = onDisk?.release === installed ? onDisk : null;
+    if ((this.trial?.knownGood ?? installed ?? emptyRelease) !== this.committed) {
+      this.violate('P2', `has ${world.label(installed)} at dist, without a way to ${world.label(this.committed)}`);
+    }
+    if (isBoot || this.trial?.id === before?.id) return;
+    if (before !== null) world.checker.rolledBack(instance, before);
+    if (this.trial === null) return;
+    this.limits = { sinceMs: this.nowMs, starts: 0, wasHealthy: false };
+    this.requireFreeHost();
+    world.checker.trialBegins(instance, this.trial);
+  }
+}

@@ -1,0 +1,48 @@
+/** The state that a cluster must reach after its faults have ended. */
+import { type Definition, maxAttempts } from '../../src/cluster/deployments/definition.ts';
+import { emptyRelease } from '../../src/services/base.ts';
+import { matchesPlacement } from '../../src/services/spec.ts';
+import type { Instance, World } from './types.ts';
+
+/** Returns the first thing that is not at rest, or ''. */
+export function findUnsettled(world: World): string {
+  for (const { id, waiting } of world.checker.running.values()) return `${id} still runs: ${waiting?.what}`;
+  if (world.unfinished > 0) return 'a user or an update of claudecluster still waits';
+  for (const host of world.hosts) {
+    for (const instance of host.instances) {
+      const problem = findDrift(instance, world.definition(instance.service));
+      if (problem !== '') return `${instance.name} ${problem}`;
+    }
+    if (host.daemon?.node.heldBy() !== null) return `${host.id} is still held`;
+  }
+  return '';
+}
+
+function findDrift(instance: Instance, definition: Definition | null): string {
+  const { world, host, service, app, checker } = instance;
+  if (checker.trial !== null) return 'is on trial';
+  if (app !== null && app.release.hash !== checker.committed) return 'runs a release that is not installed';
+  if (definition === null) return checker.committed === emptyRelease ? '' : 'runs without a definition';
+  const records = world.checker.ended.filter((one) => one.service === service);
+  const decided = records.findLast(({ kind, outcome }) => kind === 'update' && outcome === 'committed');
+  const current = definition.current ?? emptyRelease;
+  if (decided !== undefined && decided.target.buildHash !== current) return 'has a definition that no user deployed';
+
+  // After an abort or repeated failures, the leader leaves the host to the operator. A record must show the failure.
+  const failed = records.filter(
+    ({ failure, tasks }) => failure !== null || tasks.some((task) => task.failure !== null),
+  );
+  const leftAlone = failed.length === 0 ? [] : definition.attempts.filter(([, count]) => count >= maxAttempts);
+  if (leftAlone.some(([nodeId]) => nodeId === host.id)) return '';
+  if (definition.stopped) return app === null ? '' : 'runs although the service is stopped';
+  // A `stop` that did not complete is never undone.
+  if (app === null && failed.some(({ deployment }) => deployment?.action === 'stop')) return '';
+
+  const isFlawed = Boolean(world.releases.get(current)?.flaw);
+  const isPlaced = matchesPlacement(definition.hosts, { nodeId: host.id, role: host.role });
+  // A host retires only when the others serve.
+  if (!isPlaced && current !== emptyRelease && (isFlawed || leftAlone.length > 0)) return '';
+  const wanted = isPlaced ? current : emptyRelease;
+  if (checker.committed !== wanted) return `has ${world.label(checker.committed)} instead of ${world.label(wanted)}`;
+  return wanted === emptyRelease || isFlawed || instance.illness() === '' ? '' : 'does not serve';
+}

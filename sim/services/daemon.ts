@@ -1,0 +1,233 @@
+/** One run of a daemon: the real service node and the real deployments, on simulated ports. */
+import { serviceOfId } from '../../src/base/service-names.ts';
+import { keys } from '../../src/base/store-keys.ts';
+import { createDeployments, type Deployments } from '../../src/cluster/deployments/deployments.ts';
+import { isEnded } from '../../src/cluster/update/record.ts';
+import { ClusterError } from '../../src/errors.ts';
+import type { Clock } from '../../src/ports/clock.ts';
+import type { Logger } from '../../src/ports/logger.ts';
+import type { NodeInfo } from '../../src/ports/membership.ts';
+import type { InstanceSummary, ServiceAgent } from '../../src/ports/services.ts';
+import type { ProbeRequest } from '../../src/services/agent/checks.ts';
+import { createServiceNode, type ServiceNode, type ServiceNodeDeps } from '../../src/services/agent/node.ts';
+import { readProcess } from '../../src/services/guard/files.ts';
+import type { ServiceHost } from '../../src/services/service-host.ts';
+import { unavailable } from '../world/network.ts';
+import { clockOf } from '../world/ports.ts';
+import { isInternalErrorLog } from '../world/product-messages.ts';
+import type { Proc } from '../world/scheduler.ts';
+import { type Daemon, type Host, required, type World } from './types.ts';
+
+const leaseMs = 3_000;
+
+export class SimDaemon implements Daemon {
+  readonly host: Host;
+  readonly proc: Proc;
+  readonly node: ServiceNode;
+  readonly deployments: Deployments;
+  readonly uploads = new Set<string>();
+  private readonly world: World;
+  private readonly clock: Clock;
+  readonly calls = new Set<{ refuse(): void; hang(): void }>();
+  heartbeat = { atMs: -Infinity, draining: false, services: {} as Record<string, InstanceSummary> };
+  private hasLed = false;
+
+  constructor(host: Host) {
+    const { world, id } = host;
+    const { sched } = world;
+    this.host = host;
+    this.world = world;
+    this.proc = host.spawn(id);
+    this.proc.onEnd = () => {
+      for (const call of this.calls) call.refuse();
+    };
+    this.clock = clockOf(world, host, this.proc);
+    const store = world.store.port(this.proc, false);
+    const shared = { clock: this.clock, logger: loggerOf(world, this.proc) };
+    const read = <T>(value: () => T): Promise<T> => store.get(keys.epoch).then(value);
+    this.deployments = createDeployments({
+      ...shared,
+      store,
+      selfNodeId: id,
+      heartbeatMs: 1_000,
+      membership: { getAllNodes: () => read(() => world.hosts.map(SimDaemon.describe)) },
+      raft: {
+        isLeader: () => world.leader === this && this.hasLease(),
+        leadership: () => read(() => ({ leader: world.leader?.host.id ?? null, epoch: world.epoch })),
+      },
+      agents: ({ nodeId }) => this.agentOf(world.host(nodeId)),
+    });
+    this.node = createServiceNode({
+      ...shared,
+      nodeId: id,
+      base: `/${id}`,
+      own: `/${id}`,
+      bootId: host.bootId,
+      host: this.serviceHost(),
+      releases: this.transfers(),
+      probe: (request) => this.probe(request),
+      draining: () => host.ownUpdate === 'drain',
+      touch: () => sched.later(this.proc, 3, () => this.beat()),
+      storeEpoch: () => read(() => world.epoch),
+      updateEnded: async (updateId) => {
+        const record = await this.deployments.journalOf(serviceOfId(updateId) ?? '').get(updateId);
+        return record === null || isEnded(record);
+      },
+    });
+    sched.after(this.proc, 0, () => {
+      void this.node.run(new AbortController().signal);
+      this.beat();
+    });
+  }
+
+  hasLease(): boolean {
+    return this.world.sched.now() - this.heartbeat.atMs < leaseMs;
+  }
+
+  isConnected(): boolean {
+    return this.proc.frozenUntil <= this.world.sched.now() && this.world.net.both(this.host.id, 'store');
+  }
+
+  beat(): void {
+    if (!this.isConnected()) return;
+    const { world, host } = this;
+    if (world.leader === this && !this.hasLease()) world.leader = null;
+    const services = this.node.summaries();
+    for (const service of this.uploads) {
+      if ((services[service]?.state ?? 'absent') === 'absent') delete services[service];
+      else this.uploads.delete(service);
+    }
+    this.heartbeat = { atMs: world.sched.now(), draining: host.ownUpdate === 'drain', services };
+    host.announced = this;
+  }
+
+  lead(): void {
+    if (this.hasLed) this.deployments.wake();
+    else this.world.sched.after(this.proc, 0, () => void this.deployments.lead(new AbortController().signal));
+    this.hasLed = true;
+  }
+
+  freeze(ms: number): void {
+    this.proc.frozenUntil = this.world.sched.now() + ms;
+    for (const call of this.calls) call.hang();
+  }
+
+  private static describe({ id, role, announced, world }: Host): NodeInfo {
+    const heartbeat = announced?.hasLease() ? announced.heartbeat : null;
+    return {
+      nodeId: id,
+      address: id,
+      role,
+      status: heartbeat === null ? 'offline' : heartbeat.draining ? 'draining' : 'active',
+      lastSeen: heartbeat?.atMs ?? null,
+      lastSeenMsAgo: heartbeat === null ? null : world.sched.now() - heartbeat.atMs,
+      incarnation: '',
+      heartbeatSeq: 0,
+      release: null,
+      trial: null,
+      protocol: globalThis.simVersion.protocol,
+      services: heartbeat?.services ?? {},
+    };
+  }
+
+  private agentOf(to: Host): ServiceAgent {
+    const { world, proc } = this;
+    const { net, sched } = world;
+    return {
+      call(service, command, request, limits) {
+        if (proc.dead) return new Promise(() => {});
+        if (command !== 'report') world.reach(command, to.instance(service));
+        const arrive: Parameters<typeof net.call>[3] = (answer, refuse, hang) => {
+          const { daemon } = to;
+          if (daemon === null) return to.isUp ? refuse() : hang();
+          const call = { refuse, hang };
+          const serve = async (): Promise<void> => {
+            const isLate = 'updateId' in request && !world.checker.isRunning(service, String(request.updateId));
+            try {
+              const result = await daemon.node.call(service, command, request);
+              if (isLate) world.checker.acceptedLate(to.instance(service), command);
+              answer(() => result);
+            } catch (thrown) {
+              if (daemon.proc.dead) return;
+              world.checker.failed(`${command} ${service}@${to.id}`, thrown);
+              answer(() => Promise.reject(thrown));
+            }
+            daemon.calls.delete(call);
+          };
+          daemon.calls.add(call);
+          if (daemon.proc.frozenUntil > sched.now()) hang();
+          sched.after(daemon.proc, 0, serve);
+        };
+        return net.call(proc, to.id, limits?.timeoutMs ?? 3_000, arrive as never, command === 'report' ? '' : command);
+      },
+    };
+  }
+
+  private async probe({ port, timeoutMs }: ProbeRequest): Promise<string> {
+    const instance = required(this.host.instances[port - 3_000], 'such port');
+    const illness = instance.illness();
+    instance.checker.probed(illness === '');
+    if (illness !== 'no response') return illness;
+    // The connection closes when the process ends.
+    const { app } = instance;
+    for (let ms = 0; ms < timeoutMs && instance.app === app; ms += 250) await this.clock.sleep(250);
+    return illness;
+  }
+
+  private serviceHost(): ServiceHost {
+    const { host, proc } = this;
+    const baseOf = (name: string): string => host.instance(name).base;
+    const runDirOf = (name: string): string => host.instance(name).runDir;
+    const notSimulated = (): Promise<never> => Promise.reject(new Error('not simulated'));
+    return {
+      baseOf,
+      runDirOf,
+      inboxOf: baseOf,
+      names: () => host.instances.filter((one) => one.exists()).map(({ service }) => service),
+      request: (name, request) => host.instance(name).request(proc, request),
+      process: (name) => readProcess({ base: baseOf(name), runDir: runDirOf(name), bootId: host.bootId }),
+      note(name, note) {
+        host.instance(name).note = note;
+      },
+      listener: async (name) => ({ owner: host.instance(name).portOwner(), ownPorts: [] }),
+      async facts(name) {
+        const { missing, envFile, envProblem, diskFull } = host.instance(name).facts();
+        return { missing, envFile, envProblem, assignsPorts: false, diskAvailableBytes: diskFull ? 0 : 1e10 };
+      },
+      execCheck: notSimulated,
+      logs: notSimulated,
+    };
+  }
+
+  private transfers(): ServiceNodeDeps['releases'] {
+    const { world, host, proc } = this;
+    const find = (on: Host, service: string, hash: string) => {
+      if (on.instance(service).has(hash)) return world.release(hash);
+      throw new ClusterError('not-found', `${on.id} lacks the release`);
+    };
+    return {
+      inspect: async (service, { release }) => find(host, service, release),
+      async stage(service, { release, from }) {
+        if (host.instance(service).has(release)) return { bytesTransferred: 0 };
+        const source = world.host(from.nodeId);
+        if (!source.daemon?.isConnected()) throw unavailable(`${source.id} does not respond`);
+        source.daemon.uploads.delete(service);
+        const { sizeBytes } = find(source, service, release);
+        await host.instance(service).request(proc, { verb: 'import', release });
+        return { bytesTransferred: sizeBytes };
+      },
+    };
+  }
+}
+
+function loggerOf(world: World, proc: Proc): Logger {
+  const warn = (fields: object, message: string): void => {
+    if (proc.dead) return;
+    const { err, refusals } = fields as { err?: { code: string; message: string }; refusals?: { seen: string }[] };
+    const text = `${proc.name}: ${message} ${err?.message ?? refusals?.[0]?.seen ?? ''}`;
+    world.trace.line(text);
+    if (isInternalErrorLog(message) || err?.code === 'internal') world.violate('internal', text);
+  };
+  const logger: Logger = { debug() {}, info() {}, warn, error: warn, child: () => logger };
+  return logger;
+}

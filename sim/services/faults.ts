@@ -1,0 +1,128 @@
+/** Up to two faults for each seed, each aimed at a moment of a deployment. Every fault ends. */
+import { existsSync, unlinkSync, writeFileSync } from '../world/fs-shim.ts';
+import type { Host, Instance, Moment, World } from './types.ts';
+
+/** Begins a fault of `ms`, and returns what ends it, if anything must. */
+type Fault = (instance: Instance, ms: number) => (() => void) | undefined;
+
+function stopDaemon(host: Host | undefined): () => void {
+  host?.stopDaemon();
+  return () => host?.startDaemon();
+}
+
+function setUntilEnd<T extends object>(objects: T[], during: Partial<T>, after: Partial<T>): () => void {
+  for (const one of objects) Object.assign(one, during);
+  return () => {
+    for (const one of objects) Object.assign(one, after);
+  };
+}
+
+function isolate({ net, hosts }: World, id: string): () => void {
+  const links = ['store', ...hosts.map((host) => host.id)].flatMap((other) => [`${id}>${other}`, `${other}>${id}`]);
+  for (const link of links) net.blocked.add(link);
+  return () => {
+    for (const link of links) net.blocked.delete(link);
+  };
+}
+
+/** claudecluster's own update: a drain, then a trial with a new daemon as soon as no deployment holds the host. */
+function updateDaemon(host: Host): void {
+  const { world } = host;
+  if (host.ownUpdate !== null) return;
+  const trial = `/${host.id}/trial.json`;
+  const activate = (): void => {
+    if (!host.daemon?.isConnected() || host.daemon.node.heldBy() !== null || host.disks.some(({ full }) => full)) {
+      world.finishAfter(300, activate);
+      return;
+    }
+    const other = host.instances.find(({ checker }) => checker.isDisrupted());
+    if (other !== undefined)
+      world.violate('one disruption', `claudecluster is updated during a disruption of ${other.name}`);
+    world.trace.line(`${host.id} puts claudecluster on trial`);
+    host.ownUpdate = 'trial';
+    writeFileSync(trial, '{}');
+    host.disks[0]?.syncAll();
+    world.finishAfter(300, stopDaemon(host));
+    world.finishAfter(world.random.int(1_000, 5_000), () => {
+      if (existsSync(trial)) unlinkSync(trial);
+      host.disks[0]?.syncAll();
+      host.ownUpdate = null;
+    });
+  };
+  host.ownUpdate = 'drain';
+  world.finishAfter(world.random.int(0, 500), activate);
+}
+
+const faults: Record<string, Fault> = {
+  'leader killed': ({ world }) => stopDaemon(world.leader?.host),
+  'leader frozen': ({ world }, ms) => void world.leader?.freeze(ms),
+  'daemon stopped': ({ host }) => stopDaemon(host),
+  'daemon frozen': ({ host }, ms) => void host.daemon?.freeze(ms),
+  reboot: ({ host }) => void host.reboot('orderly'),
+  'power cut': ({ host }) => void host.reboot('power cut'),
+  'power cut between writes': ({ host, world }) =>
+    setUntilEnd([host], { cutInWrites: world.random.int(1, 60) }, { cutInWrites: 0 }),
+  partition: ({ world, host }) => isolate(world, world.random.chance(0.7) ? host.id : 'store'),
+  'lost calls': ({ world }) =>
+    setUntilEnd(
+      [world.net],
+      { loss: 0.1, doubling: 0.2, delay: 0.1, delayMs: 4_000 },
+      { loss: 0, doubling: 0, delay: 0 },
+    ),
+  'late call': ({ world }, ms) => {
+    world.net.onCommand = () => {
+      world.finishAfter(ms + 500);
+      return world.random.chance(0.4) ? { byMs: ms, againMs: null } : { byMs: 0, againMs: ms };
+    };
+    return undefined;
+  },
+  'disk full': ({ host }) => setUntilEnd(host.disks, { full: true }, { full: false }),
+  'port taken': (instance) => setUntilEnd([instance], { portWanted: true }, { portWanted: false }),
+  'missing variable': (instance) => setUntilEnd([instance], { lacksVariable: true }, { lacksVariable: false }),
+  'stop by hand': (instance) => {
+    instance.byHand('stop');
+    return () => instance.byHand('start');
+  },
+  'restart by hand': (instance) => void instance.byHand('restart'),
+  outage: ({ world, service }) => {
+    world.outages.add(service);
+    return () => world.outages.delete(service);
+  },
+  'own update': ({ host }) => void updateDaemon(host),
+};
+
+const frequent = ['power cut between writes', 'late call'];
+const choices = Object.entries(faults).flatMap((one) => (frequent.includes(one[0]) ? [one, one] : [one]));
+const aims: Moment[][] = [
+  ['inspect', 'stage', 'hold'],
+  ['hold'],
+  ['activate', 'operate'],
+  ['activate', 'operate'],
+  ['start', 'operate'],
+  ['healthy', 'rollback'],
+  ['commit', 'rollback', 'remove'],
+];
+
+export function planFaults(world: World): void {
+  const { random, hosts } = world;
+  for (let left = random.pick([0, 1, 1, 1, 2, 2, 2]); left > 0; left -= 1) {
+    const [name, begin] = random.pick(choices);
+    const aim = random.pick(aims);
+    let skipped = random.chance(0.5) ? 0 : random.int(0, hosts.length - 1);
+    // A few faults outlast the deadlines of the trial and of the leader.
+    const ms = random.chance(0.04) ? random.int(20_000, 75_000) : random.int(100, 5_000);
+    const hit = (instance: Instance): void => {
+      world.isCalm = false;
+      world.count(`fault: ${name}`);
+      world.trace.line(`fault: ${name} at ${instance.name} for ${ms} ms`);
+      const end = begin(instance, ms);
+      if (end !== undefined || name.endsWith('frozen')) world.finishAfter(ms, end);
+    };
+    world.onMoment.push((moment, instance) => {
+      if (!aim.includes(moment) || skipped-- !== 0) return;
+      const target = random.chance(0.8) ? instance : random.pick(hosts).instance(instance.service);
+      if (name === 'late call') hit(target);
+      else world.finishAfter(random.int(0, random.pick([0, 30, 30, 600])), () => hit(target));
+    });
+  }
+}

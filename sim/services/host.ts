@@ -1,0 +1,87 @@
+/** One machine: its boots, its disks and its processes. */
+import type { NodeRole } from '../../src/ports/membership.ts';
+import type { SimDisk } from '../world/disk.ts';
+import { endProc, newProc, type Proc } from '../world/scheduler.ts';
+import { SimDaemon } from './daemon.ts';
+import { SimInstance } from './instance.ts';
+import { type Daemon, type Host, type Instance, required, type World } from './types.ts';
+
+export class SimHost implements Host {
+  readonly world: World;
+  readonly id: string;
+  readonly role: NodeRole;
+  readonly disks: SimDisk[];
+  readonly instances: Instance[];
+  readonly procs = new Map<number, Proc>();
+  readonly wallOffsetMs = 0;
+  isUp = false;
+  bootId = '';
+  bootedAtMs = 0;
+  daemon: Daemon | null = null;
+  announced: Daemon | null = null;
+  ownUpdate: 'drain' | 'trial' | null = null;
+  cutInWrites = 0;
+
+  constructor(world: World, id: string, role: NodeRole) {
+    this.world = world;
+    this.id = id;
+    this.role = role;
+    this.instances = world.services.map((service) => new SimInstance(this, service));
+    this.disks = [world.mount(id, this), ...this.instances.map(({ disk }) => disk)];
+  }
+
+  instance(service: string): Instance {
+    return required(
+      this.instances.find((one) => one.service === service),
+      service,
+    );
+  }
+
+  spawn(name: string): Proc {
+    const proc = newProc(name, this.id, 100 + this.procs.size);
+    this.procs.set(proc.pid, proc);
+    return proc;
+  }
+
+  boot(): void {
+    this.isUp = true;
+    this.bootedAtMs = this.world.sched.now();
+    this.bootId = `boot-${this.bootedAtMs}`;
+    this.procs.clear();
+    for (const instance of this.instances) instance.boot();
+  }
+
+  startDaemon(): void {
+    if (this.isUp) this.daemon ??= new SimDaemon(this);
+  }
+
+  stopDaemon(): void {
+    if (this.daemon !== null) endProc(this.daemon.proc);
+    this.daemon = null;
+  }
+
+  beforeWrite(change: string, path: string): void {
+    if (this.cutInWrites === 0 || --this.cutInWrites > 0) return;
+    this.world.trace.line(`${this.id}: power cut before ${change} ${path}`);
+    this.reboot('power cut');
+  }
+
+  reboot(how: 'orderly' | 'power cut'): void {
+    if (!this.isUp) return;
+    const { world } = this;
+    this.isUp = false;
+    this.cutInWrites = 0;
+    this.stopDaemon();
+    for (const instance of this.instances) instance.shutDown(how === 'orderly');
+    for (const proc of this.procs.values()) endProc(proc);
+    world.finishAfter(world.random.int(500, 5_000), () => {
+      for (const disk of this.disks) {
+        if (how === 'orderly') disk.syncAll();
+        else disk.powerCut(world.random);
+      }
+      world.trace.line(`${this.id} boots`);
+      this.boot();
+      world.finishAfter(world.random.pick([0, 300, 2_500]), () => this.startDaemon());
+    });
+  }
+}

@@ -1,0 +1,249 @@
+/** One service on one host: the real guard, between models of the service manager and of the application. */
+import { createDisk, switchLink } from '../../src/base/files.ts';
+import { ClusterError } from '../../src/errors.ts';
+import { noteCommitted } from '../../src/release/committed.ts';
+import { createServiceBase } from '../../src/services/base.ts';
+import type { ServiceGuardDeps, UnitFacts } from '../../src/services/guard/deps.ts';
+import { applyRequest } from '../../src/services/guard/requests.ts';
+import { afterExit, beforeStart, type ServiceExit } from '../../src/services/guard/start.ts';
+import { watchTrial } from '../../src/services/guard/watch.ts';
+import type { CheckNote, HostRequest } from '../../src/services/service-host.ts';
+import { errnoError, type SimDisk } from '../world/disk.ts';
+import { removeDir } from '../world/fs-shim.ts';
+import { clockOf } from '../world/ports.ts';
+import { type Event, nobody, type Proc } from '../world/scheduler.ts';
+import { SimInstanceChecker } from './check-instance.ts';
+import type { Release } from './releases.ts';
+import { type App, type Host, type Instance, type InstanceChecker, required, type World } from './types.ts';
+
+const disk = createDisk();
+
+export class SimInstance implements Instance {
+  readonly world: World;
+  readonly host: Host;
+  readonly service: string;
+  readonly name: string;
+  readonly base: string;
+  readonly runDir: string;
+  readonly disk: SimDisk;
+  readonly checker: InstanceChecker;
+  app: App | null = null;
+  note: CheckNote | null = null;
+  portWanted = false;
+  lacksVariable = false;
+  stoppedByHand = false;
+  private readonly tmpfs: SimDisk;
+  private proc: Proc = nobody;
+  private deps: ServiceGuardDeps | undefined;
+  /** The next start or exit. */
+  private next: Event | null = null;
+  private backoffMs = 250;
+  private readonly output = new Map<string, string[]>();
+  private queue: Promise<unknown> = Promise.resolve();
+  private watching = Promise.resolve();
+
+  constructor(host: Host, service: string) {
+    this.world = host.world;
+    this.host = host;
+    this.service = service;
+    this.name = `${service}@${host.id}`;
+    this.base = `/${this.name}/${service}`;
+    this.runDir = `/${this.name}.run`;
+    this.checker = new SimInstanceChecker(this);
+    this.disk = this.world.mount(this.name, host, (change, path) => this.checker.diskChanged(change, path));
+    this.tmpfs = this.world.mount(`${this.name}.run`, host);
+  }
+
+  exists(): boolean {
+    return this.disk.root.entries.has(this.service);
+  }
+
+  has(hash: string): boolean {
+    return this.disk.find(`/${this.service}/releases/${hash}`) !== null;
+  }
+
+  provision(previous: Release, current: Release): void {
+    createServiceBase(this.base, disk);
+    for (const { hash } of [previous, current]) this.import(hash);
+    noteCommitted(this.base, current.hash, '', disk);
+    this.checker.committed = current.hash;
+    switchLink(`${this.base}/dist`, `releases/${current.hash}`, disk);
+  }
+
+  boot(): void {
+    this.proc = this.host.spawn(this.name);
+    this.deps = this.guardDeps(this.proc);
+    this.tmpfs.root.entries.clear();
+    this.tmpfs.version += 1;
+    this.queue = this.watching = Promise.resolve();
+    this.note = null;
+    this.stoppedByHand = false;
+    this.checker.booted();
+    if (!this.exists()) return;
+    const isPrepared = this.world.sched.now() === 0;
+    this.schedule(isPrepared ? 0 : this.world.random.int(1, 400), () => this.start());
+    if (!isPrepared) this.world.sched.after(this.proc, this.world.random.int(1, 400), () => this.watch());
+  }
+
+  shutDown(isOrderly: boolean): void {
+    if (isOrderly) this.checker.touchedByHand();
+    if (isOrderly && this.app !== null) this.world.sched.as(this.proc, () => this.exit('by-hand'));
+    this.app = null;
+  }
+
+  request(caller: Proc, request: HostRequest): Promise<void> {
+    const { sched } = this.world;
+    return new Promise((resolve, reject) => {
+      sched.after(this.proc, 1, () => {
+        this.queue = this.queue
+          .then(() => this.apply(request))
+          .then(
+            () => sched.after(caller, 1, resolve),
+            (thrown) => sched.after(caller, 1, () => reject(thrown)),
+          );
+      });
+    });
+  }
+
+  byHand(action: 'stop' | 'start' | 'restart'): void {
+    if (!this.host.isUp || !this.exists() || (action === 'start' && !this.stoppedByHand)) return;
+    this.stoppedByHand = action === 'stop';
+    this.checker.touchedByHand();
+    this.stopThenStart('by-hand');
+  }
+
+  portOwner(): 'service' | 'other' | 'nobody' {
+    if (this.app !== null && this.world.sched.now() >= this.app.listensAtMs) return 'service';
+    return this.portWanted && (this.app?.listensAtMs ?? Infinity) === Infinity ? 'other' : 'nobody';
+  }
+
+  illness(): string {
+    const { app, world } = this;
+    if (app === null || this.portOwner() !== 'service') return 'connection refused';
+    if (app.flaw === 'hangs') return 'no response';
+    return world.sched.now() >= app.failsAtMs || world.outages.has(this.service) ? 'HTTP status 500' : '';
+  }
+
+  facts(): UnitFacts {
+    const missing = this.lacksVariable ? ['TOKEN'] : [];
+    return {
+      missing,
+      envFile: 'env',
+      envProblem: '',
+      diskFull: this.disk.full,
+      portTaken: this.portOwner() === 'other',
+    };
+  }
+
+  private get guard(): ServiceGuardDeps {
+    return required(this.deps, 'guard before the first boot');
+  }
+
+  private async apply(request: HostRequest): Promise<void> {
+    this.checker.request = request;
+    try {
+      await applyRequest(this.guard, request);
+    } finally {
+      this.checker.request = null;
+    }
+  }
+
+  private import(hash: string): void {
+    if (this.has(hash)) return;
+    if (this.disk.full) throw errnoError('ENOSPC', hash);
+    const { dir, name } = this.disk.parent(`/${this.service}/releases/${hash}`);
+    this.disk.setNames([{ dir, name, node: this.world.release(hash).tree }], this.world.sched.now());
+    disk.fsyncDir(`${this.base}/releases`);
+  }
+
+  private schedule(ms: number, act: () => void): void {
+    if (this.next !== null) this.world.sched.cancel(this.next);
+    this.next = this.world.sched.after(this.proc, ms, act);
+  }
+
+  private stopThenStart(how: ServiceExit['how']): void {
+    const { app } = this;
+    if (app?.stopping) return;
+    if (app !== null) app.stopping = how;
+    this.backoffMs = 250;
+    this.schedule(app?.release.slowToStop ? app.release.spec.stopMs : this.world.random.int(1, 30), () => {
+      if (app !== null) this.exit(how);
+      if (!this.stoppedByHand) this.schedule(this.world.random.int(1, 20), () => this.start());
+    });
+  }
+
+  private exit(how: ServiceExit['how']): void {
+    this.app = null;
+    this.world.trace.line(`${this.name} exits: ${how}`);
+    afterExit(this.guard, { how, exitCode: how === 'itself' ? 1 : 0, signal: null });
+  }
+
+  private start(): void {
+    const { world } = this;
+    const plan = beforeStart(this.guard);
+    if (this.proc.dead) return;
+    world.trace.line(`${this.name} starts ${plan.run === null ? 'nothing' : world.label(plan.release)} ${plan.notes}`);
+    if (plan.run !== null) this.launch(world.release(plan.release));
+    this.checker.started(plan.release);
+    if (this.checker.trial !== null) world.reach('start', this);
+  }
+
+  private launch(release: Release): void {
+    const { random, sched } = this.world;
+    const flaw = (release.onlyOn ?? this.host.id) === this.host.id ? release.flaw : null;
+    const crashes = flaw === 'crashes' || this.portWanted;
+    const startMs = sched.now() === 0 ? 0 : random.pick([5, 20, 50, 100, 100, 700]);
+    const lifeMs = startMs + random.int(100, release.spec.soakMs + 700);
+    const listensAtMs = crashes || flaw === 'never listens' ? Infinity : sched.now() + startMs;
+    const failsAtMs = flaw === 'healthy, then failing' ? sched.now() + lifeMs : Infinity;
+    this.app = { release, flaw, listensAtMs, failsAtMs, stopping: null };
+    if (this.portWanted && flaw !== 'crashes') this.output.set(release.hash, ['address already in use']);
+    if (!crashes && flaw !== 'healthy, then dead') return;
+    this.schedule(crashes ? startMs : lifeMs, () => {
+      this.exit('itself');
+      this.backoffMs = this.checker.trial === null ? Math.min(10_000, 2 * this.backoffMs) : 250;
+      this.schedule(this.backoffMs, () => this.start());
+    });
+  }
+
+  private watch(): void {
+    const { guard } = this;
+    this.watching = this.watching.then(() =>
+      watchTrial(guard, { log: (line) => this.world.trace.line(`${this.name}: ${line}`) }),
+    );
+  }
+
+  private guardDeps(proc: Proc): ServiceGuardDeps {
+    const { world, host, service, base, runDir } = this;
+    return {
+      service,
+      base,
+      runDir,
+      disk,
+      bootId: host.bootId,
+      clock: clockOf(world, host, proc),
+      unit: {
+        restart: async () => {
+          if (proc.dead) return;
+          this.stoppedByHand = false;
+          this.checker.restartAsked();
+          this.stopThenStart('requested');
+        },
+        watch: async () => this.watch(),
+        logTail: (release) => this.output.get(release) ?? ['starting'],
+        readNote: () => this.note && JSON.stringify(this.note),
+        facts: () => this.facts(),
+      },
+      releases: {
+        verify: (hash) =>
+          world.sched.later(proc, world.random.pick([2, 5, 10, 150]), () => {
+            if (!this.has(hash)) throw new ClusterError('not-found', `${this.name} lacks the release`);
+          }),
+        import: async (hash) => this.import(hash),
+        // A story has fewer releases than a host keeps.
+        prune: async () => {},
+        removeAll: async () => removeDir(base),
+      },
+    };
+  }
+}

@@ -1,0 +1,43 @@
+/** The entry point of the simulation of services. */
+import '../world/abort.ts';
+import { runSeeds } from '../seeds.ts';
+import type { RunResult } from '../world/world.ts';
+import { findUnsettled } from './convergence.ts';
+import { planFaults } from './faults.ts';
+import { startStory } from './story.ts';
+import { SimWorld } from './world.ts';
+
+/** The leader's last attempt for a straggler comes after eleven minutes. */
+const longestMs = 900_000;
+
+function runSeed(seed: number, keepLines: boolean): RunResult {
+  const world = new SimWorld(seed, keepLines);
+  const { sched, trace, outcomes } = world;
+  const onRejection = (thrown: unknown): void => {
+    if (!sched.actor().dead) world.violate('internal', `unhandled rejection: ${thrown}`);
+  };
+  process.on('unhandledRejection', onRejection);
+  startStory(world);
+  planFaults(world);
+  let unsettled = 'nothing has run';
+  const tick = (): void => {
+    world.tick();
+    unsettled = findUnsettled(world);
+    world.after(1_000, tick);
+  };
+  world.after(1_000, tick);
+  const events = sched.run(longestMs, () => unsettled === '' || world.violation !== null);
+  if (unsettled !== '') world.violate('convergence', unsettled);
+  process.off('unhandledRejection', onRejection);
+  return {
+    seed,
+    hash: trace.hash(),
+    violation: world.violation,
+    events,
+    virtualMs: sched.now(),
+    outcomes,
+    lines: trace.lines(),
+  };
+}
+
+process.exitCode = runSeeds(process.argv.slice(2), runSeed);

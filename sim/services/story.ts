@@ -1,0 +1,161 @@
+/** The story of a seed: the services at its start, and the requests of their users. */
+import { keys } from '../../src/base/store-keys.ts';
+import { generationOfEpoch } from '../../src/cluster/complete-recovery.ts';
+import type { Control, ControlAction } from '../../src/cluster/control/control-api.ts';
+import { asKnownRelease, type Definition, newDefinition } from '../../src/cluster/deployments/definition.ts';
+import type { DeployRequest } from '../../src/cluster/deployments/service-api.ts';
+import type { Placement } from '../../src/ports/services.ts';
+import { matchesPlacement } from '../../src/services/spec.ts';
+import { nobody } from '../world/scheduler.ts';
+import { textOf } from '../world/texts.ts';
+import { type Flaw, type Release, releaseFiles, timing } from './releases.ts';
+import type { Daemon, World } from './types.ts';
+
+const flaws: Flaw[] = ['crashes', 'hangs', 'never listens', 'healthy, then dead', 'healthy, then failing'];
+const everywhere: Placement = { names: [], roles: [] };
+
+export function startStory(world: World): void {
+  const { random, hosts, services } = world;
+  for (const service of services) if (random.chance(0.85)) provision(world, service);
+  for (const host of hosts) {
+    host.boot();
+    host.startDaemon();
+  }
+  world.after(10, () => world.elect());
+  for (const service of services) {
+    world.finishAfter(random.int(20, 200), () => void actAsUser(world, service, random.chance(0.3 / services.length)));
+  }
+}
+
+function newRelease(world: World, name: string, version: string, hosts: Placement, flaw: Flaw | null): Release {
+  const { random } = world;
+  const soakMs = random.chance(0.1) ? 1_200 : timing.soakMs;
+  const files = releaseFiles({ name, version, hosts, soakMs, atOnce: random.pick([1, 1, 2]) });
+  const onlyOn = random.chance(0.4) ? random.pick(world.hosts).id : null;
+  const release = { ...files, flaw, onlyOn, slowToStop: random.chance(0.06) };
+  world.releases.set(release.hash, release);
+  world.trace.line(`${name} ${version} for [${hosts.names}${hosts.roles}]: ${flaw ?? 'good'} on ${onlyOn ?? 'all'}`);
+  return release;
+}
+
+function pickPlacement({ random, hosts }: World): Placement {
+  if (random.chance(0.2)) return { names: [], roles: [random.pick(hosts).role] };
+  return { names: hosts.filter(() => random.chance(0.5)).map(({ id }) => id), roles: [] };
+}
+
+function provision(world: World, service: string): void {
+  const { random } = world;
+  const hosts = random.chance(0.25) ? pickPlacement(world) : everywhere;
+  const previous = newRelease(world, service, 'v1', hosts, null);
+  const current = newRelease(world, service, 'v2', hosts, random.chance(0.1) ? random.pick(flaws) : null);
+  for (const host of world.hosts) {
+    const hasJustJoined = host.id === 'n4' && hosts === everywhere && random.chance(0.5);
+    if (!hasJustJoined && matchesPlacement(hosts, { nodeId: host.id, role: host.role }))
+      host.instance(service).provision(previous, current);
+  }
+  const definition: Definition = {
+    ...newDefinition(service, 'user', null),
+    current: current.hash,
+    previous: previous.hash,
+    releases: [current, previous].map(asKnownRelease),
+    hosts,
+    generation: generationOfEpoch(1),
+  };
+  world.store.put(keys.definition(service), textOf(definition));
+}
+
+const pause = ({ sched }: World, ms: number): Promise<void> => sched.later(nobody, ms, () => {});
+
+async function actAsUser(world: World, service: string, asksTwice: boolean): Promise<void> {
+  const { random } = world;
+  world.unfinished += 1;
+  const first = pickRequest(world, service, null);
+  const sent = send(world, first);
+  const isRace = asksTwice && random.chance(0.15);
+  if (isRace) await pause(world, random.pick([0, 10, 500]));
+  else {
+    await sent;
+    await steer(world, first);
+  }
+  if (!isRace && (asksTwice || first.action === 'stop'))
+    while (world.checker.running.has(service)) await pause(world, 300);
+  if (asksTwice || (first.action === 'stop' && random.chance(0.6))) {
+    const second = pickRequest(world, service, first);
+    await Promise.all([sent, send(world, second)]);
+    await steer(world, second);
+  }
+  world.unfinished -= 1;
+}
+
+function pickRequest(world: World, service: string, before: DeployRequest | null): DeployRequest {
+  const { random } = world;
+  const definition = world.definition(service);
+  const request = { service, by: 'user', isOperator: true };
+  if (before?.action === 'stop' && random.chance(0.5)) return { ...request, action: 'start' };
+  if (before?.action === 'deploy' && random.chance(0.35)) return { ...before, options: { again: random.chance(0.5) } };
+  if (definition !== null && random.chance(0.3))
+    return { ...request, action: random.pick(['rollback', 'restart', 'stop', 'remove']) };
+  const hosts = random.chance(0.2) ? pickPlacement(world) : (definition?.hosts ?? everywhere);
+  const { hash } = newRelease(
+    world,
+    service,
+    before === null ? 'v3' : 'v4',
+    hosts,
+    random.chance(0.35) ? random.pick(flaws) : null,
+  );
+  const canary = random.chance(0.08) ? { canary: true, canaryMs: random.pick([0, 500]) } : {};
+  return {
+    ...request,
+    action: 'deploy',
+    release: hash,
+    options: { ...canary, onFailure: random.chance(0.2) ? 'abort' : 'revert' },
+  };
+}
+
+/** Returns when the work has ended, or the leader has died. */
+async function atLeader(world: World, what: string, work: (leader: Daemon) => Promise<unknown>): Promise<void> {
+  while (world.leader?.proc.dead !== false) await pause(world, 1_000);
+  const { leader } = world;
+  let isDone = false;
+  world.trace.line(`user: ${what}`);
+  world.sched.after(leader.proc, 0, async () => {
+    await work(leader).catch((thrown: unknown) => world.checker.failed(what, thrown));
+    isDone = true;
+  });
+  while (!isDone && !leader.proc.dead) await pause(world, 150);
+}
+
+function send(world: World, request: DeployRequest): Promise<void> {
+  const { service, action, release, options } = request;
+  if (options?.again && release !== undefined) world.checker.forgiven.add(release);
+  return atLeader(world, `${action} ${service} ${JSON.stringify(options ?? {})}`, async (leader) => {
+    if (release !== undefined) {
+      leader.uploads.add(service);
+      await leader.host.instance(service).request(leader.proc, { verb: 'import', release });
+      leader.node.rescan();
+    }
+    await leader.deployments.control.start(request);
+  });
+}
+
+async function steer(world: World, { service }: DeployRequest): Promise<void> {
+  const { random, checker } = world;
+  const record = checker.running.get(service);
+  if (record === undefined) return;
+  const ask = (action: ControlAction): Promise<void> =>
+    // The id of a deployment never reaches the control of updates.
+    atLeader(world, `${action} ${service}`, ({ deployments }) =>
+      deployments.route({} as Control).controlUpdate(record.id, action, 'user', ''),
+    );
+  const action = random.chance(0.2) ? random.pick(['pause', 'abort', 'revert'] as const) : null;
+  if (action !== null) {
+    await pause(world, random.int(0, 600 * world.hosts.length));
+    if (action !== 'pause') world.isCalm = false;
+    await ask(action);
+  }
+  while ((action === 'pause' || record.options.canary) && checker.isRunning(service, record.id)) {
+    await pause(world, 1_500);
+    const now = checker.running.get(service);
+    if (now?.requested === 'pause' || (now?.options.canary && !now.canaryPassed)) await ask('resume');
+  }
+}

@@ -1,0 +1,183 @@
+/** The parts of the simulation of services, as they see each other. */
+import type { Definition } from '../../src/cluster/deployments/definition.ts';
+import type { Deployments } from '../../src/cluster/deployments/deployments.ts';
+import type { UpdateRecord } from '../../src/cluster/update/record.ts';
+import type { NodeRole } from '../../src/ports/membership.ts';
+import type { InstanceCommand, InstanceSummary } from '../../src/ports/services.ts';
+import type { ServiceNode } from '../../src/services/agent/node.ts';
+import type { UnitFacts } from '../../src/services/guard/deps.ts';
+import type { ServiceExit } from '../../src/services/guard/start.ts';
+import type { CheckNote, HostRequest } from '../../src/services/service-host.ts';
+import type { Trial } from '../../src/trial/trial-file.ts';
+import type { SimDisk } from '../world/disk.ts';
+import type { Network } from '../world/network.ts';
+import type { Random } from '../world/random.ts';
+import type { Proc, Scheduler } from '../world/scheduler.ts';
+import type { SimStore } from '../world/store.ts';
+import type { Trace } from '../world/trace.ts';
+import type { Violation } from '../world/types.ts';
+import type { Flaw, Release } from './releases.ts';
+
+/** The leader sends a command, or a process on trial starts or passes its first check. */
+export type Moment = InstanceCommand | 'start' | 'healthy';
+
+export interface World {
+  readonly random: Random;
+  readonly trace: Trace;
+  readonly sched: Scheduler;
+  readonly net: Network;
+  readonly store: SimStore;
+  readonly checker: ClusterChecker;
+  readonly services: string[];
+  readonly hosts: Host[];
+  readonly releases: Map<string, Release>;
+  readonly outcomes: Record<string, number>;
+  readonly onMoment: ((moment: Moment, instance: Instance) => void)[];
+  /** The services whose database is down. */
+  readonly outages: Set<string>;
+  violation: Violation | null;
+  leader: Daemon | null;
+  epoch: number;
+  /** The number of users and faults that have not finished. */
+  unfinished: number;
+  /** No fault has begun, and no user has aborted or reverted. */
+  isCalm: boolean;
+  /** Creates the file system `/NAME`. */
+  mount(name: string, host: Host, onChange?: (change: string, path: string) => void): SimDisk;
+  host(id: string): Host;
+  release(hash: string): Release;
+  /** Names a release in the trace. */
+  label(hash: string | null): string;
+  definition(service: string): Definition | null;
+  after(ms: number, act: () => void): void;
+  /** Like `after`, but the run does not end before. */
+  finishAfter(ms: number, act?: () => void): void;
+  reach(moment: Moment, instance: Instance): void;
+  count(outcome: string): void;
+  violate(promise: string, text: string): void;
+  /** Runs once a second. */
+  tick(): void;
+  elect(): void;
+}
+
+export interface Host {
+  readonly world: World;
+  readonly id: string;
+  readonly role: NodeRole;
+  readonly disks: SimDisk[];
+  readonly instances: Instance[];
+  readonly procs: Map<number, Proc>;
+  readonly wallOffsetMs: number;
+  isUp: boolean;
+  bootId: string;
+  bootedAtMs: number;
+  daemon: Daemon | null;
+  /** The daemon whose heartbeat is in the store. It may have died since. */
+  announced: Daemon | null;
+  /** The phase of claudecluster's own update on this host. */
+  ownUpdate: 'drain' | 'trial' | null;
+  /** The power fails before the Nth disk write from now; 0 for never. */
+  cutInWrites: number;
+  instance(service: string): Instance;
+  spawn(name: string): Proc;
+  boot(): void;
+  startDaemon(): void;
+  stopDaemon(): void;
+  beforeWrite(change: string, path: string): void;
+  reboot(how: 'orderly' | 'power cut'): void;
+}
+
+export interface Daemon {
+  readonly host: Host;
+  readonly proc: Proc;
+  readonly node: ServiceNode;
+  readonly deployments: Deployments;
+  /** The services with a pushed release that waits for its deployment. Heartbeats omit them while they are absent. */
+  readonly uploads: Set<string>;
+  readonly heartbeat: { atMs: number; draining: boolean; services: Record<string, InstanceSummary> };
+  /** The calls that it is serving. */
+  readonly calls: Set<{ refuse(): void; hang(): void }>;
+  hasLease(): boolean;
+  isConnected(): boolean;
+  beat(): void;
+  /** The loop only sleeps on other nodes, so it starts with the first leadership. */
+  lead(): void;
+  freeze(ms: number): void;
+}
+
+/** One process of an application. */
+export interface App {
+  release: Release;
+  flaw: Flaw | null;
+  listensAtMs: number;
+  failsAtMs: number;
+  /** Why it is stopping, or null. */
+  stopping: ServiceExit['how'] | null;
+}
+
+export interface Instance {
+  readonly world: World;
+  readonly host: Host;
+  readonly service: string;
+  readonly name: string;
+  readonly base: string;
+  readonly runDir: string;
+  readonly disk: SimDisk;
+  readonly checker: InstanceChecker;
+  app: App | null;
+  note: CheckNote | null;
+  /** Another program takes the port as soon as it is free. */
+  portWanted: boolean;
+  lacksVariable: boolean;
+  stoppedByHand: boolean;
+  exists(): boolean;
+  has(hash: string): boolean;
+  /** Prepares the state after deployments of these releases. */
+  provision(previous: Release, current: Release): void;
+  boot(): void;
+  shutDown(isOrderly: boolean): void;
+  /** Carries out a request even if its caller dies. */
+  request(caller: Proc, request: HostRequest): Promise<void>;
+  /** `systemctl stop`, `start` or `restart`. */
+  byHand(action: 'stop' | 'start' | 'restart'): void;
+  portOwner(): 'service' | 'other' | 'nobody';
+  /** Returns why a request would fail now, or ''. */
+  illness(): string;
+  facts(): UnitFacts;
+}
+
+export interface InstanceChecker {
+  committed: string;
+  /** The trial whose release `dist` points to. */
+  trial: Trial | null;
+  /** The request that the guard is carrying out. */
+  request: HostRequest | null;
+  diskChanged(change: string, path: string): void;
+  booted(): void;
+  touchedByHand(): void;
+  restartAsked(): void;
+  started(release: string): void;
+  probed(passed: boolean): void;
+  tick(): void;
+  isDisrupted(): boolean;
+}
+
+export interface ClusterChecker {
+  /** The releases that gave a host a reason to blame them. */
+  readonly suspects: Set<string>;
+  /** The releases that a user has deployed with `--again`. */
+  readonly forgiven: Set<string>;
+  readonly ended: UpdateRecord[];
+  readonly running: Map<string, Omit<UpdateRecord, 'tasks'>>;
+  isRunning(service: string, id: string): boolean;
+  /** A node has accepted a command that arrived after the end of its deployment. */
+  acceptedLate(instance: Instance, command: InstanceCommand): void;
+  failed(what: string, thrown: unknown): void;
+  trialBegins(instance: Instance, trial: Trial): void;
+  rolledBack(instance: Instance, trial: Trial): void;
+}
+
+export function required<T>(value: T | undefined, what: string): T {
+  if (value === undefined) throw new Error(`the simulation has no ${what}`);
+  return value;
+}

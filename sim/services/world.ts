@@ -1,0 +1,163 @@
+/** The simulated cluster: hosts, network and store, with a model of heartbeats and elections. */
+import { keys } from '../../src/base/store-keys.ts';
+import type { Definition } from '../../src/cluster/deployments/definition.ts';
+import { createSimDisk, type SimDisk } from '../world/disk.ts';
+import { createGroup } from '../world/group.ts';
+import { createNetwork, type Network } from '../world/network.ts';
+import { createRandom, type Random } from '../world/random.ts';
+import { createScheduler, nobody, type Scheduler } from '../world/scheduler.ts';
+import { createStore, type SimStore } from '../world/store.ts';
+import { installSystem } from '../world/system.ts';
+import { readBack } from '../world/texts.ts';
+import { createTrace, type Trace } from '../world/trace.ts';
+import type { Violation } from '../world/types.ts';
+import { SimClusterChecker } from './check-cluster.ts';
+import { SimHost } from './host.ts';
+import { type Release, serviceNames } from './releases.ts';
+import {
+  type ClusterChecker,
+  type Daemon,
+  type Host,
+  type Instance,
+  type Moment,
+  required,
+  type World,
+} from './types.ts';
+
+interface Mount {
+  disk: SimDisk;
+  host: Host;
+  onChange: ((change: string, path: string) => void) | undefined;
+}
+
+export class SimWorld implements World {
+  readonly random: Random;
+  readonly trace: Trace;
+  readonly sched: Scheduler;
+  readonly net: Network;
+  readonly store: SimStore;
+  readonly checker: ClusterChecker;
+  readonly services: string[];
+  readonly hosts: Host[];
+  readonly releases = new Map<string, Release>();
+  readonly outcomes: Record<string, number> = {};
+  readonly onMoment: ((moment: Moment, instance: Instance) => void)[] = [];
+  readonly outages = new Set<string>();
+  violation: Violation | null = null;
+  leader: Daemon | null = null;
+  epoch = 0;
+  unfinished = 0;
+  isCalm = true;
+  private readonly mounts = new Map<string, Mount>();
+
+  constructor(seed: number, keepLines: boolean) {
+    const random = createRandom(seed, 'services');
+    const trace = createTrace(keepLines, () => this.sched.now());
+    const sched = createScheduler(trace);
+    const net = createNetwork(sched, random);
+    // The store has a host of its own. A lost quorum is a partition from it.
+    const group = createGroup(['store'], { writesPerS: 0, catchUpPerS: 0 }, { sched, random, net, trace });
+    group.leader = 'store';
+    group.start('store');
+    this.random = random;
+    this.trace = trace;
+    this.sched = sched;
+    this.net = net;
+    this.store = createStore({ sched, group, net, isVoter: () => false });
+    this.checker = new SimClusterChecker(this);
+    this.install();
+    // Most stories are small, because the cost grows with hosts times services.
+    this.services = serviceNames.slice(0, random.chance(0.15) ? random.pick([2, 2, 2, 3]) : 1);
+    const length = random.pick(random.chance(0.18) ? [3, 3, 4] : [1, 2]);
+    const voters = random.pick([1, 3, 3]);
+    this.hosts = Array.from({ length }, (_, at) => new SimHost(this, `n${at + 1}`, at < voters ? 'voter' : 'worker'));
+  }
+
+  mount(name: string, host: Host, onChange?: Mount['onChange']): SimDisk {
+    const disk = createSimDisk();
+    this.mounts.set(name, { disk, host, onChange });
+    return disk;
+  }
+
+  host(id: string): Host {
+    return required(
+      this.hosts.find((one) => one.id === id),
+      id,
+    );
+  }
+
+  release(hash: string): Release {
+    return required(this.releases.get(hash), hash);
+  }
+
+  label(hash: string | null): string {
+    return this.releases.get(hash ?? '')?.spec.version ?? 'nothing';
+  }
+
+  definition(service: string): Definition | null {
+    const kv = this.store.get(keys.definition(service));
+    return kv === null ? null : (readBack(kv.value) as Definition);
+  }
+
+  after(ms: number, act: () => void): void {
+    this.sched.after(nobody, ms, act);
+  }
+
+  finishAfter(ms: number, act?: () => void): void {
+    this.unfinished += 1;
+    this.after(ms, () => {
+      this.unfinished -= 1;
+      act?.();
+    });
+  }
+
+  reach(moment: Moment, instance: Instance): void {
+    for (const listener of this.onMoment) listener(moment, instance);
+  }
+
+  count(outcome: string): void {
+    this.outcomes[outcome] = (this.outcomes[outcome] ?? 0) + 1;
+  }
+
+  violate(promise: string, text: string): void {
+    if (this.violation !== null) return;
+    this.violation = { promise, text, atMs: this.sched.now() };
+    this.trace.line(`VIOLATION ${promise}: ${text}`);
+  }
+
+  tick(): void {
+    if (this.leader?.hasLease() === false) this.leader = null;
+    for (const host of this.hosts) {
+      host.daemon?.beat();
+      if (host.isUp) for (const instance of host.instances) instance.checker.tick();
+    }
+    if (this.leader === null) this.elect();
+  }
+
+  elect(): void {
+    const able = this.hosts.flatMap(({ role, daemon }) => (role === 'voter' && daemon?.isConnected() ? [daemon] : []));
+    if (able.length === 0) return;
+    this.leader = this.random.pick(able);
+    this.epoch += 1;
+    this.store.put(keys.epoch, String(this.epoch));
+    this.trace.line(`${this.leader.host.id} leads in epoch ${this.epoch}`);
+    this.leader.lead();
+  }
+
+  private install(): void {
+    const { sched, mounts } = this;
+    installSystem(
+      {
+        diskOf: (name) => required(mounts.get(name), name).disk,
+        nowMs: sched.now,
+        before(name, change, path) {
+          const actor = sched.actor();
+          if (actor !== nobody && !actor.dead) mounts.get(name)?.host.beforeWrite(change, path);
+          if (actor.dead) throw new Error(`${actor.name} has ended`);
+        },
+        afterChange: (name, change, path) => mounts.get(name)?.onChange?.(change, path),
+      },
+      () => mounts.get(sched.actor().hostId)?.host,
+    );
+  }
+}
