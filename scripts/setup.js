@@ -1,10 +1,10 @@
 #!/usr/bin/env node
-// Prepares a fresh clone: `node scripts/setup.js --for test|versions|hosts|page|demo|bench|sim|ci`. It uses only
+// Prepares a fresh clone: `node scripts/setup.js --for PURPOSE`, with one of the purposes below. It uses only
 // Node.js builtins, because it runs before node_modules exists. It prints nothing if there is nothing to do, and exits
 // with 1 and instructions if a manual step is needed.
 import { SetupProblem, setup } from './lib/setup.js';
 
-const purposes = ['test', 'versions', 'hosts', 'page', 'demo', 'bench', 'sim', 'ci'];
+const purposes = ['test', 'cluster', 'versions', 'hosts', 'page', 'demo', 'bench', 'sim', 'ci'];
 
 function purposeOf(args) {
   const at = args.indexOf('--for');

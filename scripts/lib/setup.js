@@ -24,6 +24,7 @@ const programs = {
     { program: 'rsync', package: 'rsync' },
   ],
   forTests: [{ program: 'openssl', package: 'openssl' }],
+  forServices: [{ program: 'python3 with venv', package: 'python3-venv', isInstalled: hasPythonWithVenv }],
   forHistory: [{ program: 'git', package: 'git' }],
   forHosts: [
     { program: 'debootstrap', package: 'debootstrap' },
@@ -40,8 +41,8 @@ const programs = {
 };
 
 /**
- * Prepares the clone for 'test', 'versions', 'hosts', 'page', 'demo', 'bench', 'sim' or 'ci' (which has its own build
- * stage). Throws SetupProblem if the user must act.
+ * Prepares the clone for 'test', 'cluster', 'versions', 'hosts', 'page', 'demo', 'bench', 'sim' or 'ci' (which has its
+ * own build stage). Throws SetupProblem if the user must act.
  */
 export async function setup(purpose) {
   checkNode(process.versions.node);
@@ -49,13 +50,14 @@ export async function setup(purpose) {
   if (['sim', 'ci', 'page'].includes(purpose)) installSimulationNode();
   if (purpose === 'sim') return;
   if (['ci', 'page'].includes(purpose)) installInspector();
-  const forTests = ['test', 'versions', 'hosts', 'ci'].includes(purpose);
+  const forTests = ['test', 'cluster', 'versions', 'hosts', 'ci'].includes(purpose);
   const forHosts = ['hosts', 'ci'].includes(purpose);
   const forHistory = ['versions', 'ci'].includes(purpose);
   installPrograms(
     [...programs.required, ...(forTests ? programs.forTests : []), ...(forHistory ? programs.forHistory : [])],
     { optional: false },
   );
+  if (['cluster', 'ci'].includes(purpose)) installPrograms(programs.forServices, { optional: false });
   // Only test:hosts needs these, and it reports when they are missing.
   if (forHosts) installPrograms(programs.forHosts, { optional: purpose === 'ci' });
   // The short list that CI runs omits the lintian test.
@@ -158,6 +160,12 @@ export function findProgram(program, path = process.env.PATH ?? '') {
   return directories.map((directory) => join(directory, program)).find(isExecutable);
 }
 
+/** The tests deploy with the system's Python, not a version manager's. Debian ships `ensurepip` separately. */
+function hasPythonWithVenv() {
+  const python = process.env.PATH?.split(delimiter).includes('/usr/bin') ? '/usr/bin/python3' : 'python3';
+  return spawnSync(python, ['-c', 'import ensurepip, venv'], { stdio: 'ignore' }).status === 0;
+}
+
 function isExecutable(file) {
   try {
     accessSync(file, constants.X_OK);
@@ -185,7 +193,7 @@ export function commandByHand(packages) {
 }
 
 function installPrograms(wanted, { optional }) {
-  const missing = wanted.filter(({ program }) => findProgram(program) === undefined);
+  const missing = wanted.filter(({ program, isInstalled = findProgram }) => !isInstalled(program));
   if (missing.length === 0) return;
   const packages = missing.map((each) => each.package);
   const names = missing.map((each) => each.program).join(' and ');

@@ -37,6 +37,7 @@ const everything = {
   npm: 'exit 0',
   git: '',
   openssl: '',
+  python3: '',
   etcd: '',
   rsync: '',
   nft: '',
@@ -52,7 +53,7 @@ describe('setup of a fresh clone', () => {
   it('prints its usage without any installed package', () => {
     freshClone();
     const { code, said } = runSetup('--for', 'nothing');
-    expect(said).toContain('test|versions|hosts|page|demo|bench|sim|ci');
+    expect(said).toContain('test|cluster|versions|hosts|page|demo|bench|sim|ci');
     expect(code).toBe(2);
   });
 
@@ -94,6 +95,11 @@ describe('setup of a fresh clone', () => {
       expect(() => checkEtcd(`etcd Version: ${version}\n`)).not.toThrow();
     }
     for (const words of ['', 'another thing', null]) expect(() => checkEtcd(words)).not.toThrow();
+  });
+
+  it('asks for python3-venv if Python cannot create a virtual environment', () => {
+    freshClone({ ...everything, python3: 'exit 1' });
+    expect(runSetup('--for', 'cluster')).toMatchObject({ code: 1, said: expect.stringContaining('python3-venv') });
   });
 
   it('prints the manual command if apt-get fails', () => {

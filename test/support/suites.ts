@@ -19,5 +19,7 @@ export const clusterOptions = {
   sequence: { groupOrder: 1 },
 };
 
-/** The part of test/cluster in `npm test`: an update and a rollback of three nodes, etcd, and mutual TLS. */
-export const quickClusterFiles = ['rolling-updater', 'store', 'grpc'].map((name) => `test/cluster/${name}.test.ts`);
+/** The part of test/cluster in `npm test`: an update and a rollback of three nodes, deployments, etcd, and mutual TLS. */
+export const quickClusterFiles = ['rolling-updater', 'deploy', 'store', 'grpc'].map(
+  (name) => `test/cluster/${name}.test.ts`,
+);

@@ -7,6 +7,8 @@ import type { UpdateRecord } from '../../../src/cluster/update/record.ts';
 import type { UpdatePlan } from '../../../src/cluster/update/request.ts';
 
 export interface Agent {
+  /** Calls a tool and expects no error. Returns its structured result. */
+  call<T>(name: string, input?: Record<string, unknown>): Promise<T>;
   status(): Promise<ClusterStatus>;
   record(updateId: string): Promise<UpdateRecord>;
   plan(release: string): Promise<UpdatePlan>;
@@ -31,6 +33,7 @@ export async function startAgent(bundle: string, config: string): Promise<Agent>
     (await call<{ plan: UpdatePlan }>('initiate_rolling_update', { dryRun: true, release })).plan;
 
   return {
+    call,
     status: () => call('cluster_status'),
     record: (updateId) => call('get_update', { updateId }),
     plan,
