@@ -6,6 +6,7 @@ import { switchLink } from '../../base/files.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { createServiceBase } from '../base.ts';
+import { applyRequest } from '../guard/requests.ts';
 import { addServiceRelease } from '../testing/service-tree.ts';
 import { eventFile } from './events.ts';
 import { createSystemdHost } from './host.ts';
@@ -81,6 +82,20 @@ it('unchanged limits need no second reload, and a restart clears the start limit
   expect(formatLimits({ stopMs: 2_000, limits: { cpuPercent: 50 } })).toBe(
     '[Service]\nTimeoutStopSec=2000ms\nCPUQuota=50%\n',
   );
+});
+
+it('a rollback before a start clears the start limit for the rollback target', async () => {
+  const { guard, write, prepare, calls, latest, release: good } = await started('crashes');
+  const release = addServiceRelease(guard.base, { name: 'crashes', version: '2.0.0' });
+  const limits = { trialMs: 600_000, healthTimeoutMs: 300_000, bootsMax: 1 };
+  await applyRequest(guard, { verb: 'activate', updateId: 'd-crashes-1', epoch: 1, release, ...limits });
+  write('ended', 'inv requested success exited 0');
+  await prepare();
+  write('started', `next ${latest()?.incarnation} ${release} 7`);
+  write('ended', 'next itself exit-code exited 1');
+  calls.length = 0;
+  await prepare();
+  expect([latest()?.release, calls]).toEqual([good, ['reset-failed']]);
 });
 
 it.each([

@@ -87,13 +87,16 @@ function readFacts({ base, envFile, events }: ServicePaths, { requires, env, por
 const stateOf = async (guard: SystemdGuard, unit: string): Promise<string> =>
   (await showUnit(guard.systemctl, unit, ['ActiveState'])).ActiveState;
 
+/** An operator may have added a start limit. The command fails for a unit that is not loaded. */
+const clearStartLimit = (guard: SystemdGuard): Promise<string> =>
+  guard.systemctl(['reset-failed', serviceUnit(guard.service)]).catch(() => '');
+
 async function restart(guard: SystemdGuard): Promise<void> {
   const { service, clock, paths, disk } = guard;
   // A restart would join a running guard, which may have read the state before our change.
   const until = clock.nowMs() + guardTimeoutMs;
   while ((await stateOf(guard, startUnit(service))) === 'activating' && clock.nowMs() < until) await clock.sleep(50);
-  // This clears a start limit that an operator has added. It fails for a unit that is not loaded.
-  await guard.systemctl(['reset-failed', serviceUnit(service)]).catch(() => '');
+  await clearStartLimit(guard);
   quietly(() => writeTextAtomic(eventFile(paths.events, 'requested'), '', disk));
   await guard.systemctl(['restart', '--no-block', serviceUnit(service)]);
 }
@@ -142,6 +145,7 @@ export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<v
     const { MainPID: pid } = await showUnit(guard.systemctl, serviceUnit(service), ['MainPID']);
     if (Number(pid) > 0) return;
   }
+  const wasOnTrial = openTrial(guard.base) !== null;
   const plan = await withProcessLock(guard, () => {
     rmSync(eventFile(paths.events, 'plan'), { force: true });
     afterExit(guard, last?.exit ?? { ...noStatus, how: last === null ? 'never-ran' : 'itself' });
@@ -153,6 +157,8 @@ export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<v
   });
   const outcome = plan.run === null ? `not starting: ${plan.why}` : `starting ${plan.run.spec.version}`;
   for (const note of [...plan.notes, outcome]) log(note, { release: plan.release });
+  // The trial's crashes must not use up the start of the rollback target (P3).
+  if (wasOnTrial && openTrial(guard.base) === null) await clearStartLimit(guard);
   const reload = (): Promise<string> => guard.systemctl(['daemon-reload']);
   await writeDropIn({ dropIns: paths.dropIns, disk, reload }, plan.run === null ? '' : formatLimits(plan.run.spec));
 }
