@@ -26,11 +26,12 @@ export const register: Register = ({ program, ctx, run }) => {
 };
 
 async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
-  const [{ hostPaths }, { archiveNode, stampOf, startDaemon, stopDaemon }, { loadNodeConfig }] = await Promise.all([
-    import('../../host/managers/systemd/host-paths.ts'),
-    import('../host/archive-node.ts'),
-    import('../../daemon/config.ts'),
-  ]);
+  const [{ hostPaths }, { archiveNode, archiveServices, stampOf, startDaemon, stopDaemon }, { loadNodeConfig }] =
+    await Promise.all([
+      import('../../host/managers/systemd/host-paths.ts'),
+      import('../host/archive-node.ts'),
+      import('../../daemon/config.ts'),
+    ]);
   const paths = hostPaths();
   if (!existsSync(paths.nodeConfig)) {
     throw new ClusterError('refused', 'this host is not a node', { seen: `no ${paths.nodeConfig}` });
@@ -67,6 +68,7 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
   // A former voter must not be able to issue certificates.
   rmSync(issuingKeysFile(nodePaths(archiveDir).data), { force: true });
   const rootKey = keepRootKey(dirname(paths.operatorConfig), stampOf(ctx.clock));
+  await archiveServices(paths, archiveDir);
   if (options.json) await jsonLine(ctx, { nodeId, left: true, data: archiveDir, ...(rootKey && { rootKey }) });
   else {
     await ctx.stdout.write(`${nodeId} has left. Its data is in ${archiveDir}; delete it when you no longer need it.\n`);

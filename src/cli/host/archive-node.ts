@@ -1,12 +1,14 @@
 /** Decommissions this host's node: stops the daemon and archives its data under another name. */
 import { execFile } from 'node:child_process';
-import { renameSync, rmSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
+import { isServiceName } from '../../base/service-names.ts';
 import { ClusterError } from '../../errors.ts';
 import { daemonUnit, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { showUnit, systemctl } from '../../host/managers/systemd/systemctl.ts';
 import type { Clock } from '../../ports/clock.ts';
+import { servicePaths, servicesOf } from '../../services/systemd/paths.ts';
 
 /** Allows time for a daemon that stops without a quorum. */
 const stopMs = 60_000;
@@ -55,4 +57,25 @@ export async function archiveNode(paths: HostPaths, clock: Clock, why: string): 
   rmSync(paths.nodeConfig, { force: true });
   await promisify(execFile)('systemd-tmpfiles', ['--create', 'claudecluster.conf']);
   return archiveDir;
+}
+
+/**
+ * Moves the releases of the host's stopped services into the archive. Otherwise a service that was stopped by hand would
+ * start at the next boot, with no cluster to manage it. State directories and environment files stay.
+ */
+export async function archiveServices(
+  paths: HostPaths,
+  archiveDir: string,
+  run: (program: string, argv: string[]) => Promise<unknown> = promisify(execFile),
+): Promise<void> {
+  const dir = servicesOf(paths.base);
+  const names = existsSync(dir) ? readdirSync(dir).filter(isServiceName) : [];
+  if (names.length === 0) return;
+  renameSync(dir, join(archiveDir, 'deployed-services'));
+  await run('systemd-tmpfiles', ['--create', 'claudecluster.conf']);
+  await run(join(paths.package, 'service-units'), ['close', '*']);
+  for (const name of names) {
+    const { events, runDir } = servicePaths(paths, name);
+    for (const path of [events, runDir]) rmSync(path, { recursive: true, force: true });
+  }
 }
