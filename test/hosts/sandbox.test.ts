@@ -172,12 +172,12 @@ describe('the receiving rsync', () => {
     const tries = [
       'id -u',
       'echo in > in && cat in',
-      `for path in ${waiting}/x /var/lib/claudecluster/releases/x /var/lib/claudecluster/x /usr/x; do echo x > $path && echo wrote $path; done`,
+      `for path in ${waiting}/x /var/lib/claudecluster/releases/x /var/lib/claudecluster/x /var/lib/claudecluster/services/x /var/lib/claudecluster/node/services/x /usr/x; do echo x > $path && echo wrote $path; done`,
       'ls /var/lib/claudecluster/node',
       `kill -0 ${pid} && echo signalled`,
       `cat /var/lib/claudecluster/node/data/tls/node.key /etc/claudecluster/config.yaml`,
     ].map((line) => `{ ${line}; } 2>/dev/null`);
-    expect(await instead(tries.join('; '))).toBe(`${uid}\nin\nreleases\n`);
+    expect(await instead(tries.join('; '))).toBe(`${uid}\nin\nreleases\nservices\n`);
     // The user has no access outside the unit's sandbox either.
     const outside = ['setpriv', '--reuid=claudecluster-receive', '--regid=claudecluster', '--clear-groups'];
     for (const argv of [

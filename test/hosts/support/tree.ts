@@ -66,23 +66,31 @@ export async function hostTree(more: string[] = []): Promise<string> {
   mkdirSync(cache, { recursive: true });
   const fresh = `${tree}.${process.pid}`;
   try {
-    const include = `--include=${packages.join(',')}`;
-    await run('debootstrap', ['--variant=minbase', include, suite, fresh, await mirror()], { maxBuffer: 1 << 26 });
-    if (more.length > 0) await install(fresh, more);
-    // As on a production host, the node runs its own etcd.
-    symlinkSync('/dev/null', join(fresh, 'etc/systemd/system/etcd.service'));
-    rmSync(join(fresh, 'etc/machine-id'), { force: true });
-    writeFileSync(join(fresh, 'etc/machine-id'), '');
-    const archives = join(fresh, 'var/cache/apt/archives');
-    const etcd = readdirSync(archives).find((name) => name.startsWith('etcd-server_')) ?? '';
-    renameSync(join(archives, etcd), join(fresh, etcdPackage));
-    rmSync(archives, { recursive: true, force: true });
-    mkdirSync(join(archives, 'partial'), { recursive: true });
+    if (more.length === 0) {
+      await bootstrap(fresh, suite);
+    } else {
+      await run('cp', ['-a', await hostTree(), fresh]);
+      await install(fresh, more);
+    }
     if (!existsSync(tree)) renameSync(fresh, tree);
     return tree;
   } finally {
     rmSync(fresh, { recursive: true, force: true });
   }
+}
+
+async function bootstrap(tree: string, suite: string): Promise<void> {
+  const include = `--include=${packages.join(',')}`;
+  await run('debootstrap', ['--variant=minbase', include, suite, tree, await mirror()], { maxBuffer: 1 << 26 });
+  // As on a production host, the node runs its own etcd.
+  symlinkSync('/dev/null', join(tree, 'etc/systemd/system/etcd.service'));
+  rmSync(join(tree, 'etc/machine-id'), { force: true });
+  writeFileSync(join(tree, 'etc/machine-id'), '');
+  const archives = join(tree, 'var/cache/apt/archives');
+  const etcd = readdirSync(archives).find((name) => name.startsWith('etcd-server_')) ?? '';
+  renameSync(join(archives, etcd), join(tree, etcdPackage));
+  rmSync(archives, { recursive: true, force: true });
+  mkdirSync(join(archives, 'partial'), { recursive: true });
 }
 
 /** Installs with apt inside the tree, because debootstrap cannot unpack some packages in the right order. */
@@ -92,6 +100,7 @@ async function install(tree: string, names: string[]): Promise<void> {
   copyFileSync('/etc/resolv.conf', join(tree, 'etc/resolv.conf'));
   await apt('update');
   await apt('install', '-y', '--no-install-recommends', ...names);
+  await apt('clean');
   rmSync(join(tree, 'var/lib/apt/lists'), { recursive: true, force: true });
 }
 

@@ -5,7 +5,7 @@
  */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { requireCommit } from '../../../scripts/lib/history.js';
@@ -32,7 +32,7 @@ export function buildDir(release: Pick<Release, 'commit'>): string {
 /** Builds a release unless it is cached. Throws an Error with instructions if the git history lacks its commit. */
 export async function buildOf(release: Release): Promise<Build> {
   const dir = buildDir(release);
-  if (!existsSync(join(dir, 'version.json'))) await make(release, dir);
+  if (!existsSync(join(dir, 'version.json'))) await make(release, dir, ['scripts/build.js'], 'dist');
   const version = readVersion(dir);
   if (!release.commit.startsWith(version.gitCommit)) {
     throw new Error(`${dir} is not of ${release.commit} but of ${version.gitCommit}: remove it, and try again`);
@@ -40,18 +40,26 @@ export async function buildOf(release: Release): Promise<Build> {
   return { dir, version };
 }
 
-async function make({ name, commit }: Release, dir: string): Promise<void> {
+/** Builds the Debian package of a release unless it is cached, and returns its path. Throws like `buildOf`. */
+export async function packageOf(release: Release, arch: string): Promise<string> {
+  const dir = join(cache, 'packages', `${release.commit}-${arch}`);
+  if (!existsSync(dir)) await make(release, dir, ['scripts/package.js', '--arch', arch], 'packages');
+  return join(dir, readdirSync(dir).find((name) => name.endsWith('.deb')) ?? '');
+}
+
+/** Runs a script in a checkout of the release, and moves its `output` directory to `dir`. */
+async function make({ name, commit }: Release, dir: string, script: string[], output: string): Promise<void> {
   await requireCommit(repoRoot, name, commit);
-  const source = join(cache, 'sources', commit);
+  const source = join(cache, 'sources', `${commit}-${output}`);
   rmSync(source, { recursive: true, force: true });
   mkdirSync(join(dir, '..'), { recursive: true });
   try {
     await run('git', ['clone', '--quiet', '--shared', '--no-checkout', repoRoot, source]);
     await run('git', ['-C', source, 'checkout', '--quiet', '--detach', commit]);
     symlinkSync(await modulesFor(source), join(source, 'node_modules'));
-    await run(process.execPath, ['scripts/build.js'], { cwd: source });
+    await run(process.execPath, script, { cwd: source });
     rmSync(dir, { recursive: true, force: true });
-    renameSync(join(source, 'dist'), dir);
+    renameSync(join(source, output), dir);
   } finally {
     rmSync(source, { recursive: true, force: true });
   }
