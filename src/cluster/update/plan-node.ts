@@ -188,6 +188,7 @@ const restartAgainMs = 15_000;
 
 export function planActive(observation: Observation, record: UpdateRecord, task: NodeTask): Step {
   const node = findNode(observation, task.nodeId);
+  if (node === undefined && task.role === 'worker') return planRemovedWorker(task);
   if (task.phase === 'draining') return planDraining(observation, record, task, node);
   if (task.phase === 'rolling-back') return planRollingBack(observation, record, task, node);
 
@@ -207,6 +208,16 @@ export function planActive(observation: Observation, record: UpdateRecord, task:
   return task.phase === 'activating'
     ? planActivating(observation, record, task, node)
     : planTrial(observation, record, task, node);
+}
+
+/** A removed worker never reports again, and its removal says nothing about the release (P10). */
+function planRemovedWorker(task: NodeTask): Step {
+  const { nodeId, address, phase } = task;
+  const wanted = `${nodeId} to stay a member during its update`;
+  const removed = failureOf(task, 'unknown', 'removed from the cluster', wanted, 'start the update again', []);
+  const failure = task.failure ?? removed;
+  // A trial can end only in a commit or a rollback.
+  return phase === 'trial' ? { kind: 'rollback', nodeId, address, failure } : { kind: 'failed', nodeId, failure };
 }
 
 function planDraining(
