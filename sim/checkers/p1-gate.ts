@@ -38,7 +38,7 @@ export function checkGate(world: World): Checker {
     );
     if (behind !== undefined) world.violate('P1', `${words} while ${behind} is far behind`);
     const task = record.tasks.findLast((one) => one.nodeId === nodeId);
-    const ill = record.tasks.find(
+    const unhealthy = record.tasks.filter(
       (one) =>
         one.phase === 'committed' &&
         one.direction === task?.direction &&
@@ -48,6 +48,8 @@ export function checkGate(world: World): Checker {
         held(`ill ${one.nodeId}`) &&
         !isHealthy(world.host(one.nodeId)),
     );
+    // The update's options may allow some workers to be unhealthy (seed 9115072).
+    const ill = unhealthy.find(({ role }) => role === 'voter') ?? unhealthy[record.options.maxFailedWorkers ?? 0];
     if (ill !== undefined) world.violate('P1', `${words} while ${ill.nodeId}, updated before, is unhealthy`);
     const candidates = others.filter((id) => since.has(`able ${id}`) && held(`able ${id}`)).length;
     const calm = world.sched.now() - Math.max(lastHitMs, lastTroubleMs) > 2 * knownMs;

@@ -83,12 +83,15 @@ export function whatIsLeft(world: World): string {
   return '';
 }
 
+/** How long one pass over all nodes may take. */
+const passMs = ({ hosts, options }: World): number => hosts.length * (options.trialMs / 3);
+
 /** How long the cluster may take to come to rest: each node's trial and rollback, in sequence. */
 function boundMs(world: World): number {
-  const { trialMs, gateTimeoutMs, rollbackTimeoutMs } = world.options;
+  const { gateTimeoutMs, rollbackTimeoutMs } = world.options;
   // Requests to etcd are retried for 15 s, and learners are polled every 5 s.
   const changesMs = world.changing === '' ? 0 : 150_000;
-  return changesMs + 30_000 + rollbackTimeoutMs + gateTimeoutMs * 2 + world.hosts.length * (trialMs / 3);
+  return changesMs + 30_000 + rollbackTimeoutMs + gateTimeoutMs * 2 + passMs(world);
 }
 
 export function startOperators(world: World, done: () => void): void {
@@ -187,6 +190,7 @@ export function startOperators(world: World, done: () => void): void {
   sched.after(nobody, world.faultsEndMs, () => {
     excused = updatesOfTheFaults(world);
   });
+  let revertMs = 0;
   const rest = (dueMs: number, calm = 0): void => {
     const left = whatIsLeft(world) || leftBehind(world, excused);
     if (left === '' && calm === 0) return void sched.after(nobody, 2_200, () => rest(dueMs, 1)); // a straggler's update may follow
@@ -202,7 +206,9 @@ export function startOperators(world: World, done: () => void): void {
       return;
     }
     if (runningUpdate(world)?.requested === 'pause') ask('resume');
-    if (sched.now() > dueMs) {
+    // A revert takes every node a second time (seed 9114070).
+    if (runningUpdate(world)?.revertBegun === true) revertMs = passMs(world);
+    if (sched.now() > dueMs + revertMs) {
       world.violate('liveness', left);
       return;
     }
