@@ -205,7 +205,10 @@ tests:
   - name: ServiceDown fires across a change of leader, but not for a stopped service
     interval: 1m
     input_series:
-      - { series: 'claudecluster_service_instances{instance="n1",service="shop",state="healthy"}', values: "3x4 0 0 stale" }
+      - {
+          series: 'claudecluster_service_instances{instance="n1",service="shop",state="healthy"}',
+          values: "3x4 0 0 stale",
+        }
       - { series: 'claudecluster_service_enabled{instance="n1",service="shop"}', values: "1x6 stale" }
       - { series: 'claudecluster_service_instances{instance="n2",service="shop",state="healthy"}', values: "_x7 0x9" }
       - { series: 'claudecluster_service_enabled{instance="n2",service="shop"}', values: "_x7 1x9" }
@@ -241,7 +244,10 @@ tests:
     interval: 1m
     input_series:
       - { series: 'claudecluster_service_deployment_failed{instance="n1",service="shop"}', values: "_x5 1x30" }
-      - { series: 'claudecluster_service_deployment_end_timestamp_seconds{instance="n1",service="shop"}', values: "_x5 300x30" }
+      - {
+          series: 'claudecluster_service_deployment_end_timestamp_seconds{instance="n1",service="shop"}',
+          values: "_x5 300x30",
+        }
     alert_rule_test:
       - { eval_time: 4m, alertname: ClaudeclusterDeploymentFailed, exp_alerts: [] }
       - { eval_time: 25m, alertname: ClaudeclusterDeploymentFailed, exp_alerts: [] }
@@ -256,7 +262,10 @@ tests:
     interval: 1m
     input_series:
       - { series: 'claudecluster_service_deployment_running{instance="n1",service="shop"}', values: "1x90" }
-      - { series: 'claudecluster_service_deployment_start_timestamp_seconds{instance="n1",service="shop"}', values: "0x90" }
+      - {
+          series: 'claudecluster_service_deployment_start_timestamp_seconds{instance="n1",service="shop"}',
+          values: "0x90",
+        }
       - { series: 'claudecluster_service_instances{instance="n1",service="shop",state="healthy"}', values: "10x90" }
     alert_rule_test:
       - { eval_time: 65m, alertname: ClaudeclusterDeploymentSlow, exp_alerts: [] }

@@ -46,6 +46,7 @@ const node = (nodeId: string, change: object = {}) =>
     trial: null,
     release: null,
     ...change,
+    protocol: { min: 1, max: 2 },
   }) as NodeInfo;
 
 it('workers get the voter addresses, online voters first, as the same object until they change', () => {

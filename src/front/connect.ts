@@ -1,5 +1,6 @@
 /** Implements a session over gRPC: control, services, watch, push and exec, with the configured certificate. */
 
+import { rshCommand } from '../base/rsh-command.ts';
 import { type ClientConfig, loadClientConfig } from '../daemon/config.ts';
 import { ClusterError } from '../errors.ts';
 import { createChannel } from '../grpc/channel.ts';
@@ -12,7 +13,6 @@ import { watchResilient } from '../grpc/watch-resilient.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Transfer } from '../ports/transfer.ts';
 import { pushRelease } from '../release/transfer.ts';
-import { rshCommand } from '../base/rsh-command.ts';
 import type { NodeEndpoint, Session } from './session.ts';
 
 /** Long enough for a complete release over a slow connection. */

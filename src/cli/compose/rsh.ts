@@ -2,8 +2,9 @@
  * `claudecluster rsh` (hidden): the remote shell for rsync. It uses the cluster's own channel, so no SSH or extra keys
  * are needed (P9).
  */
-import type { ExitCode } from '../../front/exit-codes.ts';
+
 import { parseRshArguments } from '../../base/rsh-command.ts';
+import type { ExitCode } from '../../front/exit-codes.ts';
 
 export async function rsh(argv: string[]): Promise<ExitCode> {
   const { configFile, nodeId, address, service, rsyncArgv } = parseRshArguments(argv);
