@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { bundle } from './bundle.ts';
 import { bundleMixed } from './mixed/bundle.ts';
 import { readOptions } from './options.ts';
+import type { Sum } from './seeds.ts';
 import { bundleServices } from './services/bundle.ts';
 import { runWorker } from './worker.ts';
 
@@ -27,15 +28,6 @@ const options = readOptions(help, {
   texts: { before: '' },
   flags: ['trace', 'mixed', 'services'],
 });
-
-interface Sum {
-  seeds: number;
-  violations: number;
-  mismatches: number;
-  events: number;
-  hash: number;
-  outcomes: Record<string, number>;
-}
 
 async function main(): Promise<number> {
   if (options.services && options.mixed) {

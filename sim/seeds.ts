@@ -1,7 +1,7 @@
 /** Runs the seeds that the arguments select. Prints one JSON line per violation, then a summary. */
 import type { RunResult } from './world/world.ts';
 
-interface Sum {
+export interface Sum {
   seeds: number;
   violations: number;
   mismatches: number;
