@@ -217,7 +217,8 @@ describe('a faulty new supervisor', () => {
     process.kill(daemon, 'SIGKILL');
     await waitFor('another start', () => starts(node) === 'abb', { timeoutMs: 20_000 });
     await healthyOn(node, bad);
-    const its = daemonPid(node);
+    // The daemon may be healthy before its supervisor has recorded it.
+    const its = await waitFor('the record of the daemon', () => daemonPid(node) ?? undefined, { timeoutMs: 20_000 });
     process.kill(successor, 'SIGKILL');
     expect(await supervisedBy(node, { pid: child.pid ?? 0 })).toMatchObject({ daemonPid: its, release: bad });
     expect(starts(node)).toBe('abb');

@@ -19,7 +19,5 @@ export const clusterOptions = {
   sequence: { groupOrder: 1 },
 };
 
-/** The part of test/cluster in `npm test`: an update and a rollback of three nodes, deployments, etcd, and mutual TLS. */
-export const quickClusterFiles = ['rolling-updater', 'deploy', 'store', 'grpc'].map(
-  (name) => `test/cluster/${name}.test.ts`,
-);
+/** The part of test/cluster in `npm test`: an update and a rollback of three nodes, and deployments. */
+export const quickClusterFiles = ['rolling-updater', 'deploy'].map((name) => `test/cluster/${name}.test.ts`);
