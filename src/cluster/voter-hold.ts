@@ -41,6 +41,8 @@ export interface VoterHold {
   updateId: string;
   /** When the hold was acquired, ISO 8601. */
   at: string;
+  /** The stored hold of the trial that a removal has taken over. It returns if the voter stays (P1). */
+  replaced?: string;
 }
 
 /** Returns null if the hold leaves the set of voters unchanged. */
@@ -65,10 +67,17 @@ function serializeHold(held: VoterHold): string {
 /** Parses the stored value. An unreadable value counts as a hold of an unknown node. */
 export function parseVoterHold(text: string): VoterHold {
   try {
-    const { nodeId, kind: stored, updateId, trial, at } = JSON.parse(text) as Record<string, unknown>;
+    const { nodeId, kind: stored, updateId, trial, at, replaced } = JSON.parse(text) as Record<string, unknown>;
     if (typeof nodeId === 'string' && nodeId !== '') {
       const kind = holdKinds.find((one) => one === stored) ?? kindByUpdateId(updateId);
-      return { v: 1, kind, nodeId, updateId: stringOrUnknown(trial ?? updateId), at: stringOrUnknown(at) };
+      return {
+        v: 1,
+        kind,
+        nodeId,
+        updateId: stringOrUnknown(trial ?? updateId),
+        at: stringOrUnknown(at),
+        ...(typeof replaced === 'string' && { replaced }),
+      };
     }
   } catch {
     // Handled below.
@@ -102,7 +111,8 @@ export async function acquireVoterHold(
   // (self-maintenance.ts).
   if (mine?.kind === kind && mine.updateId === updateId && kind !== caRotationHold) return false;
   if (mine !== null && voterChangeOf(mine) !== null) throw voterHoldError(mine, nodeId);
-  const value = serializeHold({ v: 1, kind, nodeId, updateId, at: clock.wallIso() });
+  const replaced = kind === 'voter-remove' && mine?.kind === 'trial' && { replaced: serializeHold(mine) };
+  const value = serializeHold({ v: 1, kind, nodeId, updateId, at: clock.wallIso(), ...replaced });
   const compares = [
     { key: keys.update, modRevision: 0 },
     { key: keys.byHand, modRevision: before?.modRevision ?? 0 },
@@ -134,11 +144,22 @@ function holdOf(kv: KeyValue | null, nodeId: string): VoterHold | null {
   return found?.nodeId === nodeId ? found : null;
 }
 
-/** Releases the hold of `nodeId`. Returns false if it has none. Throws ClusterError 'unavailable'. */
-export async function releaseVoterHold(store: Pick<Store, 'get' | 'txn'>, nodeId: string): Promise<boolean> {
+/**
+ * Releases the hold of `nodeId`. Returns false if it has none. Throws ClusterError 'unavailable'.
+ * @param force also drops the hold that this one replaced
+ */
+export async function releaseVoterHold(
+  store: Pick<Store, 'get' | 'txn'>,
+  nodeId: string,
+  { force = false } = {},
+): Promise<boolean> {
   const kv = await store.get(keys.byHand);
-  if (kv === null || parseVoterHold(kv.value).nodeId !== nodeId) return false;
-  return (await store.txn([{ key: keys.byHand, modRevision: kv.modRevision }], [{ remove: keys.byHand }])) > 0;
+  const held = holdOf(kv, nodeId);
+  if (kv === null || held === null) return false;
+  const { replaced } = held;
+  const restores = replaced !== undefined && !force && (await store.get(keys.member(nodeId))) !== null;
+  const op: Op = restores ? { put: keys.byHand, value: replaced } : { remove: keys.byHand };
+  return (await store.txn([{ key: keys.byHand, modRevision: kv.modRevision }], [op])) > 0;
 }
 
 /**
@@ -147,7 +168,7 @@ export async function releaseVoterHold(store: Pick<Store, 'get' | 'txn'>, nodeId
  * @throws ClusterError 'refused' if another node has the hold, or 'unavailable'
  */
 export async function forceReleaseVoterHold(store: Pick<Store, 'get' | 'txn'>, nodeId: string): Promise<boolean> {
-  if (await releaseVoterHold(store, nodeId)) return true;
+  if (await releaseVoterHold(store, nodeId, { force: true })) return true;
   const held = await readVoterHold(store);
   if (held === null) return false;
   throw new ClusterError('refused', `${nodeId} does not have the voter hold`, {

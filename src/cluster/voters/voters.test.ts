@@ -77,6 +77,18 @@ describe('a voter change', () => {
     expect([held[keys.member('n3')], held[keys.byHand]]).toEqual([undefined, undefined]);
   });
 
+  it("restores the hold of the voter's trial if the removal is refused, and drops it otherwise (P1)", async () => {
+    const ill = ['n1'];
+    const { deps, held, hold } = group({ ill });
+    await hold('n3', { trial: 'manual' });
+    const trialHold = held[keys.byHand];
+    await expect(removeVoter(deps, 'n3')).rejects.toMatchObject({ code: 'quorum-unsafe' });
+    expect(held[keys.byHand]).toBe(trialHold);
+    ill.pop();
+    await removeVoter(deps, 'n3');
+    expect(held[keys.byHand]).toBeUndefined();
+  });
+
   it('is refused without a quorum, during an update, and while another voter has the hold', async () => {
     const few = group({ ill: ['n1'] });
     await expect(removeVoter(few.deps, 'n3')).rejects.toMatchObject({ code: 'quorum-unsafe' });
