@@ -16,6 +16,7 @@ import { daemonOf, etcdOf, killHard } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe, type WriteProbe } from '../support/write-probe.ts';
+import { longer } from './support/longer.ts';
 
 const lifeMs = 60_000;
 let cluster: DevCluster;
@@ -39,7 +40,7 @@ const allHealthy = async (): Promise<boolean> => {
   return group.healthyVoters === 3;
 };
 
-it('every node renews its certificates before they expire, without a restart or a lost write', async () => {
+longer('every node renews its certificates before they expire, without a restart or a lost write', async () => {
   const all = async () => (await expiryTimes()).every(Number.isFinite);
   await waitFor('every node to be seen', all, { timeoutMs: 30_000 });
   const [before, first] = [processes(), await expiryTimes()];

@@ -111,33 +111,37 @@ describe('MCP over HTTP', () => {
     expect([await knock({}), await knock(other.tls), (await knock(again.tls)) !== 403]).toEqual([null, 403, true]);
   });
 
-  it('completes an update despite the loss of the leader, and serves the result as a resource', async () => {
-    const { StreamableHTTPClientTransport } = await import('@modelcontextprotocol/client');
-    const client = new Client({ name: 'test', version: '1' });
-    await client.connect(new StreamableHTTPClientTransport(new URL(plain)));
-    const { dir } = await makeBuild({ to: join(work, 'next'), note: 'for agents' });
-    const name = 'initiate_rolling_update';
-    const dry = await client.callTool({ name, arguments: { release: dir, dryRun: true } });
-    const { plan } = dry.structuredContent as { plan: UpdatePlan };
-    const said: string[] = [];
-    const running = client.callTool(
-      { name, arguments: { release: plan.target.buildHash, plan: plan.planHash } },
-      { onprogress: ({ message }) => void said.push(message ?? ''), resetTimeoutOnProgress: true, timeout: 60_000 },
-    );
-    await waitFor('a trial', () => said.some((line) => line.includes('on trial')), { timeoutMs: 120_000 });
-    const { leader } = (await cluster.status()).cluster;
-    const { base = '?' } = cluster.nodes.find(({ nodeId }) => nodeId === leader) ?? {};
-    killHard(daemonOf(base)?.pid);
-    expect((await running).structuredContent).toMatchObject({ outcome: 'committed', running: false });
-    const { resources } = await client.listResources();
-    expect(resources.map(({ uri }) => uri)).toContain('claudecluster://cluster');
-    const last = resources.find(({ uri }) => uri.startsWith('claudecluster://updates/'));
-    const read = await client.readResource({ uri: last?.uri ?? '' });
-    expect(JSON.parse((read.contents[0] as { text: string }).text)).toMatchObject({ outcome: 'committed' });
-    const { messages } = await client.getPrompt({ name: 'what-went-wrong' });
-    expect(JSON.stringify(messages)).toContain('get_update');
-    await client.close();
-  }, 300_000);
+  longer(
+    'completes an update despite the loss of the leader, and serves the result as a resource',
+    async () => {
+      const { StreamableHTTPClientTransport } = await import('@modelcontextprotocol/client');
+      const client = new Client({ name: 'test', version: '1' });
+      await client.connect(new StreamableHTTPClientTransport(new URL(plain)));
+      const { dir } = await makeBuild({ to: join(work, 'next'), note: 'for agents' });
+      const name = 'initiate_rolling_update';
+      const dry = await client.callTool({ name, arguments: { release: dir, dryRun: true } });
+      const { plan } = dry.structuredContent as { plan: UpdatePlan };
+      const said: string[] = [];
+      const running = client.callTool(
+        { name, arguments: { release: plan.target.buildHash, plan: plan.planHash } },
+        { onprogress: ({ message }) => void said.push(message ?? ''), resetTimeoutOnProgress: true, timeout: 60_000 },
+      );
+      await waitFor('a trial', () => said.some((line) => line.includes('on trial')), { timeoutMs: 120_000 });
+      const { leader } = (await cluster.status()).cluster;
+      const { base = '?' } = cluster.nodes.find(({ nodeId }) => nodeId === leader) ?? {};
+      killHard(daemonOf(base)?.pid);
+      expect((await running).structuredContent).toMatchObject({ outcome: 'committed', running: false });
+      const { resources } = await client.listResources();
+      expect(resources.map(({ uri }) => uri)).toContain('claudecluster://cluster');
+      const last = resources.find(({ uri }) => uri.startsWith('claudecluster://updates/'));
+      const read = await client.readResource({ uri: last?.uri ?? '' });
+      expect(JSON.parse((read.contents[0] as { text: string }).text)).toMatchObject({ outcome: 'committed' });
+      const { messages } = await client.getPrompt({ name: 'what-went-wrong' });
+      expect(JSON.stringify(messages)).toContain('get_update');
+      await client.close();
+    },
+    300_000,
+  );
 
   longer(
     'returns a task to a client that supports tasks, and the result later',
