@@ -490,6 +490,7 @@ describe('standard services', () => {
     const startedNs = process.hrtime.bigint();
     await server.stop(30_000);
     expect(elapsedMs(startedNs)).toBeLessThan(15_000); // it does not wait for watchers
+    await until(() => seen.length === 3);
     expect(seen).toEqual(['NOT_SERVING', 'SERVING', 'NOT_SERVING']);
   });
 
