@@ -8,14 +8,16 @@ import { chmod, cp, lstat, mkdir, readdir, readFile, rename, rm, writeFile } fro
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build as esbuild } from 'esbuild';
+import { chunksFile, packChunks } from './lib/chunks.js';
 import { isMain, readOptions } from './script-support.js';
 import { writeVersion } from './write-version.js';
 
 const defaultRepo = dirname(dirname(fileURLToPath(import.meta.url)));
 const help = `Usage: node scripts/build.js [--out DIR] [--repo DIR]
 
-Bundles src/cli/main.ts to DIR/index.js and src/trial/guard-main.ts to DIR/guard.js (default DIR: dist), with the
-.proto files and the browser assets (DIR/page), and stamps the result. DIR is replaced only if the build succeeds.
+Bundles src/cli/main.ts to DIR/index.js and DIR/chunks.txt, and src/trial/guard-main.ts to DIR/guard.js (default
+DIR: dist), with the .proto files and the browser assets (DIR/page), and stamps the result.
+DIR is replaced only if the build succeeds.
 Exit codes: 0 built, 1 failed, 2 usage.
 `;
 
@@ -67,7 +69,14 @@ function redirectLookUps(copies) {
   };
 }
 
-const forNode = ({ shebang, packageInfo, copies }) => ({
+/** zod exports its messages in some fifty languages. It imports the English ones directly. */
+const withoutLocales = {
+  name: 'without-locales',
+  setup: (build) =>
+    build.onLoad({ filter: /[\\/]zod[\\/]v4[\\/]locales[\\/]index\.js$/ }, () => ({ contents: 'export {};' })),
+};
+
+const forNode = ({ packageInfo, copies }) => ({
   platform: 'node',
   target: 'node20',
   format: 'cjs',
@@ -80,22 +89,23 @@ const forNode = ({ shebang, packageInfo, copies }) => ({
     'import.meta.url': '"file:///bundled"',
     CLAUDECLUSTER_PACKAGE: JSON.stringify(JSON.stringify(packageInfo)),
   },
-  banner: shebang ? { js: '#!/usr/bin/env node' } : {},
-  plugins: [redirectLookUps(copies)],
+  plugins: [redirectLookUps(copies), withoutLocales],
 });
 
 /** Browser assets are fully minified. */
-const forBrowsers = { platform: 'browser', target: 'es2022', format: 'iife', minify: true };
+const forBrowsers = { platform: 'browser', target: 'es2022', format: 'iife', minify: true, charset: 'utf8' };
+
+const inChunks = { format: 'esm', splitting: true, outdir: 'dist', entryNames: 'index', chunkNames: 'chunk-[hash]' };
 
 /** Bundles one entry point. Returns the directories of the bundled packages, relative to `repo`. */
-async function bundle({ repo, entry, outfile, inBrowser, ...own }) {
-  const { metafile } = await esbuild({
+async function bundle({ repo, entry, outfile, inBrowser, shebang, ...own }) {
+  const result = await esbuild({
     ...(inBrowser ? forBrowsers : forNode(own)),
     entryPoints: [entry],
-    outfile,
+    ...(shebang ? inChunks : { outfile }),
+    write: false,
     absWorkingDir: repo,
     bundle: true,
-    charset: 'utf8',
     legalComments: 'none',
     sourcemap: false,
     metafile: true,
@@ -106,9 +116,22 @@ async function bundle({ repo, entry, outfile, inBrowser, ...own }) {
     logLevel: 'warning',
     logOverride: { 'empty-import-meta': 'error', 'unsupported-dynamic-import': 'error' },
   });
-  const text = await readFile(outfile, 'utf8');
-  if (text.includes(repo)) throw new Error(`${outfile} holds the path ${repo}: the build would not be reproducible`);
-  return Object.keys(metafile.inputs).flatMap((input) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(input)?.[0] ?? []);
+  const packed = shebang ? await packChunks(result) : null;
+  const files =
+    packed === null
+      ? result.outputFiles
+      : [
+          { path: outfile, text: packed.loader },
+          { path: join(dirname(outfile), chunksFile), text: packed.chunks },
+        ];
+  for (const { path, text } of files) {
+    if (text.includes(repo)) throw new Error(`${path} holds the path ${repo}: the build would not be reproducible`);
+    await mkdir(dirname(path), { recursive: true });
+    await writeFile(path, text);
+  }
+  return Object.keys(result.metafile.inputs).flatMap(
+    (input) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(input)?.[0] ?? [],
+  );
 }
 
 /** Returns the licence texts of the bundled packages. */

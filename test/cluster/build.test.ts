@@ -128,6 +128,25 @@ describe('a build', () => {
     expect(statSync(join(other, 'dist/guard.js')).mode & 0o777).toBe(0o444);
   });
 
+  it('loads code on demand, even after its files are removed, and refuses a truncated file', async () => {
+    const lazy = scratchRepo(join(scratch, 'lazy'));
+    writeFileSync(join(lazy, 'src/cli/later.ts'), "console.log('loaded');\nexport const mark = '✓';\n");
+    writeFileSync(
+      join(lazy, 'src/cli/main.ts'),
+      `import { rmSync } from 'node:fs';
+      rmSync(__dirname + '/chunks.txt');
+      console.log('started');
+      Promise.all([import('./later.ts'), import('semver')]).then(([{ mark }, semver]) =>
+        console.log(mark, semver.major('2.1.0'), semver.default.minor('2.1.0')));`,
+    );
+    await run(process.execPath, [script('build.js'), '--repo', lazy]);
+    const index = join(lazy, 'dist/index.js');
+    const chunks = readFileSync(join(lazy, 'dist/chunks.txt'));
+    expect(await exitOf([index])).toMatchObject({ code: 0, stdout: 'started\nloaded\n✓ 2 1\n' });
+    writeFileSync(join(lazy, 'dist/chunks.txt'), chunks.subarray(0, -1));
+    expect(await exitOf([index])).toMatchObject({ code: 1, stdout: '', stderr: expect.stringContaining('is damaged') });
+  });
+
   it('that fails leaves the previous build unchanged', async () => {
     const broken = scratchRepo(join(scratch, 'broken'));
     await run(process.execPath, [script('build.js'), '--repo', broken]);
