@@ -1,4 +1,5 @@
 /** `claudecluster daemon` */
+import { setFlagsFromString } from 'node:v8';
 import { type Context, configFile, type GlobalOptions } from '../../front/context.ts';
 import { type ExitCode, exit } from '../../front/exit-codes.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
@@ -11,9 +12,19 @@ export const register: Register = ({ program, ctx, run }) => {
     .action((_, self) => run(daemon(ctx, optionsOf(self))));
 };
 
+/**
+ * V8 sizes its heap for the whole host, and keeps what one busy minute needed. These flags set no limit. They are set
+ * here because an older launcher passes none, and after the imports because other flags invalidate cached code.
+ */
+function keepHeapSmall(): void {
+  setFlagsFromString('--semi-space-growth-factor=1');
+  setFlagsFromString('--heap-growing-percent=30');
+}
+
 export async function daemon(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const { loadNodeConfig } = await import('../../daemon/config.ts');
   const { runDaemon } = await import('../../daemon/compose/daemon.ts');
   const config = loadNodeConfig(configFile(ctx, options));
+  keepHeapSmall();
   return (await runDaemon({ config, bundle: ctx.bundle })) ?? exit.done;
 }
