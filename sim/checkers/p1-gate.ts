@@ -49,7 +49,11 @@ export function checkGate(world: World): Checker {
         !isHealthy(world.host(one.nodeId)),
     );
     // The update's options may allow some workers to be unhealthy (seed 9115072).
-    const ill = unhealthy.find(({ role }) => role === 'voter') ?? unhealthy[record.options.maxFailedWorkers ?? 0];
+    const failed = record.tasks.filter(
+      (one) => one.role === 'worker' && one.direction === 'forward' && ['failed', 'rolled-back'].includes(one.phase),
+    );
+    const spare = Math.max(0, (record.options.maxFailedWorkers ?? 0) - failed.length);
+    const ill = unhealthy.find(({ role }) => role === 'voter') ?? unhealthy[spare];
     if (ill !== undefined) world.violate('P1', `${words} while ${ill.nodeId}, updated before, is unhealthy`);
     const candidates = others.filter((id) => since.has(`able ${id}`) && held(`able ${id}`)).length;
     const calm = world.sched.now() - Math.max(lastHitMs, lastTroubleMs) > 2 * knownMs;
