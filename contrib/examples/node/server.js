@@ -9,7 +9,15 @@ const server = createServer((request, response) => {
   response.end(request.url === '/healthz' ? 'ok\n' : `${name} ${version}\n`);
 });
 
-server.listen(Number(process.env.PORT ?? 3000), process.env.HOST, () => {
+// With `socket: true` the port is already open, as descriptor 3.
+const listenOn = process.env.LISTEN_FDS
+  ? { fd: 3, backlog: 4096 }
+  : { port: Number(process.env.PORT ?? 3000), host: process.env.HOST };
+
+// The load balancer must close an idle connection first. Otherwise it may send a request into a closing one.
+server.keepAliveTimeout = 125_000;
+
+server.listen(listenOn, () => {
   console.log(`${name} ${version} listens on port ${server.address().port}`);
 });
 

@@ -1,6 +1,7 @@
 """Counts visits in the state directory, which survives deployments."""
 import os
 import signal
+import socket
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -34,8 +35,19 @@ class Handler(BaseHTTPRequestHandler):
             super().log_request(code, size)
 
 
-with ThreadingHTTPServer((os.environ.get("HOST", ""), int(os.environ.get("PORT", 8000))), Handler) as server:
+def create_server():
+    address = (os.environ.get("HOST", ""), int(os.environ.get("PORT", 8000)))
+    inherits = "LISTEN_FDS" in os.environ  # With `socket: true` the port is already open, as descriptor 3.
+    server = ThreadingHTTPServer(address, Handler, bind_and_activate=not inherits)
+    if inherits:
+        server.socket.close()
+        server.socket = socket.socket(fileno=3)
+    return server
+
+
+# The handler speaks HTTP/1.0, so each connection closes after its response.
+with create_server() as server:
     server.daemon_threads = False  # Finish open requests before the exit.
     signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=server.shutdown).start())
-    print(f"visits listens on port {server.server_port}")
+    print(f"visits listens on port {server.socket.getsockname()[1]}")
     server.serve_forever()

@@ -24,6 +24,8 @@ export interface AppOptions {
   manifest?: Record<string, unknown>;
   /** JavaScript that the Node.js example runs first. It can use `fs`. */
   first?: string;
+  /** JavaScript that it runs last. It can also use `server`. */
+  last?: string;
   /** The Node.js example records each start, and listens only after `openGate`. This keeps its trial open. */
   gated?: boolean;
 }
@@ -33,7 +35,10 @@ const gateOf = (version: string): string => `
   while (!fs.existsSync(process.env.STATE_DIRECTORY + '/gate-${version}')) await new Promise((go) => setTimeout(go, 100));`;
 
 /** Copies an example to the host. Each call creates a new version. */
-export function writeApp(host: Host, { example = 'node', manifest, first = '', gated }: AppOptions = {}): App {
+export function writeApp(
+  host: Host,
+  { example = 'node', manifest, first = '', last = '', gated }: AppOptions = {},
+): App {
   let minor = 0;
   while (existsSync(join(host.root, `root/app-${minor}`))) minor += 1;
   const [dir, version] = [`/root/app-${minor}`, `${host.name.replace('host', '')}.${minor}.0`];
@@ -45,7 +50,7 @@ export function writeApp(host: Host, { example = 'node', manifest, first = '', g
   writeFileSync(path('claudecluster.yaml'), stringify(fields));
   if (example === 'node') {
     writeFileSync(path('package.json'), JSON.stringify({ ...JSON.parse(read('package.json')), name, version }));
-    const parts = ["import fs from 'node:fs';", first, gated ? gateOf(version) : '', read('server.js')];
+    const parts = ["import fs from 'node:fs';", first, gated ? gateOf(version) : '', read('server.js'), last];
     writeFileSync(path('server.js'), parts.join('\n'));
   }
   return { name, version, dir };

@@ -98,9 +98,13 @@ async function install(tree: string, names: string[]): Promise<void> {
   const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive' };
   const apt = (...words: string[]) => run('chroot', [tree, 'apt-get', '-qq', ...words], { maxBuffer: 1 << 26, env });
   copyFileSync('/etc/resolv.conf', join(tree, 'etc/resolv.conf'));
+  // A server that its package starts here would listen on the real machine's network.
+  const policy = join(tree, 'usr/sbin/policy-rc.d');
+  writeFileSync(policy, '#!/bin/sh\nexit 101\n', { mode: 0o755 });
   await apt('update');
   await apt('install', '-y', '--no-install-recommends', ...names);
   await apt('clean');
+  rmSync(policy);
   rmSync(join(tree, 'var/lib/apt/lists'), { recursive: true, force: true });
 }
 

@@ -1,0 +1,61 @@
+/** Sends bounded HTTP traffic inside a fleet's network, and counts the failed requests. */
+import { spawn } from 'node:child_process';
+import { createInterface } from 'node:readline';
+import { fileURLToPath } from 'node:url';
+import type { Fleet } from './fleet.ts';
+
+/** Appended to the Node.js example, this adds /echo/MS: after MS it returns the host, the version and the body. */
+export const echoRoute = `
+  import { hostname } from 'node:os';
+  const [example] = server.listeners('request');
+  server.off('request', example).on('request', (request, response) => {
+    if (!request.url.startsWith('/echo/')) return example(request, response);
+    let text = hostname() + ' ' + version + '\\n';
+    const delayMs = Number(request.url.slice(6));
+    request.on('data', (chunk) => (text += chunk));
+    request.on('end', () => (delayMs ? setTimeout(() => response.end(text), delayMs) : response.end(text)));
+  });`;
+
+export interface Traffic {
+  address: string;
+  /** Each gets up to 50 requests a second. Every 2nd is a POST, every 7th has a new connection, every 25th is slow. */
+  ports: number[];
+  slowMs: number;
+  /** The client continues after the work until each port has had this many requests. Default 0. */
+  atLeast?: number;
+}
+
+export interface Tally {
+  sent: number;
+  /** Successful requests on a connection that was kept alive. */
+  reused: number;
+  failed: number;
+  failedPosts: number;
+  /** The first ten, with time and reason. */
+  failures: string[];
+  /** The longest response times of ordinary and of slow requests. */
+  longestMs: number;
+  longestSlowMs: number;
+  /** Successful requests by "HOST VERSION". */
+  answers: Record<string, number>;
+}
+
+/** Runs `work` under traffic, and returns a tally for each port. */
+export async function underTraffic(fleet: Fleet, traffic: Traffic, work: () => Promise<unknown>): Promise<Tally[]> {
+  const program = fileURLToPath(new URL('traffic-main.js', import.meta.url));
+  const client = spawn(fleet.nodeInLan, [program, JSON.stringify(traffic)], { stdio: ['pipe', 'pipe', 'inherit'] });
+  const lines = createInterface({ input: client.stdout })[Symbol.asyncIterator]();
+  const nextLine = async (): Promise<string> => {
+    const { done, value } = await lines.next();
+    if (done) throw new Error('the HTTP client exited early; see its output above');
+    return value;
+  };
+  try {
+    await nextLine();
+    await work();
+    client.stdin.end();
+    return JSON.parse(await nextLine()) as Tally[];
+  } finally {
+    client.kill();
+  }
+}
