@@ -1,6 +1,7 @@
 /**
  * gRPC client credentials that use a renewed certificate from the next connection on, without recreating the client.
  */
+import type { Socket } from 'node:net';
 import { CallCredentials, ChannelCredentials, type VerifyOptions } from '@grpc/grpc-js';
 
 /** PEM contents. A renewal mutates this object, so every holder sees the new values. */
@@ -10,22 +11,31 @@ export interface LivePem {
   key: Buffer;
 }
 
+/** Runs on each new connection, and returns the socket for the TLS handshake. */
+export type BeforeHandshake = (socket: Socket) => Promise<Socket>;
+
 type Connector = ReturnType<ChannelCredentials['_createSecureConnector']>;
 
 /** Like `createSsl`, but reads `pem` at each connection. Throws the error of Node.js if its parts do not match. */
-export function liveCredentials(pem: LivePem, verify: VerifyOptions = {}): ChannelCredentials {
-  return new LiveCredentials(pem, verify);
+export function liveCredentials(
+  pem: LivePem,
+  verify: VerifyOptions = {},
+  before?: BeforeHandshake,
+): ChannelCredentials {
+  return new LiveCredentials(pem, verify, before);
 }
 
 class LiveCredentials extends ChannelCredentials {
   readonly #pem: LivePem;
   readonly #verify: VerifyOptions;
+  readonly #before: BeforeHandshake | undefined;
   #made: { ca: Buffer; cert: Buffer; credentials: ChannelCredentials };
 
-  constructor(pem: LivePem, verify: VerifyOptions) {
+  constructor(pem: LivePem, verify: VerifyOptions, before: BeforeHandshake | undefined) {
     super();
     this.#pem = pem;
     this.#verify = verify;
+    this.#before = before;
     this.#made = this.#make();
   }
 
@@ -47,7 +57,8 @@ class LiveCredentials extends ChannelCredentials {
     ...[target, options, calls]: Parameters<ChannelCredentials['_createSecureConnector']>
   ): Connector {
     return {
-      connect: (socket) => {
+      connect: async (opened) => {
+        const socket = this.#before === undefined ? opened : await this.#before(opened);
         if (this.#made.cert !== this.#pem.cert || this.#made.ca !== this.#pem.ca) this.#made = this.#make();
         return this.#made.credentials._createSecureConnector(target, options, calls).connect(socket);
       },

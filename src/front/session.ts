@@ -3,6 +3,7 @@
 import type { Control } from '../cluster/control/control-api.ts';
 import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import type { UpdateEvent } from '../cluster/update/record.ts';
+import type { Endpoints } from '../grpc/endpoints.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import type { Task } from '../ports/agent.ts';
 import type { LogPage, LogQuery } from '../ports/services.ts';
@@ -30,6 +31,8 @@ interface TaskSinks {
 export interface Session {
   control: Control;
   services: ServiceControl;
+  /** The leader and the nodes that this client may connect to. Unlike `control.status`, it works for every role. */
+  endpoints(): Promise<Endpoints>;
   /**
    * Streams the events of an update ('' = the running or latest one) after number `after`, across leader changes and
    * reconnects. Ends after the 'ended' event, or when `signal` aborts. `onReconnect` receives the reason for each

@@ -20,6 +20,7 @@ import { redactCommand } from '../host/audit/secrets.ts';
 import { isNodeCommand } from '../host/tasks/request.ts';
 import { memberRequestSchema, sessionRequestSchema } from '../members/client-requests.ts';
 import { leaveRequestSchema, readvertiseRequestSchema, renewRequestSchema } from '../members/node-requests.ts';
+import type { SealedSecret, SealedSecrets } from '../ports/services.ts';
 import { fromStatus, toStatus } from './errors.ts';
 import { fingerprintOf, identityOfAltName } from './identity.ts';
 import { attachPath } from './node-rights.ts';
@@ -38,7 +39,7 @@ import {
   type UpdateRequestMessage,
   workerServiceName,
 } from './proto.ts';
-import { deployRequestSchema, parseCommand } from './service-requests.ts';
+import { deployRequestSchema, labelRequestSchema, parseCommand } from './service-requests.ts';
 
 /** The result in the last message of a task or transfer. */
 interface FinalMessage {
@@ -172,8 +173,10 @@ function describeMemberChange({ json }: DocumentMessage): Change | null {
       return { what: `remove ${asked.node}${asked.dead ? ', dead' : ''}` };
     case 'revoke':
       return { what: `revoke ${asked.who}${reasonSuffix(asked.why)}` };
-    case 'certify':
-      return { what: `issue a certificate for ${asked.role}/${asked.name}, ${asked.days} days` };
+    case 'certify': {
+      const scope = asked.services === undefined ? '' : `, services ${asked.services.join(' ')}`;
+      return { what: `issue a certificate for ${asked.role}/${asked.name}, ${asked.days} days${scope}` };
+    }
     case 'change-cas':
       return { what: `CA rotation: ${asked.step}` };
     case 'list-tokens':
@@ -201,22 +204,36 @@ function describeNodeRequest({ json }: DocumentMessage): Change | null {
   return 'value' in parseAs(json, renewRequestSchema) ? { what: 'renew node certificate' } : null;
 }
 
+const namesOf = (secrets: SealedSecret[]): string[] => secrets.map(({ name }) => name);
+
 function describeDeployment({ json }: DocumentMessage): Change {
   const parsed = parseAs(json, deployRequestSchema);
   if ('problem' in parsed) return { what: 'invalid deployment request' };
-  const { service, action, release, options, by } = parsed.value;
-  const target = release === undefined ? '' : ` ${release}`;
+  const { service, action, release, secrets, options, by } = parsed.value;
+  const subject = secrets ? JSON.stringify({ set: namesOf(secrets.set), remove: secrets.remove }) : release;
+  const target = subject === undefined ? '' : ` ${subject}`;
   return {
     what: `service ${service}: ${action}${target}, by ${by || 'unknown'} ${JSON.stringify(options) ?? ''}`.trim(),
     stopsOrRollsBack: action === 'stop' || action === 'rollback',
   };
 }
 
+function describeLabelChange({ json }: DocumentMessage): Change {
+  const parsed = parseAs(json, labelRequestSchema);
+  if ('problem' in parsed) return { what: 'invalid label request' };
+  return { what: `label ${parsed.value.nodeId} ${JSON.stringify(parsed.value.changes)}` };
+}
+
+/** The audit log outlives a secret, so it gets no ciphertext either. */
+function withoutCiphertext({ sealed, ...request }: { sealed?: SealedSecrets }): object {
+  return sealed === undefined ? request : { ...request, revision: sealed.revision, names: namesOf(sealed.secrets) };
+}
+
 function describeInstanceCommand(message: InstanceRequestMessage): Change | null {
-  if (['report', 'facts', 'inspect'].includes(message.command)) return null;
+  if (['report', 'facts', 'inspect', 'job', 'hostKey'].includes(message.command)) return null;
   try {
     const { command, request } = parseCommand(message);
-    return { what: `service ${message.service}: ${command} ${JSON.stringify(request)}` };
+    return { what: `service ${message.service}: ${command} ${JSON.stringify(withoutCiphertext(request as object))}` };
   } catch {
     // The handler refuses it, and the outcome has the reason.
     return { what: `service ${message.service}: invalid command` };
@@ -277,6 +294,7 @@ export const changes: ReadonlyMap<string, Describe> = new Map<string, Describe>(
     ({ service }: CreateServiceRequestMessage) => ({ what: `service ${service}: create` }),
   ],
   [`/${clusterServiceName}/StartDeployment`, describeDeployment],
+  [`/${clusterServiceName}/ChangeLabels`, describeLabelChange],
   [`/${workerServiceName}/Ask`, describeNodeRequest],
 ]);
 

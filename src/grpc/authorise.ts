@@ -1,6 +1,6 @@
 /**
  * Which roles may call which methods. A method that is not in the table is denied (P9). node-rights.ts restricts nodes
- * further.
+ * further, and service-rights.ts users.
  */
 import type { PeerCertificate } from 'node:tls';
 import {
@@ -19,49 +19,57 @@ import { checkNode, type NodeRights, withGeneration } from './node-rights.ts';
 import { agentServiceName, clusterServiceName, workerServiceName } from './proto.ts';
 import type { Revoked } from './revoked.ts';
 
-const allRoles: readonly Role[] = ['node', 'operator', 'deployer', 'viewer'];
+/** The roles that see the whole cluster. */
+export const clusterReaders: readonly Role[] = ['node', 'operator', 'deployer', 'viewer'];
 const deployers: readonly Role[] = ['operator', 'deployer'];
-const userRoles: readonly Role[] = ['operator', 'deployer', 'viewer'];
+const serviceDeployers: readonly Role[] = [...deployers, 'app-deployer'];
+/** The roles of people, who may use the page. */
+export const userRoles: readonly Role[] = ['operator', 'deployer', 'viewer'];
 const nodes: readonly Role[] = ['node'];
 
 export const methodRoles: ReadonlyMap<string, readonly Role[]> = new Map([
   [`/${agentServiceName}/ExecuteTask`, ['node', 'operator']],
-  [`/${agentServiceName}/HealthCheck`, allRoles],
+  [`/${agentServiceName}/HealthCheck`, clusterReaders],
   [`/${agentServiceName}/Drain`, nodes],
   [`/${agentServiceName}/ListChanges`, deployers],
   [`/${agentServiceName}/Transfer`, ['node', ...deployers]],
-  [`/${agentServiceName}/TransferService`, ['node', ...deployers]],
+  [`/${agentServiceName}/TransferService`, ['node', ...serviceDeployers]],
   [`/${agentServiceName}/ReportInstance`, nodes],
   [`/${agentServiceName}/CommandInstance`, nodes],
-  [`/${agentServiceName}/ReadServiceLog`, deployers],
-  [`/${clusterServiceName}/GetStatus`, allRoles],
+  [`/${agentServiceName}/ReadServiceLog`, serviceDeployers],
+  [`/${clusterServiceName}/GetStatus`, clusterReaders],
   [`/${clusterServiceName}/PlanUpdate`, ['node', ...deployers]],
   [`/${clusterServiceName}/StartUpdate`, ['node', ...deployers]],
-  [`/${clusterServiceName}/WatchUpdate`, allRoles],
-  [`/${clusterServiceName}/ListUpdates`, allRoles],
-  [`/${clusterServiceName}/GetUpdate`, allRoles],
-  [`/${clusterServiceName}/ControlUpdate`, deployers],
-  [`/${clusterServiceName}/ListReleases`, allRoles],
+  [`/${clusterServiceName}/WatchUpdate`, [...clusterReaders, 'app-deployer']],
+  [`/${clusterServiceName}/ListUpdates`, clusterReaders],
+  [`/${clusterServiceName}/GetUpdate`, [...clusterReaders, 'app-deployer']],
+  [`/${clusterServiceName}/ControlUpdate`, serviceDeployers],
+  [`/${clusterServiceName}/ListReleases`, clusterReaders],
   [`/${clusterServiceName}/SetQuarantine`, deployers],
   [`/${clusterServiceName}/ApproveNode`, ['operator']],
   [`/${clusterServiceName}/ChangeMembers`, ['operator']],
   [`/${clusterServiceName}/ListNotices`, userRoles],
   [`/${clusterServiceName}/ChangeNotices`, ['operator']],
-  [`/${clusterServiceName}/OpenSession`, userRoles],
+  [`/${clusterServiceName}/OpenSession`, [...userRoles, 'app-deployer']],
   [`/${clusterServiceName}/CheckCertificate`, userRoles],
-  [`/${clusterServiceName}/Tunnel`, deployers],
-  [`/${clusterServiceName}/ListServices`, allRoles],
-  [`/${clusterServiceName}/GetService`, allRoles],
+  [`/${clusterServiceName}/Tunnel`, serviceDeployers],
+  [`/${clusterServiceName}/ListServices`, [...clusterReaders, 'app-deployer']],
+  [`/${clusterServiceName}/GetService`, [...clusterReaders, 'app-deployer']],
   [`/${clusterServiceName}/CreateService`, ['operator']],
-  [`/${clusterServiceName}/PlanDeployment`, deployers],
-  [`/${clusterServiceName}/StartDeployment`, deployers],
+  [`/${clusterServiceName}/PlanDeployment`, serviceDeployers],
+  [`/${clusterServiceName}/StartDeployment`, serviceDeployers],
+  [`/${clusterServiceName}/ListSecrets`, deployers],
+  [`/${clusterServiceName}/ListRecipients`, ['operator']],
+  [`/${clusterServiceName}/ListLabels`, userRoles],
+  [`/${clusterServiceName}/ChangeLabels`, ['operator']],
+  [`/${clusterServiceName}/ListEndpoints`, ['app-deployer']],
   [`/${workerServiceName}/Attach`, nodes],
   [`/${workerServiceName}/Ask`, nodes],
-  ['/grpc.health.v1.Health/Check', allRoles],
-  ['/grpc.health.v1.Health/Watch', allRoles],
-  ['/grpc.health.v1.Health/List', allRoles],
-  ['/grpc.reflection.v1.ServerReflection/ServerReflectionInfo', allRoles],
-  ['/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo', allRoles],
+  ['/grpc.health.v1.Health/Check', clusterReaders],
+  ['/grpc.health.v1.Health/Watch', clusterReaders],
+  ['/grpc.health.v1.Health/List', clusterReaders],
+  ['/grpc.reflection.v1.ServerReflection/ServerReflectionInfo', clusterReaders],
+  ['/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo', clusterReaders],
 ]);
 
 /** A page session is limited to these methods, because a cookie is easier to steal than a file. */

@@ -4,7 +4,7 @@
  */
 import { createPublicKey, webcrypto } from 'node:crypto';
 import { ClusterError } from '../errors.ts';
-import { type Identity, identityUri, pageSessionUri, type Role } from './identity.ts';
+import { type Identity, identityUri, pageSessionUri, type Role, serviceUris } from './identity.ts';
 import { validity } from './validity.ts';
 
 export interface Ca {
@@ -29,6 +29,8 @@ export interface CertRequest {
   csr?: string;
   /** Marks a page session, which may only watch and control updates, regardless of its role. Default: false. */
   forPage?: boolean;
+  /** Required for an app-deployer, and refused for other roles. */
+  services?: readonly string[] | undefined;
 }
 
 export interface Issued {
@@ -96,8 +98,9 @@ export async function createCa(clusterId: string, now: Date = new Date()): Promi
  * Throws ClusterError 'usage' for an invalid name or lifetime, and 'config' if the CA cannot sign.
  */
 export async function issueCert(ca: Ca, request: CertRequest): Promise<Issued> {
-  const identity: Identity = { clusterId: ca.clusterId, role: request.role, name: request.name };
-  const uri = identityUri(identity);
+  const { role, name, services } = request;
+  const identity: Identity = { clusterId: ca.clusterId, role, name, ...(services && { services }) };
+  const uris = [identityUri(identity), ...serviceUris(identity), ...(request.forPage ? [pageSessionUri] : [])];
   const x509 = await loadX509();
   const issuer = new x509.X509Certificate(ca.certPem);
   const { publicKey, keyPem } =
@@ -118,8 +121,7 @@ export async function issueCert(ca: Ca, request: CertRequest): Promise<Issued> {
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
       new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.serverAuth, x509.ExtendedKeyUsage.clientAuth]),
       new x509.SubjectAlternativeNameExtension([
-        { type: 'url', value: uri },
-        ...(request.forPage ? [{ type: 'url' as const, value: pageSessionUri }] : []),
+        ...uris.map((value) => ({ type: 'url' as const, value })),
         ...[...dns].map((value) => ({ type: 'dns' as const, value })),
         ...[...ips].map((value) => ({ type: 'ip' as const, value })),
       ]),

@@ -13,6 +13,7 @@ import {
   setLogVerbosity,
 } from '@grpc/grpc-js';
 import { isAddress } from '../base/address.ts';
+import type { BeforeHandshake } from '../base/live-tls.ts';
 import { ClusterError } from '../errors.ts';
 import { fromStatus } from './errors.ts';
 import { channelCredentials, type Tls } from './tls.ts';
@@ -49,14 +50,17 @@ export function createChannel(address: string, tls: Tls, settings: ChannelSettin
     throw new ClusterError('usage', 'invalid node address', { seen: JSON.stringify(address), wanted: 'host:port' });
   }
   silenceGrpcLogs();
+  const proxy = settings.proxies?.get(address);
+  const peer = proxy === undefined ? address : `${address} (through the proxy ${proxy.address})`;
+  const credentials = channelCredentials(tls, settings.nodes, proxy?.connect);
   // The explicit scheme prevents any part of the address from being parsed as one.
-  const client = new Client(`dns:${address}`, channelCredentials(tls, settings.nodes), channelOptions(settings));
+  const client = new Client(`dns:${proxy?.address ?? address}`, credentials, channelOptions(settings));
   const connectTimeoutMs = settings.connectTimeoutMs ?? defaultConnectTimeoutMs;
   const activeCalls = createActiveCalls();
   let closed = false;
 
   const gone = (why: string): ClusterError =>
-    new ClusterError('unavailable', `${address}: ${why}`, { next: 'try again, or ask another node' });
+    new ClusterError('unavailable', `${peer}: ${why}`, { next: 'try again, or ask another node' });
 
   const ready = async ({ timeoutMs, signal }: CallLimits): Promise<void> => {
     const inTime = closed || (await connected(client, Math.min(connectTimeoutMs, timeoutMs), signal));
@@ -75,7 +79,7 @@ export function createChannel(address: string, tls: Tls, settings: ChannelSettin
         const { path, requestSerialize, responseDeserialize } = method;
         const done = (error: ServiceError | null, reply?: Parameters<typeof resolve>[0]): void => {
           forget();
-          if (error !== null || reply === undefined) reject(fromStatus(error, address));
+          if (error !== null || reply === undefined) reject(fromStatus(error, peer));
           else resolve(reply);
         };
         const call = client.makeUnaryRequest(
@@ -128,6 +132,14 @@ export interface ChannelSettings {
   maxReceiveBytes?: number;
   /** The nodeIds that may answer. Default: any node of the cluster. */
   nodes?: readonly string[] | undefined;
+  /** Proxies, by the address that they lead to. Default: every connection is direct. */
+  proxies?: ReadonlyMap<string, ChannelProxy>;
+}
+
+export interface ChannelProxy {
+  /** host:port of the proxy. */
+  address: string;
+  connect: BeforeHandshake;
 }
 
 export const defaultConnectTimeoutMs = 3000;
@@ -146,7 +158,7 @@ export function channelOptions(settings: ChannelSettings): ChannelOptions {
     'grpc.use_local_subchannel_pool': 1,
     'grpc.max_receive_message_length': settings.maxReceiveBytes ?? 16 * 1024 * 1024,
     'grpc.max_send_message_length': 4 * 1024 * 1024,
-    // Cluster traffic ignores http_proxy.
+    // Only `proxies` selects a proxy, so that nodes ignore http_proxy.
     'grpc.enable_http_proxy': 0,
     'grpc.service_config_disable_resolution': 1,
     // TLS does not allow an IP address as server name. The certificate identifies the server (checkNodeIdentity).

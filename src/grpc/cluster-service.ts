@@ -33,6 +33,7 @@ import {
   parseObject,
   parseRequest,
 } from './request-checks.ts';
+import { type NodeScope, needControl, needRecord, outOfScope } from './service-rights.ts';
 import { type NodeAddressLookup, tunnel } from './tunnel-service.ts';
 
 const actions: readonly ControlAction[] = ['pause', 'resume', 'abort', 'revert'];
@@ -96,6 +97,7 @@ function watchUpdate(control: Control, logger: Logger, stopping: AbortSignal): u
     checkUpdateId(updateId);
     checkSafeInteger('after_event', afterEvent);
     const caller = callerOf(call);
+    needRecord(caller, updateId);
     call.sendMetadata(new Metadata()); // Confirm the watch now, because the next event may be far off.
     const over = await withSignals([signal, stopping], async (until) => {
       for await (const event of control.watch(updateId, afterEvent, until)) {
@@ -122,10 +124,14 @@ export function createClusterService(
   logger: Logger,
   stopping: AbortSignal,
   addressOf: NodeAddressLookup,
+  scope: NodeScope,
 ): UntypedServiceImplementation {
   return {
     GetStatus: unary<StatusRequestMessage, DocumentMessage>(logger, async (_, caller) =>
       document(await control.status(), caller),
+    ),
+    ListEndpoints: unary<StatusRequestMessage, DocumentMessage>(logger, async (_, caller) =>
+      document(await scope.endpoints(caller)),
     ),
     PlanUpdate: unary<UpdateRequestMessage, DocumentMessage>(logger, async (request, caller) =>
       document(await control.plan(startRequest(request, caller))),
@@ -139,12 +145,14 @@ export function createClusterService(
     ),
     GetUpdate: unary<GetUpdateRequestMessage, DocumentMessage>(logger, async ({ updateId }, caller) => {
       checkUpdateId(updateId);
+      needRecord(caller, updateId);
       return document(await control.getUpdate(updateId), caller);
     }),
     ControlUpdate: unary<ControlRequestMessage, DocumentMessage>(logger, async (request, caller) => {
       checkUpdateId(request.updateId);
       checkText('why', request.why, maxWhyLength);
       const action = actionOf(request.action);
+      await needControl(control, caller, request.updateId, action);
       return document(
         await control.controlUpdate(request.updateId, action, recordedBy(caller, request.by), request.why),
       );
@@ -164,7 +172,7 @@ export function createClusterService(
       await control.approveNode(nodeId);
       return document(null);
     }),
-    Tunnel: tunnel(addressOf),
+    Tunnel: tunnel(addressOf, scope),
     ChangeMembers: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, caller) => {
       const request = parseRequest(json, memberRequestSchema, 'membership');
       return document(await control.changeMembers(request, recordedBy(caller, '')));
@@ -176,9 +184,11 @@ export function createClusterService(
       const request = parseRequest(json, notificationRequestSchema, 'notification');
       return document(await control.changeNotices(request, recordedBy(caller, '')));
     }),
-    OpenSession: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, { role, name }, fingerprint) => {
+    OpenSession: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, caller, fingerprint) => {
       const request = parseRequest(json, sessionRequestSchema, 'session');
-      return document(await control.openSession(request, { role, name, fingerprint }));
+      const { role, name, services } = caller;
+      if (role === 'app-deployer' && !request.renews) throw outOfScope(caller, 'open the page');
+      return document(await control.openSession(request, { role, name, fingerprint, ...(services && { services }) }));
     }),
     CheckCertificate: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }) =>
       document(await control.checkCertificate(parseRequest(json, certificateCheckSchema, 'certificate check'))),

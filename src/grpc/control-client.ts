@@ -6,9 +6,11 @@ import type { Control, StartRequest } from '../cluster/control/control-api.ts';
 import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import type { NotificationResponse } from '../cluster/notifications/request.ts';
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
+import { asClusterError } from '../errors.ts';
 import { type MemberAnswer, type SessionAnswer, verdictSchema } from '../members/client-requests.ts';
 import {
   readClusterStatus,
+  readEndpoints,
   readNotifications,
   readReleaseRows,
   readUpdateEvent,
@@ -16,7 +18,8 @@ import {
   readUpdateRecord,
   readUpdateSummaries,
 } from './documents.ts';
-import { fromStatus } from './errors.ts';
+import { type Endpoints, endpointsOf } from './endpoints.ts';
+import { fromStatus, isUnknownCall, olderNodesError } from './errors.ts';
 import {
   askLeaderOnce,
   createFailoverClient,
@@ -41,8 +44,10 @@ export interface ControlClientOptions extends FailoverOptions {
   planTimeoutMs?: number;
 }
 
-export interface ControlClient extends Control {
+export interface ControlClient extends Control, Pick<FailoverClient, 'entry'> {
   services: ServiceControl;
+  /** Unlike `status`, it works for every role. */
+  endpoints(): Promise<Endpoints>;
   /** Like Control.watch. `onOpen` is called when the node accepts the watch, before any event. */
   watch(updateId: string, after: number, signal: AbortSignal, onOpen?: () => void): AsyncIterable<UpdateEvent>;
   close(): void;
@@ -74,6 +79,13 @@ export function createControlClient(options: ControlClientOptions): ControlClien
     timeoutMs: number = callTimeoutMs,
   ): Promise<T> => failover.ask({ method, request, read, timeoutMs });
   const status: Control['status'] = () => ask(proto.cluster.GetStatus, {}, readClusterStatus);
+  const endpoints = async (): Promise<Endpoints> => {
+    if (options.tls.identity.role !== 'app-deployer') return endpointsOf(await status());
+    return ask(proto.cluster.ListEndpoints, {}, readEndpoints).catch((thrown: unknown) => {
+      const error = asClusterError(thrown);
+      throw isUnknownCall(error) ? olderNodesError([], error) : error;
+    });
+  };
 
   /**
    * Never retries, because the update may have started even if the response was lost. A status query first finds a node
@@ -101,7 +113,9 @@ export function createControlClient(options: ControlClientOptions): ControlClien
 
   const nothing = (): void => {};
   return {
-    services: createServiceClient({ ...options, failover, proto, status, callTimeoutMs, planTimeoutMs }),
+    services: createServiceClient({ ...options, failover, proto, status, endpoints, callTimeoutMs, planTimeoutMs }),
+    endpoints,
+    entry: failover.entry,
     status,
     plan: (request) => ask(proto.cluster.PlanUpdate, updateRequest(request), readUpdatePlan, planTimeoutMs),
     start,

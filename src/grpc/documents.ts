@@ -5,13 +5,21 @@
 import { z } from 'zod';
 import type { ReleaseRow, UpdateSummary } from '../cluster/control/control-api.ts';
 import type { ClusterStatus } from '../cluster/control/status.ts';
-import type { DeployPlan, ServiceDetail, ServiceView } from '../cluster/deployments/service-api.ts';
+import type {
+  DeployPlan,
+  Recipient,
+  SecretsView,
+  ServiceDetail,
+  ServiceView,
+} from '../cluster/deployments/service-api.ts';
 import { type ClusterNotification, notificationSchema } from '../cluster/notifications/notification.ts';
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
 import { ClusterError } from '../errors.ts';
 import { type AuditLine, auditLineSchema } from '../host/audit/line.ts';
 import type { NodeHealth } from '../ports/agent.ts';
+import type { Labels } from '../ports/services.ts';
+import type { Endpoints } from './endpoints.ts';
 
 const releaseRef = z.looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() });
 const textOrNull = z.string().nullable();
@@ -100,6 +108,15 @@ const serviceView = z.looseObject({
   deployment: updateSummaries.element.nullable(),
 });
 const serviceDetail = serviceView.extend({ releases: z.array(releaseRef), deployments: updateSummaries });
+const secretsView = z.looseObject({
+  secrets: z.array(z.looseObject({ name: z.string(), setAt: z.string(), setBy: z.string() })),
+});
+const recipients = z.array(z.looseObject({ nodeId: z.string(), publicKey: z.string() }));
+const labels = z.record(z.string(), z.string());
+const endpoints = z.looseObject({
+  leader: textOrNull,
+  nodes: z.array(z.looseObject({ nodeId: z.string(), address: z.string(), status: z.string() })),
+});
 
 /**
  * Parses JSON from `address`, and returns it both as it was sent and as the schema reads it. Throws ClusterError
@@ -142,3 +159,8 @@ export const readReleaseRows = reader<ReleaseRow[]>(releaseRows, 'a list of rele
 export const readDeployPlan = reader<DeployPlan>(deployPlan, "a deployment's plan");
 export const readServiceViews = reader<ServiceView[]>(z.array(serviceView), 'a list of services');
 export const readServiceDetail = reader<ServiceDetail>(serviceDetail, 'a service');
+export const readSecretsView = reader<SecretsView>(secretsView, 'a list of secrets');
+export const readRecipients = reader<Recipient[]>(recipients, 'a list of host keys');
+export const readLabels = reader<Labels>(labels, "a node's labels");
+export const readLabelsByNode = reader<Record<string, Labels>>(z.record(z.string(), labels), 'a list of labels');
+export const readEndpoints = reader<Endpoints>(endpoints, 'a list of nodes');

@@ -34,6 +34,8 @@ export interface FailoverRequest<Request, T> {
 export interface FailoverClient {
   /** The node that is asked first. */
   first: () => Channel;
+  /** The node that responded last among those in `addresses`. */
+  entry: () => Channel;
   /** Reports a failed node. The next request starts with another one, preferably one that the error names. */
   failed: (channel: Channel, error: ClusterError) => void;
   /** Tries each node until one answers. Use it only for requests that are safe to repeat. */
@@ -94,6 +96,10 @@ export function createFailoverClient(options: FailoverOptions): FailoverClient {
   if (channels.length === 0) throw new ClusterError('usage', 'no node address is configured');
   const leaders = new Map<string, Channel>();
   let at = 0;
+  let entry = channels[0] as Channel;
+  const responded = (channel: Channel): void => {
+    if (options.addresses.includes(channel.address)) entry = channel;
+  };
   const add = (channel: Channel): number => channels.push(channel) - 1;
   /** Tries the voters that the error names next. */
   const learn = ({ detail }: ClusterError): void => {
@@ -120,9 +126,12 @@ export function createFailoverClient(options: FailoverOptions): FailoverClient {
     try {
       const reply = await channel.unary(method, request, { timeoutMs });
       at = channels.indexOf(channel);
+      responded(channel);
       return read(reply.json, channel.address);
     } catch (thrown) {
-      throw fromStatus(thrown, channel.address);
+      const error = fromStatus(thrown, channel.address);
+      if (namesLeader(error)) responded(channel);
+      throw error;
     }
   };
 
@@ -162,6 +171,7 @@ export function createFailoverClient(options: FailoverOptions): FailoverClient {
 
   return {
     first: () => channels[at] as Channel,
+    entry: () => entry,
     failed: (channel, error) => {
       if (channels.indexOf(channel) === at) at = (at + 1) % channels.length;
       learn(error);

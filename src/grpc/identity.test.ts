@@ -75,7 +75,7 @@ describe('a page session', () => {
     expect(refusedTo(own)).toEqual([]);
     expect(refusedTo(session)).toEqual([
       ...['Transfer', 'TransferService', 'ReadServiceLog', 'StartUpdate', 'SetQuarantine', 'OpenSession'],
-      ...['CheckCertificate', 'Tunnel', 'PlanDeployment', 'StartDeployment'],
+      ...['CheckCertificate', 'Tunnel', 'PlanDeployment', 'StartDeployment', 'ListSecrets', 'ListLabels'],
       // These methods are for monitoring tools, not for the page.
       ...['Check', 'Watch', 'List', 'ServerReflectionInfo', 'ServerReflectionInfo'],
     ]);
@@ -189,6 +189,7 @@ describe('authorise', () => {
       `${cluster}/CheckCertificate`,
       `${cluster}/ListServices`,
       `${cluster}/GetService`,
+      `${cluster}/ListLabels`,
     ]);
     const denied = [...methodRoles.keys()].filter((path) => !may('operator', path));
     const worker = '/claudecluster.v1.WorkerService';
@@ -196,6 +197,7 @@ describe('authorise', () => {
       `${agent}/Drain`,
       `${agent}/ReportInstance`,
       `${agent}/CommandInstance`,
+      `${cluster}/ListEndpoints`,
       `${worker}/Attach`,
       `${worker}/Ask`,
     ]);
@@ -216,6 +218,11 @@ describe('authorise', () => {
         'CreateService',
         'PlanDeployment',
         'StartDeployment',
+        'ListSecrets',
+        'ListRecipients',
+        'ListLabels',
+        'ChangeLabels',
+        'ListEndpoints',
       ].map((name) => `${cluster}/${name}`),
     ]);
   });

@@ -2,10 +2,14 @@
  * The identity in a certificate: one URI in its subject alternative names, `claudecluster://<cluster>/<role>/<name>`.
  */
 import { X509Certificate } from 'node:crypto';
+import { checkServiceName, isServiceName } from '../base/service-names.ts';
 import { ClusterError } from '../errors.ts';
 
-/** A deployer may push releases and run updates, but may not run commands on nodes or change the membership. */
-export const roles = ['node', 'operator', 'deployer', 'viewer'] as const;
+/**
+ * A deployer may push releases and run updates, but may not run commands on nodes or change the membership. An
+ * app-deployer may only deploy certain services. Builds up to 0.4.0 do not know that role, and deny it everything.
+ */
+export const roles = ['node', 'operator', 'deployer', 'app-deployer', 'viewer'] as const;
 export type Role = (typeof roles)[number];
 
 export interface Identity {
@@ -15,10 +19,14 @@ export interface Identity {
   name: string;
   /** A page session, which may only watch and control updates (authorise.ts). */
   isPageSession?: true;
+  /** The services of an app-deployer. */
+  services?: readonly string[];
 }
 
 /** A second URI that marks a page session. Builds up to 0.4.0 ignore it, whereas they would refuse a new role. */
 export const pageSessionUri = 'claudecluster-session:page';
+
+const serviceScheme = 'claudecluster-service:';
 
 /** A host name label: Go (etcd) refuses a certificate whose URI has another kind of host. */
 const clusterIdPattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
@@ -44,6 +52,22 @@ export function identityUri(identity: Identity): string {
   return `claudecluster://${clusterId}/${role}/${name}`;
 }
 
+/** Returns one more URI for each service of an app-deployer. Throws ClusterError 'usage'. */
+export function serviceUris({ role, services = [] }: Pick<Identity, 'role' | 'services'>): string[] {
+  if (role === 'app-deployer' && services.length === 0) {
+    throw new ClusterError('usage', 'role app-deployer requires a service', { next: 'add --service NAME' });
+  }
+  if (role !== 'app-deployer' && services.length > 0) {
+    throw new ClusterError('usage', `role ${role} cannot be limited to services`, { next: 'use --role app-deployer' });
+  }
+  return services.map((service) => `${serviceScheme}${checkServiceName(service)}`);
+}
+
+function servicesIn(entries: string[]): string[] {
+  const prefix = `URI:${serviceScheme}`;
+  return entries.flatMap((entry) => (entry.startsWith(prefix) ? entry.slice(prefix.length) : [])).filter(isServiceName);
+}
+
 function parseUri(uri: string): Identity | null {
   const [, clusterId, role, name] = uriPattern.exec(uri) ?? [];
   const known = roles.find((one) => one === role);
@@ -66,6 +90,7 @@ export function identityOfAltName(subjectAltName: string | undefined): Identity 
   const entries = entriesOf(subjectAltName ?? '');
   const [own, ...others] = entries.filter((entry) => entry.startsWith('URI:claudecluster:'));
   const identity = own === undefined || others.length > 0 ? null : parseUri(own.slice('URI:'.length));
+  if (identity?.role === 'app-deployer') identity.services = servicesIn(entries);
   const isPageSession = entries.includes(`URI:${pageSessionUri}`);
   return identity !== null && isPageSession ? { ...identity, isPageSession } : identity;
 }
@@ -82,7 +107,7 @@ export function identityOfPem(pem: string | Buffer, file: string): Identity {
   if (identity === null) {
     throw new ClusterError('config', `${file} names no role in a cluster`, {
       seen: altName ?? 'no subject alternative name',
-      wanted: 'one URI claudecluster://<cluster>/<node|operator|deployer|viewer>/<name>',
+      wanted: `one URI claudecluster://<cluster>/<${roles.join('|')}>/<name>`,
       next: "issue the certificate with the cluster's own CA",
     });
   }

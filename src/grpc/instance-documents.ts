@@ -6,8 +6,9 @@ import { z } from 'zod';
 import { isBuildHash } from '../base/build-hash.ts';
 import type { InstanceCommand, InstanceCommands, LogPage, ServiceSpec } from '../ports/services.ts';
 import { invalidSpecField, specBytesMax } from '../release/service-spec.ts';
+import { isWrappedKey, maxSecrets } from '../services/secrets/format.ts';
 import { parseDocument } from './documents.ts';
-import { maxCursorLength, maxLogLines } from './service-requests.ts';
+import { maxCursorLength, maxLogLines, publicKey, revision, secretName } from './service-requests.ts';
 
 /** A long text is cut instead of refused, so that a talkative application cannot make its node look unreachable. */
 const clipped = (length: number): z.ZodType<string> =>
@@ -16,6 +17,7 @@ const clipped = (length: number): z.ZodType<string> =>
 const maxTailLines = 50;
 const word = clipped(200);
 const sentence = clipped(1000);
+const tail = z.array(clipped(500)).transform((lines) => lines.slice(-maxTailLines));
 const hash = z.string().refine(isBuildHash, '64 lower-case hex digits');
 /** A node with damaged files may not know a release. */
 const hashOrNone = z.union([hash, z.literal('')]);
@@ -57,11 +59,27 @@ const rollback = z.object({
   why: sentence,
   exitCode: z.int().nullable(),
   signal: word.nullable(),
-  logTail: z.array(clipped(500)).transform((lines) => lines.slice(-maxTailLines)),
+  logTail: tail,
   at: word,
   excuse,
   starts: count,
   lastCheck: sentence,
+});
+
+const rotation = z.object({
+  state: z.enum(['in', 'draining', 'out']),
+  forMs: amount,
+  listens: z.boolean(),
+  asked: z.boolean(),
+});
+
+const adoption = z.object({
+  unit: clipped(256),
+  code: sentence,
+  user: word,
+  asRoot: z.boolean(),
+  original: hashOrNone,
+  bypassed: sentence.exactOptional(),
 });
 
 const spec = z.custom<ServiceSpec>(
@@ -83,6 +101,9 @@ const results: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['result']
     lastRollback: rollback.nullable(),
     staged: z.array(hash).max(10_000),
     heldBy: z.object({ service: word, updateId: word }).nullable(),
+    rotation: rotation.exactOptional(),
+    secrets: z.object({ installed: revision, running: revision, committed: revision }).exactOptional(),
+    adopted: adoption.exactOptional(),
   }),
   facts: z.object({
     missing: z.array(word).max(1000),
@@ -90,6 +111,10 @@ const results: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['result']
     envProblem: sentence,
     assignsPorts: z.boolean(),
     diskAvailableBytes: z.number(),
+    data: z
+      .array(sentence)
+      .transform((paths) => paths.slice(0, 1000))
+      .exactOptional(),
   }),
   inspect: z.object({
     version: releaseRef.extend({
@@ -104,6 +129,20 @@ const results: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['result']
   }),
   stage: z.object({ bytesTransferred: count }),
   hold: z.null(),
+  lastResort: z.null(),
+  startJob: z.null(),
+  stopJob: z.null(),
+  job: z.object({
+    state: z.enum(['none', 'running', 'succeeded', 'failed', 'unknown']),
+    why: sentence,
+    lines: tail,
+    lineCount: count,
+  }),
+  hostKey: z.object({ publicKey }),
+  storeSecrets: z.object({ missing: z.array(secretName).max(maxSecrets) }),
+  shareSecrets: z.object({
+    keys: z.record(secretName, z.custom<string>(isWrappedKey)).refine((keys) => Object.keys(keys).length <= maxSecrets),
+  }),
   activate: z.null(),
   commit: z.null(),
   rollback: z.null(),

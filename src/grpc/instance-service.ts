@@ -10,6 +10,7 @@ import type { Identity } from './identity.ts';
 import type { DocumentMessage, InstanceRequestMessage, ServiceRequestMessage, TransferEndMessage } from './proto.ts';
 import { parseRequest } from './request-checks.ts';
 import { logQuerySchema, parseCommand } from './service-requests.ts';
+import { needService, outOfScope } from './service-rights.ts';
 
 type ServiceTransfer = Omit<ServeRequest, 'directory' | 'have'> & { hash: string; signal: AbortSignal };
 
@@ -30,10 +31,13 @@ export interface NodeServices {
 /** Throws ClusterError 'denied' unless the caller may transfer releases of this service (P9). */
 export async function needTransferRight(
   services: NodeServices,
-  { role, name }: Identity,
+  caller: Identity,
   service: string,
   direction: Direction,
 ): Promise<void> {
+  const { role, name } = caller;
+  needService(caller, service);
+  if (role === 'app-deployer' && direction !== 'push') throw outOfScope(caller, 'download releases');
   if (role === 'node' && !(await services.mayFetch(name, service))) {
     throw new ClusterError('denied', `${name} may not fetch releases of ${service}`, {
       nodeId: name,
@@ -65,8 +69,10 @@ export function createInstanceHandlers(services: NodeServices, logger: Logger): 
       const { command, request } = parseCommand(message);
       return document(await services.agent.call(service, command, request));
     }),
-    ReadServiceLog: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }) =>
-      document(await services.logs(parseRequest(json, logQuerySchema, 'log'))),
-    ),
+    ReadServiceLog: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, caller) => {
+      const query = parseRequest(json, logQuerySchema, 'log');
+      needService(caller, query.service);
+      return document(await services.logs(query));
+    }),
   };
 }

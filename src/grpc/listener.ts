@@ -35,6 +35,7 @@ const unlimited = Number.POSITIVE_INFINITY;
 export const connectionQuotas: Quotas = {
   viewer: { each: 16, all: 64 },
   deployer: { each: 16, all: 64 },
+  'app-deployer': { each: 32, all: 128 },
   operator: { each: 32, all: 64 },
   node: { each: 64, all: unlimited },
 };
@@ -42,6 +43,8 @@ export const connectionQuotas: Quotas = {
 export const callQuotas: Quotas = {
   viewer: { each: 16, all: 64 },
   deployer: { each: 32, all: 64 },
+  // Each tunnel is a call, and `logs` opens up to 24.
+  'app-deployer': { each: 64, all: 256 },
   operator: { each: 64, all: 128 },
   node: { each: 512, all: unlimited },
 };

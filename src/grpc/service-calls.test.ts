@@ -6,7 +6,8 @@ import { ClusterError } from '../errors.ts';
 import { fakeStatus } from '../front/testing/documents.ts';
 import { fakeDeployment, fakeServiceDetail, fakeServices } from '../front/testing/services.ts';
 import type { AuditEvent } from '../host/audit/line.ts';
-import type { ServiceAgent } from '../ports/services.ts';
+import type { InstanceCommand, InstanceCommands, ServiceAgent } from '../ports/services.ts';
+import { createKeyPair, sealSecret } from '../services/secrets/seal.ts';
 import { GrpcClientPool } from './client-pool.ts';
 import { createControlClient } from './control-client.ts';
 import type { Role } from './identity.ts';
@@ -19,6 +20,9 @@ const proto = loadProto();
 const hash = 'a'.repeat(64);
 const deploy = { service: 'shop', action: 'deploy', release: hash, by: '' } as const;
 const fence = { updateId: fakeDeployment().id, epoch: 3 };
+const { publicKey } = createKeyPair();
+const secret = sealSecret('shop', 'TOKEN', 'x'.repeat(30_000), [publicKey]);
+const setSecret = { service: 'shop', action: 'secrets' as const, secrets: { set: [secret], remove: ['OLD'] }, by: '' };
 const channel = { connectTimeoutMs: 30_000 };
 const nodeServices: NodeServices = {
   agent: { call: (async (_, command) => (command === 'report' ? fakeReport : null)) as ServiceAgent['call'] },
@@ -61,9 +65,13 @@ async function as(role: Role, address: string, ...others: string[]) {
 
 describe('permissions for services', () => {
   it.each([
-    ['operator', 'list show create plan deploy stop remove logs push pushNew pull pullOther'],
-    ['deployer', 'list show plan deploy stop logs push pull pullOther'],
-    ['viewer', 'list show'],
+    [
+      'operator',
+      'list show create plan deploy stop remove logs push pushNew pull pullOther secrets setSecret recipients labels label',
+    ],
+    ['deployer', 'list show plan deploy stop logs push pull pullOther secrets labels'],
+    ['app-deployer', 'list show plan deploy logs push'],
+    ['viewer', 'list show labels'],
     ['node', 'list show pull report command'],
   ] as const)('role %s may only: %s', async (role, expected) => {
     const { services, transfer, logs, agent } = await as(role, await serve());
@@ -82,6 +90,11 @@ describe('permissions for services', () => {
       pullOther: () => transfer('pull', 'blog'),
       report: () => agent.call('shop', 'report', {}),
       command: () => agent.call('shop', 'rollback', fence),
+      secrets: () => services.secrets('shop'),
+      setSecret: () => services.start(setSecret),
+      recipients: () => services.recipients('shop'),
+      labels: services.labels,
+      label: () => services.label('n1', { zone: 'b' }),
     };
     const allowed: string[] = [];
     for (const [name, call] of Object.entries<() => Promise<unknown>>(calls)) {
@@ -142,6 +155,88 @@ it('every change of a service is audited, and a report costs no entry and no loo
     `service shop: deploy ${hash}, by unknown`,
     `service shop: rollback ${JSON.stringify(fence)}`,
   ]);
+});
+
+it('secrets, labels and answers arrive unchanged, and the audit log has only the names of secrets', async () => {
+  const events: AuditEvent[] = [];
+  const start = vi.fn(async () => fakeDeployment());
+  const recipients = vi.fn(async () => [{ nodeId: 'n1', publicKey }]);
+  const address = await serve({ audit: auditInMemory(events), services: fakeServices({ start, recipients }) });
+  const { services } = await as('operator', address);
+  const hosts = { names: [], roles: [], labels: [{ zone: 'b' }] };
+  expect(await services.recipients('shop', hosts)).toEqual([{ nodeId: 'n1', publicKey }]);
+  expect(recipients).toHaveBeenCalledWith('shop', hosts);
+  expect(await services.label('n1', { zone: 'b', old: null })).toEqual({ zone: 'b' });
+  await expect(services.label('n1', { 'a b': 'c' })).rejects.toMatchObject({ code: 'usage' });
+  for (const request of [
+    setSecret,
+    { service: 'shop', action: 'deploy', options: { answer: 'done' }, by: '' },
+    { service: 'shop', action: 'remove', options: { keepData: true }, by: '' },
+  ] as const) {
+    await services.start(request);
+    expect(start).toHaveBeenLastCalledWith({ ...request, by: 'operator/ann', isOperator: true });
+  }
+  expect(events.filter(({ outcome }) => outcome === 'done').map(({ what }) => what)).toEqual([
+    'label n1 {"zone":"b","old":null}',
+    'service shop: secrets {"set":["TOKEN"],"remove":["OLD"]}, by unknown',
+    'service shop: deploy, by unknown {"answer":"done"}',
+    'service shop: remove, by unknown {"keepData":true}',
+  ]);
+});
+
+it("the leader's commands and their results lose no field, and the audit log gets no ciphertext", async () => {
+  const revision = 'b'.repeat(32);
+  const sealed = { revision, secrets: [secret] };
+  const kind = 'releaseCommand';
+  const key = secret.keys[publicKey] ?? '';
+  // A new optional field does not compile until it is added here.
+  type Sample<C extends InstanceCommand> = [
+    Required<InstanceCommands[C]['request']>,
+    Required<InstanceCommands[C]['result']>,
+  ];
+  const samples: { [C in Exclude<InstanceCommand, 'inspect'>]: Sample<C> } = {
+    report: [
+      {},
+      {
+        ...fakeReport,
+        rotation: { state: 'draining', forMs: 1.5, listens: true, asked: true },
+        secrets: { installed: revision, running: '', committed: '' },
+        adopted: { unit: 'shop.service', code: '/srv', user: 'www', asRoot: true, original: hash, bypassed: 'edited' },
+      },
+    ],
+    facts: [
+      { requires: ['A'] },
+      { missing: [], envFile: '', envProblem: '', assignsPorts: true, diskAvailableBytes: 1, data: ['/uploads'] },
+    ],
+    stage: [{ release: hash, from: { nodeId: 'n2', address: 'n2:1' }, timeoutMs: 1 }, { bytesTransferred: 1 }],
+    hold: [{ ...fence, held: true, drainMs: 5000 }, null],
+    lastResort: [{ epoch: 3, on: true }, null],
+    startJob: [{ ...fence, kind, release: hash, secrets: '' }, null],
+    stopJob: [{ ...fence, kind }, null],
+    job: [
+      { updateId: fence.updateId, kind },
+      { state: 'failed', why: 'exit code 1', lines: ['no'], lineCount: 9 },
+    ],
+    hostKey: [{}, { publicKey }],
+    storeSecrets: [{ epoch: 3, sealed }, { missing: ['TOKEN'] }],
+    shareSecrets: [{ epoch: 3, sealed, publicKey }, { keys: { TOKEN: key } }],
+    activate: [{ ...fence, release: hash, trialMs: 1, healthTimeoutMs: 1, bootsMax: 3, secrets: revision }, null],
+    commit: [{ ...fence, incarnation: 'i' }, null],
+    rollback: [fence, null],
+    operate: [{ ...fence, action: 'stop' }, null],
+    remove: [{ epoch: 3, keepData: true }, null],
+  };
+  const events: AuditEvent[] = [];
+  const call = vi.fn();
+  const { agent } = await as('node', await serve({ audit: auditInMemory(events), nodeServices: { agent: { call } } }));
+  for (const [command, [request, result]] of Object.entries(samples)) {
+    call.mockResolvedValue(result);
+    expect(await agent.call('shop', command as InstanceCommand, request)).toEqual(result);
+    expect(call).toHaveBeenLastCalledWith('shop', command, request);
+  }
+  const log = events.map(({ what }) => what).join('\n');
+  expect(log).toContain(`storeSecrets {"epoch":3,"revision":"${revision}","names":["TOKEN"]}`);
+  for (const absent of [key, secret.box.slice(0, 20), ': job ']) expect(log).not.toContain(absent);
 });
 
 it("a deployment's call survives when an update closes its connection to the node", async () => {

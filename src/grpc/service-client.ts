@@ -3,7 +3,17 @@ import type { ClusterStatus, NodeStatusView } from '../cluster/control/status.ts
 import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { createChannel } from './channel.ts';
-import { readDeployPlan, readServiceDetail, readServiceViews, readUpdateRecord } from './documents.ts';
+import {
+  readDeployPlan,
+  readLabels,
+  readLabelsByNode,
+  readRecipients,
+  readSecretsView,
+  readServiceDetail,
+  readServiceViews,
+  readUpdateRecord,
+} from './documents.ts';
+import type { Endpoints } from './endpoints.ts';
 import { isUnknownCall, olderNodesError } from './errors.ts';
 import { askLeaderOnce, type FailoverClient, type FailoverOptions } from './failover-client.ts';
 import type { Proto } from './proto.ts';
@@ -12,6 +22,7 @@ export interface ServiceClientDeps extends Pick<FailoverOptions, 'tls' | 'channe
   failover: FailoverClient;
   proto: Proto;
   status(): Promise<ClusterStatus>;
+  endpoints(): Promise<Endpoints>;
   callTimeoutMs: number;
   /** For preflight, which hashes a release and asks every host. */
   planTimeoutMs: number;
@@ -44,6 +55,7 @@ export function rememberRefusal<T>(read: () => Promise<T>, nowMs = () => perform
 export function createServiceClient(deps: ServiceClientDeps): ServiceControl {
   const { failover, callTimeoutMs: timeoutMs, planTimeoutMs } = deps;
   const { ListServices, GetService, CreateService, PlanDeployment, StartDeployment } = deps.proto.cluster;
+  const { ListSecrets, ListRecipients, ListLabels, ChangeLabels } = deps.proto.cluster;
   const olderReleases = new Set<string>();
   const explain = async (thrown: unknown): Promise<never> => {
     const error = asClusterError(thrown);
@@ -64,11 +76,27 @@ export function createServiceClient(deps: ServiceClientDeps): ServiceControl {
       }),
     async start(request) {
       // The request is sent only once, so first find a node that responds.
-      await deps.status();
+      await deps.endpoints();
       const question = { request: { json: JSON.stringify(request) }, read: readUpdateRecord, timeoutMs: planTimeoutMs };
       const next = `check with \`claudecluster services show ${request.service}\` whether the deployment started before you try again`;
       return askLeaderOnce(failover, { method: StartDeployment, ...question }, next).catch(explain);
     },
+    secrets: (service) => ask({ method: ListSecrets, request: { service }, read: readSecretsView, timeoutMs }),
+    recipients: (service, hosts) =>
+      ask({
+        method: ListRecipients,
+        request: { json: JSON.stringify({ service, hosts }) },
+        read: readRecipients,
+        timeoutMs: planTimeoutMs,
+      }),
+    labels: () => ask({ method: ListLabels, request: {}, read: readLabelsByNode, timeoutMs }),
+    label: (nodeId, changes) =>
+      ask({
+        method: ChangeLabels,
+        request: { json: JSON.stringify({ nodeId, changes }) },
+        read: readLabels,
+        timeoutMs,
+      }),
   };
 }
 

@@ -4,15 +4,24 @@ import { addressPattern } from '../base/address.ts';
 import { isBuildHash, isHashPrefix } from '../base/build-hash.ts';
 import { isServiceName, serviceNameRule, serviceOfId } from '../base/service-names.ts';
 import { ClusterError } from '../errors.ts';
-import type { InstanceCommand, InstanceCommands } from '../ports/services.ts';
-import { specPatterns } from '../release/service-spec.ts';
+import type { InstanceCommand, InstanceCommands, SealedSecret, SealedSecrets } from '../ports/services.ts';
+import { labelsMax, specPatterns } from '../release/service-spec.ts';
+import {
+  isPublicKey,
+  isRevision,
+  isSealedSecret,
+  isSealedSecrets,
+  isSecretName,
+  maxSealedBytes,
+  maxSecrets,
+} from '../services/secrets/format.ts';
 import type { InstanceRequestMessage } from './proto.ts';
 import { nodeIdPattern, parseRequest } from './request-checks.ts';
 
 export const maxLogLines = 10_000;
 export const maxCursorLength = 4096;
-/** The longest request lists the `requires` of a release. */
-const maxCommandLength = 256 * 1024;
+/** The longest requests carry all secrets of a service. */
+export const maxRequestLength = maxSealedBytes + 16 * 1024;
 
 const service = z.string().refine(isServiceName, serviceNameRule);
 const release = z.string().refine(isBuildHash, '64 lower-case hex digits');
@@ -23,13 +32,27 @@ const durationMs = z
   .nonnegative()
   .max(2 ** 31 - 1);
 const fenced = z.object({ updateId: z.string().max(100), epoch: count });
+const kind = z.enum(['releaseCommand', 'afterCommand']);
+const sealed = z.custom<SealedSecrets>(isSealedSecrets, 'encrypted secrets');
+const labelKey = z.string().regex(specPatterns.labelKey);
+const labelValue = z.string().regex(specPatterns.labelValue);
+
+export const revision = z.custom<string>(isRevision, 'a revision of secrets');
+export const publicKey = z.custom<string>(isPublicKey, "a host's public key");
+export const secretName = z.string().refine(isSecretName, 'the name of a variable');
 
 /** It drops `isOperator`, which only the caller's certificate decides. */
 export const deployRequestSchema = z
   .object({
     service,
-    action: z.enum(['deploy', 'rollback', 'restart', 'stop', 'start', 'remove']),
+    action: z.enum(['deploy', 'rollback', 'restart', 'stop', 'start', 'remove', 'secrets']),
     release: z.string().min(1).max(200).exactOptional(),
+    secrets: z
+      .object({
+        set: z.array(z.custom<SealedSecret>(isSealedSecret, 'an encrypted secret')).max(maxSecrets),
+        remove: z.array(secretName).max(maxSecrets),
+      })
+      .exactOptional(),
     // An unknown option is refused, because the caller relies on its effect.
     options: z
       .strictObject({
@@ -37,15 +60,44 @@ export const deployRequestSchema = z
         canary: z.boolean().exactOptional(),
         canaryMs: count.exactOptional(),
         again: z.boolean().exactOptional(),
+        answer: z.enum(['done', 'again']).exactOptional(),
+        keepData: z.boolean().exactOptional(),
       })
       .exactOptional(),
     planHash: z.string().refine(isHashPrefix, '8 to 64 lower-case hex digits').exactOptional(),
     by: z.string(),
   })
-  .refine((request) => request.action !== 'deploy' || isBuildHash(request.release), {
-    path: ['release'],
-    message: 'the buildHash of a pushed release',
+  .refine(
+    ({ action, release, options }) =>
+      action !== 'deploy' || (release === undefined ? options?.answer !== undefined : isBuildHash(release)),
+    {
+      path: ['release'],
+      message: 'the buildHash of a pushed release',
+    },
+  )
+  .refine(({ action, secrets }) => (action === 'secrets') === (secrets !== undefined), {
+    path: ['secrets'],
+    message: "required for the action 'secrets', and not allowed for others",
   });
+
+export const recipientsRequestSchema = z.object({
+  service,
+  hosts: z
+    .object({
+      names: z.array(z.string().regex(specPatterns.nodeId)),
+      roles: z.array(z.enum(['voter', 'worker'])),
+      labels: z.array(z.record(labelKey, labelValue)).exactOptional(),
+    })
+    .exactOptional(),
+});
+
+export const labelRequestSchema = z.object({
+  nodeId: z.string().regex(nodeIdPattern),
+  // One request can replace every label of a node.
+  changes: z
+    .record(labelKey, labelValue.nullable())
+    .refine((changes) => Object.keys(changes).length <= 2 * labelsMax, `at most ${2 * labelsMax} changes`),
+});
 
 export const logQuerySchema = z.object({
   service,
@@ -68,17 +120,25 @@ const commandSchemas: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['r
     from: z.object({ nodeId: z.string().regex(nodeIdPattern), address: z.string().max(300).regex(addressPattern) }),
     timeoutMs: durationMs,
   }),
-  hold: fenced.extend({ held: z.boolean() }),
+  hold: fenced.extend({ held: z.boolean(), drainMs: durationMs.exactOptional() }),
+  lastResort: z.object({ epoch: count, on: z.boolean() }),
+  startJob: fenced.extend({ kind, release, secrets: revision }),
+  stopJob: fenced.extend({ kind }),
+  job: z.object({ updateId: fenced.shape.updateId, kind }),
+  hostKey: z.object({}),
+  storeSecrets: z.object({ epoch: count, sealed }),
+  shareSecrets: z.object({ epoch: count, sealed, publicKey }),
   activate: fenced.extend({
     release,
     trialMs: durationMs,
     healthTimeoutMs: durationMs,
     bootsMax: z.int().min(1).max(100),
+    secrets: revision.exactOptional(),
   }),
   commit: fenced.extend({ incarnation: z.string().max(200) }),
   rollback: fenced,
   operate: fenced.extend({ action: z.enum(['restart', 'stop', 'start']) }),
-  remove: z.object({ epoch: count }),
+  remove: z.object({ epoch: count, keepData: z.boolean().exactOptional() }),
 };
 
 const isCommand = (name: string): name is InstanceCommand => Object.hasOwn(commandSchemas, name);
@@ -95,7 +155,7 @@ export function parseCommand(message: InstanceRequestMessage): {
       wanted: Object.keys(commandSchemas).join(', '),
     });
   }
-  const request = parseRequest<object>(json, commandSchemas[command], command, maxCommandLength);
+  const request = parseRequest<object>(json, commandSchemas[command], command, maxRequestLength);
   if ('updateId' in request && serviceOfId(String(request.updateId)) !== message.service) {
     throw new ClusterError('usage', 'invalid deployment ID', {
       seen: JSON.stringify(request.updateId),

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { createSecureContext, type PeerCertificate, type Server } from 'node:tls';
 import type { ChannelCredentials } from '@grpc/grpc-js';
 import { readTextOrNull } from '../base/files.ts';
-import { type LivePem, liveCredentials } from '../base/live-tls.ts';
+import { type BeforeHandshake, type LivePem, liveCredentials } from '../base/live-tls.ts';
 import { encodingOf, findPasteArtifact, readPemText } from '../base/user-text.ts';
 import { ClusterError } from '../errors.ts';
 import { type Identity, identityOfAltName, identityOfPem } from './identity.ts';
@@ -130,12 +130,11 @@ export function checkNodeIdentity(
 }
 
 /** Creates client credentials. @param nodes as in checkNodeIdentity */
-export function channelCredentials(tls: Tls, nodes?: readonly string[]): ChannelCredentials {
+export function channelCredentials(tls: Tls, nodes?: readonly string[], before?: BeforeHandshake): ChannelCredentials {
   const { clusterId } = tls.identity;
-  return liveCredentials(tls, {
-    checkServerIdentity: (_host: string, certificate: PeerCertificate) =>
-      checkNodeIdentity(clusterId, certificate.subjectaltname, nodes),
-  });
+  const checkServerIdentity = (_host: string, certificate: PeerCertificate): Error | undefined =>
+    checkNodeIdentity(clusterId, certificate.subjectaltname, nodes);
+  return liveCredentials(tls, { checkServerIdentity }, before);
 }
 
 /** Makes a running server use the current contents of `tls` for each new connection. */

@@ -18,32 +18,33 @@ export interface Tunnels {
 }
 
 /**
- * @param through the channel to the forwarding voter; closed with the tunnels
+ * @param through returns the channel to the voter that forwards the next connection
  * @param warn reports why a tunnel failed, because its user sees only a broken connection
  */
-export function createTunnels(through: Channel, proto: Proto, warn: (text: string) => void): Tunnels {
-  const report = (thrown: unknown): void => {
-    const { message, detail } = fromStatus(thrown, through.address);
-    warn([`--via: ${message}`, detail.seen].filter(Boolean).join(': '));
+export function createTunnels(through: () => Channel, proto: Proto, warn: (text: string) => void): Tunnels {
+  const report = (thrown: unknown, voter: Channel): void => {
+    const { message, detail } = fromStatus(thrown, voter.address);
+    warn([message, detail.seen].filter(Boolean).join(': '));
   };
   const listeners = new Map<string, Promise<{ server: Server; address: string }>>();
   const sockets = new Set<Socket>();
   const open = (nodeId: string): Promise<{ server: Server; address: string }> =>
     new Promise((resolve, reject) => {
-      const server = createServer({ pauseOnConnect: true }, (socket) => {
+      const server = createServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
         sockets.add(socket);
         socket.on('error', () => {}); // It closes.
         socket.once('close', () => sockets.delete(socket));
-        through.duplex(proto.cluster.Tunnel, { timeoutMs: lifeMs }).then(
+        const voter = through();
+        voter.duplex(proto.cluster.Tunnel, { timeoutMs: lifeMs }).then(
           (call) => {
             call.on('error', (error) => {
-              if (!socket.destroyed) report(error);
+              if (!socket.destroyed) report(error, voter);
               socket.destroy();
             });
             join(call, socket, nodeId);
           },
           (thrown: unknown) => {
-            report(thrown);
+            if (!socket.destroyed) report(thrown, voter);
             socket.destroy();
           },
         );
@@ -63,7 +64,6 @@ export function createTunnels(through: Channel, proto: Proto, warn: (text: strin
     close() {
       for (const listener of listeners.values()) listener.then(({ server }) => server.close()).catch(() => undefined);
       for (const socket of sockets) socket.destroy();
-      through.close();
     },
   };
 }
@@ -83,5 +83,6 @@ function join(call: ClientDuplexStream<TunnelChunkMessage, TunnelChunkMessage>, 
   });
   socket.on('end', () => call.end());
   socket.on('close', () => call.cancel());
+  if (socket.destroyed) call.cancel();
   socket.resume();
 }

@@ -3,9 +3,10 @@ import { connect, type Socket } from 'node:net';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
 import { hostAndPort } from '../base/address.ts';
 import { ClusterError } from '../errors.ts';
-import { fail, send } from './calls.ts';
+import { callerOf, fail, send } from './calls.ts';
 import type { TunnelChunkMessage } from './proto.ts';
 import { checkNodeId } from './request-checks.ts';
+import type { NodeScope } from './service-rights.ts';
 
 /** Returns a node's gRPC address, or null if the node is unknown. Throws ClusterError 'unavailable'. */
 export type NodeAddressLookup = (nodeId: string) => Promise<string | null>;
@@ -14,12 +15,17 @@ type Call = ServerDuplexStream<TunnelChunkMessage, TunnelChunkMessage>;
 
 const connectTimeoutMs = 3_000;
 
-export function tunnel(addressOf: NodeAddressLookup): (call: Call) => void {
+export function tunnel(addressOf: NodeAddressLookup, scope: NodeScope): (call: Call) => void {
+  const openFor = async (call: Call, nodeId: string): Promise<Socket> => {
+    checkNodeId(nodeId);
+    await scope.needTunnel(callerOf(call), nodeId);
+    return open(addressOf, nodeId);
+  };
   return (call) => {
     call.on('error', () => {}); // It ends as `cancelled`.
     call.once('data', (first: TunnelChunkMessage) => {
       call.pause();
-      open(addressOf, first.nodeId ?? '').then(
+      openFor(call, first.nodeId ?? '').then(
         (socket) => join(call, socket),
         (thrown: unknown) => fail(call, thrown),
       );
@@ -29,14 +35,13 @@ export function tunnel(addressOf: NodeAddressLookup): (call: Call) => void {
 
 /** Connects only to cluster nodes, by name. The caller cannot choose an address. */
 async function open(addressOf: NodeAddressLookup, nodeId: string): Promise<Socket> {
-  checkNodeId(nodeId);
   const address = await addressOf(nodeId);
   if (address === null) {
     throw new ClusterError('not-found', `there is no node ${nodeId}`, {
       next: 'list the nodes with `claudecluster status`',
     });
   }
-  const socket = connect(hostAndPort(address));
+  const socket = connect({ ...hostAndPort(address), noDelay: true });
   return new Promise((resolve, reject) => {
     const failUnreachable = (seen: string): void => {
       socket.destroy();
@@ -60,6 +65,7 @@ function join(call: Call, socket: Socket): void {
     socket.once('drain', () => call.resume());
   });
   call.on('end', () => socket.end());
+  if (call.readableEnded) socket.end();
   call.on('cancelled', () => socket.destroy());
   socket.on('data', (data) => {
     socket.pause();

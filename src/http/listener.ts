@@ -4,6 +4,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { createServer as createSecureServer } from 'node:https';
 import type { TLSSocket } from 'node:tls';
 import { hostAndPort, isLoopback, listenAt } from '../base/address.ts';
+import { clusterReaders } from '../grpc/authorise.ts';
 import { identityOfAltName } from '../grpc/identity.ts';
 import type { Revoked } from '../grpc/revoked.ts';
 import { serveRenewedCertificates, type Tls } from '../grpc/tls.ts';
@@ -79,11 +80,12 @@ function hostRefusal({ headers }: IncomingMessage): string | null {
   return isLoopback(name.replace(/^\[|\]$/g, '')) ? null : 'invalid Host header: use localhost or a loopback address';
 }
 
-/** Returns the reason to refuse, or null. Every valid certificate of this cluster has read access. */
+/** Returns the reason to refuse, or null. */
 function certificateRefusal(socket: TLSSocket, tls: Tls, revoked: ListenerDeps['revoked']): string | null {
   const certificate = socket.getPeerCertificate();
   const identity = identityOfAltName(certificate.subjectaltname);
   if (identity?.clusterId !== tls.identity.clusterId) return 'this certificate belongs to another cluster';
+  if (!clusterReaders.includes(identity.role)) return `role ${identity.role} has no access to the page or the metrics`;
   return revoked.refusal(certificate)?.message ?? null;
 }
 

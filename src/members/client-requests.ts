@@ -1,5 +1,6 @@
 /** The requests that clients send about membership and certificates, and their responses. */
 import { z } from 'zod';
+import { isServiceName, serviceNameRule } from '../base/service-names.ts';
 import { type CaProgress, caSteps } from './ca-steps.ts';
 import type { Revocation } from './revocations.ts';
 import type { TokenView } from './tokens.ts';
@@ -22,7 +23,9 @@ export const memberRequestSchema = z.discriminatedUnion('do', [
   z.looseObject({
     do: z.literal('certify'),
     name: z.string().regex(/^[A-Za-z0-9]([A-Za-z0-9._@-]{0,62}[A-Za-z0-9])?$/, 'letters, digits and . _ @ - inside'),
-    role: z.enum(['operator', 'deployer', 'viewer']),
+    role: z.enum(['operator', 'deployer', 'app-deployer', 'viewer']),
+    /** The services of an app-deployer. 0.4.0 refuses that role. */
+    services: z.array(z.string().refine(isServiceName, serviceNameRule)).max(64).optional(),
     days: z.int().min(1).max(3_650),
     /** As PEM. The key stays with the caller. */
     csr: z.string().max(8_192),
@@ -95,6 +98,8 @@ export interface SessionAnswer {
 export interface SessionOwner {
   role: string;
   name: string;
+  /** The services of an app-deployer. */
+  services?: readonly string[];
   /** SHA-256 of that certificate, 64 hex digits. The session is valid only as long as that certificate. */
   fingerprint: string;
 }

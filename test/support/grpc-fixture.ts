@@ -29,8 +29,9 @@ const silentLogger: Logger = {
   child: () => silentLogger,
 };
 
+/** An app-deployer gets the service shop. */
 export async function tlsFor(ca: Ca, role: Role, name: string): Promise<Tls> {
-  const issued = await issueCert(ca, { role, name, days: 1 });
+  const issued = await issueCert(ca, { role, name, days: 1, services: role === 'app-deployer' ? ['shop'] : undefined });
   return tlsFromPem({ ca: ca.certPem, cert: issued.certPem, key: issued.keyPem });
 }
 
@@ -131,6 +132,7 @@ export interface Fixture {
     services?: Partial<ServiceControl>;
     nodeServices?: Partial<NodeServices>;
     agent?: Partial<AgentDeps>;
+    workers?: NonNullable<GrpcServerDeps['workers']>;
     rights?: NodeRights;
     revoked?: NonNullable<GrpcServerDeps['revoked']>;
     placeOf?: NodeAddressLookup;
@@ -182,10 +184,22 @@ export async function createFixture(): Promise<Fixture> {
         tls: options.tls ?? node,
         agent,
         control: fakeControl(options.control),
-        services: { list: no, show: no, create: no, plan: no, start: no, ...options.services },
+        services: {
+          list: no,
+          show: no,
+          create: no,
+          plan: no,
+          start: no,
+          secrets: no,
+          recipients: no,
+          labels: no,
+          label: no,
+          ...options.services,
+        },
         addressOf: options.placeOf ?? (async () => null),
         rights: options.rights ?? leading,
         ...(options.revoked ? { revoked: options.revoked } : {}),
+        ...(options.workers ? { workers: options.workers } : {}),
         ...(options.proto ? { proto: options.proto } : {}),
         audit: options.audit ?? auditInMemory(),
         logger: silentLogger,

@@ -9,6 +9,7 @@ import { type Build, stamp } from '../support/builds.ts';
 import { cliOk } from '../support/cli.ts';
 import { startDevCluster } from '../support/dev-cluster.ts';
 import { waitFor } from '../support/wait.ts';
+import { expectAppDeployerRejected } from './support/app-deployer.ts';
 import { expectSeenByBoth, expectShownByBoth } from './support/both.ts';
 import { buildOf } from './support/build.ts';
 import { chosenReleases } from './support/releases.ts';
@@ -23,11 +24,12 @@ for (const release of chosenReleases()) {
         ? (title) => void it(title, (context) => context.skip('left out by VERSIONS_SHORT'))
         : version;
 
-    it('the old release starts with the files that dev up of this build writes', async () => {
+    it('the old release starts with the files that dev up of this build writes, and rejects a CI file', async () => {
       const { dir, version: old } = await buildOf(release);
       const made = await startDevCluster({ nodes: 1, release: dir });
       try {
         expect((await made.status()).nodes).toMatchObject([{ healthy: true, release: { buildHash: old.buildHash } }]);
+        await expectAppDeployerRejected(made);
       } finally {
         await made.stop();
       }

@@ -1,5 +1,7 @@
 /** `claudecluster operator …`: issues client certificates for users and programs outside the cluster. */
 import { stringify } from 'yaml';
+import { isAddress } from '../../base/address.ts';
+import type { ServiceControl } from '../../cluster/deployments/service-api.ts';
 import { ClusterError } from '../../errors.ts';
 import { type Context, configFile, deliver, type GlobalOptions, jsonLine, withSession } from '../../front/context.ts';
 import { parseCount } from '../../front/duration.ts';
@@ -9,9 +11,13 @@ import { examples, optionsOf, type Register, withGlobals } from '../register.ts'
 interface OperatorOptions extends GlobalOptions {
   role: string;
   days: string;
+  service?: string[];
+  address?: string[];
 }
 
-const roles = ['operator', 'deployer', 'viewer'] as const;
+const roles = ['operator', 'deployer', 'app-deployer', 'viewer'] as const;
+
+const collect = (value: string, earlier: string[] | undefined): string[] => [...new Set([...(earlier ?? []), value])];
 
 export const register: Register = ({ program, ctx, run }) => {
   const operator = program.command('operator').description('manage client certificates for users and programs');
@@ -20,11 +26,27 @@ export const register: Register = ({ program, ctx, run }) => {
     .argument('<NAME>', 'name of the user or program, as it appears in records and logs')
     .option(
       '--role <role>',
-      'operator (full access), deployer (releases and updates) or viewer (read-only access)',
+      'operator (full access), deployer (releases and updates), app-deployer (deploy, rollback and logs of --service) or viewer (read-only access)',
       'viewer',
     )
+    .option(
+      '--service <name>',
+      'a service of an app-deployer, created if it is missing; may be repeated (default: none)',
+      collect,
+    )
+    .option(
+      '--address <host:port>',
+      "a voter's address as seen from outside, such as behind NAT; it relays to the other nodes; may be repeated (default: the voters' own addresses)",
+      collect,
+    )
     .option('--days <count>', 'validity in days', '365')
-    .addHelpText('after', examples('claudecluster operator create ann --role deployer > ann.yaml'))
+    .addHelpText(
+      'after',
+      examples(
+        'claudecluster operator create ann --role deployer > ann.yaml',
+        'claudecluster operator create ci --role app-deployer --service shop > ci.yaml',
+      ),
+    )
     .addHelpText('after', exitCodesHelp)
     .action((name: string, _: unknown, self) => run(create(ctx, name, optionsOf<OperatorOptions>(self))));
   withGlobals(operator.command('renew'))
@@ -47,17 +69,29 @@ async function create(ctx: Context, name: string, options: OperatorOptions): Pro
   if (role === undefined)
     throw new ClusterError('usage', `invalid --role ${options.role}`, { wanted: roles.join(', ') });
   const days = parseCount(options.days, '--days');
-  const [{ createRequest }, { fingerprint }] = await Promise.all([
+  const { service: services, address: outside } = options;
+  const invalid = outside?.find((address) => !isAddress(address));
+  if (invalid !== undefined) throw new ClusterError('usage', `invalid --address ${invalid}`, { wanted: 'HOST:PORT' });
+  const [{ createRequest }, { fingerprint }, { serviceUris }] = await Promise.all([
     import('../../grpc/ca.ts'),
     import('../../grpc/trust.ts'),
+    import('../../grpc/identity.ts'),
   ]);
+  const rights = { role, ...(services && { services }) };
+  serviceUris(rights); // Refuses a wrong combination before anything is created.
   const { csr, keyPem } = await createRequest();
-  return withSession(ctx, options, async ({ control }) => {
+  return withSession(ctx, options, async (session) => {
+    const { control } = session;
+    if (services !== undefined) await createMissing(ctx, session.services, services);
     const { nodes } = await control.status();
-    const { certificate = '', ca } = await control.changeMembers({ do: 'certify', name, role, days, csr }, ctx.user);
+    const { certificate = '', ca } = await control.changeMembers(
+      { do: 'certify', name, ...rights, days, csr },
+      ctx.user,
+    );
     const voters = nodes.filter((node) => node.role === 'voter');
-    const [addresses, names] = [voters.map((node) => node.address), voters.map((node) => node.nodeId)];
-    const text = stringify({ addresses, nodes: names, tls: { ca, cert: certificate, key: keyPem } });
+    const route = outside ? { addresses: outside, relay: true } : { addresses: voters.map((node) => node.address) };
+    const names = voters.map((node) => node.nodeId);
+    const text = stringify({ ...route, nodes: names, tls: { ca, cert: certificate, key: keyPem } });
     await deliver(ctx.stdout, text, {
       what: `the certificate of ${name}`,
       undone: 'it is revoked',
@@ -67,4 +101,13 @@ async function create(ctx: Context, name: string, options: OperatorOptions): Pro
     });
     return exit.done;
   });
+}
+
+/** An app-deployer cannot create its services. */
+async function createMissing(ctx: Context, services: ServiceControl, names: string[]): Promise<void> {
+  const existing = new Set((await services.list()).map(({ name }) => name));
+  for (const name of names.filter((one) => !existing.has(one))) {
+    await services.create(name, ctx.user);
+    await ctx.stderr.write(`Created the service ${name}.\n`);
+  }
 }

@@ -7,6 +7,7 @@ import { loadClientConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Context, McpListening } from '../../front/context.ts';
 import { ownVersion } from '../../front/own-version.ts';
+import { outOfScope } from '../../grpc/service-rights.ts';
 import { loadTls } from '../../grpc/tls.ts';
 import { serveMcpHttp } from '../../mcp/http.ts';
 
@@ -23,6 +24,8 @@ export async function serveMcpHere(ctx: Context, file: string, http: McpListenin
   if ((cert === undefined) !== (key === undefined)) {
     throw new ClusterError('usage', '--cert and --key must be used together', { wanted: '--cert FILE --key FILE' });
   }
+  const { identity } = loadTls(loadClientConfig(file).tls);
+  if (identity.role === 'app-deployer') throw outOfScope(identity, 'serve MCP over HTTP');
   const served = await serveMcpHttp(ctx, file, {
     listen,
     tls: () => loadTls(loadClientConfig(file).tls),

@@ -3,6 +3,7 @@ import { systemClock } from '../../adapters/system-clock.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
 import type { Context } from '../../front/context.ts';
+import { outOfScope } from '../../grpc/service-rights.ts';
 import { loadTls } from '../../grpc/tls.ts';
 import { serveUi } from '../../http/ui/serve.ts';
 
@@ -14,7 +15,9 @@ export async function serveUiHere(
   show: (url: string) => Promise<void>,
 ): Promise<void> {
   const stop = ctx.interrupts();
-  const { role, name } = loadTls(loadClientConfig(file).tls).identity;
+  const { identity } = loadTls(loadClientConfig(file).tls);
+  const { role, name } = identity;
+  if (role === 'app-deployer') throw outOfScope(identity, 'open the page');
   const session = await ctx.connect(file);
   try {
     const steers = role === 'operator' || role === 'deployer';

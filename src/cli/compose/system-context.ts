@@ -53,7 +53,8 @@ export function systemContext(process: NodeJS.Process, exitProcess: (code: numbe
         import('../../adapters/rsync/index.ts'),
       ]);
       const warn = (text: string): void => void this.stderr.write(`${text}\n`);
-      return connectSession(file, { program: this.program, clock: systemClock, transfer: rsync, warn }, via);
+      const { program, env } = this;
+      return connectSession(file, { program, env, clock: systemClock, transfer: rsync, warn }, via);
     },
     async serveMcp(file, http) {
       if (http !== undefined) return (await import('./serve-mcp.ts')).serveMcpHere(this, file, http);

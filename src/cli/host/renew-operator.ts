@@ -1,6 +1,7 @@
 /** Renews the certificate and trusted CAs of a client configuration, before it expires or during a CA rotation. */
 import { parseDocument } from 'yaml';
 import { createDisk, renameDurable, writeTextAtomic } from '../../base/files.ts';
+import { inlineConfig } from '../../base/inline-config.ts';
 import { readUserText } from '../../base/user-text.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
@@ -23,6 +24,10 @@ export async function renewOperator(
   file: string,
   disk = createDisk(),
 ): Promise<{ name: string; until: string }> {
+  if (file === inlineConfig) {
+    const next = 'save it as a file, renew that with --config FILE, and update the variable';
+    throw new ClusterError('usage', 'cannot renew the configuration inside CLAUDECLUSTER_CONFIG', { next });
+  }
   const { tls } = loadClientConfig(file);
   const own = loadTls(tls);
   const { role, name } = own.identity;

@@ -76,6 +76,11 @@ export function fakeServices(change: Partial<ServiceControl> = {}): ServiceContr
     create: async () => undefined,
     plan: async ({ service, action }) => fakeDeployPlan({ service, action }),
     start: async () => fakeDeployment({ state: 'running', outcome: null, endedAt: '', lastEvent: 0 }),
+    secrets: async () => ({ secrets: [] }),
+    recipients: async () => [],
+    labels: async () => ({}),
+    label: async (_, changes) =>
+      Object.fromEntries(Object.entries(changes).flatMap(([key, value]) => (value === null ? [] : [[key, value]]))),
     ...change,
   };
 }

@@ -1,6 +1,7 @@
 /** A fake environment for one command or tool: captured output, a fake clock, and a scripted cluster. */
 import type { Control } from '../../cluster/control/control-api.ts';
 import { ClusterError } from '../../errors.ts';
+import { endpointsOf } from '../../grpc/endpoints.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Context, Output, OutputFailure } from '../context.ts';
 import type { Session } from '../session.ts';
@@ -36,6 +37,7 @@ export function fakeSession(control: Partial<Control> = {}, change: Partial<Sess
   return {
     control: fullControl,
     services: fakeServices(),
+    endpoints: async () => endpointsOf(await fullControl.status()),
     watch: (id, after, signal) => fullControl.watch(id, after, signal),
     push: async () => ({ bytesTransferred: 5000 }),
     exec: async () => ({ exitCode: 0, signal: null, timedOut: false }),

@@ -93,14 +93,16 @@ export interface AgentServiceClient extends grpc.Client {
   listChanges(argument: _claudecluster_v1_ListRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * Returns a page of a service's log (LogQuery and LogPage in src/ports/services.ts). Roles: operator, deployer.
+   * Returns a page of a service's log (LogQuery and LogPage in src/ports/services.ts). Roles: operator, deployer,
+   * and an app-deployer of that service.
    */
   ReadServiceLog(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ReadServiceLog(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ReadServiceLog(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ReadServiceLog(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * Returns a page of a service's log (LogQuery and LogPage in src/ports/services.ts). Roles: operator, deployer.
+   * Returns a page of a service's log (LogQuery and LogPage in src/ports/services.ts). Roles: operator, deployer,
+   * and an app-deployer of that service.
    */
   readServiceLog(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   readServiceLog(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -180,7 +182,8 @@ export interface AgentServiceHandlers extends grpc.UntypedServiceImplementation 
   ListChanges: grpc.handleUnaryCall<_claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * Returns a page of a service's log (LogQuery and LogPage in src/ports/services.ts). Roles: operator, deployer.
+   * Returns a page of a service's log (LogQuery and LogPage in src/ports/services.ts). Roles: operator, deployer,
+   * and an app-deployer of that service.
    */
   ReadServiceLog: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   

@@ -30,6 +30,21 @@ export interface ClusterServiceClient extends grpc.Client {
   approveNode(argument: _claudecluster_v1_ApproveRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
+   * The request: {nodeId, changes}. A null value removes a label.
+   */
+  ChangeLabels(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ChangeLabels(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ChangeLabels(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ChangeLabels(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * The request: {nodeId, changes}. A null value removes a label.
+   */
+  changeLabels(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  changeLabels(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  changeLabels(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  changeLabels(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  /**
    * Changes membership: tokens for new nodes, removals. The document: src/members/client-requests.ts.
    */
   ChangeMembers(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -128,6 +143,32 @@ export interface ClusterServiceClient extends grpc.Client {
   getUpdate(argument: _claudecluster_v1_GetUpdateRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
+   * Names the leader, the voters and the hosts of the caller's services (src/grpc/endpoints.ts). It replaces GetStatus
+   * for the role app-deployer.
+   */
+  ListEndpoints(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListEndpoints(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListEndpoints(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListEndpoints(argument: _claudecluster_v1_StatusRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * Names the leader, the voters and the hosts of the caller's services (src/grpc/endpoints.ts). It replaces GetStatus
+   * for the role app-deployer.
+   */
+  listEndpoints(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listEndpoints(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listEndpoints(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listEndpoints(argument: _claudecluster_v1_StatusRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  ListLabels(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListLabels(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListLabels(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListLabels(argument: _claudecluster_v1_StatusRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listLabels(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listLabels(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listLabels(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listLabels(argument: _claudecluster_v1_StatusRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  /**
    * Lists notifications, newest first.
    */
   ListNotices(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -142,6 +183,21 @@ export interface ClusterServiceClient extends grpc.Client {
   listNotices(argument: _claudecluster_v1_ListRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   listNotices(argument: _claudecluster_v1_ListRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
+  /**
+   * Lists the public keys of the hosts that a client encrypts a secret for. The request: {service, hosts?}.
+   */
+  ListRecipients(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListRecipients(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListRecipients(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListRecipients(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * Lists the public keys of the hosts that a client encrypts a secret for. The request: {service, hosts?}.
+   */
+  listRecipients(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listRecipients(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listRecipients(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listRecipients(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
   ListReleases(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ListReleases(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ListReleases(argument: _claudecluster_v1_ListRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -150,6 +206,21 @@ export interface ClusterServiceClient extends grpc.Client {
   listReleases(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   listReleases(argument: _claudecluster_v1_ListRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   listReleases(argument: _claudecluster_v1_ListRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  /**
+   * Lists the names of a service's secrets. No call returns their values.
+   */
+  ListSecrets(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListSecrets(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListSecrets(argument: _claudecluster_v1_ServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListSecrets(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * Lists the names of a service's secrets. No call returns their values.
+   */
+  listSecrets(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listSecrets(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listSecrets(argument: _claudecluster_v1_ServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listSecrets(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
    * Services, from protocol 3. The documents: src/cluster/deployments/service-api.ts. WatchUpdate, GetUpdate and
@@ -296,6 +367,11 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   ApproveNode: grpc.handleUnaryCall<_claudecluster_v1_ApproveRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
+   * The request: {nodeId, changes}. A null value removes a label.
+   */
+  ChangeLabels: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
+  
+  /**
    * Changes membership: tokens for new nodes, removals. The document: src/members/client-requests.ts.
    */
   ChangeMembers: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
@@ -325,11 +401,29 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   GetUpdate: grpc.handleUnaryCall<_claudecluster_v1_GetUpdateRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
+   * Names the leader, the voters and the hosts of the caller's services (src/grpc/endpoints.ts). It replaces GetStatus
+   * for the role app-deployer.
+   */
+  ListEndpoints: grpc.handleUnaryCall<_claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentInput>;
+  
+  ListLabels: grpc.handleUnaryCall<_claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentInput>;
+  
+  /**
    * Lists notifications, newest first.
    */
   ListNotices: grpc.handleUnaryCall<_claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentInput>;
   
+  /**
+   * Lists the public keys of the hosts that a client encrypts a secret for. The request: {service, hosts?}.
+   */
+  ListRecipients: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
+  
   ListReleases: grpc.handleUnaryCall<_claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentInput>;
+  
+  /**
+   * Lists the names of a service's secrets. No call returns their values.
+   */
+  ListSecrets: grpc.handleUnaryCall<_claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
    * Services, from protocol 3. The documents: src/cluster/deployments/service-api.ts. WatchUpdate, GetUpdate and
@@ -382,6 +476,7 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
 
 export interface ClusterServiceDefinition extends grpc.ServiceDefinition {
   ApproveNode: MethodDefinition<_claudecluster_v1_ApproveRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ApproveRequestMessage, _claudecluster_v1_DocumentMessage>
+  ChangeLabels: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ChangeMembers: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ChangeNotices: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   CheckCertificate: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
@@ -390,8 +485,12 @@ export interface ClusterServiceDefinition extends grpc.ServiceDefinition {
   GetService: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
   GetStatus: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
   GetUpdate: MethodDefinition<_claudecluster_v1_GetUpdateRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_GetUpdateRequestMessage, _claudecluster_v1_DocumentMessage>
+  ListEndpoints: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
+  ListLabels: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
   ListNotices: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
+  ListRecipients: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ListReleases: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
+  ListSecrets: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
   ListServices: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
   ListUpdates: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
   OpenSession: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>

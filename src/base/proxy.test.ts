@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { proxyFor } from './webhooks.ts';
+import { proxyFor } from './proxy.ts';
 
 const both = { http_proxy: 'http://plain.example:3128', HTTPS_PROXY: 'secure.example:8080' };
 
