@@ -8,7 +8,7 @@ import { ClusterError } from '../../errors.ts';
 import { daemonUnit, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { showUnit, systemctl } from '../../host/managers/systemd/systemctl.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { servicePaths, servicesOf } from '../../services/systemd/paths.ts';
+import { readyUnit, servicePaths, servicesOf } from '../../services/systemd/paths.ts';
 
 /** Allows time for a daemon that stops without a quorum. */
 const stopMs = 60_000;
@@ -56,6 +56,8 @@ export async function archiveNode(paths: HostPaths, clock: Clock, why: string): 
   renameSync(paths.own, archiveDir);
   rmSync(paths.nodeConfig, { force: true });
   await promisify(execFile)('systemd-tmpfiles', ['--create', 'claudecluster.conf']);
+  // The readiness server would keep answering from the archive. An older package does not have it.
+  await systemctl(['stop', readyUnit]).catch(() => '');
   return archiveDir;
 }
 

@@ -4,6 +4,9 @@
  * - started, ended: what systemd did
  * - requested: the current stop is ours
  * - marked: the release last announced in the journal
+ * - held: the port that systemd holds for the service
+ * - job, job-stopped: the job whose result is not recorded yet, and the last one that we stopped
+ * - unit: the adopted unit that runs the service
  */
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
@@ -20,10 +23,16 @@ export interface UnitStart {
   exit: ServiceExit | null;
 }
 
-export const eventFile = (events: string, name: 'plan' | 'started' | 'ended' | 'requested' | 'marked'): string =>
-  join(events, name);
+type EventName = 'plan' | 'started' | 'ended' | 'requested' | 'marked' | 'held' | 'job' | 'job-stopped' | 'unit';
+
+export const eventFile = (events: string, name: EventName): string => join(events, name);
 
 const wordsOf = (path: string): string[] => (readTextOrNull(path) ?? '').trim().split(' ');
+
+/** The first word of the file, or '' if it is missing. */
+export const readEvent = (events: string, name: EventName): string => wordsOf(eventFile(events, name))[0] ?? '';
+
+export const readHeldPort = (events: string): number | null => Number(readEvent(events, 'held')) || null;
 
 export const parseUid = (text = ''): number | null => (/^\d+$/.test(text) ? Number(text) : null);
 

@@ -4,6 +4,7 @@
  * - paths.ts, events.ts, request.ts: what the daemon, root's programs and the package's scripts share
  * - unit.ts: the guard's connection to systemd
  * - launch.ts: the environment and the program of a service
+ * - credentials.ts, jobs.ts: its decrypted secrets, and its jobs
  * - logs.ts, journal.ts: its log
  * - listeners.ts: its ports
  * - programs/, on-demand.ts: the package's programs
@@ -19,14 +20,17 @@ import { asClusterError } from '../../errors.ts';
 import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from '../../host/managers/systemd/helper-client.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { LogPage } from '../../ports/services.ts';
+import type { JobStatus, LogPage } from '../../ports/services.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
 import { removeTree } from '../../release/tree.ts';
+import { withAdoptedUnits } from '../adopt/host.ts';
 import { createServiceInbox } from '../base.ts';
+import { hasData } from '../data.ts';
 import { readProcess, specOf } from '../guard/files.ts';
+import { jobId } from '../guard/jobs.ts';
 import { describeExit } from '../guard/start.ts';
 import type { ServiceHost, ServiceProcess } from '../service-host.ts';
-import { eventFile, readUnitStart } from './events.ts';
+import { eventFile, readEvent, readHeldPort, readUnitStart } from './events.ts';
 import { findListener } from './listeners.ts';
 import { callOnDemand } from './on-demand.ts';
 import { logsSocket, queueUnit, type ServicePaths, servicePaths, servicesOf, serviceUnit } from './paths.ts';
@@ -44,6 +48,8 @@ const workMs = 900_000;
 /** The time that systemd may take to start a program on a busy host. */
 const startMs = 5_000;
 const logsTimeoutMs = 30_000;
+/** Each question about a job starts a root program, so an answer about a running one is reused for this time. */
+const jobStatusMs = 2_000;
 
 /** The check's server runs as the service, so its answer is untrusted. */
 const checkResponse = z.object({ answer: z.object({ failure: z.string().max(300) }) });
@@ -55,7 +61,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
   const send = createSender(deps);
   const names = (): string[] =>
     existsSync(servicesOf(host.base)) ? readdirSync(servicesOf(host.base)).filter(isServiceName) : [];
-  return {
+  const packaged: ServiceHost = {
     names,
     baseOf: (name) => of(name).base,
     runDirOf: (name) => of(name).runDir,
@@ -79,7 +85,8 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         renameSync(`${path}.new`, path);
       });
     },
-    listener: async (name, port) => findListener('/proc/net', readUnitStart(of(name).events)?.uid ?? null, port),
+    listener: async (name, port) =>
+      findListener('/proc/net', readUnitStart(of(name).events)?.uid ?? null, port, readHeldPort(of(name).events)),
     async execCheck(name, timeoutMs) {
       if (readUnitStart(of(name).events)?.exit !== null) return 'the service is not running';
       const response = await callOnDemand(
@@ -93,7 +100,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       return failure && `the check failed: ${failure}`;
     },
     async facts(name, requires) {
-      const { envFile } = of(name);
+      const { base, envFile } = of(name);
       // Only root can read the file.
       const set: VariablesAnswer = isAbsent(envFile)
         ? { names: [], problem: '' }
@@ -105,10 +112,35 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         envProblem: set.problem,
         assignsPorts: false,
         diskAvailableBytes: Math.max(0, space.freeBytes - space.reserveBytes),
+        ...(hasData(base) && (await send<{ data: string[] }>(of(name), { verb: 'data' }))),
       };
     },
     logs: async (query) =>
       readAnswer<LogPage>(await callOnDemand(logsSocket(host), 'claudecluster-logs', query, logsTimeoutMs)),
+    job: createJobReader(deps, send),
+    secrets(name, verb, request) {
+      // Root refuses other fields, such as the caller's epoch.
+      const { sealed, publicKey } = request as Record<string, unknown>;
+      return send(of(name), { verb, sealed, publicKey } as QueueRequest);
+    },
+  };
+  return withAdoptedUnits(packaged, host);
+}
+
+function createJobReader(
+  { paths: host, clock }: SystemdHostDeps,
+  send: ReturnType<typeof createSender>,
+): ServiceHost['job'] {
+  const running = new Map<string, { id: string; status: JobStatus; untilMs: number }>();
+  return async (name, updateId, kind) => {
+    const paths = servicePaths(host, name);
+    const id = jobId(updateId, kind);
+    const last = running.get(name);
+    if (last?.id === id && clock.nowMs() < last.untilMs && readEvent(paths.events, 'job') === id) return last.status;
+    const status = await send<JobStatus>(paths, { verb: 'job', updateId, kind });
+    if (status.state === 'running') running.set(name, { id, status, untilMs: clock.nowMs() + jobStatusMs });
+    else running.delete(name);
+    return status;
   };
 }
 
@@ -176,6 +208,8 @@ function currentProcess(
       why: '',
       startedAtMs,
       port: specOf(base, release)?.port ?? null,
+      // It has the credential that the guard wrote last.
+      ...(latest?.secrets && { secrets: latest.secrets }),
     };
   }
   if (latest?.state !== 'running') return latest;

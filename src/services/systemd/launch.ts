@@ -4,8 +4,12 @@ import { join, resolve } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { readSpec } from '../spec.ts';
-import { serviceEnvironment } from '../supervisor/launch.ts';
+import { createData } from '../data.ts';
+import { readEnvFile } from '../env-file.ts';
+import { serviceEnvironment } from '../environment.ts';
+import { readRevisions } from '../guard/files.ts';
+import { expandArgv, readSpec } from '../spec.ts';
+import { readCredential } from './credentials.ts';
 import { readUnitStart } from './events.ts';
 import { servicePaths } from './paths.ts';
 
@@ -13,20 +17,43 @@ export interface Launch {
   cwd: string;
   spec: ServiceSpec;
   env: Record<string, string>;
+  secrets: Record<string, string>;
 }
 
-/** Reads the release that the guard selected, and builds its environment. Throws if it cannot be run. */
-export function readLaunch(host: HostPaths, name: string): Launch {
+/**
+ * Reads the release of this unit's job, or the one that the guard selected. Creates its data directories, and builds its
+ * environment from that of the unit. Throws if it cannot be run.
+ */
+export function prepareLaunch(host: HostPaths, name: string, unitEnv = process.env as Record<string, string>): Launch {
   const { base, events } = servicePaths(host, name);
+  const { STATE_DIRECTORY: state = '', CREDENTIALS_DIRECTORY: credentials = '/nonexistent' } = unitEnv;
+  const { secrets = {}, revision = '', job } = readCredential(credentials);
   const start = readUnitStart(events);
-  const cwd = start === null ? nodePaths(base).dist : join(nodePaths(base).releases, start.release);
+  const release = (job ?? start)?.release;
+  const cwd = release === undefined ? nodePaths(base).dist : join(nodePaths(base).releases, release);
   const spec = readSpec(cwd);
   if (spec === null) throw new Error(`no release of ${name} is deployed on this host`);
-  const { STATE_DIRECTORY: state = '', CREDENTIALS_DIRECTORY: credentials = '/nonexistent' } = process.env;
-  const env = serviceEnvironment({ state, envFile: join(credentials, 'env') }, spec, spec.port);
+  const unguarded = job === undefined && start?.incarnation === start?.invocation;
+  if (unguarded && revision !== readRevisions(base).installed)
+    throw new Error(`the secrets of ${name} were not decrypted; see journalctl -u claudecluster-start@${name}`);
+  const envFile = join(credentials, 'env');
+  const env = serviceEnvironment({ state, envFile }, spec, spec.port, secrets);
   // Of the package's programs, a service needs only Node.js, and only if the host has none.
   const path = [...(env.PATH ?? '').split(':').filter((dir) => dir !== host.package), join(host.package, 'bin')];
-  return { cwd, spec, env: { ...(process.env as Record<string, string>), ...env, PATH: path.join(':') } };
+  // The job of an adopted service has the directory and the variables of its unit.
+  const { CLAUDECLUSTER_CODE: code } = unitEnv;
+  if (code !== undefined)
+    return { cwd: code, spec, secrets, env: { ...env, ...unitEnv, ...readEnvFile(envFile).values, ...secrets } };
+  createData(state, spec);
+  return { cwd, spec, secrets, env: { ...unitEnv, ...env, PATH: path.join(':') } };
+}
+
+/** Expands a command of the release. Throws if its program cannot be started. */
+export function resolveCommand(command: string[], { cwd, env }: Launch): string[] {
+  const argv = expandArgv(command, env);
+  const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
+  if (why !== '') throw new Error(`cannot run ${command[0]}: ${why}`);
+  return argv;
 }
 
 const isInHome = (path: string): boolean => /^(\/home|\/root|~)\//.test(path);

@@ -7,7 +7,7 @@ import { isBuildHash } from '../../base/build-hash.ts';
 import { readTextOrNull } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import type { LogLine, LogPage, LogQuery } from '../../ports/services.ts';
-import { eventFile, parseUid } from './events.ts';
+import { eventFile, parseUid, readEvent } from './events.ts';
 import { isBefore, isCursor, type Journal, type JournalEntry, textOf } from './journal.ts';
 import { checkUnit, serviceUnit } from './paths.ts';
 
@@ -26,6 +26,8 @@ export interface LogSource {
   events: string;
   /** The wall clock, in ms. */
   nowMs: number;
+  /** Hides secrets in a line. */
+  mask?(text: string): string;
 }
 
 const pageBytesMax = 1_000_000;
@@ -44,8 +46,8 @@ export function readServiceLog(source: LogSource, query: LogQuery): LogPage {
   const page: LogPage = { lines: [], cursor: cursor || beginning, more: false };
   let bytes = 0;
   let previous = '';
-  for (const { entry, span } of scan(source.journal, service, spans, { reverse, after, count: limit + 2 })) {
-    const line = lineOf(entry, span);
+  for (const { entry, span } of scan(source, service, spans, { reverse, after, count: limit + 2 })) {
+    const line = lineOf(entry, span, source.mask);
     const tooOld = Date.parse(line.at) < source.nowMs - sinceMs;
     bytes += Buffer.byteLength(JSON.stringify(line)) + 1;
     const full = page.lines.length >= limit || bytes > pageBytesMax;
@@ -70,9 +72,9 @@ function parseCursor(cursor = ''): { reverse: boolean; after: string | undefined
   return { reverse, after };
 }
 
-function lineOf({ fields }: JournalEntry, { release, version }: Span): LogLine {
+function lineOf({ fields }: JournalEntry, { release, version }: Span, mask = (text: string) => text): LogLine {
   const at = new Date(Number(fields.__REALTIME_TIMESTAMP) / 1_000).toISOString();
-  return { at, release, version, text: textOf(fields.MESSAGE).slice(0, lineLengthMax) };
+  return { at, release, version, text: mask(textOf(fields.MESSAGE)).slice(0, lineLengthMax) };
 }
 
 /** Returns the spans, oldest first. The first one covers the lines whose mark the journal has already deleted. */
@@ -90,7 +92,7 @@ function readSpans({ journal, events }: LogSource, service: string): Span[] {
 
 /** Yields the service's entries within the spans. It reads `count` at a time, and jumps over the gaps between spans. */
 function* scan(
-  journal: Journal,
+  { journal, events }: LogSource,
   service: string,
   spans: Span[],
   { reverse, after, count }: { reverse: boolean; after: string | undefined; count: number },
@@ -99,7 +101,8 @@ function* scan(
   const precedes = (one: string | undefined, other: string | undefined): boolean =>
     one !== undefined && other !== undefined && (reverse ? isBefore(other, one) : isBefore(one, other));
   const left = (reverse ? spans.toReversed() : spans).filter((span) => !precedes(span[far], after));
-  const matches = matchesOf(service, left);
+  const units = [serviceUnit(service), checkUnit(service), readEvent(events, 'unit')].filter(Boolean);
+  const matches = matchesOf(service, units, left);
   for (let position = after; left[0] !== undefined; ) {
     const from = position === undefined || precedes(position, left[0][near]) ? left[0][near] : position;
     const { entries, cut } = journal({ matches, from, reverse, count });
@@ -108,22 +111,20 @@ function* scan(
       position = entry.cursor;
       while (precedes(left[0]?.[far], position)) left.shift();
       const span = left.at(0);
-      if (span !== undefined && !precedes(position, span[near]) && isOwn(entry, service, span)) yield { entry, span };
+      if (span !== undefined && !precedes(position, span[near]) && isOwn(entry, units, span)) yield { entry, span };
     }
     if (fresh.length === 0 || (!cut && entries.length < count)) return;
   }
 }
 
-const unitsOf = (service: string): string[] => [serviceUnit(service), checkUnit(service)];
-
 /** The journal records no unit for a process that exits right after it writes. Its user still identifies it. */
-function matchesOf(service: string, spans: Span[]): string[] {
+function matchesOf(service: string, units: string[], spans: Span[]): string[] {
   const users = [...new Set(spans.flatMap(({ uid }) => (uid === null ? [] : `_UID=${uid}`)))];
   const byUser = users.length === 0 ? [] : ['+', `SYSLOG_IDENTIFIER=ccs-${service}`, ...users];
-  return [...unitsOf(service).map((unit) => `_SYSTEMD_UNIT=${unit}`), ...byUser];
+  return [...units.map((unit) => `_SYSTEMD_UNIT=${unit}`), ...byUser];
 }
 
-function isOwn({ fields }: JournalEntry, service: string, { uid }: Span): boolean {
+function isOwn({ fields }: JournalEntry, units: string[], { uid }: Span): boolean {
   if (fields._SYSTEMD_UNIT === undefined) return fields._UID === String(uid);
-  return unitsOf(service).includes(textOf(fields._SYSTEMD_UNIT)) && fields.CLAUDECLUSTER_MARK === undefined;
+  return units.includes(textOf(fields._SYSTEMD_UNIT)) && fields.CLAUDECLUSTER_MARK === undefined;
 }

@@ -7,8 +7,8 @@ const idleMs = 60_000;
 const connectionMs = 600_000;
 const responseLengthMax = 2 << 20;
 
-/** Serves the socket that systemd passed, and lets the process exit after a minute without a request. */
-export function serveOnDemand(handle: (request: unknown) => Promise<object>): void {
+/** Serves the socket that systemd passed. Without `stay`, it lets the process exit after a minute without a request. */
+export function serveOnDemand(handle: (request: unknown) => Promise<object>, { stay = false } = {}): void {
   const respond = async (line: string): Promise<string> => {
     try {
       return JSON.stringify({ answer: await handle(JSON.parse(line)) });
@@ -17,10 +17,10 @@ export function serveOnDemand(handle: (request: unknown) => Promise<object>): vo
     }
   };
   const server = createServer((socket) => {
-    idle.refresh();
+    idle?.refresh();
     answerLine(socket, respond, connectionMs);
   });
-  const idle = setTimeout(() => server.close(), idleMs);
+  const idle = stay ? null : setTimeout(() => server.close(), idleMs);
   server.listen({ fd: 3 });
 }
 

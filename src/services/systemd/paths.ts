@@ -21,6 +21,15 @@ export interface ServicePaths {
   openMark: string;
   checkSocket: string;
   dropIns: string;
+  portDropIns: string;
+  /** The state directory. Only root and the service can enter it. */
+  state: string;
+  /** The last lines of the latest job. The service's user writes it. */
+  jobOutput: string;
+  /** The directory of the decrypted secrets. Only root can reach it, and a reboot deletes it. */
+  secrets: string;
+  /** The values that the log reader hides. Only root and that reader can reach it. */
+  masks: string;
 }
 
 export const serviceUnit = (name: string): string => `claudecluster-service@${name}.service`;
@@ -28,7 +37,13 @@ export const checkUnit = (name: string): string => `claudecluster-check@${name}.
 export const startUnit = (name: string): string => `claudecluster-start@${name}.service`;
 export const queueUnit = (name: string): string => `claudecluster-queue@${name}.path`;
 export const watchUnit = (name: string): string => `claudecluster-watch@${name}.path`;
+export const portUnit = (name: string): string => `claudecluster-port@${name}.socket`;
+export const placeholderUnit = (name: string): string => `claudecluster-port@${name}.service`;
+export const jobUnit = (name: string): string => `claudecluster-job@${name}.service`;
+export const runJobUnit = (name: string): string => `claudecluster-run-job@${name}.service`;
+export const readyUnit = 'claudecluster-ready.service';
 
+export const hostKeyFile = ({ base }: HostPaths): string => join(base, 'secrets', 'host.key');
 export const servicesOf = (dir: string): string => join(dir, 'services');
 export const logsSocket = ({ run }: HostPaths): string => join(run, 'logs.sock');
 
@@ -47,5 +62,10 @@ export function servicePaths(host: HostPaths, name: string): ServicePaths {
     openMark: join(servicesOf(host.run), `${name}.open`),
     checkSocket: join(host.run, 'checks', `${name}.sock`),
     dropIns: join(dirname(host.dropIns), `${serviceUnit(name)}.d`),
+    portDropIns: join(dirname(host.dropIns), `${portUnit(name)}.d`),
+    state: join(dirname(host.base), 'private', 'claudecluster-services', name),
+    jobOutput: join(`${host.base}-services`, name, '.claudecluster-job.json'),
+    secrets: join(servicesOf(`${host.run}-secrets`), name),
+    masks: join(`${host.run}-secrets`, 'masks', name),
   };
 }

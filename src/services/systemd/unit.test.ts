@@ -1,4 +1,4 @@
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
@@ -6,11 +6,14 @@ import { switchLink } from '../../base/files.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { createServiceBase } from '../base.ts';
+import { jobId, jobStatus } from '../guard/jobs.ts';
 import { applyRequest } from '../guard/requests.ts';
 import { addServiceRelease } from '../testing/service-tree.ts';
+import { credentialFile } from './credentials.ts';
 import { eventFile } from './events.ts';
 import { createSystemdHost } from './host.ts';
-import { whyNotRunnable } from './launch.ts';
+import { readJobOutput } from './jobs.ts';
+import { prepareLaunch, whyNotRunnable } from './launch.ts';
 import { findListener } from './listeners.ts';
 import { servicePaths } from './paths.ts';
 import { parseQueueRequest } from './request.ts';
@@ -28,6 +31,7 @@ async function started(name: string, spec: Partial<ServiceSpec> = {}) {
   const release = addServiceRelease(paths.base, { name, ...spec });
   switchLink(join(paths.base, 'dist'), `releases/${release}`);
   const calls: string[] = [];
+  const unit = { properties: '' };
   const done = async (): Promise<void> => {};
   const guard = createSystemdGuard(
     host,
@@ -35,16 +39,17 @@ async function started(name: string, spec: Partial<ServiceSpec> = {}) {
     { verify: done, import: done, prune: done, removeAll: done },
     async ([verb = '']) => {
       calls.push(verb);
-      return 'MainPID=42\nActiveState=inactive\n';
+      return `MainPID=42 ActiveState=inactive ${unit.properties}`.replaceAll(' ', '\n');
     },
   );
   const prepare = () => prepareStart(guard, () => {});
   await prepare();
   const [incarnation] = readFileSync(eventFile(paths.events, 'plan'), 'utf8').split(' ');
-  const write = (file: 'started' | 'ended', text: string) => writeFileSync(eventFile(paths.events, file), `${text}\n`);
+  const write = (file: 'started' | 'ended' | 'held', text: string) =>
+    writeFileSync(eventFile(paths.events, file), `${text}\n`);
   write('started', `inv ${incarnation} ${release} 7`);
   const latest = () => createSystemdHost({ paths: host, clock: guard.clock }).process(name);
-  return { guard, calls, release, incarnation, prepare, write, latest };
+  return { guard, unit, calls, release, incarnation, prepare, write, latest };
 }
 
 it('the daemon sees how a service ended before the guard runs again', async () => {
@@ -98,11 +103,76 @@ it('a rollback before a start clears the start limit for the rollback target', a
   expect([latest()?.release, calls]).toEqual([good, ['reset-failed']]);
 });
 
+it('a held port stays open for the next start, and is freed for a release without `socket`', async () => {
+  const health = { kind: 'http', host: '127.0.0.1', port: null, path: '/' } as const;
+  const { guard, write, prepare, calls } = await started('held', { socket: true, port: 3000, health });
+  expect(calls.splice(0)).toEqual(['stop', 'daemon-reload', 'daemon-reload', 'start']);
+  write('held', '3000');
+  write('ended', 'inv itself exit-code exited 1');
+  await prepare();
+  expect(calls).toEqual([]);
+  switchLink(join(guard.base, 'dist'), `releases/${addServiceRelease(guard.base, { name: 'held', port: 3000 })}`);
+  await prepare();
+  expect(calls).toEqual(['stop', 'daemon-reload']);
+});
+
+it('secrets override the environment file, and a start without the guard refuses those of another revision', async () => {
+  const { guard, write, release } = await started('secret', { env: { A: 'env', B: 'env', C: 'env' } });
+  const dir = guard.paths.secrets;
+  writeFileSync(join(dir, 'env'), 'B=file\nC=file\n');
+  writeFileSync(join(dir, 'secrets'), JSON.stringify({ revision: 'a'.repeat(32), secrets: { C: 'secret' } }));
+  const launch = () => prepareLaunch(hostPaths(root), 'secret', { CREDENTIALS_DIRECTORY: dir });
+  expect(launch().env).toMatchObject({ A: 'env', B: 'file', C: 'secret' });
+  expect(statSync(credentialFile(guard.paths, 'service')).mode & 0o777).toBe(0o600);
+  write('started', `next next ${release} 7`);
+  expect(launch).toThrow(/were not decrypted/);
+});
+
+it.each([
+  ['queued', 'Job=7', 'running', /^$/],
+  ['ends-slowly', 'ActiveState=deactivating', 'running', /^$/],
+  ['succeeds', 'ActiveState=active', 'succeeded', /^$/],
+  ['fails', 'ActiveState=failed ExecMainCode=1 ExecMainStatus=3', 'failed', /exit code 3/],
+  ['segfaults', 'ActiveState=failed ExecMainCode=1 ExecMainStatus=139', 'failed', /SIGSEGV/],
+  ['interrupted', 'ActiveState=failed ExecMainCode=2 ExecMainStatus=9', 'unknown', /by hand/],
+  ['forgotten', 'Result=success ExecMainCode=1 ExecMainStatus=0', 'unknown', /by hand/],
+])('the job %s, whose unit has %s, is %s', async (name, properties, state, why) => {
+  const { guard, unit, release, calls } = await started(name, { releaseCommand: ['true'] });
+  await applyRequest(guard, {
+    verb: 'start-job',
+    updateId: 'd-1',
+    epoch: 1,
+    kind: 'releaseCommand',
+    release,
+    secrets: '',
+  });
+  expect(calls).toEqual(['stop', 'reset-failed', 'start']);
+  unit.properties = properties;
+  expect(await jobStatus(guard, 'd-1', 'releaseCommand')).toMatchObject({ state, why: expect.stringMatching(why) });
+  expect(existsSync(credentialFile(guard.paths, 'job'))).toBe(state === 'running');
+});
+
+it('root ignores the output of another job, and a link in its place', () => {
+  const paths = servicePaths(hostPaths(root), 'output');
+  const id = jobId('d-1', 'releaseCommand');
+  mkdirSync(dirname(paths.jobOutput), { recursive: true });
+  for (const path of [paths.jobOutput, join(root, 'elsewhere')])
+    writeFileSync(path, JSON.stringify({ id, lines: ['one', 2], lineCount: 2 }));
+  expect([id, 'other'].map((one) => readJobOutput(paths, one).lines)).toEqual([['one'], []]);
+  rmSync(paths.jobOutput);
+  symlinkSync(join(root, 'elsewhere'), paths.jobOutput);
+  expect(readJobOutput(paths, id).lines).toEqual([]);
+});
+
 it.each([
   { verb: 'constructor' },
   { verb: 'import' },
   { verb: 'import', release: '../x' },
   { verb: 'remove', service: 'other' },
+  { verb: 'remove', keepData: 'no' },
+  { verb: 'hostKey', keepData: true },
+  { verb: 'job', updateId: 'd-1', kind: 'run' },
+  { verb: 'storeSecrets', sealed: { revision: '../x', secrets: [] } },
   [],
 ])("a service's queue refuses %j", (request) =>
   expect(parseQueueRequest(JSON.stringify(request))).toBeTypeOf('string'),
@@ -116,11 +186,14 @@ it('a port belongs to the service only if no other user can answer its checks', 
     row('0100000A:0001', 8),
     row('0100000A:0002', 7),
     row('0100007F:0002', 8),
+    row('00000000:0004', 0),
     row('0100007F:0003', 7, '01'),
   ];
   writeFileSync(join(root, 'tcp'), `  sl  local_address rem_address   st\n${rows.join('')}`);
   expect([1, 2, 3].map((port) => findListener(root, 7, port).owner)).toEqual(['service', 'other', 'nobody']);
   expect(findListener(root, 7, 3).ownPorts).toEqual([1, 2]);
+  expect([4, 5, null].map((held) => findListener(root, 7, 4, held).owner)).toEqual(['service', 'other', 'other']);
+  expect(findListener(root, 7, 2, 2).owner).toBe('other');
 });
 
 it.each([

@@ -10,16 +10,27 @@ import { createHostDisk, type RootLog, rootClock } from '../../host/managers/sys
 import { type Systemctl, showUnit, systemctl } from '../../host/managers/systemd/systemctl.ts';
 import { writeDropIn } from '../../host/managers/systemd/unit-conf.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { linkData } from '../data.ts';
 import { envFacts } from '../env-file.ts';
 import type { ServiceGuardDeps, ServiceReleases, UnitFacts } from '../guard/deps.ts';
 import { readProcess } from '../guard/files.ts';
 import { openTrial } from '../guard/instance.ts';
 import { afterExit, beforeStart } from '../guard/start.ts';
-import { eventFile, formatPlan, readUnitStart } from './events.ts';
+import { writeCredential } from './credentials.ts';
+import { eventFile, formatPlan, readHeldPort, readUnitStart } from './events.ts';
+import { readJobOutput, settleJob, startJobUnit, stopJobUnit } from './jobs.ts';
 import { createJournal } from './journal.ts';
 import { findListener } from './listeners.ts';
 import { readServiceLog } from './logs.ts';
-import { type ServicePaths, serviceUnit, startUnit, watchUnit } from './paths.ts';
+import {
+  hostKeyFile,
+  placeholderUnit,
+  portUnit,
+  type ServicePaths,
+  serviceUnit,
+  startUnit,
+  watchUnit,
+} from './paths.ts';
 
 export interface SystemdGuard extends ServiceGuardDeps {
   paths: ServicePaths;
@@ -53,6 +64,7 @@ export function createSystemdGuard(
     paths,
     disk,
     releases,
+    keyFile: hostKeyFile(host),
     bootId: readBootId(),
     clock: rootClock,
     systemctl: run,
@@ -67,6 +79,12 @@ export function createSystemdGuard(
       // The owner of the daemon's directory is the daemon's user. Looking it up by name would start a process.
       readNote: () => readSmall(paths.note, statSync(host.own), noteBytesMax),
       facts: (spec) => readFacts(paths, spec),
+      jobs: {
+        start: (job) => startJobUnit(guard, job),
+        stop: (id) => stopJobUnit(guard, id),
+        isRunning: async (id) => (await settleJob(guard)) === id,
+        output: (id) => readJobOutput(paths, id),
+      },
     },
   };
   return guard;
@@ -79,7 +97,8 @@ function readFacts({ base, envFile, events }: ServicePaths, { requires, env, por
   quietly(() => {
     const uid = readUnitStart(events)?.uid ?? null;
     // This process has a private network. Process 1 has the host's.
-    if (port !== null && uid !== null) facts.portTaken = findListener('/proc/1/net', uid, port).owner === 'other';
+    if (port !== null && uid !== null)
+      facts.portTaken = findListener('/proc/1/net', uid, port, readHeldPort(events)).owner === 'other';
   });
   return facts;
 }
@@ -102,7 +121,7 @@ async function restart(guard: SystemdGuard): Promise<void> {
 }
 
 /** Keeps a late record of an exit from overwriting the next start. A stuck lock never prevents a start. */
-async function withProcessLock<T>({ paths, clock }: SystemdGuard, work: () => T): Promise<T> {
+export async function withProcessLock<T>({ paths, clock }: SystemdGuard, work: () => T): Promise<T> {
   const unlock = await takeCommandLock(join(paths.runDir, 'process.lock'), 'a start or an exit', clock, 2_000).catch(
     () => null,
   );
@@ -136,7 +155,7 @@ async function refresh(guard: SystemdGuard): Promise<void> {
   if (how === 'never-ran' && openTrial(guard.base) !== null) await restart(guard);
 }
 
-/** Runs before each start: records the last exit, runs the guard, and applies the limits of the selected release. */
+/** Runs before each start: records the last exit, runs the guard, and applies the settings of the selected release. */
 export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<void> {
   const { paths, disk, service } = guard;
   const last = readUnitStart(paths.events);
@@ -152,6 +171,11 @@ export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<v
     const next = beforeStart(guard);
     for (const name of ['started', 'ended', 'requested'] as const)
       rmSync(eventFile(paths.events, name), { force: true });
+    writeCredential(
+      guard,
+      'service',
+      next.run === null ? {} : { secrets: next.run.secrets, revision: readProcess(guard)?.secrets ?? '' },
+    );
     writeTextAtomic(eventFile(paths.events, 'plan'), formatPlan(next), disk);
     return next;
   });
@@ -159,8 +183,26 @@ export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<v
   for (const note of [...plan.notes, outcome]) log(note, { release: plan.release });
   // The trial's crashes must not use up the start of the rollback target (P3).
   if (wasOnTrial && openTrial(guard.base) === null) await clearStartLimit(guard);
-  const reload = (): Promise<string> => guard.systemctl(['daemon-reload']);
-  await writeDropIn({ dropIns: paths.dropIns, disk, reload }, plan.run === null ? '' : formatLimits(plan.run.spec));
+  await applySettings(guard, plan.run?.spec ?? null);
+}
+
+/** Sets the limits, holds or frees the port, and connects the data. `spec` is null if nothing runs. */
+async function applySettings(
+  { service, paths, disk, systemctl: run }: SystemdGuard,
+  spec: ServiceSpec | null,
+): Promise<void> {
+  const port = spec?.socket ? spec.port : null;
+  const held = readHeldPort(paths.events);
+  // systemd refuses to open a socket whose placeholder is still active.
+  if (held !== port) await run(['stop', ...(held === null ? [] : [portUnit(service)]), placeholderUnit(service)]);
+  const write = (dropIns: string, text: string): Promise<void> =>
+    writeDropIn({ dropIns, disk, reload: () => run(['daemon-reload']) }, text);
+  if (port !== null) await write(paths.portDropIns, `[Socket]\nListenStream=${port}\nEnvironment=PORT=${port}\n`);
+  const sockets = port === null ? '' : `[Service]\nSockets=${portUnit(service)}\n`;
+  await write(paths.dropIns, spec === null ? '' : formatLimits(spec) + sockets);
+  // If another program has the port, the launcher reports the failure in the service's log.
+  if (port !== null && held !== port) await run(['start', portUnit(service)]).catch(() => '');
+  if (spec?.data !== undefined) linkData(paths.base, paths.state);
 }
 
 /** The drop-in for a release, which has only numbers. It is '' if the template's defaults apply. */

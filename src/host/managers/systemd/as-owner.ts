@@ -61,8 +61,8 @@ export function openRegularFile(path: string, owner: Owner, otherUid = owner.uid
 }
 
 /** Reads a small file of `owner`. Throws like `openRegularFile`, and if the file is too large or has other hard links. */
-export function readSmall(path: string, owner: Owner, bytesMax: number): string {
-  const fd = openRegularFile(path, owner);
+export function readSmall(path: string, owner: Owner, bytesMax: number, otherUid = owner.uid): string {
+  const fd = openRegularFile(path, owner, otherUid);
   try {
     if (fstatSync(fd).nlink !== 1) throw new Error(`${path} has more than one hard link`);
     const buffer = Buffer.alloc(bytesMax + 1);

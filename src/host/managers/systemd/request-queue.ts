@@ -18,6 +18,8 @@ export interface QueueDeps<R extends Queued> {
   owner: Owner;
   disk: Disk;
   log: RootLog;
+  /** Default: `requestBytesMax`. */
+  bytesMax?: number;
   /** Returns the request, or the reason why it is invalid. */
   parse(text: string): R | string;
   work(request: R): Promise<object>;
@@ -47,13 +49,16 @@ export async function serveQueue<R extends Queued>(deps: QueueDeps<R>): Promise<
  * Reads and removes a request, so that one that crashes the helper cannot do so forever. Returns an error if it is
  * invalid.
  */
-function consumeRequest<R extends Queued>({ dir, owner, parse }: QueueDeps<R>, name: string): R | ClusterError {
+function consumeRequest<R extends Queued>(
+  { dir, owner, parse, bytesMax = requestBytesMax }: QueueDeps<R>,
+  name: string,
+): R | ClusterError {
   const path = join(dir, name);
   let text: string | null = null;
   let stale = '';
   let why = '';
   try {
-    text = readSmall(path, owner, requestBytesMax);
+    text = readSmall(path, owner, bytesMax);
     const { mtimeMs: writtenMs } = asOwner(owner, () => lstatSync(path));
     stale = whyStale({ writtenMs, nowMs: Date.now(), upMs: uptime() * 1_000 });
   } catch (error) {

@@ -36,10 +36,12 @@ describe('a unit of the package', () => {
     expect(sandbox('claudecluster-self-test@.service')).toEqual(sandbox('claudecluster-task@.service'));
   });
 
-  it("runs a health check with the service's user and sandbox", () => {
+  it("runs a health check and a job with the service's user and sandbox", () => {
     const sandbox = (unit: string): string[] => settings(unit).slice(settings(unit).indexOf('DynamicUser=yes'));
     expect(sandbox('claudecluster-check@.service')).toContain('User=ccs-%i');
     expect(sandbox('claudecluster-check@.service')).toEqual(sandbox('claudecluster-service@.service'));
+    expect(sandbox('claudecluster-job@.service')).toEqual(sandbox('claudecluster-service@.service'));
+    expect(textOf('claudecluster-job@.service')).not.toMatch(/^Exec\w+=\W*[+!]/m);
   });
 
   it("gives root's commands in a service's unit neither its environment nor its working directory", () => {

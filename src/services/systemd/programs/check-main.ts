@@ -2,24 +2,27 @@
 import { createTail } from '../../../base/process-output.ts';
 import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
 import { runTask } from '../../../host/tasks/run.ts';
+import { createMask } from '../../secrets/mask.ts';
 import { expandArgv } from '../../spec.ts';
-import { readLaunch, whyNotRunnable } from '../launch.ts';
+import { prepareLaunch, whyNotRunnable } from '../launch.ts';
 import { serveOnDemand } from '../on-demand.ts';
 
 let wasFailing = false;
 
 /** Returns '' or why the check failed. Viewers see that text, so the check's output goes only to the log, once per outage. */
 async function check(timeoutMs: number): Promise<string> {
-  const { cwd, spec, env } = readLaunch(hostPaths(), process.argv[2] ?? '');
+  const { cwd, spec, env, secrets } = prepareLaunch(hostPaths(), process.argv[2] ?? '');
   if (spec.health.kind !== 'exec') return 'the running release has no check command';
   const argv = expandArgv(spec.health.argv, env);
   const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
   if (why !== '') return `cannot be run: ${why}`.slice(0, 300);
-  const output = createTail(1_000);
+  // Secrets are masked before the output is shortened, so the tail has room for the longest one.
+  const output = createTail(128 * 1024);
+  const mask = createMask(Object.values(secrets));
   const deps = { base: cwd, ownArgv: ['/usr/bin/claudecluster'], killAfterMs: 100 };
   const status = await runTask(deps, { argv, env, timeoutMs }, { onStdout: output.add, onStderr: output.add });
   const failing = status.exitCode !== 0 || status.timedOut;
-  const lines = failing && !wasFailing ? output.text().split('\n').filter(Boolean).slice(-5) : [];
+  const lines = failing && !wasFailing ? mask(output.text()).slice(-1_000).split('\n').filter(Boolean).slice(-5) : [];
   for (const line of lines) process.stdout.write(`health check: ${line}\n`);
   wasFailing = failing;
   if (!failing) return '';

@@ -1,11 +1,12 @@
 /**
  * Root's work on the releases of one service. Exit codes: 0 success, 1 failure (the reason is logged), 2 usage.
- * - `service-helper.js serve NAME` serves the pending requests.
+ * - `service-helper.js serve NAME` serves the pending requests, and records the result of a job that has ended.
  * - `service-helper.js watch NAME` watches the deadlines of the open trial.
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { ClusterError } from '../../../errors.ts';
 import { lookUpUser } from '../../../host/managers/systemd/as-owner.ts';
 import { daemonUser, hostPaths, receivingUser } from '../../../host/managers/systemd/host-paths.ts';
 import { importHostRelease } from '../../../host/managers/systemd/import-release.ts';
@@ -16,18 +17,23 @@ import { removeStale } from '../../../release/cleanup.ts';
 import { defaultPushBytesMax } from '../../../release/disk-space.ts';
 import { prune, removeDirectory } from '../../../release/prune.ts';
 import { releasePath, verifyRelease } from '../../../release/store.ts';
+import { admitRequest, withAdoption } from '../../adopt/guard.ts';
+import { dataRoot, hasData, listData } from '../../data.ts';
 import { readEnvFile } from '../../env-file.ts';
 import type { ServiceReleases } from '../../guard/deps.ts';
+import { jobStatus } from '../../guard/jobs.ts';
 import { applyRequest } from '../../guard/requests.ts';
+import { applySecretCommand } from '../../guard/secret-commands.ts';
 import { watchTrial } from '../../guard/watch.ts';
+import { settleJob } from '../jobs.ts';
 import { type ServicePaths, servicePaths, servicesOf } from '../paths.ts';
-import { parseQueueRequest, type QueueRequest, type VariablesAnswer } from '../request.ts';
+import { parseQueueRequest, type QueueRequest, queueRequestBytesMax, type VariablesAnswer } from '../request.ts';
 import { createSystemdGuard, type SystemdGuard } from '../unit.ts';
 
 const host = hostPaths();
 const log = createRootLog(host.nodeConfig, rootClock.wallIso);
 
-function createReleases({ name, base, inbox, events, runDir }: ServicePaths): ServiceReleases {
+function createReleases({ name, base, inbox, events, runDir, state }: ServicePaths): ServiceReleases {
   return {
     verify: (hash) => verifyRelease(base, hash),
     import(hash) {
@@ -41,7 +47,8 @@ function createReleases({ name, base, inbox, events, runDir }: ServicePaths): Se
       await prune(base, readReleaseRules(host.nodeConfig).keepReleases, protect);
       await removeStale(base);
     },
-    async removeAll() {
+    async removeAll(keepData) {
+      if (!keepData && hasData(base)) removeDataAsService(name, state);
       if (existsSync(base)) await removeDirectory(base);
       execFileSync(join(host.package, 'service-units'), ['close', name], { timeout: 30_000 });
       for (const dir of [events, runDir]) rmSync(dir, { recursive: true, force: true });
@@ -49,10 +56,35 @@ function createReleases({ name, base, inbox, events, runDir }: ServicePaths): Se
   };
 }
 
+function removeDataAsService(name: string, state: string): void {
+  const unit = `claudecluster-remove-data@${name}.service`;
+  try {
+    // The unit has the time limit.
+    execFileSync('systemctl', ['start', unit]);
+  } catch (cause) {
+    const next = `see journalctl -u ${unit}, or pass --keep-data`;
+    throw new ClusterError('disk', `cannot delete the data of ${name}`, { seen: dataRoot(state), next }, cause);
+  }
+}
+
 async function work(guard: SystemdGuard, request: QueueRequest): Promise<object> {
-  if (request.verb !== 'variables') return applyRequest(guard, request).then(() => ({}));
-  const { values, problem } = readEnvFile(guard.paths.envFile);
-  return { names: Object.keys(values).filter((name) => values[name] !== ''), problem } satisfies VariablesAnswer;
+  await admitRequest(guard, request);
+  switch (request.verb) {
+    case 'variables': {
+      const { values, problem } = readEnvFile(guard.paths.envFile);
+      return { names: Object.keys(values).filter((name) => values[name] !== ''), problem } satisfies VariablesAnswer;
+    }
+    case 'data':
+      return { data: listData(guard.paths.state) };
+    case 'job':
+      return jobStatus(guard, request.updateId, request.kind);
+    case 'hostKey':
+    case 'storeSecrets':
+    case 'shareSecrets':
+      return applySecretCommand(guard, request.verb, request);
+    default:
+      return applyRequest(guard, request).then(() => ({}));
+  }
 }
 
 async function main([command, name]: string[]): Promise<number> {
@@ -63,22 +95,20 @@ async function main([command, name]: string[]): Promise<number> {
   // Drop root's supplementary groups, so that they do not apply while acting as the daemon's user.
   process.setgroups?.([]);
   const paths = servicePaths(host, name);
-  const guard = createSystemdGuard(host, paths, createReleases(paths));
+  const guard = withAdoption(createSystemdGuard(host, paths, createReleases(paths)));
   if (command === 'watch') return watchTrial(guard, { log }).then(() => 0);
-  const queue = {
+  const served = await serveQueue<QueueRequest>({
     dir: paths.requests,
     run: servicesOf(host.run),
     owner: lookUpUser(daemonUser),
     disk: guard.disk,
     log,
-  };
-  return (await serveQueue<QueueRequest>({
-    ...queue,
+    bytesMax: queueRequestBytesMax,
     parse: parseQueueRequest,
     work: (request) => work(guard, request),
-  }))
-    ? 0
-    : 1;
+  });
+  await settleJob(guard);
+  return served ? 0 : 1;
 }
 
 main(process.argv.slice(2)).then(

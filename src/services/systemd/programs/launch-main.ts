@@ -1,8 +1,8 @@
 /** `service-launch.js NAME` replaces itself with the service's program. Exit code 127: that program cannot be run. */
 import { writeSync } from 'node:fs';
 import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
-import { expandArgv } from '../../spec.ts';
-import { readLaunch, whyNotRunnable } from '../launch.ts';
+import { prepareLaunch, resolveCommand } from '../launch.ts';
+import { portUnit } from '../paths.ts';
 
 /** The package's Node.js has it; the oldest one that a release supports does not. */
 interface Execve {
@@ -10,13 +10,18 @@ interface Execve {
 }
 
 try {
-  const { cwd, spec, env } = readLaunch(hostPaths(), process.argv[2] ?? '');
-  const argv = expandArgv(spec.run, env);
-  const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
-  if (why !== '') throw new Error(`cannot run ${spec.run[0]}: ${why}`);
+  const name = process.argv[2] ?? '';
+  const launch = prepareLaunch(hostPaths(), name);
+  const { cwd, spec, env } = launch;
+  const argv = resolveCommand(spec.run, launch);
+  const hasSocket = process.env.LISTEN_FDS !== undefined;
+  if (spec.socket && !hasSocket)
+    throw new Error(`systemd does not hold port ${spec.port}; see journalctl -u ${portUnit(name)}`);
+  // The script service-launch has moved the socket to standard input.
+  const script = hasSocket ? 'exec "$@" 3<&0 </dev/null' : 'exec "$@"';
   process.chdir(cwd);
   // Node.js aborts if execve fails, as for a binary of another architecture. The shell reports that in one line.
-  (process as unknown as Execve).execve('/bin/sh', ['sh', '-c', 'exec "$@"', 'claudecluster', ...argv], env);
+  (process as unknown as Execve).execve('/bin/sh', ['sh', '-c', script, 'claudecluster', ...argv], env);
 } catch (thrown) {
   writeSync(2, `${(thrown as Error).message}\n`);
   process.exitCode = 127;

@@ -3,6 +3,8 @@ import { ClusterError } from '../../../errors.ts';
 import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
 import type { LogQuery } from '../../../ports/services.ts';
 import { isCount, isText } from '../../../trial/trial-file.ts';
+import { createMask } from '../../secrets/mask.ts';
+import { readMasks } from '../credentials.ts';
 import { createJournal } from '../journal.ts';
 import { readServiceLog } from '../logs.ts';
 import { serveOnDemand } from '../on-demand.ts';
@@ -17,6 +19,9 @@ function isQuery(value: unknown): value is LogQuery {
 
 serveOnDemand(async (query) => {
   if (!isQuery(query)) throw new ClusterError('usage', 'invalid log query');
-  const { events } = servicePaths(hostPaths(), query.service);
-  return readServiceLog({ journal, events, nowMs: Date.now() }, query);
+  const paths = servicePaths(hostPaths(), query.service);
+  return readServiceLog(
+    { journal, events: paths.events, nowMs: Date.now(), mask: createMask(readMasks(paths)) },
+    query,
+  );
 });

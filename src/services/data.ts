@@ -1,0 +1,42 @@
+/**
+ * The `data` directories of a service. A release links each one to `<base>/shared`, which links to the state directory.
+ * The service controls that directory, so only its own user may create or delete anything there.
+ */
+import { lstatSync, mkdirSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { switchLink } from '../base/files.ts';
+import type { ServiceSpec } from '../ports/services.ts';
+import { sharedLink } from '../release/service-tree.ts';
+import { removeTree } from '../release/tree.ts';
+
+const listedMax = 64;
+
+/** It holds the data directories of all releases, apart from the service's other files. */
+export const dataRoot = (state: string): string => join(state, '.claudecluster-data');
+
+/** Whether any release in this base directory has had data directories. */
+export const hasData = (base: string): boolean =>
+  lstatSync(join(base, sharedLink), { throwIfNoEntry: false }) !== undefined;
+
+/** Connects a base directory to the data, unless it is connected. Throws errno errors. */
+export function linkData(base: string, state: string): void {
+  if (!hasData(base)) switchLink(join(base, sharedLink), dataRoot(state));
+}
+
+/** Creates the directories that are missing. Throws errno errors. */
+export function createData(state: string, { data = [] }: Pick<ServiceSpec, 'data'>): void {
+  for (const path of data) mkdirSync(join(dataRoot(state), path), { recursive: true });
+}
+
+/** The paths that `removeData` deletes, for display. Throws errno errors. */
+export function listData(state: string): string[] {
+  const root = dataRoot(state);
+  if (!lstatSync(root, { throwIfNoEntry: false })?.isDirectory()) return [];
+  const names = readdirSync(root).sort();
+  // The service chooses the names.
+  const printable = names.length <= listedMax && names.every((name) => /^[\w.@+-]+$/.test(name));
+  return printable ? names.map((name) => join(root, name)) : [root];
+}
+
+/** Follows no link. Throws errno errors. */
+export const removeData = (state: string): Promise<void> => removeTree(dataRoot(state));

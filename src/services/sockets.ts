@@ -1,0 +1,49 @@
+/** Reads the kernel's list of listening TCP sockets. */
+import { closeSync, openSync, readSync } from 'node:fs';
+import { join } from 'node:path';
+import { errno } from '../base/files.ts';
+
+export interface ListeningSocket {
+  /** In the kernel's hexadecimal form. */
+  address: string;
+  port: number;
+  /** The user that created it. */
+  uid: number;
+  inode: string;
+}
+
+/** `net` is a directory like /proc/net. Throws errno errors. */
+export function listeningSockets(net = '/proc/net'): ListeningSocket[] {
+  return ['tcp', 'tcp6']
+    .flatMap((table) => listeningRows(join(net, table)))
+    .map(({ 1: local = '', 7: uid, 9: inode = '' }) => {
+      const [address = '', hexPort = ''] = local.split(':');
+      return { address, port: Number.parseInt(hexPort, 16), uid: Number(uid), inode };
+    });
+}
+
+/** The kernel lists listeners first, so the connections of a busy host are never read. */
+function listeningRows(table: string): string[][] {
+  let fd: number;
+  try {
+    fd = openSync(table, 'r');
+  } catch (error) {
+    if (errno(error) === 'ENOENT') return []; // A host without IPv6.
+    throw error;
+  }
+  const rows: string[][] = [];
+  const buffer = Buffer.alloc(4096);
+  try {
+    for (let rest = '', length = readSync(fd, buffer); length > 0; length = readSync(fd, buffer)) {
+      const lines = (rest + buffer.toString('latin1', 0, length)).split('\n');
+      rest = lines.pop() ?? '';
+      for (const row of lines.map((line) => line.trim().split(/\s+/))) {
+        if (row[3] === '0A') rows.push(row);
+        else if (row[0] !== 'sl') return rows;
+      }
+    }
+    return rows;
+  } finally {
+    closeSync(fd);
+  }
+}

@@ -1,0 +1,76 @@
+/**
+ * `service-job.js NAME` runs the job in its credential, as the service's user. It masks the output, passes it to the
+ * journal, and keeps the last lines in a file. Its exit code is the job's, as a shell reports it.
+ */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { constants } from 'node:os';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { quietly, writeJsonAtomic } from '../../../base/files.ts';
+import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
+import { readLines } from '../../read-lines.ts';
+import { createMask } from '../../secrets/mask.ts';
+import { readCredential } from '../credentials.ts';
+import type { JobOutput } from '../jobs.ts';
+import { prepareLaunch, resolveCommand } from '../launch.ts';
+import { servicePaths } from '../paths.ts';
+
+const linesKept = 50;
+const lineLengthKept = 500;
+const saveEveryMs = 1_000;
+/** A process that the job left behind may keep its output open. */
+const lastOutputMs = 2_000;
+
+const name = process.argv[2] ?? '';
+const { job, secrets = {} } = readCredential(process.env.CREDENTIALS_DIRECTORY ?? '/nonexistent');
+const mask = createMask(Object.values(secrets));
+const output: JobOutput = { lines: [], lineCount: 0 };
+let savedCount = 0;
+let interrupted = false;
+
+function print(raw: string[]): void {
+  const lines = raw.map((line) => mask(line));
+  output.lines = [...output.lines, ...lines].slice(-linesKept).map((line) => line.slice(0, lineLengthKept));
+  output.lineCount += lines.length;
+  process.stdout.write(lines.map((line) => `${line}\n`).join(''));
+}
+
+function save(): void {
+  if (savedCount === output.lineCount) return;
+  savedCount = output.lineCount;
+  quietly(() => writeJsonAtomic(servicePaths(hostPaths(), name).jobOutput, { id: job?.id, ...output }));
+}
+
+async function run(): Promise<number> {
+  if (job === undefined) throw new Error('only a deployment starts a job');
+  const launch = prepareLaunch(hostPaths(), name);
+  const argv = resolveCommand(job.argv, launch);
+  // One stream keeps the order of the lines.
+  const child = spawn('/bin/sh', ['-c', 'exec "$@" 2>&1', 'claudecluster', ...argv], {
+    cwd: launch.cwd,
+    env: launch.env,
+    stdio: ['ignore', 'pipe', 'ignore'],
+  });
+  const read = readLines(child.stdout, print);
+  const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals];
+  await Promise.race([read, sleep(lastOutputMs)]);
+  return code ?? 128 + constants.signals[signal];
+}
+
+function finish(code: number): void {
+  save();
+  // A job that exits with 0 after SIGTERM may not have done its work.
+  if (interrupted) process.kill(process.pid, 'SIGKILL');
+  process.stdout.write('', () => process.exit(code));
+}
+
+// systemd signals the job too. Neither that nor a failure of the journal ends this process before the job.
+process.on('SIGTERM', () => {
+  interrupted = true;
+});
+process.stdout.on('error', () => {});
+setInterval(save, saveEveryMs);
+run().then(finish, (thrown: Error) => {
+  print([thrown.message]);
+  finish(127);
+});
