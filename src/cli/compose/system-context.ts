@@ -8,6 +8,7 @@ import { errno } from '../../base/files.ts';
 import { nodeCommandNice } from '../../base/priority.ts';
 import type { Context, Output, OutputFailure } from '../../front/context.ts';
 import { cleanOutput } from '../../front/render/text.ts';
+import { readPasted } from '../read-pasted.ts';
 import { readInput } from '../secret-input.ts';
 
 /** `exitProcess` exits the process on a second signal, for a user who does not want to wait for a graceful stop. */
@@ -29,7 +30,8 @@ export function systemContext(process: NodeJS.Process, exitProcess: (code: numbe
     program: [process.execPath, ...process.execArgv, bundle],
     canAsk: Boolean(process.stdin.isTTY && process.stdout.isTTY),
     ask: (question) => ask(process, question),
-    readInput: (prompt) => readInput(process.stdin, stderr, prompt),
+    readInput: (prompt, verbatim = false) =>
+      (verbatim && process.stdin.isTTY ? readPasted : readInput)(process.stdin, stderr, prompt),
     yieldToServices: () => setPriority(Math.max(nodeCommandNice, getPriority())),
     interrupts(second = 'leave') {
       ignoreSecond ||= second === 'ignore';
