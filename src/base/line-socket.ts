@@ -54,8 +54,9 @@ export async function serveLines(
   socketPath: string,
   handle: (line: string) => string | Promise<string>,
   idleMs = 5_000,
+  lengthMax = maxLine,
 ): Promise<LineServer> {
-  const bind = (): Promise<Bound> => bindTo(socketPath, (socket) => answerLine(socket, handle, idleMs));
+  const bind = (): Promise<Bound> => bindTo(socketPath, (socket) => answerLine(socket, handle, idleMs, lengthMax));
   const directory = dirname(socketPath);
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   let bound = await bind();
@@ -130,17 +131,23 @@ function listen(server: Server, path: string): Promise<void> {
 }
 
 /** Answers the one request of a connection. See `serveLines`. */
-export function answerLine(socket: Socket, handle: (line: string) => string | Promise<string>, idleMs: number): void {
+export function answerLine(
+  socket: Socket,
+  handle: (line: string) => string | Promise<string>,
+  idleMs: number,
+  lengthMax = maxLine,
+): void {
   socket.on('error', () => socket.destroy());
   socket.setTimeout(idleMs, () => socket.destroy());
-  onLine(socket, (line) => {
+  const respond = (line: string): void => {
     const response = handle(line);
     if (typeof response === 'string') return void socket.end(`${response}\n`);
     response.then(
       (text) => socket.end(`${text}\n`),
       () => socket.destroy(),
     );
-  });
+  };
+  onLine(socket, respond, lengthMax);
 }
 
 /** Sends one line to `socketPath` and returns the response line. Rejects if the connection fails or times out. */

@@ -6,7 +6,8 @@
 import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
-import { addressPattern } from '../base/address.ts';
+import { addressPattern, hostAndPort } from '../base/address.ts';
+import { inlineConfig, readInlineConfig } from '../base/inline-config.ts';
 import { decodeText, encodingOf, findPasteArtifact } from '../base/user-text.ts';
 import { lineOf, parseSettings } from '../base/yaml-file.ts';
 import { ClusterError } from '../errors.ts';
@@ -16,6 +17,10 @@ import { releaseRules } from '../release/signed/admit.ts';
 import { dropUnknownKeys } from './unknown-keys.ts';
 
 export const hostPort = z.string().regex(addressPattern, 'host:port');
+const fixedHostPort = hostPort.refine((address) => {
+  const { port } = hostAndPort(address);
+  return port >= 1 && port <= 65_535;
+}, 'host:port with a port from 1 to 65535');
 export const ms = z.int().positive();
 
 export const tlsSchema = z.strictObject({
@@ -167,6 +172,8 @@ const nodeConfigSchema = z.strictObject({
     .default({}),
   /** /metrics for Prometheus. Addresses other than loopback require a cluster certificate. Default: disabled. */
   metrics: z.strictObject({ listen: hostPort }).optional(),
+  /** Where load balancers ask whether a service is ready. It needs no login. Default: disabled. */
+  services: z.strictObject({ listen: fixedHostPort.optional() }).nullish(),
   /** Where a voter serves the page. */
   http: httpSchema.optional(),
   /** Lets a voter write to the store continuously, to measure gaps in its availability. */
@@ -193,6 +200,11 @@ const clientConfigSchema = z.strictObject({
   addresses: z.array(hostPort).min(1),
   /** The nodeIds that may answer at these addresses. Default: any node of the cluster. */
   nodes: z.array(nodeId).min(1).optional(),
+  /**
+   * Connect only to these addresses, through `https_proxy` if it is set. The voter that responds relays to the other
+   * nodes. Default: true for an app-deployer, otherwise false.
+   */
+  relay: z.boolean().optional(),
   tls: tlsSchema,
 });
 export type ClientConfig = z.infer<typeof clientConfigSchema> & { file: string; warnings: string[] };
@@ -206,7 +218,7 @@ interface Settings {
 function readSettings(file: string): Settings {
   let bytes: Buffer;
   try {
-    bytes = readFileSync(file);
+    bytes = file === inlineConfig ? readInlineConfig() : readFileSync(file);
   } catch (cause) {
     throw new ClusterError(
       'config',
@@ -350,7 +362,7 @@ export function etcdTlsPaths(config: Pick<NodeConfig, 'etcd' | 'tls'>): NodeConf
 
 /** Reads what a client needs from a client's or from a node's configuration. Throws ClusterError 'config'. */
 export function loadClientConfig(path: string): ClientConfig {
-  const file = resolve(path);
+  const file = path === inlineConfig ? path : resolve(path);
   const settings = readSettings(file);
   if ('nodeId' in settings.value) {
     const { nodeId, advertise, voters = [], voterIds, tls, warnings } = loadNodeConfig(file);

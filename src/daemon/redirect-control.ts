@@ -72,5 +72,9 @@ function redirectingControl(redirectError: () => ClusterError): Control & Servic
     list: refuse,
     show: refuse,
     create: refuse,
+    secrets: refuse,
+    recipients: refuse,
+    labels: refuse,
+    label: refuse,
   };
 }

@@ -13,6 +13,16 @@ describe('the instances in a heartbeat', () => {
     for (const junk of [null, 'x', [shop]]) expect(instancesSchema.parse(junk)).toEqual({});
   });
 
+  it('keep secrets, last resort and adoption, and count an unclear adoption as root', () => {
+    const adopted = { unit: 'shop.service', code: '/srv/shop', user: 'shop', asRoot: false, original: shop.release };
+    const full = { ...shop, secrets: 'ab'.repeat(16), lastResort: true, adopted };
+    const odd = { ...shop, secrets: 7, adopted: { ...adopted, asRoot: 'no', bypassed: 'x'.repeat(900) } };
+    expect(instancesSchema.parse({ full, odd })).toEqual({
+      full,
+      odd: { ...shop, adopted: { ...adopted, asRoot: true, bypassed: 'x'.repeat(400) } },
+    });
+  });
+
   it('fit the limit of the voter, and lose their reasons first', () => {
     expect(servicesField({}, maxReportBytes)).toEqual({});
     expect(servicesField(failing(200), maxReportBytes).services).toEqual(failing(200));

@@ -7,6 +7,15 @@ import type { InstanceSummary } from '../ports/services.ts';
 type Instances = Record<string, InstanceSummary>;
 
 const text = (length: number) => z.string().transform((value) => value.slice(0, length));
+const adoptionSchema = z.object({
+  unit: text(256),
+  code: text(512).catch(''),
+  user: text(64).catch(''),
+  /** In doubt, only operators deploy. */
+  asRoot: z.boolean().catch(true),
+  original: text(64).catch(''),
+  bypassed: text(400).exactOptional(),
+});
 const summarySchema = z.object({
   release: text(64),
   version: text(128).catch(''),
@@ -14,6 +23,9 @@ const summarySchema = z.object({
   reason: text(120).optional().catch(undefined),
   port: z.int().min(1).max(65_535).optional().catch(undefined),
   onTrial: z.literal(true).optional().catch(undefined),
+  secrets: text(64).optional().catch(undefined),
+  lastResort: z.literal(true).optional().catch(undefined),
+  adopted: adoptionSchema.optional().catch(undefined),
 });
 
 /** It never fails: an invalid entry must hide neither the node nor its other instances (P11). */
@@ -22,12 +34,15 @@ export const instancesSchema = z.unknown().transform((value): Instances => {
   for (const [name, entry] of typeof value === 'object' && value !== null ? Object.entries(value) : []) {
     const { data } = summarySchema.safeParse(entry);
     if (data === undefined || !isServiceName(name)) continue;
-    const { reason, port, onTrial, ...always } = data;
+    const { reason, port, onTrial, secrets, lastResort, adopted, ...always } = data;
     instances[name] = {
       ...always,
       ...(reason ? { reason } : {}),
       ...(port ? { port } : {}),
       ...(onTrial && { onTrial }),
+      ...(secrets ? { secrets } : {}),
+      ...(lastResort && { lastResort }),
+      ...(adopted && { adopted }),
     };
   }
   return instances;
@@ -61,8 +76,17 @@ export function runningServices(instances: Instances = {}): string[] {
 /**
  * Throws ClusterError 'refused' if the node runs services, because nothing would manage them after its removal.
  * @param others the nodes that could run the first service instead
+ * @param adopted those of the services that run under a unit of the host
  */
-export function refuseWithServices(nodeId: string, services: string[], others: string[]): void {
+export function refuseWithServices(nodeId: string, services: string[], others: string[], adopted: string[] = []): void {
+  if (adopted.length > 0) {
+    const commands = adopted.map((name) => `\`claudecluster services release-to-host ${name}\``).join(', ');
+    throw new ClusterError('refused', `${nodeId} still runs ${services.join(', ')}`, {
+      nodeId,
+      wanted: 'a node without adopted services',
+      next: `as root on ${nodeId}, run ${commands}; this restarts nothing`,
+    });
+  }
   const [first] = services;
   if (first === undefined) return;
   const hosts = others.length > 10 ? 'list the other nodes under `hosts`' : `set \`hosts: [${others.join(', ')}]\``;

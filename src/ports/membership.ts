@@ -1,5 +1,5 @@
 import type { ReleaseRef } from './releases.ts';
-import type { InstanceSummary } from './services.ts';
+import type { InstanceSummary, Labels } from './services.ts';
 
 export type NodeRole = 'voter' | 'worker';
 export type NodeStatus = 'active' | 'draining' | 'offline' | 'pending_approval';
@@ -61,6 +61,8 @@ export interface NodeInfo {
   clockAheadMs?: number;
   /** Its instances, by service. Absent if it has none or is offline, and in older releases. */
   services?: Record<string, InstanceSummary>;
+  /** Operators set them, and a node never reports them. Absent unless the reader has added them. */
+  labels?: Labels;
   protocol: { min: number; max: number };
 }
 

@@ -89,11 +89,22 @@ export async function up(ctx: Context, options: UpOptions): Promise<ExitCode> {
   });
   const { devPaths } = await import('../dev/layout.ts');
   const { config } = devPaths(dir);
+  const { readinessAddress } = await import('../../services/supervisor/ports.ts');
+  const nodes = cluster.nodes.map(({ nodeId, address, base }) => ({
+    nodeId,
+    address,
+    base,
+    readiness: readinessAddress(base),
+  }));
   if (options.json) {
-    const nodes = cluster.nodes.map(({ nodeId, address, base }) => ({ nodeId, address, base }));
     await jsonLine(ctx, { dir, config, nodes });
   } else {
-    const names = cluster.nodes.map(({ nodeId, address }) => `  ${nodeId}  ${address}\n`).join('');
+    const names = nodes
+      .map(
+        ({ nodeId, address, readiness }) =>
+          `  ${nodeId}  ${address}${readiness === null ? '' : `  readiness of services: http://${readiness}/ready/NAME`}\n`,
+      )
+      .join('');
     await ctx.stdout.write(
       `${cluster.nodes.length} nodes are healthy in ${dir}\n${names}\n` +
         `  export CLAUDECLUSTER_CONFIG=${shellWord(config)}\n  claudecluster status\n` +

@@ -1,6 +1,7 @@
 /** `dev up`: creates a local cluster if necessary, starts it, and waits until every node is healthy. */
 import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
+import { quietly } from '../../base/files.ts';
 import { shellWord } from '../../base/shell.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { findPrograms } from '../../daemon/etcd/find.ts';
@@ -8,6 +9,7 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Context } from '../../front/context.ts';
 import { formatDuration } from '../../front/duration.ts';
 import { resumeServices } from '../../services/supervisor/control.ts';
+import { assignPort, readinessClaim } from '../../services/supervisor/ports.ts';
 import { importHere } from '../compose/releases.ts';
 import { completeCertificates, createDevCluster, issueCertificates, readDevCluster } from './create.ts';
 import { claimDirectory, refuseForeignDirectory } from './directory.ts';
@@ -58,9 +60,10 @@ async function start(ctx: Context, cluster: DevCluster, request: UpRequest): Pro
   const running = await Promise.all(cluster.nodes.map(isSupervised));
   const env = withoutConfigVariable(ctx.env);
   const execPath = ctx.program[0] ?? process.execPath;
-  const started = cluster.nodes.flatMap((node, index) =>
-    running[index] ? [] : [startSupervisor(node, execPath, env)],
-  );
+  const ours = cluster.nodes.filter((_, index) => !running[index]);
+  // A daemon reads its readiness port at its start. Without one it still runs.
+  for (const { base } of ours) quietly(() => assignPort(base, readinessClaim, ctx.clock));
+  const started = ours.map((node) => startSupervisor(node, execPath, env));
   try {
     await untilHealthy(ctx, cluster, started, request);
     // A daemon of 0.4.0 does not know that its node has services.
@@ -70,7 +73,6 @@ async function start(ctx: Context, cluster: DevCluster, request: UpRequest): Pro
     const error = asClusterError(thrown);
     const logs = logTails(cluster.nodes, 15);
     // Stop only the nodes that this call started.
-    const ours = cluster.nodes.filter((_, index) => !running[index]);
     await stopNodes(ours, ctx.clock);
     if (!request.signal.aborted) await ctx.stderr.write(`${logs}\n`);
     throw error;

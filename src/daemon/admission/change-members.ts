@@ -45,7 +45,10 @@ export async function changeMembers(
     // An offline node reports no services, so it can always be removed. A revocation never waits for services.
     const nodes = (await deps.membership.getAllNodes()).filter((one) => one.status !== 'pending_approval');
     const others = nodes.map((one) => one.nodeId).filter((one) => one !== node);
-    refuseWithServices(node, runningServices(nodes.find((one) => one.nodeId === node)?.services), others);
+    const instances = nodes.find((one) => one.nodeId === node)?.services;
+    const running = runningServices(instances);
+    const adopted = running.filter((name) => instances?.[name]?.adopted !== undefined);
+    refuseWithServices(node, running, others, adopted);
     const removed = await removeNode(deps, request, by);
     await revokeNode(deps, { who: node, why: 'removed from the cluster', leaves: leavesItself(node, by) }, by);
     return { removed };

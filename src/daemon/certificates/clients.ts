@@ -51,13 +51,13 @@ export async function openPageSession(
 const dayMs = 86_400_000;
 
 /**
- * Reissues a client certificate with the current CA and the same name, role and expiry. Throws ClusterError 'denied',
+ * Reissues a client certificate with the current CA and the same name, rights and expiry. Throws ClusterError 'denied',
  * 'usage', 'unavailable'.
  */
 export async function renewClientCertificate(
   { store, clock, logger, data }: ClientCertificateDeps,
   { csr }: SessionRequest,
-  { role, name, fingerprint }: SessionOwner,
+  { role, name, fingerprint, services }: SessionOwner,
 ): Promise<SessionAnswer> {
   const endsMs = await expiryOfIssued(store, fingerprint);
   if (endsMs === null) {
@@ -68,7 +68,7 @@ export async function renewClientCertificate(
   }
   const { nodes } = readIssuingCas(data);
   const days = (endsMs - Date.parse(clock.wallIso())) / dayMs;
-  const { certPem } = await issueCert(nodes, { role: role as Role, name, days, csr });
+  const { certPem } = await issueCert(nodes, { role: role as Role, name, days, csr, services });
   await recordIssued(store, clock, name, certPem, { renews: fingerprint });
   logger.info({ name, role }, 'a certificate was renewed');
   return { certificate: certPem, ca: await trustedByClients(store, nodes) };

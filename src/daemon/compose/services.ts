@@ -1,8 +1,9 @@
 /** Assembles the services of a voter or worker: the host that runs them, their agent, and their transfers. */
 import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
+import { nodePaths } from '../../base/paths.ts';
 import { rshCommand } from '../../base/rsh-command.ts';
-import { ClusterError } from '../../errors.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
 import type { NodeServices } from '../../grpc/instance-service.ts';
 import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
@@ -11,8 +12,20 @@ import { probeLoopback } from '../../services/agent/checks.ts';
 import { heldError } from '../../services/agent/hold.ts';
 import { createServiceNode, type ServiceNode } from '../../services/agent/node.ts';
 import { createServiceTransfers } from '../../services/agent/releases.ts';
+import { watchDirectories } from '../../services/agent/watch-files.ts';
+import {
+  createRotationFiles,
+  installedAskedFile,
+  type RotationFiles,
+  rotationDirOf,
+  writeListen,
+} from '../../services/readiness/files.ts';
+import type { ServiceHost } from '../../services/service-host.ts';
 import { createSupervisedHost } from '../../services/supervisor/host.ts';
+import { supervisorPaths } from '../../services/supervisor/layout.ts';
+import { readinessAddress } from '../../services/supervisor/ports.ts';
 import { createSystemdHost } from '../../services/systemd/host.ts';
+import { servicePaths } from '../../services/systemd/paths.ts';
 import { isInstalled, type NodeConfig } from '../config.ts';
 import type { NodeContext } from './context.ts';
 import { transferOf } from './releases.ts';
@@ -33,6 +46,7 @@ export interface LocalServices extends Pick<ServiceNode, 'run' | 'summaries' | '
 }
 
 const cleanUpMs = 600_000;
+const rescanMs = 2_000;
 const servicesContract = 2;
 
 export function composeServices(
@@ -65,9 +79,19 @@ export function composeServices(
     releases,
     probe: probeLoopback,
     bootId: readBootId(),
+    rotationFiles: openRotationFiles({ config, logger }),
+    watch: watchDirectories((service) => stateDirsOf(config, host, service)),
   });
+  let scannedMs = clock.nowMs();
   return {
-    summaries: () => releases.withoutUploads(node.summaries()),
+    summaries() {
+      // Root adopts and releases services without the daemon. Looking at each heartbeat needs no timer.
+      if (isInstalled(config) && clock.nowMs() - scannedMs >= rescanMs) {
+        scannedMs = clock.nowMs();
+        node.rescan();
+      }
+      return releases.withoutUploads(node.summaries());
+    },
     heldBy: node.heldBy,
     async run(signal) {
       void node.run(signal);
@@ -98,6 +122,27 @@ export function composeServices(
       },
     }),
   };
+}
+
+/** Passes `services.listen` on to the readiness server. Returns undefined if it is off. */
+function openRotationFiles({ config, logger }: Pick<NodeContext, 'config' | 'logger'>): RotationFiles | undefined {
+  const dir = rotationDirOf(config.own);
+  const listen = config.services?.listen ?? (isInstalled(config) ? null : readinessAddress(config.base));
+  try {
+    writeListen(dir, listen);
+  } catch (thrown) {
+    const error = asClusterError(thrown).message;
+    logger.error({ dir, error }, 'cannot apply services.listen; make the disk writable and restart the daemon');
+  }
+  const askedFile = isInstalled(config) ? installedAskedFile(hostPaths()) : supervisorPaths(config.base).asked;
+  return listen === null ? undefined : createRotationFiles({ dir, askedFile, bootId: readBootId() });
+}
+
+/** Every start, exit and trial of a service changes one of these directories. */
+function stateDirsOf(config: NodeConfig, host: ServiceHost, service: string): string[] {
+  if (!isInstalled(config)) return [host.baseOf(service), nodePaths(host.baseOf(service)).run];
+  const { base, runDir, events } = servicePaths(hostPaths(), service);
+  return [base, runDir, events];
 }
 
 /** The package is read each time, because upgrading it does not restart the daemon. */

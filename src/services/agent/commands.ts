@@ -2,12 +2,13 @@
 import { ClusterError } from '../../errors.ts';
 import { admitEpoch, refuseStaleEpoch } from '../../host/epoch.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { Fenced, InstanceCommand, InstanceCommands } from '../../ports/services.ts';
+import type { Fenced, InstanceCommand, InstanceCommands, SecretCommands } from '../../ports/services.ts';
 import { emptyRelease } from '../base.ts';
 import { isStopped } from '../guard/files.ts';
 import type { HostRequest, ServiceHost } from '../service-host.ts';
 import { type HostHold, heldError, openTrialOf } from './hold.ts';
 import type { InstanceStatus, Monitor } from './monitor.ts';
+import type { InstanceRotation } from './rotation.ts';
 
 export type Handlers<C extends InstanceCommand = InstanceCommand> = {
   [K in C]: (
@@ -38,19 +39,13 @@ interface CommandParts {
 /** Added to `stop` and `ready` for the longest time that a restart holds the host. */
 const marginMs = 10_000;
 
-export function createChangeCommands(
-  deps: CommandDeps,
-  { hold, monitorOf, request }: CommandParts,
-): Handlers<'hold' | 'activate' | 'commit' | 'rollback' | 'operate' | 'remove'> {
-  const { nodeId, own, clock, host, storeEpoch } = deps;
+/** Both throw ClusterError for a command of a former leader (P6). */
+function createFences({ nodeId, own, storeEpoch, updateEnded }: CommandDeps) {
   const admit = (epoch: number): Promise<void> => admitEpoch({ base: own, nodeId, storeEpoch }, epoch);
-  /** The number of unanswered requests that need the hold. */
-  let pending = 0;
-
   /** The epoch alone does not stop a delayed command of the current leader. */
   const fence = async ({ updateId, epoch }: Fenced): Promise<void> => {
     await admit(epoch);
-    if (await deps.updateEnded(updateId)) {
+    if (await updateEnded(updateId)) {
       const next = `claudecluster updates show ${updateId}`;
       throw new ClusterError('refused', `deployment ${updateId} has ended`, {
         nodeId,
@@ -59,6 +54,55 @@ export function createChangeCommands(
       });
     }
     refuseStaleEpoch(own, epoch, nodeId);
+  };
+  return { admit, fence };
+}
+
+/** Jobs and stored secrets do not affect the running instance, so these commands need no host hold. */
+export function createUnheldCommands(
+  deps: CommandDeps,
+): Handlers<'startJob' | 'stopJob' | 'job' | keyof SecretCommands> {
+  const { nodeId, own, host } = deps;
+  const { admit, fence } = createFences(deps);
+  return {
+    async startJob(service, { updateId, epoch, kind, release, secrets }) {
+      await fence({ updateId, epoch });
+      await host.request(service, { verb: 'start-job', updateId, epoch, kind, release, secrets });
+      return null;
+    },
+    // It works without a quorum, and after the deployment has ended.
+    async stopJob(service, { updateId, epoch, kind }) {
+      refuseStaleEpoch(own, epoch, nodeId);
+      await host.request(service, { verb: 'stop-job', updateId, epoch, kind });
+      return null;
+    },
+    job: (service, { updateId, kind }) => host.job(service, updateId, kind),
+    hostKey: (service) => host.secrets(service, 'hostKey', {}),
+    async storeSecrets(service, { epoch, sealed }) {
+      await admit(epoch);
+      return host.secrets(service, 'storeSecrets', { sealed });
+    },
+    async shareSecrets(service, { epoch, sealed, publicKey }) {
+      await admit(epoch);
+      return host.secrets(service, 'shareSecrets', { sealed, publicKey });
+    },
+  };
+}
+
+export function createChangeCommands(
+  deps: CommandDeps,
+  { hold, monitorOf, request }: CommandParts,
+): Handlers<'hold' | 'activate' | 'commit' | 'rollback' | 'operate' | 'remove' | 'lastResort'> {
+  const { nodeId, own, clock, host } = deps;
+  const { admit, fence } = createFences(deps);
+  /** The number of unanswered requests that need the hold. */
+  let pending = 0;
+
+  const rotate = (service: string, change: (rotation: InstanceRotation, now: InstanceStatus) => void): void => {
+    const monitor = monitorOf(service);
+    if (monitor === undefined) return;
+    change(monitor.rotation, monitor.status());
+    monitor.status();
   };
 
   /** Keeps the hold until the instance has settled in an incarnation other than `replaces`. */
@@ -79,7 +123,7 @@ export function createChangeCommands(
     });
     pending += 1;
     try {
-      await request(service, change);
+      await whileDrained(monitorOf(service), change, () => request(service, change));
       return null;
     } catch (thrown) {
       failed = true;
@@ -93,19 +137,31 @@ export function createChangeCommands(
   const operations = new Map<string, { updateId: string; replaces: string | undefined }>();
 
   return {
-    async hold(service, { updateId, epoch, held }) {
+    async hold(service, { updateId, epoch, held, drainMs }) {
       if (held) {
         await fence({ updateId, epoch });
-        hold.take({ service, updateId });
+        hold.take({ service, updateId }, drainMs);
+        monitorOf(service)?.rotation.endDrain((drain) => drain.updateId !== updateId && !drain.used);
+        if (drainMs !== undefined)
+          rotate(service, (rotation, now) => rotation.beginDrain(updateId, drainMs, now.onTrial));
       } else {
         refuseStaleEpoch(own, epoch, nodeId);
         hold.release({ service, updateId });
+        rotate(service, (rotation) => rotation.endDrain((drain) => drain.updateId === updateId && !drain.used));
       }
       return null;
     },
-    async activate(service, { updateId, epoch, release, trialMs, healthTimeoutMs, bootsMax }) {
+    async lastResort(service, { epoch, on }) {
+      await admit(epoch);
+      rotate(service, (rotation) => {
+        rotation.lastResort = on;
+      });
+      return null;
+    },
+    async activate(service, { updateId, epoch, release, trialMs, healthTimeoutMs, bootsMax, secrets }) {
       await fence({ updateId, epoch });
-      return disrupt(service, { verb: 'activate', updateId, epoch, release, trialMs, healthTimeoutMs, bootsMax });
+      const trial = { release, trialMs, healthTimeoutMs, bootsMax, ...(secrets !== undefined && { secrets }) };
+      return disrupt(service, { verb: 'activate', updateId, epoch, ...trial });
     },
     async commit(service, { updateId, epoch, incarnation }) {
       const monitor = monitorOf(service);
@@ -113,6 +169,7 @@ export function createChangeCommands(
       await fence({ updateId, epoch });
       const now = monitor?.status();
       if (now?.onTrial) requireSoaked(nodeId, service, now, incarnation);
+      monitor?.rotation.endDrain((drain) => drain.updateId === updateId);
       await request(service, { verb: 'commit', updateId, epoch, incarnation });
       return null;
     },
@@ -125,6 +182,7 @@ export function createChangeCommands(
       if (trial && trial !== updateId) return null;
       const change = { verb: 'rollback', updateId, epoch } as const;
       if (trial === updateId && hold.deployment()?.updateId === updateId) return disrupt(service, change);
+      monitorOf(service)?.rotation.endDrain((drain) => drain.updateId === updateId && !drain.used);
       await request(service, change);
       return null;
     },
@@ -137,15 +195,36 @@ export function createChangeCommands(
       }
       return disrupt(service, { verb: action, updateId, epoch }, operations.get(service)?.replaces);
     },
-    async remove(service, { epoch }) {
+    async remove(service, { epoch, keepData }) {
       await admit(epoch);
       const holder = hold.deployment();
       if (holder?.service === service) throw heldError(nodeId, holder);
-      if (monitorOf(service) !== undefined) await request(service, { verb: 'remove' });
+      if (monitorOf(service) !== undefined) await request(service, { verb: 'remove', ...(keepData && { keepData }) });
       operations.delete(service);
       return null;
     },
   };
+}
+
+/** A drained process may pass its checks while it stops, so it stays out of rotation until it is replaced. */
+async function whileDrained(
+  monitor: Monitor | undefined,
+  change: HostRequest & Fenced,
+  work: () => Promise<void>,
+): Promise<void> {
+  const { verb, updateId } = change;
+  if (!monitor?.rotation.isDrainedBy(updateId)) return work();
+  const { rotation, status } = monitor;
+  const stopMs = status().spec?.stopMs ?? 0;
+  rotation.useDrain(updateId, Number.POSITIVE_INFINITY);
+  try {
+    await work();
+  } finally {
+    rotation.useDrain(updateId, stopMs + marginMs);
+    // An activation that began no trial stops nothing.
+    if (verb === 'activate' && !status().onTrial) rotation.endDrain((drain) => drain.updateId === updateId);
+    status();
+  }
 }
 
 /** P4. The empty release needs no checks and no soak. */

@@ -30,7 +30,7 @@ export interface HostHold {
   /** Ends a hold that is over. */
   expire(): void;
   /** Takes or renews the hold. Throws ClusterError 'unavailable', and queues the service. */
-  take(who: Holder): void;
+  take(who: Holder, drainMs?: number): void;
   /** Gives up an unused hold, and the place in the queue. */
   release(who: Holder): void;
   /** Keeps the place of a queued service. */
@@ -39,7 +39,7 @@ export interface HostHold {
   use(who: Holder, isOver: () => boolean): void;
 }
 
-const unusedMs = 30_000;
+export const unusedMs = 30_000;
 /** A queued service loses its place after this time without a call. */
 const placeMs = 10_000;
 /** A free host waits this long for the first service in the queue. */
@@ -81,7 +81,7 @@ export function createHostHold(deps: HostHoldDeps): HostHold {
   return {
     deployment,
     expire,
-    take(who) {
+    take(who, drainMs = 0) {
       const holder = deployment();
       // A service continues its own disruption: a fix or a revert must not wait for the broken release to settle.
       const continues = holder?.service === who.service && (isSame(holder, who) || deps.serviceOnTrial() === null);
@@ -89,7 +89,7 @@ export function createHostHold(deps: HostHoldDeps): HostHold {
       queue.delete(who.service);
       // A repeated or late request must not outlast the disruption that it was meant for.
       if (isSame(holder, who) && grant?.used !== false) return;
-      const untilMs = clock.nowMs() + unusedMs;
+      const untilMs = clock.nowMs() + drainMs + unusedMs;
       grant = { who, used: false, isOver: () => clock.nowMs() >= untilMs };
     },
     release(who) {

@@ -1,23 +1,23 @@
 /** Follows the health of one instance: closely while it starts or is on trial, and cheaply while it is idle. */
 import { asClusterError } from '../../errors.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { Logger } from '../../ports/logger.ts';
-import type { InstanceState, InstanceSummary, ServiceSpec } from '../../ports/services.ts';
+import type { Adoption, InstanceState, InstanceSummary, ServiceSpec } from '../../ports/services.ts';
 import { releasePath } from '../../release/store.ts';
 import { readInstalled } from '../../trial/trial-view.ts';
 import { emptyRelease } from '../base.ts';
-import { isStopped } from '../guard/files.ts';
+import { isStopped, readRevisions } from '../guard/files.ts';
 import { describeExit } from '../guard/start.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../service-host.ts';
 import { readSpec } from '../spec.ts';
 import { type CheckResult, checkHealth, type Probe } from './checks.ts';
 import { openTrialOf } from './hold.ts';
+import { InstanceRotation, type RotationDeps } from './rotation.ts';
+import type { WatchFiles } from './watch-files.ts';
 
-export interface MonitorDeps {
+export interface MonitorDeps extends RotationDeps {
   host: ServiceHost;
   probe: Probe;
-  clock: Clock;
-  logger: Logger;
+  /** Without it, the files of an idle instance are polled. */
+  watch?: WatchFiles;
   bootId: string;
   /** Called when the summary changes. */
   onChange(): void;
@@ -29,16 +29,25 @@ interface DiskFacts {
   /** Of the installed release. null for the empty release, and if it cannot be read. */
   spec: ServiceSpec | null;
   onTrial: boolean;
+  /** The revision of the installed secrets. */
+  secrets: string;
+  /** The process has another release or other secrets than the installed ones. */
+  isPrevious: boolean;
+  adopted: Adoption | null;
 }
 
 export interface InstanceStatus extends DiskFacts {
   state: InstanceState;
   reason: string;
   healthyForMs: number;
+  /** It is 'starting' only because this daemon has not checked it yet. */
+  isUnchecked: boolean;
 }
 
 /** No method throws or rejects. */
 export interface Monitor {
+  /** Each `status` updates it. */
+  rotation: InstanceRotation;
   /** Combines the disk as it is now with the checks so far. */
   status(): InstanceStatus;
   lastNote(): CheckNote | null;
@@ -69,12 +78,14 @@ const intervals = {
   socket: { starting: 200, trial: 500, failing: 2_000, idle: 10_000 },
   exec: { starting: 500, trial: 1_000, failing: 10_000, idle: 30_000 },
 };
-/** How often the process of an idle instance is read. */
+/** How often the process of an idle instance is read, without and with a watch on its files. */
 const pollMs = 2_000;
-const ownerMs = 60_000;
+const watchedPollMs = intervals.socket.idle;
+/** How often the owner of the port is confirmed while one process passes every check. */
+const ownerMs = 300_000;
 const expectMs = 3_000;
-/** A longer time between two rounds means that the daemon was frozen. */
-const gapMs = 3 * pollMs;
+/** A round that is later than this means that the daemon was frozen. */
+const gapMs = 2 * pollMs;
 const noteMs = 250;
 /** A check hangs if it takes this much longer than the one before it. */
 const hangMs = 1_000;
@@ -83,18 +94,22 @@ const recoverMs = 5_000;
 /** After a boot, the daemon may start this much earlier than a service. */
 const bootMs = 60_000;
 
+const unchecked = 'not checked yet';
 const restarting = describeExit({ how: 'requested', exitCode: null, signal: null });
 
 function noChecks(incarnation: string): Checks {
   const times = { lastMs: never, passingSinceMs: null, ownerSeenMs: never };
-  return { incarnation, ...times, wasHealthy: false, failuresInRow: 0, seen: 'not checked yet' };
+  return { incarnation, ...times, wasHealthy: false, failuresInRow: 0, seen: unchecked };
 }
 
 export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   const { clock, logger } = deps;
   const readFacts = createFactsReader(deps, name);
   const notes = createNotes(deps, name);
+  const rotation = new InstanceRotation(deps, name);
+  const watch = createWatch(deps, name, () => wake.abort());
   let checks = noChecks('');
+  let roundMs = pollMs;
   let crash = '';
   let watchingSinceMs = clock.nowMs();
   let awakeMs = watchingSinceMs;
@@ -112,24 +127,25 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     if (onTrial || state !== 'unhealthy') crash = '';
     else if (process?.state === 'exited') crash = reason;
     const healthyForMs = state === 'healthy' ? checks.lastMs - (checks.passingSinceMs ?? checks.lastMs) : 0;
-    const now = { ...facts, state, reason, healthyForMs };
+    const isUnchecked = state === 'starting' && reason === unchecked;
+    const now = { ...facts, state, reason, healthyForMs, isUnchecked };
+    rotation.observe(now);
     const before = summary;
-    summary = summarise(now);
+    summary = summarise(now, rotation);
     if (JSON.stringify(before) !== JSON.stringify(summary)) deps.onChange();
     if (before?.state !== state) logger.info({ service: name, state, reason }, 'service state changed');
     return now;
   };
 
   const noticeGap = (): void => {
-    if (clock.nowMs() - awakeMs > gapMs) {
+    if (clock.nowMs() - awakeMs > roundMs + gapMs) {
       watchingSinceMs = clock.nowMs();
       checks.passingSinceMs = null;
     }
     awakeMs = clock.nowMs();
   };
 
-  const checkOnce = async (): Promise<void> => {
-    const before = status();
+  const checkOnce = async (before: InstanceStatus): Promise<void> => {
     const { process, onTrial } = before;
     const mine = checks;
     const ownsSocket = !onTrial && mine.failuresInRow === 0 && clock.nowMs() - mine.ownerSeenMs < ownerMs;
@@ -140,7 +156,10 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     noticeGap();
     const atMs = clock.nowMs();
     record(mine, seen, atMs);
+    // A second check must follow soon to confirm the failure.
+    if (mine.failuresInRow === 1 && roundMs > pollMs) wake.abort();
     if (!ownsSocket) mine.ownerSeenMs = atMs;
+    if (seen === '' && before.state === 'healthy' && !onTrial && watch.isOn()) return;
     const after = status();
     if (process === null || !after.onTrial) return;
     // The answer may have come from a process that has ended since.
@@ -148,17 +167,18 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     notes.write(process, watchingSinceMs, { healthy, seen: healthy ? '' : seen || after.reason, portTaken });
   };
 
-  const check = async (maxAgeMs: number): Promise<void> => {
+  const check = async (maxAgeMs: number, now?: InstanceStatus): Promise<void> => {
     if (clock.nowMs() - checks.lastMs < maxAgeMs) return;
-    checking ??= checkOnce().finally(() => {
+    checking ??= checkOnce(now ?? status()).finally(() => {
       checking = null;
     });
     await checking;
   };
 
   return {
+    rotation,
     status,
-    summary: () => summary ?? summarise(status()),
+    summary: () => summary ?? summarise(status(), rotation),
     check,
     lastNote: notes.last,
     expectChange() {
@@ -173,15 +193,44 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
         noticeGap();
         const now = status();
         const everyMs = intervalOf(now, checks);
+        roundMs = watch.keep(everyMs >= watchedPollMs && now.state !== 'unhealthy') ? watchedPollMs : pollMs;
         // The loop goes on while a check hangs. The last check ended a little after the last round began.
-        void check(everyMs - Math.min(everyMs, pollMs) / 2);
+        void check(everyMs - Math.min(everyMs, roundMs) / 2, now);
         if (now.onTrial && now.process !== null) notes.keepFresh(now.process, watchingSinceMs);
         const nowMs = clock.nowMs();
         // Idle instances wake up together, which costs less than one after the other.
-        const untilPollMs = nowMs < expectUntilMs ? intervals.socket.starting : pollMs - (nowMs % pollMs);
+        const untilPollMs = nowMs < expectUntilMs ? intervals.socket.starting : roundMs - (nowMs % roundMs);
         const pauseMs = everyMs < pollMs ? everyMs : untilPollMs + 1;
         await clock.sleep(pauseMs, wake.signal);
       }
+      watch.keep(false);
+    },
+  };
+}
+
+/** A watch ends at the first change, because a directory may have been replaced. */
+function createWatch({ watch }: MonitorDeps, name: string, wake: () => void) {
+  let end: (() => void) | null = null;
+  let wasWanted = false;
+  const stop = (): void => {
+    end?.();
+    end = null;
+    wasWanted = false;
+  };
+  const changed = (): void => {
+    stop();
+    wake();
+  };
+  return {
+    isOn: () => end !== null,
+    /** Returns true if the watch was on before this round read the files, so that no change was missed. */
+    keep(wanted: boolean): boolean {
+      if (!wanted) stop();
+      if (end !== null) return true;
+      // One round without a watch keeps a stream of changes from waking the daemon all the time.
+      if (wasWanted) end = watch?.(name, changed) ?? null;
+      wasWanted = wanted;
+      return false;
     },
   };
 }
@@ -224,20 +273,32 @@ function createFactsReader({ host, logger }: MonitorDeps, name: string) {
   let installed = '';
   let spec: ServiceSpec | null = null;
   let logged = '';
+  let secrets = '';
+  /** The revision changes only with a trial, and a committed trial has replaced the process. */
+  let secretsReadFor: string | null = null;
   return (): DiskFacts & { stopped: boolean } => {
     const onTrial = openTrialOf(base) !== null;
+    const adopted = host.adoption?.(name) ?? null;
     let process: ServiceProcess | null = null;
+    const factsWith = (spec: ServiceSpec | null, stopped: boolean) => {
+      const hasOtherSecrets = spec !== null && (process?.secrets ?? '') !== secrets;
+      const isPrevious = process !== null && (process.release !== installed || hasOtherSecrets);
+      return { process, installed, spec, onTrial, secrets, isPrevious, adopted, stopped };
+    };
     try {
       process = host.process(name);
       const now = readInstalled(base) ?? emptyRelease;
       if (now !== installed) [installed, spec] = [now, null];
       if (now !== emptyRelease) spec ??= readSpec(releasePath(base, now));
-      return { process, installed, spec, onTrial, stopped: process === null && spec !== null && isStopped(base) };
+      const incarnation = process?.incarnation ?? '';
+      if (onTrial || secretsReadFor !== incarnation) secrets = readRevisions(base).installed;
+      secretsReadFor = onTrial ? null : incarnation;
+      return factsWith(spec, process === null && spec !== null && isStopped(base));
     } catch (thrown) {
       const { message } = asClusterError(thrown);
       if (message !== logged) logger.warn({ service: name, error: message }, 'cannot read the files of a service');
       logged = message;
-      return { process, installed, spec: null, onTrial, stopped: false };
+      return factsWith(null, false);
     }
   };
 }
@@ -248,9 +309,9 @@ async function examine(
   now: InstanceStatus,
   ownsSocket: boolean,
 ): Promise<CheckResult> {
-  const { process, spec, installed, reason } = now;
+  const { process, spec, isPrevious, reason } = now;
   const failed = { seen: reason || 'not running', portTaken: false };
-  if (spec === null || process?.release !== installed) return failed;
+  if (spec === null || process === null || isPrevious) return failed;
   const { port, state } = process;
   if (state === 'running') return checkHealth(deps, { name, health: spec.health, port, ownsSocket });
   if (!now.onTrial || port === null) return failed;
@@ -278,9 +339,8 @@ interface Circumstances {
 type Verdict = [state: InstanceState, reason: string];
 
 function judge(facts: DiskFacts, checks: Checks, around: Circumstances): Verdict {
-  const { process, installed, spec, onTrial } = facts;
-  const isPrevious = process !== null && process.release !== installed;
-  if (isPrevious && process.state === 'running') return ['starting', 'the previous release is stopping'];
+  const { process, installed, spec, onTrial, isPrevious } = facts;
+  if (isPrevious && process?.state === 'running') return ['starting', 'the previous release is stopping'];
   if (installed === emptyRelease) return ['absent', 'not deployed on this node'];
   if (spec === null) return ['unhealthy', "cannot read the installed release; see the daemon's log"];
   if (around.stopped) return ['stopped', 'stopped'];
@@ -312,7 +372,8 @@ function intervalOf({ state, spec, onTrial, process }: InstanceStatus, { failure
   return process?.state === 'running' && failuresInRow > 0 ? every.failing : every.idle;
 }
 
-function summarise({ installed, spec, state, reason, process, onTrial }: InstanceStatus): InstanceSummary {
+function summarise(now: InstanceStatus, { lastResort }: InstanceRotation): InstanceSummary {
+  const { installed, spec, state, reason, process, onTrial, secrets, adopted } = now;
   const port = spec === null ? null : (process?.port ?? spec.port);
   return {
     release: installed,
@@ -321,5 +382,8 @@ function summarise({ installed, spec, state, reason, process, onTrial }: Instanc
     ...(reason === '' || state === 'absent' ? {} : { reason: reason.slice(0, 120) }),
     ...(port === null ? {} : { port }),
     ...(onTrial ? { onTrial } : {}),
+    ...(secrets !== '' && { secrets }),
+    ...(lastResort && { lastResort }),
+    ...(adopted !== null && { adopted }),
   };
 }

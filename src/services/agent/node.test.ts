@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, mkdtempSync, readdirSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
@@ -15,11 +15,16 @@ import type { ServiceGuardDeps } from '../guard/deps.ts';
 import { readProcess } from '../guard/files.ts';
 import { noFacts } from '../guard/instance.ts';
 import { applyRequest } from '../guard/requests.ts';
+import { applySecretCommand } from '../guard/secret-commands.ts';
 import { afterExit, beforeStart } from '../guard/start.ts';
+import { createAnswer } from '../readiness/answers.ts';
+import { createRotationFiles } from '../readiness/files.ts';
+import { sealSecret } from '../secrets/seal.ts';
 import type { ServiceHost } from '../service-host.ts';
 import { addServiceRelease, writeServiceTree } from '../testing/service-tree.ts';
 import { createServiceNode } from './node.ts';
 import { createServiceTransfers } from './releases.ts';
+import type { WatchFiles } from './watch-files.ts';
 
 const root = tempDir('service-node');
 const logger: Logger = { debug() {}, info() {}, warn() {}, error() {}, child: () => logger };
@@ -35,15 +40,17 @@ function setUp() {
   mkdirSync(inboxes);
   const [clock, bootId] = [steppedClock(), readBootId()];
   const baseOf = (name: string): string => join(inboxes, name);
+  const restart = vi.fn(async (service: string): Promise<void> => void beforeStart(guard(service)));
   const guard = (service: string): ServiceGuardDeps => ({
     service,
     base: baseOf(service),
     clock,
     bootId,
     disk: createDisk(),
+    keyFile: join(base, 'key', 'host.key'),
     releases: { verify: nothing, import: nothing, prune: nothing, removeAll: () => removeTree(baseOf(service)) },
     unit: {
-      restart: async () => void beforeStart(guard(service)),
+      restart: () => restart(service),
       watch: nothing,
       logTail: () => [],
       readNote: () => null,
@@ -64,6 +71,8 @@ function setUp() {
     execCheck: vi.fn(),
     facts: vi.fn(),
     logs: vi.fn(),
+    job: vi.fn(),
+    secrets: async (name, command, request) => applySecretCommand(guard(name), command, request),
   } satisfies ServiceHost;
   const transfer = { pull: vi.fn(), pullItemized: vi.fn(), push: vi.fn(), copy: vi.fn(), serve: vi.fn() };
   const releases = createServiceTransfers({
@@ -77,7 +86,10 @@ function setUp() {
     rshCommand: () => [],
     requireSupport() {},
   });
+  const files = { dir: base, askedFile: join(base, 'asked'), bootId };
   const deps = {
+    rotationFiles: createRotationFiles(files),
+    watch: vi.fn<WatchFiles>(() => null),
     nodeId: 'n1',
     base,
     own: base,
@@ -112,7 +124,27 @@ function setUp() {
     await commit();
   };
   const crash = () => afterExit(guard('shop'), { how: 'itself', exitCode: 1, signal: null });
-  return { ...deps, deps, node, guard, transfer, hold, report, commit, activate, deploy, crash };
+  const drain = (drainMs = 5_000) => node.call('shop', 'hold', { ...fenced('shop'), held: true, drainMs });
+  /** What a load balancer hears from a readiness server that has just started. */
+  const ask = (changes = {}) => createAnswer({ ...deps, ...files, ...changes })('shop');
+  const stopDaemon = () => end.abort();
+  return {
+    ...deps,
+    restart,
+    drain,
+    ask,
+    stopDaemon,
+    deps,
+    node,
+    guard,
+    transfer,
+    hold,
+    report,
+    commit,
+    activate,
+    deploy,
+    crash,
+  };
 }
 
 describe('the trial of a service', () => {
@@ -230,7 +262,174 @@ describe('the host hold', () => {
   });
 });
 
+async function deployed() {
+  const all = setUp();
+  await all.deploy();
+  return all;
+}
+
+describe('a drain', () => {
+  it('keeps its age when it is repeated, and lasts until the next process is healthy', async () => {
+    const { drain, ask, clock, report, node, restart, probe } = await deployed();
+    expect((await report()).rotation).toMatchObject({ state: 'in', listens: true, asked: false });
+    await drain(60_000);
+    await clock.pass(50_000);
+    expect([await ask(), node.heldBy()?.service]).toEqual(['draining', 'shop']);
+    await drain(0);
+    expect((await report()).rotation).toMatchObject({ state: 'draining', forMs: 50_000, asked: true });
+    restart.mockResolvedValueOnce();
+    await node.call('shop', 'operate', { ...fenced('shop'), action: 'restart' });
+    await node.call('shop', 'hold', { ...fenced('shop'), held: false });
+    await clock.pass(1_000);
+    expect(await ask()).toBe('draining');
+    probe.mockResolvedValue('connection refused');
+    await restart('shop');
+    await clock.pass(1_000);
+    expect(await ask()).toBe('out');
+    probe.mockResolvedValue('');
+    await clock.pass(500);
+    expect(await ask()).toBe('in');
+    expect((await report()).rotation?.forMs).toBeLessThanOrEqual(500);
+    await clock.pass(70_000);
+    expect((await report()).rotation?.asked).toBe(false);
+  });
+
+  it('ends with its hold, and expires without a leader and without a daemon', async () => {
+    const { drain, hold, ask, clock, stopDaemon } = await deployed();
+    await drain();
+    await hold('shop', false);
+    expect(await ask()).toBe('in');
+    await drain();
+    await clock.pass(38_000);
+    expect(await ask()).toBe('in');
+    await drain();
+    stopDaemon();
+    expect(await ask()).toBe('draining');
+    await clock.pass(30_000);
+    expect(await ask()).toBe('in');
+  });
+
+  it('before a rollback does not keep the restored release out of rotation', async () => {
+    const { drain, ask, clock, node, activate, host } = await deployed();
+    await activate(addServiceRelease(host.baseOf('shop'), { version: '2.0.0' }));
+    await clock.pass(1_000);
+    await drain();
+    expect(await ask()).toBe('draining');
+    await node.call('shop', 'rollback', fenced('shop'));
+    await clock.pass(1_000);
+    expect(await ask()).toBe('in');
+  });
+
+  it('is recorded when no new file can be written', async () => {
+    const { drain, ask, base } = await deployed();
+    mkdirSync(join(base, 'shop.json.tmp'));
+    await drain();
+    expect(await ask()).toBe('draining');
+  });
+});
+
+describe('the rotation', () => {
+  it('keeps a healthy instance while the daemon is stopped and while it starts', async () => {
+    const { ask, clock, stopDaemon, deps } = await deployed();
+    stopDaemon();
+    await clock.pass(86_400_000);
+    expect(await ask()).toBe('in');
+    expect(createServiceNode(deps).summaries().shop?.state).toBe('starting');
+    expect(await ask()).toBe('in');
+  });
+
+  it('follows a crash without the daemon, and takes the next process back after a check', async () => {
+    const { ask, clock, stopDaemon, crash, restart, probe, host } = await deployed();
+    stopDaemon();
+    crash();
+    expect(await ask()).toBe('out');
+    await restart('shop');
+    expect(await ask()).toBe('out');
+    await clock.pass(5_000);
+    probe.mockResolvedValueOnce('connection refused');
+    expect(await ask()).toBe('out');
+    host.listener.mockResolvedValueOnce({ owner: 'other', ownPorts: [] });
+    expect([await ask(), await ask()]).toEqual(['out', 'in']);
+  });
+
+  it('ignores a verdict of another boot, and a corrupt one', async () => {
+    const { ask, drain, clock, base } = await deployed();
+    await clock.pass(5_000);
+    await drain();
+    expect(await ask({ bootId: 'next' })).toBe('in');
+    writeFileSync(join(base, 'shop.json'), '{"state":"dra');
+    expect(await ask()).toBe('in');
+  });
+
+  it('keeps the last resort through a crash and a restart of the daemon, but not when it is stopped', async () => {
+    const { ask, node, crash, clock, deps, hold } = await deployed();
+    crash();
+    await node.call('shop', 'lastResort', { epoch: 2, on: true });
+    await clock.pass(60_000);
+    expect(await ask()).toBe('in');
+    expect(createServiceNode(deps).summaries().shop).toMatchObject({ state: 'unhealthy', lastResort: true });
+    await hold('shop');
+    await node.call('shop', 'operate', { ...fenced('shop'), action: 'stop' });
+    expect([await ask(), node.summaries().shop?.lastResort]).toEqual(['out', undefined]);
+  });
+});
+
+describe('jobs and secrets', () => {
+  it('obey no former leader, and no job starts after its deployment', async () => {
+    const { node, updateEnded } = await deployed();
+    const job = { ...fenced('shop'), kind: 'releaseCommand', release: emptyRelease, secrets: '' } as const;
+    const stale = { ...job, epoch: 1, on: true, sealed: { revision: '', secrets: [] }, publicKey: '' };
+    for (const command of ['startJob', 'stopJob', 'storeSecrets', 'shareSecrets', 'lastResort'] as const)
+      await fails(node.call('shop', command, stale), 'stale-epoch');
+    updateEnded.mockResolvedValue(true);
+    await expect(node.call('shop', 'startJob', job)).rejects.toThrow('has ended');
+    await node.call('shop', 'stopJob', job);
+  });
+
+  it('never count the old process as proof of new secrets', async () => {
+    const { node, report, hold, restart, clock, commit, ask } = await deployed();
+    const { publicKey } = await node.call('shop', 'hostKey', {});
+    const secrets = 'ab'.repeat(16);
+    const sealed = { revision: secrets, secrets: [sealSecret('shop', 'TOKEN', 'value', [publicKey])] };
+    await node.call('shop', 'storeSecrets', { epoch: 2, sealed });
+    await hold('shop');
+    restart.mockResolvedValueOnce();
+    await node.call('shop', 'activate', { ...fenced('shop'), ...limits, release: (await report()).installed, secrets });
+    await clock.pass(3_000);
+    expect([(await report()).state, await ask()]).toEqual(['starting', 'out']);
+    await restart('shop');
+    await clock.pass(3_000);
+    await commit();
+    expect(node.summaries().shop).toMatchObject({ state: 'healthy', secrets });
+  });
+});
+
 describe('a committed service', () => {
+  it('is read once for each check while its files are watched, and a crash is still noticed at once', async () => {
+    const { clock, watch, host, probe, crash, node, report, rotationFiles } = await deployed();
+    watch.mockReturnValue(() => {});
+    await clock.pass(25_000);
+    const spies = [probe.mockClear(), vi.spyOn(host, 'process'), vi.spyOn(rotationFiles, 'write')];
+    await clock.pass(60_000);
+    expect(spies.map(({ mock }) => mock.calls.length)).toEqual([6, 6, 0]);
+    expect((await report()).healthyForMs).toBeGreaterThan(80_000);
+    crash();
+    watch.mock.lastCall?.[1]();
+    await clock.pass(1);
+    expect(node.summaries().shop?.state).toBe('unhealthy');
+  });
+
+  it('confirms a failed check within seconds while its files are watched', async () => {
+    const { clock, watch, probe, ask } = await deployed();
+    watch.mockReturnValue(() => {});
+    await clock.pass(25_000);
+    probe.mockClear().mockResolvedValue('HTTP status 500');
+    while (probe.mock.calls.length === 0) await clock.pass(100);
+    expect(await ask()).toBe('in');
+    await clock.pass(3_000);
+    expect(await ask()).toBe('out');
+  });
+
   it('costs six checks a minute and no heartbeat', async () => {
     const { deploy, clock, probe, touch } = setUp();
     await deploy();

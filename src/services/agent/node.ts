@@ -2,7 +2,8 @@
  * The services of one node, as its daemon sees them. A failing service never affects the node's own health.
  * - commands.ts: the leader's commands that change an instance
  * - hold.ts: one disruption at a time
- * - monitor.ts, checks.ts: the health of each instance
+ * - monitor.ts, checks.ts, watch-files.ts: the health of each instance
+ * - rotation.ts: what load balancers hear about it
  * - announce.ts: extra heartbeats
  * - releases.ts: fetching, receiving and serving releases
  */
@@ -18,9 +19,10 @@ import { emptyRelease, emptyReleaseRef } from '../base.ts';
 import { readInstance } from '../guard/instance.ts';
 import type { HostRequest } from '../service-host.ts';
 import { createAnnouncer, waitAtMost } from './announce.ts';
-import { type CommandDeps, createChangeCommands, type Handlers } from './commands.ts';
+import { type CommandDeps, createChangeCommands, createUnheldCommands, type Handlers } from './commands.ts';
 import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts';
 import { createMonitor, type Monitor, type MonitorDeps } from './monitor.ts';
+import { describeRotation } from './rotation.ts';
 
 export interface ServiceNodeDeps extends CommandDeps, Omit<MonitorDeps, 'onChange'> {
   /** The base directory of claudecluster itself. */
@@ -40,7 +42,7 @@ export interface ServiceNode extends ServiceAgent {
   summaries(): Record<string, InstanceSummary>;
   /** The deployment that holds the host. Never throws. */
   heldBy(): Holder | null;
-  /** Finds the services that were added or removed without a command, as by a push. Never throws. */
+  /** Finds the services that were added or removed without a command, as by a push or an adoption. Never throws. */
   rescan(): void;
 }
 
@@ -86,6 +88,7 @@ export function createServiceNode(deps: ServiceNodeDeps): ServiceNode {
 
   const handlers: Handlers = {
     ...createChangeCommands(deps, { hold, monitorOf, request }),
+    ...createUnheldCommands(deps),
     async report(service) {
       hold.keepPlace(service);
       if (monitorOf(service) === undefined) rescan();
@@ -152,6 +155,7 @@ function createMonitors(deps: MonitorDeps) {
         if (names.includes(name)) continue;
         end.abort();
         all.delete(name);
+        deps.rotationFiles?.remove(name);
         deps.onChange();
       }
       for (const name of names.filter((one) => !all.has(one))) {
@@ -170,16 +174,17 @@ function createMonitors(deps: MonitorDeps) {
 }
 
 function readReport(
-  { host, clock, bootId }: ServiceNodeDeps,
+  deps: ServiceNodeDeps,
   service: string,
   monitor: Monitor | undefined,
 ): Omit<InstanceReport, 'heldBy'> {
+  const { host, clock, bootId } = deps;
   const base = host.baseOf(service);
   const runDir = host.runDirOf?.(service);
   const options = { clock, bootId, note: monitor?.lastNote() ?? null, ...(runDir === undefined ? {} : { runDir }) };
   const { stopped: _, ...onDisk } = readInstance(base, options);
   const absent = { state: 'absent', reason: 'not deployed on this node', healthyForMs: 0, process: null } as const;
-  const { state, reason, healthyForMs, process } = monitor?.status() ?? absent;
+  const { state, reason, healthyForMs, process, adopted } = monitor?.status() ?? { ...absent, adopted: null };
   const release = describeRelease(base, process?.release ?? onDisk.installed);
   return {
     ...onDisk,
@@ -189,6 +194,8 @@ function readReport(
     release,
     incarnation: process?.incarnation ?? '',
     port: process?.port ?? null,
+    rotation: monitor?.rotation.report() ?? describeRotation(deps, service),
+    ...(adopted !== null && { adopted }),
   };
 }
 

@@ -95,7 +95,8 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     uploads.delete(service);
     if (inbox !== base || (isOrphan && installed === null)) await removeTree(inbox);
     else await purgeStale(inbox, { reserveBytes });
-    if (isOrphan && installed !== null) await host.request(service, { verb: 'remove' });
+    // Only `services remove` deletes data, which an earlier service of this name may have left.
+    if (isOrphan && installed !== null) await host.request(service, { verb: 'remove', keepData: true });
   };
 
   return {

@@ -56,7 +56,7 @@ export async function stopServiceSupervisor(base: string, clock: Clock): Promise
   await endLeftovers(base, clock);
 }
 
-/** Ends the services and checks of a supervisor that was killed. */
+/** Ends the services, checks and jobs of a supervisor that was killed. */
 export async function endLeftovers(base: string, clock: Clock): Promise<void> {
   const all = serviceNames(base).map((name) => servicePaths(base, name));
   if (all.length === 0) return;
@@ -68,6 +68,7 @@ export async function endLeftovers(base: string, clock: Clock): Promise<void> {
     return [
       { ...family, main },
       { mark: `${paths.base}/check`, main: null, known: [] },
+      { mark: `${paths.base}/job`, main: null, known: [] },
     ];
   });
   const alive = families.filter((family) => membersOf(family, table).length > 0);

@@ -10,6 +10,7 @@ import type { Logger } from '../../ports/logger.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
 import { fieldsOf } from '../../trial/trial-file.ts';
 import { createServiceBase } from '../base.ts';
+import { listData } from '../data.ts';
 import { envFacts } from '../env-file.ts';
 import { readProcess } from '../guard/files.ts';
 import type { ServiceHost } from '../service-host.ts';
@@ -17,8 +18,7 @@ import { hasNodeSupervisor, hasServiceSupervisor, startServiceSupervisor } from 
 import { serviceNames, servicePaths, supervisorPaths } from './layout.ts';
 import { readLog } from './log-files.ts';
 import { findListener } from './ports.ts';
-import { recordedFamily } from './processes.ts';
-import { type Message, replySchema, requestTimeoutMs } from './protocol.ts';
+import { type Message, messageLengthMax, replySchema, requestTimeoutMs } from './protocol.ts';
 
 export interface SupervisedHostDeps {
   /** The node's base directory. */
@@ -33,6 +33,7 @@ export interface SupervisedHostDeps {
 }
 
 const startTimeoutMs = 30_000;
+const seenMs = 100;
 const startRetryMs = 5_000;
 
 /** The service supervisor starts at the first request, or when the node turns out to have services. */
@@ -69,15 +70,19 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
         renameSync(`${file}.tmp`, file);
       });
     },
-    listener: async (name, port) => findListener(recordedFamily(pathsOf(name)), port),
+    listener: async (name, port) => findListener(pathsOf(name), port),
     execCheck: (service, timeoutMs) => ask({ cmd: 'check', service, timeoutMs }, timeoutMs + 5_000),
     async facts(name, requires) {
       // The plan tells the user to create the environment file in this directory.
       quietly(() => makeDir(supervisorPaths(base).services));
       const { freeBytes, reserveBytes } = await readDiskSpace(base, deps.reserveBytes);
       const diskAvailableBytes = Math.max(0, freeBytes - reserveBytes);
-      return { ...envFacts(pathsOf(name).envFile, requires), assignsPorts: true, diskAvailableBytes };
+      const { envFile, state } = pathsOf(name);
+      return { ...envFacts(envFile, requires), assignsPorts: true, diskAvailableBytes, data: listData(state) };
     },
+    job: async (service, updateId, kind) =>
+      JSON.parse(await ask({ cmd: 'job', service, updateId, kind }, requestTimeoutMs)),
+    secrets: async (service, cmd, request) => JSON.parse(await ask({ cmd, service, request }, requestTimeoutMs)),
     logs: async (query) => readLog(pathsOf(query.service).log, query, clock.wallIso()),
   };
 }
@@ -85,9 +90,14 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
 function createClient({ base, program, clock, logger }: SupervisedHostDeps) {
   const paths = supervisorPaths(base);
   let nextStartMs = 0;
-  /** Returns whether it runs already. */
+  let seenUntilMs = 0;
+  /** Returns whether it runs already. Idle monitors ask together, and share one answer. */
   const ensureRunning = (): boolean => {
-    if (hasServiceSupervisor(base)) return true;
+    if (clock.nowMs() < seenUntilMs) return true;
+    if (hasServiceSupervisor(base)) {
+      seenUntilMs = clock.nowMs() + seenMs;
+      return true;
+    }
     if (clock.nowMs() >= nextStartMs && hasNodeSupervisor(base)) {
       nextStartMs = clock.nowMs() + startRetryMs;
       logger.info({ log: paths.log }, 'starting the service supervisor');
@@ -99,7 +109,9 @@ function createClient({ base, program, clock, logger }: SupervisedHostDeps) {
     const untilMs = clock.nowMs() + Math.min(timeoutMs, startTimeoutMs);
     while (ensureRunning() || hasNodeSupervisor(base)) {
       try {
-        return replySchema.parse(fieldsOf(await exchangeLine(paths.socket, JSON.stringify(message), timeoutMs)));
+        return replySchema.parse(
+          fieldsOf(await exchangeLine(paths.socket, JSON.stringify(message), timeoutMs, messageLengthMax)),
+        );
       } catch (cause) {
         if (!['ENOENT', 'ECONNREFUSED'].includes(errno(cause)) || clock.nowMs() >= untilMs) {
           const detail = { seen: asClusterError(cause).message, next: `see ${paths.log}` };

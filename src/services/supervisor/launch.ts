@@ -1,45 +1,16 @@
-/** Starts a program of a release: the service itself, or its `exec` check. */
+/** Starts a program of a release: the service itself, its `exec` check, or a job. */
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { setPriority } from 'node:os';
-import { dirname, isAbsolute } from 'node:path';
 import type { Readable } from 'node:stream';
 import { readBootId, readStat } from '../../base/boot.ts';
 import { errno, quietly } from '../../base/files.ts';
 import type { Exit } from '../../host/managers/supervisor/daemon-process.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { ServiceLimits, ServiceSpec } from '../../ports/services.ts';
-import { readEnvFile } from '../env-file.ts';
+import type { ServiceLimits } from '../../ports/services.ts';
+import { readLines } from '../read-lines.ts';
 import { expandArgv } from '../spec.ts';
-import type { ServicePaths } from './layout.ts';
 import { endFamily, type Family, markVariable } from './processes.ts';
-
-/** Only PATH comes from the user's own environment, because it locates their interpreters. */
-export function serviceEnvironment(
-  paths: Pick<ServicePaths, 'state' | 'envFile'>,
-  spec: ServiceSpec,
-  port: number | null,
-): Record<string, string> {
-  const path = [
-    ...(process.env.PATH ?? '').split(':'),
-    dirname(process.execPath),
-    '/usr/local/bin',
-    '/usr/bin',
-    '/bin',
-  ];
-  return {
-    PATH: [...new Set(path.filter(isAbsolute))].join(':'),
-    LANG: 'C.UTF-8',
-    HOME: paths.state,
-    // Python would write __pycache__ into the release, and hold back its output.
-    PYTHONDONTWRITEBYTECODE: '1',
-    PYTHONUNBUFFERED: '1',
-    ...spec.env,
-    ...readEnvFile(paths.envFile).values,
-    STATE_DIRECTORY: paths.state,
-    ...(port === null ? {} : { PORT: String(port) }),
-  };
-}
 
 export interface LaunchOptions {
   argv: string[];
@@ -47,6 +18,8 @@ export interface LaunchOptions {
   env: Record<string, string>;
   limits: ServiceLimits;
   mark: string;
+  /** A listening socket, which the program gets as descriptor 3. */
+  socket?: number | undefined;
   clock: Clock;
   onLines(lines: string[]): void;
 }
@@ -60,23 +33,31 @@ export interface Launched {
 }
 
 const prlimit = '/usr/bin/prlimit';
+/** systemd's protocol names the process that may use the socket, and only that process knows its id in time. */
+const announceSocket = ['/bin/sh', '-c', 'export LISTEN_FDS=1 LISTEN_PID=$$; exec "$@"', 'claudecluster'];
 
 /** Starts the program in a new session. Never throws. */
 export function launch(options: LaunchOptions): Launched {
-  const { cwd, limits, mark, clock, onLines } = options;
+  const { cwd, limits, mark, clock, onLines, socket } = options;
   const env = { ...options.env, [markVariable]: mark };
   const limited = limits.openFiles !== undefined && existsSync(prlimit);
   const prefix = limited ? [prlimit, `--nofile=${limits.openFiles}`, '--'] : [];
+  if (socket !== undefined) prefix.push(...announceSocket);
   const [file = '', ...args] = [...prefix, ...expandArgv(options.argv, env)];
   const family: Family = { mark, main: null, known: [] };
   const streams: Readable[] = [];
   const exited = new Promise<Exit>((resolve, reject) => {
-    const child = spawn(file, args, { cwd, env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = spawn(file, args, {
+      cwd,
+      env,
+      detached: true,
+      stdio: ['ignore', 'pipe', 'pipe', socket ?? 'ignore'],
+    });
     child.once('error', reject).once('exit', (exitCode, signal) => resolve({ exitCode, signal }));
     const { pid } = child;
     if (pid === undefined) return;
     family.main = { pid, startTime: readStat(pid)?.startTime ?? '', bootId: readBootId() };
-    streams.push(child.stdout, child.stderr);
+    streams.push(...[child.stdout, child.stderr].filter((stream) => stream !== null));
     // A CPU quota needs a control group. A lower priority at least protects the nodes.
     if (limits.cpuPercent !== undefined) quietly(() => setPriority(pid, 10));
   }).catch((error: unknown) => {
@@ -97,24 +78,4 @@ export function launch(options: LaunchOptions): Launched {
 export async function within<T>(clock: Clock, ms: number, work: Promise<T>): Promise<T | null> {
   const done = new AbortController();
   return Promise.race([work, clock.sleep(ms, done.signal).then(() => null)]).finally(() => done.abort());
-}
-
-/** Splits lines after 16,384 characters, so that output without a line break cannot fill the memory. */
-function readLines(stream: Readable, onLines: (lines: string[]) => void): Promise<void> {
-  let rest = '';
-  stream.setEncoding('utf8').on('error', () => {});
-  stream.on('data', (chunk: string) => {
-    const lines = (rest + chunk).split(/\r?\n/).flatMap((line) => line.match(/.{1,16384}/gs) ?? ['']);
-    rest = lines.pop() ?? '';
-    onLines(lines.filter((line) => line !== ''));
-    // A flood of output must leave time for the deadlines of other services.
-    stream.pause();
-    setImmediate(() => stream.resume());
-  });
-  return new Promise((resolve) => {
-    stream.once('close', () => {
-      if (rest !== '') onLines([rest]);
-      resolve();
-    });
-  });
 }

@@ -12,6 +12,8 @@ export function supervisorPaths(nodeBase: string) {
     lock: join(run, 'services.lock'),
     socket: join(run, 'services.sock'),
     log: join(log, 'services.log'),
+    asked: join(run, 'asked.json'),
+    keyFile: join(nodeBase, 'service-key', 'host.key'),
   };
 }
 
@@ -22,6 +24,8 @@ export interface ServicePaths {
   note: string;
   /** The identity of the main process. */
   main: string;
+  /** The inode of the socket that the supervisor holds for the service. */
+  socket: string;
   /** These two are outside the base directory, so they outlive the service. */
   state: string;
   envFile: string;
@@ -32,7 +36,15 @@ export function servicePaths(nodeBase: string, name: string): ServicePaths {
   const base = join(nodeBase, 'services', checkServiceName(name));
   const { run, log } = nodePaths(base);
   const state = join(nodeBase, 'service-state', name);
-  return { base, log, note: join(run, 'check.json'), main: join(run, 'main.json'), state, envFile: `${base}.env` };
+  return {
+    base,
+    log,
+    note: join(run, 'check.json'),
+    main: join(run, 'main.json'),
+    socket: join(run, 'socket-inode'),
+    state,
+    envFile: `${base}.env`,
+  };
 }
 
 export const serviceNames = (nodeBase: string): string[] =>

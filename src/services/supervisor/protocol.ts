@@ -3,9 +3,12 @@ import { z } from 'zod';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { errorCodes } from '../../errors.ts';
+import { isRevision } from '../secrets/format.ts';
 
 const service = z.string().refine(isServiceName);
 const release = z.string().refine(isBuildHash);
+const secrets = z.string().refine(isRevision);
+const kind = z.enum(['releaseCommand', 'afterCommand']);
 const count = z.int().min(0);
 const fenced = { updateId: z.string(), epoch: count };
 
@@ -17,16 +20,22 @@ const request = z.discriminatedUnion('verb', [
     trialMs: count,
     healthTimeoutMs: count,
     bootsMax: count,
+    secrets: secrets.exactOptional(),
     ...fenced,
   }),
   z.object({ verb: z.literal('commit'), incarnation: z.string(), ...fenced }),
   z.object({ verb: z.enum(['rollback', 'restart', 'stop', 'start']), ...fenced }),
-  z.object({ verb: z.literal('remove') }),
+  z.object({ verb: z.literal('start-job'), kind, release, secrets, ...fenced }),
+  z.object({ verb: z.literal('stop-job'), kind, ...fenced }),
+  z.object({ verb: z.literal('remove'), keepData: z.boolean().exactOptional() }),
 ]);
 
 export const messageSchema = z.discriminatedUnion('cmd', [
   z.object({ cmd: z.literal('request'), service, request, keepReleases: count }),
   z.object({ cmd: z.literal('check'), service, timeoutMs: z.number().positive() }),
+  // The results of these two are JSON. The guard validates a request about secrets.
+  z.object({ cmd: z.literal('job'), service, updateId: z.string(), kind }),
+  z.object({ cmd: z.enum(['hostKey', 'storeSecrets', 'shareSecrets']), service, request: z.custom<object>() }),
 ]);
 export type Message = z.infer<typeof messageSchema>;
 
@@ -40,5 +49,7 @@ const error = z.object({
 });
 export const replySchema = z.union([z.object({ result: z.string() }), z.object({ error })]);
 
+/** It has room for the largest set of secrets. */
+export const messageLengthMax = 1024 * 1024;
 /** A request may hash a large release. */
 export const requestTimeoutMs = 600_000;

@@ -1,14 +1,20 @@
 /** Keeps one service running, as its systemd unit does on an installed host. */
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { fstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
+import { relative } from 'node:path';
 import { quietly } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
+import { asClusterError } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { createData, linkData } from '../data.ts';
+import { serviceEnvironment } from '../environment.ts';
 import type { ServiceGuardDeps } from '../guard/deps.ts';
 import { openTrial } from '../guard/instance.ts';
 import { afterExit, beforeStart, describeExit, type StartPlan } from '../guard/start.ts';
-import { type Launched, type LaunchOptions, launch, serviceEnvironment, within } from './launch.ts';
+import { createMask } from '../secrets/mask.ts';
+import { type HeldSocket, holdSocket } from './held-socket.ts';
+import { type Launched, type LaunchOptions, launch, within } from './launch.ts';
 import type { ServicePaths } from './layout.ts';
 import { createLogWriter } from './log-files.ts';
 import { exceededLimit, membersOf, type ProcessRow } from './processes.ts';
@@ -21,6 +27,8 @@ export interface RunnerDeps {
   env: Record<string, string>;
   port(): number | null;
 }
+
+type Planned = Pick<NonNullable<StartPlan['run']>, 'dir' | 'spec' | 'secrets'>;
 
 interface Run {
   spec: ServiceSpec;
@@ -36,7 +44,7 @@ const backoff = { minMs: 250, maxMs: 10_000, resetAfterMs: 10_000 };
 /** `dev down` waits at most this long for a service. */
 export const shutdownGraceMs = 10_000;
 /** The time to stop for processes whose main process has exited. */
-const leftoverGraceMs = 2_000;
+export const leftoverGraceMs = 2_000;
 /** A new process is measured often for this long. */
 const youngMs = 15_000;
 
@@ -48,6 +56,7 @@ export class Runner {
   private loop: Promise<void> | null = null;
   private closed = false;
   private run: Run | null = null;
+  private socket: HeldSocket | null = null;
   private check: Promise<string> | null = null;
   /** The evidence is kept in memory, because the disk may be full. */
   private tail = { release: '', lines: [] as string[] };
@@ -66,6 +75,24 @@ export class Runner {
     this.closed = true;
     this.interrupt.abort();
     await Promise.all([this.loop, this.check]);
+    await this.holdPort(null);
+  }
+
+  /** Creates the directories of a release, and returns the options that start it. Throws errno errors. */
+  prepare(release: string, { dir, spec, secrets }: Planned): LaunchOptions {
+    const { paths, guard } = this.deps;
+    const { clock } = guard;
+    const mask = createMask(Object.values(secrets));
+    const onLines = (lines: string[]): void => {
+      const at = clock.wallIso();
+      this.writeLog(lines.map((line) => ({ at, release, version: spec.version, text: mask(line) })));
+    };
+    quietly(() => mkdirSync(paths.state, { recursive: true, mode: 0o700 }));
+    // The link is relative, because the directory of a local cluster can be moved.
+    if (spec.data !== undefined) linkData(paths.base, relative(paths.base, paths.state));
+    createData(paths.state, spec);
+    const env = { ...serviceEnvironment(paths, spec, this.deps.port(), secrets), ...this.deps.env };
+    return { argv: spec.run, cwd: dir, env, limits: spec.limits, mark: paths.base, clock, onLines };
   }
 
   logTail(release: string): string[] {
@@ -132,8 +159,16 @@ export class Runner {
     const { release, run: planned, why, notes } = beforeStart(guard);
     logger.info({ release, notes }, why || 'starting');
     if (this.tail.release !== release) this.tail = { release, lines: [] };
-    if (planned === null) return whenAborted(signal);
-    const run = this.start(release, planned);
+    const run = await this.start(release, planned).catch((thrown: unknown) => {
+      afterExit(guard, {
+        how: 'itself',
+        exitCode: null,
+        signal: null,
+        why: `cannot start: ${asClusterError(thrown).message}`,
+      });
+      throw thrown;
+    });
+    if (run === null) return whenAborted(signal);
     this.run = run;
     const exit = await Promise.race([run.launched.exited, whenAborted(signal).then(() => null)]);
     this.run = null;
@@ -151,19 +186,30 @@ export class Runner {
     }
   }
 
-  private start(release: string, { dir, spec }: NonNullable<StartPlan['run']>): Run {
+  /** The port stays open between two processes. null frees it. */
+  private async holdPort(port: number | null): Promise<void> {
+    if ((port === null) === (this.socket === null)) return;
+    const { paths } = this.deps;
+    this.socket?.close();
+    this.socket = null;
+    if (port === null) return quietly(() => rmSync(paths.socket));
+    this.socket = await holdSocket(port, (fd) => quietly(() => writeFileSync(paths.socket, String(fstatSync(fd).ino))));
+  }
+
+  private async start(release: string, planned: StartPlan['run']): Promise<Run | null> {
+    await this.holdPort(planned?.spec.socket ? planned.port : null);
+    if (planned === null) return null;
     const { paths, guard } = this.deps;
     const { clock } = guard;
     const { tail } = this;
+    const { spec } = planned;
+    const prepared = this.prepare(release, planned);
     const onLines = (lines: string[]): void => {
-      const at = clock.wallIso();
       tail.lines = [...tail.lines, ...lines].slice(-30);
-      this.writeLog(lines.map((text) => ({ at, release, version: spec.version, text })));
+      prepared.onLines(lines);
     };
-    quietly(() => mkdirSync(paths.state, { recursive: true, mode: 0o700 }));
-    const env = { ...serviceEnvironment(paths, spec, this.deps.port()), ...this.deps.env };
-    const options = { argv: spec.run, cwd: dir, env, limits: spec.limits, mark: paths.base, clock, onLines };
-    const launched = launch(options);
+    const options = { ...prepared, onLines };
+    const launched = launch({ ...options, socket: this.socket?.descriptor() });
     quietly(() => writeFileSync(paths.main, JSON.stringify(launched.family.main)));
     return { spec, options, launched, startedAtMs: clock.nowMs(), exceeded: '', lastCheck: '' };
   }

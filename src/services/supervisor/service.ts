@@ -7,22 +7,28 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { prune, removeDirectory } from '../../release/prune.ts';
 import { verifyRelease } from '../../release/store.ts';
+import { removeData } from '../data.ts';
 import { envFacts } from '../env-file.ts';
 import type { ServiceGuardDeps, ServiceUnit } from '../guard/deps.ts';
+import { afterJob, jobStatus } from '../guard/jobs.ts';
 import { applyRequest } from '../guard/requests.ts';
+import { applySecretCommand } from '../guard/secret-commands.ts';
 import { afterExit } from '../guard/start.ts';
 import { watchTrial } from '../guard/watch.ts';
-import type { HostRequest } from '../service-host.ts';
-import { servicePaths } from './layout.ts';
+import { createJobs } from './jobs.ts';
+import { servicePaths, supervisorPaths } from './layout.ts';
 import { assignPort, findListener } from './ports.ts';
-import { recordedFamily } from './processes.ts';
+import type { Message } from './protocol.ts';
 import { Runner } from './runner.ts';
+
+type QueuedMessage = Exclude<Message, { cmd: 'check' }>;
 
 export interface SupervisedService {
   runner: Runner;
   /** Continues from the state that an earlier supervisor left on disk. */
   resume(): void;
-  request(request: HostRequest, keepReleases: number): Promise<void>;
+  /** Messages run in order. Throws ClusterError. */
+  handle(message: QueuedMessage): Promise<string>;
   close(): Promise<void>;
 }
 
@@ -42,7 +48,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
   const closed = new AbortController();
   let port: number | null = null;
   let keep = 0;
-  let queue = Promise.resolve();
+  let queue: Promise<unknown> = Promise.resolve();
   let watching = Promise.resolve();
 
   const claimPort = (): void => {
@@ -52,7 +58,12 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       throw asClusterError(thrown, 'disk');
     }
   };
+  const jobs = createJobs({
+    prepare: (plan) => runner.prepare(plan.release, plan),
+    ended: (id, exit) => afterJob(guard, id, exit),
+  });
   const unit: ServiceUnit = {
+    jobs,
     restart: async () => runner.restart(),
     async watch() {
       watching = watching
@@ -65,7 +76,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     facts: (spec) => ({
       ...envFacts(paths.envFile, spec.requires, spec.env),
       diskFull: isDiskFull(base),
-      portTaken: spec.port !== null && port !== null && findListener(recordedFamily(paths), port).owner === 'other',
+      portTaken: spec.port !== null && port !== null && findListener(paths, port).owner === 'other',
     }),
   };
   const verify = (hash: string) => verifyRelease(base, hash);
@@ -76,15 +87,30 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     unit,
     bootId: readBootId(),
     disk: createDisk(),
+    keyFile: supervisorPaths(deps.base).keyFile,
     releases: {
       verify,
       // The daemon fetches releases directly into the base directory.
       import: verify,
       prune: (protect) => prune(base, keep, protect),
-      removeAll: async () => existsSync(base) && removeDirectory(base),
+      async removeAll(keepData) {
+        await jobs.close();
+        // The base directory goes last, so that the leader repeats an interrupted removal.
+        if (!keepData) await removeData(paths.state);
+        if (existsSync(base)) await removeDirectory(base);
+      },
     },
   };
   const runner = new Runner({ guard, paths, logger, env, port: () => port });
+  const carryOut = async (message: QueuedMessage): Promise<string> => {
+    if (closed.signal.aborted) throw new ClusterError('unavailable', 'the service supervisor is stopping');
+    if (message.cmd === 'job') return JSON.stringify(await jobStatus(guard, message.updateId, message.kind));
+    if (message.cmd !== 'request') return JSON.stringify(applySecretCommand(guard, message.cmd, message.request));
+    keep = message.keepReleases;
+    if (message.request.verb === 'activate' || message.request.verb === 'start-job') claimPort();
+    await applyRequest(guard, message.request);
+    return '';
+  };
 
   return {
     runner,
@@ -94,19 +120,14 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       runner.restart();
       void unit.watch();
     },
-    request(request, keepReleases) {
-      const done = queue.then(() => {
-        if (closed.signal.aborted) throw new ClusterError('unavailable', 'the service supervisor is stopping');
-        keep = keepReleases;
-        if (request.verb === 'activate') claimPort();
-        return applyRequest(guard, request);
-      });
+    handle(message) {
+      const done = queue.then(() => carryOut(message));
       queue = done.catch(() => {});
       return done;
     },
     async close() {
       closed.abort();
-      await Promise.all([runner.close(), queue, watching]);
+      await Promise.all([runner.close(), queue.then(jobs.close), watching]);
     },
   };
 }

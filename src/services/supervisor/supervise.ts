@@ -2,12 +2,13 @@
  * The service supervisor: one process for each node without systemd. It is separate from the daemon and from the node's
  * supervisor, so services keep running while those are updated, even to a release that knows no services.
  * - host.ts, control.ts, protocol.ts: how the daemon and `dev` reach it
- * - service.ts, runner.ts: one service
- * - launch.ts, processes.ts, ports.ts, log-files.ts: what systemd provides on an installed host
+ * - service.ts, runner.ts, jobs.ts: one service
+ * - launch.ts, processes.ts, ports.ts, held-socket.ts, log-files.ts: what systemd provides on an installed host
  */
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { createBaseCheck } from '../../base/base-check.ts';
+import { readBootId } from '../../base/boot.ts';
 import { makeDir, quietly } from '../../base/files.ts';
 import { serveLines } from '../../base/line-socket.ts';
 import { lockHolder, tryLock } from '../../base/lock.ts';
@@ -16,10 +17,13 @@ import { rotateLog } from '../../host/managers/supervisor/daemon-process.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { fieldsOf } from '../../trial/trial-file.ts';
+import { rotationDirOf } from '../readiness/files.ts';
+import { runReadiness } from '../readiness/server.ts';
 import { endLeftovers, hasNodeSupervisor, supervisorArgv } from './control.ts';
+import { createSupervisedHost } from './host.ts';
 import { serviceNames, supervisorPaths } from './layout.ts';
 import { type ProcessRow, scanProcesses } from './processes.ts';
-import { messageSchema, requestTimeoutMs } from './protocol.ts';
+import { messageLengthMax, messageSchema, requestTimeoutMs } from './protocol.ts';
 import { createSupervisedService, type SupervisedService } from './service.ts';
 
 export interface ServiceSupervisorDeps {
@@ -65,16 +69,37 @@ async function serve(deps: ServiceSupervisorDeps): Promise<void> {
     return service;
   };
   makeDir(paths.services);
-  const server = await serveLines(paths.socket, (line) => answer(line, serviceOf), requestTimeoutMs);
+  const server = await serveLines(paths.socket, (line) => answer(line, serviceOf), requestTimeoutMs, messageLengthMax);
   const dismissWatchdog = startWatchdog(deps, id);
+  const stopReadiness = startReadiness(deps);
   try {
     for (const name of serviceNames(base)) serviceOf(name).resume();
     logger.info({ why: await monitor(deps, services) }, 'stopping all services');
   } finally {
     stopping = true;
+    await stopReadiness();
     await Promise.all([...services.values()].map((service) => service.close()));
     await Promise.all([dismissWatchdog(), server.close()]);
   }
+}
+
+/** Returns a function that ends the readiness server. */
+function startReadiness(deps: ServiceSupervisorDeps): () => Promise<void> {
+  const { base, clock, logger } = deps;
+  const end = new AbortController();
+  const serving = runReadiness({
+    dir: rotationDirOf(base),
+    askedFile: supervisorPaths(base).asked,
+    bootId: readBootId(),
+    host: createSupervisedHost(deps),
+    clock,
+    log: (line) => logger.info({}, line),
+    signal: end.signal,
+  });
+  return () => {
+    end.abort();
+    return serving;
+  };
 }
 
 async function answer(line: string, serviceOf: (name: string) => SupervisedService): Promise<string> {
@@ -86,8 +111,7 @@ async function answer(line: string, serviceOf: (name: string) => SupervisedServi
     }
     const service = serviceOf(message.service);
     if (message.cmd === 'check') return JSON.stringify({ result: await service.runner.execCheck(message.timeoutMs) });
-    await service.request(message.request, message.keepReleases);
-    return JSON.stringify({ result: '' });
+    return JSON.stringify({ result: await service.handle(message) });
   } catch (thrown) {
     return JSON.stringify({ error: asClusterError(thrown) });
   }

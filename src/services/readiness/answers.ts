@@ -1,0 +1,124 @@
+/**
+ * Decides what load balancers hear about a service. The daemon's verdict counts for the process that it has seen. The
+ * server checks any other process itself, so a service returns after a reboot, a crash or a rollback without a daemon.
+ */
+import { existsSync } from 'node:fs';
+import { quietly } from '../../base/files.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { HealthCheckSpec, Rotation } from '../../ports/services.ts';
+import { readInstalled } from '../../trial/trial-view.ts';
+import { waitAtMost } from '../agent/announce.ts';
+import { checkHealth, type Probe } from '../agent/checks.ts';
+import { specOf } from '../guard/files.ts';
+import type { ServiceHost, ServiceProcess } from '../service-host.ts';
+import { askedPrecisionMs, type RotationPaths, readAsked, readVerdict, writeAsked } from './files.ts';
+
+type State = Rotation['state'];
+
+export interface AnswerDeps extends RotationPaths {
+  host: Pick<ServiceHost, 'process' | 'baseOf' | 'listener'>;
+  probe: Probe;
+  clock: Clock;
+}
+
+/** Takes a valid service name. Never rejects. */
+export type Answer = (service: string) => Promise<State>;
+
+/** A flood of questions causes no more file reads and checks than these intervals allow. */
+const answerMs = 100;
+const checkMs = 2_000;
+/** A daemon has this long to judge a new process. A crash loop never reaches this age. */
+const youngMs = 5_000;
+/** An answer waits this long for a check, and then uses the previous result. */
+const checkWaitMs = 400;
+
+export function createAnswer(deps: AnswerDeps): Answer {
+  const { host, clock } = deps;
+  const noteAsked = createAskedLog(deps);
+  const passesCheck = createOwnChecks(deps);
+  const recent = new Map<string, { atMs: number; state: Promise<State> }>();
+
+  const decide = async (service: string): Promise<State> => {
+    const process = host.process(service);
+    if (process === null || process.state === 'stopped') return 'out';
+    const verdict = readVerdict(deps, service);
+    const isFresh = verdict !== null && clock.nowMs() < verdict.untilMs;
+    const applies = verdict?.incarnation === process.incarnation && (isFresh || verdict.state === 'in');
+    if (isFresh && verdict.lastResort) return 'in';
+    if (applies && verdict.state === 'draining') return 'draining';
+    if (process.state !== 'running' || readInstalled(host.baseOf(service)) !== process.release) return 'out';
+    if (applies) return verdict.state;
+    return clock.nowMs() - process.startedAtMs >= youngMs && (await passesCheck(service, process)) ? 'in' : 'out';
+  };
+
+  return async (service) => {
+    const last = recent.get(service);
+    if (last !== undefined && clock.nowMs() - last.atMs < answerMs) return last.state;
+    // Anybody can ask, so only the services of this host take up memory.
+    if (!existsSync(host.baseOf(service))) return 'out';
+    noteAsked(service);
+    const state = decide(service).catch((): State => 'out');
+    recent.set(service, { atMs: clock.nowMs(), state });
+    return state;
+  };
+}
+
+function createAskedLog(deps: AnswerDeps): (service: string) => void {
+  const asked = readAsked(deps);
+  let written = new Map(asked);
+  return (service) => {
+    const nowMs = deps.clock.nowMs();
+    asked.set(service, nowMs);
+    if (nowMs - (written.get(service) ?? Number.NEGATIVE_INFINITY) < askedPrecisionMs) return;
+    written = new Map(asked);
+    quietly(() => writeAsked(deps, asked));
+  };
+}
+
+interface OwnChecks {
+  incarnation: string;
+  dueMs: number;
+  /** As in the daemon, a second check must confirm a failure. */
+  lastTwo: [boolean, boolean];
+  latest: Promise<void>;
+}
+
+function createOwnChecks(deps: AnswerDeps): (service: string, process: ServiceProcess) => Promise<boolean> {
+  const { clock } = deps;
+  const all = new Map<string, OwnChecks>();
+  return async (service, process) => {
+    const { incarnation } = process;
+    const known = all.get(service);
+    const checks: OwnChecks =
+      known?.incarnation === incarnation
+        ? known
+        : { incarnation, dueMs: 0, lastTwo: [false, false], latest: Promise.resolve() };
+    all.set(service, checks);
+    if (clock.nowMs() >= checks.dueMs) {
+      checks.dueMs = Number.POSITIVE_INFINITY;
+      checks.latest = checkOnce(deps, service, process, checks.lastTwo[1])
+        .catch(() => false)
+        .then((passed) => {
+          checks.lastTwo = [checks.lastTwo[1], passed];
+          checks.dueMs = clock.nowMs() + checkMs;
+        });
+    }
+    await waitAtMost(clock, checkWaitMs, checks.latest);
+    return checks.lastTwo.includes(true);
+  };
+}
+
+/** The server runs no code of a release, so an open port replaces an `exec` check. */
+async function checkOnce(
+  { host, probe }: AnswerDeps,
+  name: string,
+  { release, port }: ServiceProcess,
+  ownsSocket: boolean,
+): Promise<boolean> {
+  const declared = specOf(host.baseOf(name), release)?.health;
+  if (declared === undefined) return false;
+  const substitute: HealthCheckSpec = port === null ? { kind: 'process' } : { kind: 'tcp' };
+  const health = declared.kind === 'exec' ? substitute : declared;
+  const checker = { listener: host.listener, execCheck: async () => 'not available' };
+  return (await checkHealth({ host: checker, probe }, { name, health, port, ownsSocket })).seen === '';
+}
