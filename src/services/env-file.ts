@@ -58,6 +58,13 @@ function unescapeRest(rest: string): string {
     .replace(/\\(.?)/gs, escaped);
 }
 
+/** The inverse of `parseEnvFile`. */
+export function formatEnvFile(values: Record<string, string>): string {
+  return Object.entries(values)
+    .map(([name, value]) => `${name}="${value.replace(/["\\`$]/g, '\\$&')}"\n`)
+    .join('');
+}
+
 /** A missing file sets nothing. A problem begins with the path. Never throws. */
 export function readEnvFile(path: string): EnvFile {
   try {

@@ -2,16 +2,34 @@
  * The boundary between the daemon and the program that runs services: systemd with the package's root programs
  * (systemd/), or the service supervisor of `dev up` (supervisor/). Services run and roll back without the daemon.
  */
-import type { Fenced, HostFacts, LogPage, LogQuery } from '../ports/services.ts';
+import type {
+  Adoption,
+  Fenced,
+  HostFacts,
+  JobKind,
+  JobStatus,
+  LogPage,
+  LogQuery,
+  SecretCommands,
+} from '../ports/services.ts';
 
 /** A change of one service's base directory. It has only names, hashes and numbers, because root may read it. */
 export type HostRequest =
   /** Imports a release from the service's inbox. The first import creates the base directory. */
   | { verb: 'import'; release: string }
-  | ({ verb: 'activate'; release: string; trialMs: number; healthTimeoutMs: number; bootsMax: number } & Fenced)
+  | ({
+      verb: 'activate';
+      release: string;
+      trialMs: number;
+      healthTimeoutMs: number;
+      bootsMax: number;
+      secrets?: string;
+    } & Fenced)
   | ({ verb: 'commit'; incarnation: string } & Fenced)
   | ({ verb: 'rollback' | 'restart' | 'stop' | 'start' } & Fenced)
-  | { verb: 'remove' };
+  | ({ verb: 'start-job'; kind: JobKind; release: string; secrets: string } & Fenced)
+  | ({ verb: 'stop-job'; kind: JobKind } & Fenced)
+  | { verb: 'remove'; keepData?: boolean };
 
 /** The daemon's latest health check of a release on trial. The guard reads it as untrusted data. */
 export interface CheckNote {
@@ -42,6 +60,8 @@ export interface ServiceProcess {
   startedAtMs: number;
   /** The value of PORT. */
   port: number | null;
+  /** The revision of its secrets. Default ''. */
+  secrets?: string;
 }
 
 /** All methods that return a promise throw ClusterError. */
@@ -66,4 +86,12 @@ export interface ServiceHost {
   execCheck(name: string, timeoutMs: number): Promise<string>;
   facts(name: string, requires: string[]): Promise<HostFacts>;
   logs(query: LogQuery): Promise<LogPage>;
+  job(name: string, updateId: string, kind: JobKind): Promise<JobStatus>;
+  secrets<C extends keyof SecretCommands>(
+    name: string,
+    command: C,
+    request: SecretCommands[C]['request'],
+  ): Promise<SecretCommands[C]['result']>;
+  /** Returns null unless the service runs under a unit of the host. Reads only a few small files, and never throws. */
+  adoption?(name: string): Adoption | null;
 }

@@ -165,6 +165,9 @@ function emptyProgress(trial: Trial): TrialProgress {
 
 /** The rollback target of a trial: the target of dist.bak, else the release in the trial file, else a substitute. */
 export function trialRollbackTarget(input: TrialInput, trial: Trial): TargetChoice {
+  // A trial of secrets alone keeps its release.
+  if (trial.knownGood === trial.release && isComplete(input, trial.release))
+    return chooseRollbackTarget(input, [trial.release], [], true);
   return chooseRollbackTarget(input, [input.distBak?.hash, trial.knownGood], [trial.release]);
 }
 

@@ -28,6 +28,8 @@ export interface Trial {
   bootsMax: number;
   /** Wall-clock time, for display only. */
   armedAt: string;
+  /** The revision of a service's secrets, if the trial changes it. Only then may `release` equal `knownGood`. */
+  secrets?: string;
 }
 
 export interface TrialProgress {
@@ -89,6 +91,8 @@ export const progressPath = (base: string): string => join(base, progressFile);
 /** The trial that the last rollback ended: moved there by rename, so that it is kept even when the disk is full. */
 export const endedTrialFile = join('data', 'last-ended-trial.json');
 export const unreadableTrialFile = join('data', 'trial-unreadable.json');
+/** A trial of secrets is committed by a rename to this file, which thus names the committed revision. */
+export const committedTrialFile = 'trial.committed.json';
 /** The last commit on this node, kept to answer a repeated commit command. */
 export const lastCommitFile = join('data', 'last-commit.json');
 /** The record of a pending conversion of a plain `dist/` into a link, and the old directory during it. */
@@ -98,6 +102,8 @@ export const convertingDir = 'dist.converting';
 export const isText = (value: unknown, max = 200): value is string => typeof value === 'string' && value.length <= max;
 export const isCount = (value: unknown): value is number =>
   typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
+export const isRevision = (value: unknown): value is string =>
+  typeof value === 'string' && /^([0-9a-f]{16,64})?$/.test(value);
 
 type Fields = Record<string, unknown>;
 
@@ -115,10 +121,11 @@ export function fieldsOf(text: string): Fields | null {
 export function parseTrial(text: string): Trial | null {
   const f = fieldsOf(text);
   if (f === null || f.v !== 1) return null;
-  const { id, service, updateId, release, knownGood, bootId, armedAt } = f;
+  const { id, service, updateId, release, knownGood, bootId, armedAt, secrets } = f;
   const { epoch, startedAtMs, healthTimeoutMs, trialMs, bootsMax } = f;
   if (!isText(id) || id === '' || !isText(service) || !isText(updateId) || updateId === '') return null;
-  if (!isBuildHash(release) || !isBuildHash(knownGood) || release === knownGood) return null;
+  if (!isBuildHash(release) || !isBuildHash(knownGood)) return null;
+  if (secrets === undefined ? release === knownGood : !isRevision(secrets)) return null;
   if (!isText(bootId) || !isText(armedAt) || !isCount(epoch) || !isCount(startedAtMs)) return null;
   if (!isCount(healthTimeoutMs) || !isCount(trialMs) || !isCount(bootsMax)) return null;
   if (healthTimeoutMs < 1 || trialMs < 1 || bootsMax < 1) return null;
@@ -136,6 +143,7 @@ export function parseTrial(text: string): Trial | null {
     trialMs,
     bootsMax,
     armedAt,
+    ...(isRevision(secrets) ? { secrets } : {}),
   };
 }
 

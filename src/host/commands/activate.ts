@@ -47,7 +47,7 @@ export async function activate(deps: NodeCommandDeps, request: ActivateRequest):
     guard(deps);
     const trial = readTrial(deps.base);
     if (trial !== null) return activateAgain(deps, request, trial);
-    if (readInstalled(deps.base) === release) {
+    if (readInstalled(deps.base) === release && deps.secrets === undefined) {
       return result(deps, 'activate', updateId, false, `releases/${release} is already installed and committed`);
     }
     refuseFailedBefore(deps, request);
@@ -67,6 +67,7 @@ export async function activate(deps: NodeCommandDeps, request: ActivateRequest):
       bootId: deps.bootId ?? readBootId(),
       startedAtMs: clock.nowMs(),
       armedAt: clock.wallIso(),
+      ...(deps.secrets === undefined ? {} : { secrets: deps.secrets }),
     };
     await undoHookOnFailure(deps, () =>
       putOnTrial(deps, { v: 1, service, updateId, release, knownGood, epoch, ...stamp, ...options }),
@@ -111,7 +112,7 @@ async function activateAgain(
   trial: Trial,
 ): Promise<NodeCommandResult> {
   const { release, updateId } = request;
-  if (trial.updateId !== updateId || trial.release !== release) {
+  if (trial.updateId !== updateId || trial.release !== release || trial.secrets !== deps.secrets) {
     throw new ClusterError('trial-busy', `${deps.nodeId} is on trial for another update or release`, {
       nodeId: deps.nodeId,
       seen: `update ${trial.updateId}, releases/${trial.release}`,

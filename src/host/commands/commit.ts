@@ -1,13 +1,13 @@
-/** `node commit`. The commit is a single unlink, so it cannot succeed together with a rollback. */
+/** `node commit`. The commit is a single unlink or rename, so it cannot succeed together with a rollback. */
 import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
-import { createDisk, errno, quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
+import { createDisk, errno, quietly, removeDurable, renameDurable, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { noteCommitted } from '../../release/committed.ts';
 import { beginProbation } from '../../trial/probation-lifecycle.ts';
 import { markDamaged } from '../../trial/release-integrity.ts';
-import { lastCommitFile, progressPath, type Trial } from '../../trial/trial-file.ts';
+import { committedTrialFile, lastCommitFile, progressPath, type Trial } from '../../trial/trial-file.ts';
 import { readHealthyMarker, readInstalled, readLastRollback, readTrial } from '../../trial/trial-view.ts';
 import { admitEpoch } from '../epoch.ts';
 import {
@@ -50,7 +50,7 @@ export async function commit(deps: NodeCommandDeps, request: CommitRequest): Pro
     requireRunning(deps, trial, request.incarnation);
     deps.beforeCommit?.();
     startProbation(deps, trial);
-    if (!claimCommit(deps)) return commitAgain(deps, updateId);
+    if (!claimCommit(deps, trial)) return commitAgain(deps, updateId);
     await afterCommit(deps, trial);
     return result(deps, 'commit', updateId, true, `releases/${trial.release} is committed`);
   });
@@ -82,10 +82,13 @@ function startProbation(deps: NodeCommandDeps, trial: Trial): void {
   }
 }
 
-function claimCommit(deps: NodeCommandDeps): boolean {
+function claimCommit(deps: NodeCommandDeps, { secrets }: Trial): boolean {
   try {
-    return removeDurable(nodePaths(deps.base).trial, deps.disk);
+    if (secrets === undefined) return removeDurable(nodePaths(deps.base).trial, deps.disk);
+    renameDurable(nodePaths(deps.base).trial, join(deps.base, committedTrialFile), deps.disk);
+    return true;
   } catch (cause) {
+    if (errno(cause) === 'ENOENT') return false;
     const next = 'make the disk writable; otherwise the trial ends in a rollback';
     throw new ClusterError(
       'disk',

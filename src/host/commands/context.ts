@@ -43,6 +43,8 @@ export interface NodeCommandDeps {
   guard?(rollback?: { cause: RollbackCause; why: string }): GuardResult;
   /** A last check, immediately before the commit. Throws ClusterError 'refused'. */
   beforeCommit?(): void;
+  /** The revision of a service's secrets to put on trial. Default: the committed one stays. */
+  secrets?: string | undefined;
   /** Whether a commit starts a probation. Default true. */
   probation?: boolean;
   disk?: Disk;

@@ -2,6 +2,8 @@
  * The guard of a service: the daemon's guard and node commands, applied to the service's base directory. systemd's
  * root programs, the service supervisor and the simulation share it. This file lists what they provide.
  * - requests.ts: the daemon's requests
+ * - secret-commands.ts: those that need the host's private key
+ * - jobs.ts: commands that run at most once
  * - start.ts: before each start, and after each exit
  * - watch.ts: the deadline watcher
  * - run.ts: one run of the guard, with the evidence of a rollback
@@ -10,12 +12,34 @@
  */
 import type { Disk } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { HostFacts, ServiceSpec } from '../../ports/services.ts';
+import type { HostFacts, JobKind, JobStatus, ServiceSpec } from '../../ports/services.ts';
 
 export interface UnitFacts extends Pick<HostFacts, 'missing' | 'envFile' | 'envProblem'> {
   diskFull: boolean;
   /** Another program listens on the service's port. Default: as in the daemon's last check. */
   portTaken?: boolean;
+}
+
+export interface JobPlan {
+  /** 16 hex digits. */
+  id: string;
+  kind: JobKind;
+  release: string;
+  dir: string;
+  spec: ServiceSpec;
+  argv: string[];
+  /** Plain text, which must not reach a log or a disk. */
+  secrets: Record<string, string>;
+}
+
+/** Runs one job at a time as the service, and calls `afterJob` when it ends. The promises reject with ClusterError. */
+export interface JobRunner {
+  start(job: JobPlan): Promise<void>;
+  stop(id: string): Promise<void>;
+  /** True from `start` until `afterJob`, unless the job is lost. */
+  isRunning(id: string): Promise<boolean>;
+  /** At least its last 50 lines. The guard masks and shortens them. */
+  output(id: string): Pick<JobStatus, 'lines' | 'lineCount'>;
 }
 
 /** One service in its service manager. */
@@ -36,6 +60,8 @@ export interface ServiceUnit {
   facts(spec: ServiceSpec): UnitFacts;
   /** The value of PORT. Default: the port of the manifest. */
   portOf?(spec: ServiceSpec): number | null;
+  /** Default: jobs are refused. */
+  jobs?: JobRunner;
 }
 
 /** The slow operations on a service's releases. All throw ClusterError. */
@@ -46,8 +72,8 @@ export interface ServiceReleases {
   import(hash: string): Promise<unknown>;
   /** Removes old releases, except those in use and those in `protect`. */
   prune(protect: string[]): Promise<unknown>;
-  /** Deletes the base directory. */
-  removeAll(): Promise<unknown>;
+  /** Deletes the base directory, and the `data` directories unless `keepData` is set. */
+  removeAll(keepData: boolean): Promise<unknown>;
 }
 
 export interface InstanceFiles {
@@ -64,4 +90,6 @@ export interface ServiceGuardDeps extends InstanceFiles {
   disk: Disk;
   unit: ServiceUnit;
   releases: ServiceReleases;
+  /** The host's private key, outside the base directory. Default: secrets are refused. */
+  keyFile?: string;
 }

@@ -1,15 +1,18 @@
 /** The files that a service has in addition to those of a trial, with their parsers. */
-import { writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { readOrEmpty } from '../../trial/guard.ts';
+import { type GuardResult, readOrEmpty } from '../../trial/guard.ts';
 import {
+  committedTrialFile,
   fieldsOf,
   isCount,
+  isRevision,
   isText,
+  parseTrial,
   progressOf,
   progressPath,
   type Trial,
@@ -33,7 +36,7 @@ export interface ProcessRecord extends ServiceProcess {
   portWasTaken: boolean;
 }
 
-type RunFile = 'process.json' | 'last-rollback.json';
+type RunFile = 'process.json' | 'last-rollback.json' | 'last-job.json';
 
 export const runFile = ({ base, runDir }: InstanceFiles, name: RunFile): string =>
   join(runDir ?? nodePaths(base).run, name);
@@ -66,6 +69,7 @@ export function readProcess(files: InstanceFiles): ProcessRecord | null {
     counted: fields.counted === true,
     byHand: fields.byHand === true,
     portWasTaken: fields.portWasTaken === true,
+    ...(isRevision(fields.secrets) ? { secrets: fields.secrets } : {}),
   };
   return { incarnation, release, state, why, startedAtMs, port: isCount(port) ? port : null, bootId, ...history };
 }
@@ -80,15 +84,37 @@ export function parseNote(text: string | null): CheckNote | null {
   return { incarnation, release, bootId, atMs, watchingSinceMs, ...check };
 }
 
+const trialIn = (path: string): Trial | null => (existsSync(path) ? parseTrial(readOrEmpty(path) ?? '') : null);
+
+/**
+ * The revisions of the secrets that a start gets, and that a rollback returns to. Only trial files name them, so they
+ * change in the same step that begins, commits or claims a trial. `decided` is a guard's choice for that start.
+ */
+export function readRevisions(base: string, decided?: GuardResult): { installed: string; committed: string } {
+  // A commit renames the first file to the second, so they are read in this order.
+  const trial = trialIn(nodePaths(base).trial);
+  const committed = trialIn(join(base, committedTrialFile))?.secrets ?? '';
+  if (trial?.secrets === undefined) return { installed: committed, committed };
+  const fellBack = decided?.action === 'disk-refused' && decided.release === trial.knownGood;
+  const onTrial = !fellBack && trial.release === (decided?.release ?? readInstalled(base));
+  return { installed: onTrial ? trial.secrets : committed, committed };
+}
+
+/** Whether the process has the secrets that a start would get now. */
+export const hasInstalledSecrets = (base: string, { secrets = '' }: ServiceProcess, decided?: GuardResult): boolean =>
+  secrets === readRevisions(base, decided).installed;
+
 /**
  * The mark of `claudecluster stop`. An activation adds `except: HASH`, so the one rename that switches `dist` also
- * starts the service, and the rename of a rollback stops it again.
+ * starts the service, and the rename of a rollback stops it again. `secrets` does the same for a revision.
  */
 export const stopMark = (base: string): string => join(nodePaths(base).data, 'stopped.json');
 
-export function isStopped(base: string, release: string | null = readInstalled(base)): boolean {
+export function isStopped(base: string, release: string | null = readInstalled(base), revision?: string): boolean {
   const text = readOrEmpty(stopMark(base));
-  return text !== null && fieldsOf(text)?.except !== release;
+  if (text === null) return false;
+  const { except, secrets } = fieldsOf(text) ?? {};
+  return except !== release || (secrets !== undefined && secrets !== (revision ?? readRevisions(base).installed));
 }
 
 /** Returns null if the progress is corrupt. */

@@ -12,13 +12,13 @@ import { emptyRelease } from '../base.ts';
 import type { CheckNote } from '../service-host.ts';
 import type { InstanceFiles, UnitFacts } from './deps.ts';
 import { diskFullExcuse, type ExcuseInput, findExcuse } from './excuse.ts';
-import { isStopped, readFields, readProcess, readProgress, runFile, specOf } from './files.ts';
+import { isStopped, readFields, readProcess, readProgress, readRevisions, runFile, specOf } from './files.ts';
 
 type Reader = InstanceFiles & { clock: Clock };
 export type ServiceRollbackRecord = RollbackRecord & ServiceRollback;
 
 export interface InstanceOnDisk
-  extends Pick<InstanceReport, 'trial' | 'excuse' | 'lastRollback' | 'installed' | 'staged'> {
+  extends Pick<InstanceReport, 'trial' | 'excuse' | 'lastRollback' | 'installed' | 'staged' | 'secrets'> {
   /** By `claudecluster stop`. */
   stopped: boolean;
 }
@@ -34,6 +34,7 @@ export function readInstance(
   const trial = openTrial(base);
   const installed = readInstalled(base) ?? emptyRelease;
   const damaged = readDamage(base).map((one) => one.release);
+  const secrets = { ...readRevisions(base), running: readProcess(reader)?.secrets ?? '' };
   return {
     trial: readTrialView(base, trialClock(reader), reader.bootId),
     excuse: trial === null ? null : findExcuse(observeTrial(reader, trial, options.note ?? null)),
@@ -41,6 +42,7 @@ export function readInstance(
     installed,
     staged: [...new Set([...completeReleases(base).filter((hash) => !damaged.includes(hash)), emptyRelease])],
     stopped: isStopped(base, installed),
+    ...(Object.values(secrets).some((revision) => revision !== '') ? { secrets } : {}),
   };
 }
 

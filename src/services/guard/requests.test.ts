@@ -1,98 +1,13 @@
 /** Runs the guard of a service on a real disk. The test plays the service manager. */
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it, onTestFinished, vi } from 'vitest';
-import { jumpingClock } from '../../../test/support/jumping-clock.ts';
-import { createDisk } from '../../base/files.ts';
-import { verifyRelease } from '../../release/store.ts';
-import { removeTree } from '../../release/tree.ts';
-import { createServiceBase, emptyRelease } from '../base.ts';
-import { addServiceRelease } from '../testing/service-tree.ts';
-import type { ServiceGuardDeps } from './deps.ts';
+import { expect, it } from 'vitest';
+import { createHost, type Host } from '../../../test/support/service-guard.ts';
+import { emptyRelease } from '../base.ts';
 import { readProcess } from './files.ts';
-import { noFacts, readInstance } from './instance.ts';
 import { applyRequest } from './requests.ts';
-import { afterExit, beforeStart, type ServiceExit } from './start.ts';
+import { afterExit, beforeStart } from './start.ts';
 import { watchTrial } from './watch.ts';
-
-/** A host that has committed v1 and stores v2. */
-async function createHost() {
-  const dir = mkdtempSync(join(tmpdir(), 'service-guard-'));
-  onTestFinished(() => removeTree(dir));
-  const base = join(dir, 'shop');
-  createServiceBase(base);
-  const [v1 = '', v2 = ''] = ['1.0.0', '2.0.0'].map((version) => addServiceRelease(base, { version }));
-  const world = {
-    full: false,
-    healthy: false as boolean | null,
-    facts: { ...noFacts },
-    log: ['Cannot find module pg'],
-  };
-  const clock = jumpingClock();
-  const restart = vi.fn(async () => {});
-  const verify = vi.fn((hash: string) => verifyRelease(base, hash));
-  const prune = vi.fn(async () => {});
-  const readNote = (): string =>
-    JSON.stringify({
-      ...readProcess(deps),
-      atMs: clock.nowMs(),
-      watchingSinceMs: 0,
-      healthy: world.healthy,
-      seen: 'refused',
-    });
-  const disk = createDisk((change) => {
-    if (world.full && (change === 'create' || change === 'symlink'))
-      throw Object.assign(new Error('full'), { code: 'ENOSPC' });
-  });
-  const deps: ServiceGuardDeps = {
-    base,
-    service: 'shop',
-    bootId: 'boot-1',
-    clock,
-    disk,
-    unit: { restart, watch: async () => {}, logTail: () => world.log, readNote, facts: () => world.facts },
-    releases: { verify, import: verify, prune, removeAll: () => removeTree(base) },
-  };
-  const activate = (release: string, updateId = 'd-2') =>
-    applyRequest(deps, {
-      verb: 'activate',
-      release,
-      updateId,
-      epoch: 1,
-      trialMs: 9000,
-      healthTimeoutMs: 5000,
-      bootsMax: 3,
-    });
-  const commit = (updateId = 'd-2') =>
-    applyRequest(deps, { verb: 'commit', updateId, epoch: 1, incarnation: readProcess(deps)?.incarnation ?? '' });
-  const ask = (verb: 'rollback' | 'restart' | 'stop' | 'start', updateId = 'd-2') =>
-    applyRequest(deps, { verb, updateId, epoch: 1 });
-  const start = (how: ServiceExit['how'] = 'requested') => {
-    afterExit(deps, { how, exitCode: 1, signal: null });
-    return beforeStart(deps);
-  };
-  await activate(v1, 'd-1');
-  start();
-  await commit('d-1');
-  restart.mockClear();
-  return {
-    base,
-    deps,
-    world,
-    v1,
-    v2,
-    restart,
-    verify,
-    prune,
-    activate,
-    commit,
-    ask,
-    start,
-    view: () => readInstance(base, deps),
-  };
-}
-type Host = Awaited<ReturnType<typeof createHost>>;
 
 async function onTrial(): Promise<Host> {
   const host = await createHost();

@@ -16,13 +16,15 @@ import {
 import { rollback } from '../../host/commands/rollback.ts';
 import type { Fenced } from '../../ports/services.ts';
 import { unmarkDamaged } from '../../trial/release-integrity.ts';
-import { readInstalled } from '../../trial/trial-view.ts';
+import { readInstalled, readLastRollback } from '../../trial/trial-view.ts';
 import { createServiceBase, emptyRelease } from '../base.ts';
+import { openRevision } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
 import { readSpec } from '../spec.ts';
 import type { ServiceGuardDeps } from './deps.ts';
-import { isStopped, readFields, readProcess, stopMark } from './files.ts';
+import { hasInstalledSecrets, isStopped, readFields, readProcess, readRevisions, stopMark } from './files.ts';
 import { openTrial } from './instance.ts';
+import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
 import { markHealthy, runServiceGuard } from './run.ts';
 
 type Request<V> = HostRequest & { verb: V };
@@ -34,8 +36,12 @@ type Request<V> = HostRequest & { verb: V };
 export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest): Promise<void> {
   try {
     if (request.verb === 'import') return await importRelease(deps, request.release);
-    if (request.verb === 'remove') return await remove(deps);
+    if (request.verb === 'remove') return await remove(deps, request.keepData === true);
     requireUpdateId(request.updateId);
+    if (request.verb === 'start-job' || request.verb === 'stop-job') {
+      if (!existsSync(deps.base)) createServiceBase(deps.base, deps.disk);
+      return await (request.verb === 'start-job' ? startJob(deps, request) : stopJob(deps, request));
+    }
     // A node that has never seen the service runs the empty release, so there is nothing to change.
     if (request.verb !== 'activate' && !existsSync(deps.base)) return;
     await deps.unit.refresh?.().catch(() => {});
@@ -46,10 +52,20 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
       return operate(deps, commands, request.verb, request.updateId);
     });
   } catch (thrown) {
-    if (!/^E[A-Z]+$/.test(errno(thrown))) throw asClusterError(thrown);
-    const detail = { seen: errno(thrown), next: 'free up disk space or make the disk writable' };
-    throw new ClusterError('disk', `cannot ${request.verb} ${deps.service}`, detail, thrown);
+    throw asRequestError(thrown, `cannot ${request.verb.replace('-job', ' a command of')} ${deps.service}`);
   }
+}
+
+/** Turns an errno error into ClusterError 'disk' with this message. */
+export function asRequestError(thrown: unknown, message: string): ClusterError {
+  if (!/^E[A-Z]+$/.test(errno(thrown))) return asClusterError(thrown);
+  const detail = { seen: errno(thrown), next: 'free up disk space or make the disk writable' };
+  return new ClusterError('disk', message, detail, thrown);
+}
+
+async function prune(deps: ServiceGuardDeps, ...protect: string[]): Promise<unknown> {
+  const job = unfinishedJob(deps);
+  return deps.releases.prune([emptyRelease, ...protect, ...(job === null ? [] : [job.release])]);
 }
 
 /** Adapts the node commands. Any of them may find an expired trial, and every rollback ends with a start. */
@@ -71,7 +87,7 @@ async function withCommands(
     quorumCheck: async () => {},
     storeEpoch: async () => epoch,
     verifyRelease: (_base, hash) => verify(deps, hash),
-    prune: () => deps.releases.prune([emptyRelease]),
+    prune: () => prune(deps),
     guard(forced) {
       const result = runServiceGuard(deps, 'verb', forced);
       restartDue ||= result.rolledBack !== null;
@@ -107,7 +123,7 @@ async function importRelease(deps: ServiceGuardDeps, release: string): Promise<v
   await deps.releases.import(release);
   quietly(() => unmarkDamaged(deps.base, release, deps.disk));
   // A node that only stores releases for others never commits one.
-  await deps.releases.prune([emptyRelease, release]).catch(() => {});
+  await prune(deps, release).catch(() => {});
 }
 
 async function activateRelease(
@@ -118,19 +134,27 @@ async function activateRelease(
   const { base, disk, service } = deps;
   const { release, updateId } = request;
   if (!existsSync(base)) createServiceBase(base, disk);
+  const { committed } = readRevisions(base);
+  const secrets = release === emptyRelease || request.secrets === committed ? undefined : request.secrets;
   // This runs once the release is verified, and only if a new trial follows.
   const admit = async (dir: string): Promise<'unasked'> => {
     const seen = readSpec(dir)?.name ?? service;
     if (seen !== service) {
       throw new ClusterError('release-invalid', 'the release belongs to another service', { seen, wanted: service });
     }
+    if (release !== emptyRelease) openRevision(deps, secrets ?? committed);
+    if (readInstalled(base) === release) {
+      // A trial of secrets alone begins with its file, and would accept the marker of the release's own trial.
+      removeDurable(nodePaths(base).healthy, disk);
+      await deps.unit.watch();
+    }
     recordOperation(deps, `start ${updateId}`, null);
     removeDurable(nodePaths(base).lastExit, disk);
-    if (isStopped(base)) writeJsonAtomic(stopMark(base), { v: 1, except: release }, disk);
+    if (isStopped(base)) writeJsonAtomic(stopMark(base), { v: 1, except: release, secrets }, disk);
     else removeDurable(stopMark(base), disk);
     return 'unasked';
   };
-  const { changed, trial } = await activate({ ...commands, admit }, request);
+  const { changed, trial } = await activate({ ...commands, admit, secrets }, request);
   if (!changed && trial === null && release !== emptyRelease) await operate(deps, commands, 'start', updateId);
 }
 
@@ -142,7 +166,7 @@ async function commitRelease(
   const checked = () => {
     const latest = readProcess(deps);
     const runs = latest?.state === 'running' || latest?.release === emptyRelease;
-    return runs && latest.incarnation === request.incarnation ? latest : null;
+    return runs && latest.incarnation === request.incarnation && hasInstalledSecrets(deps.base, latest) ? latest : null;
   };
   const beforeCommit = (): void => {
     if (checked() !== null) return;
@@ -160,7 +184,8 @@ async function commitRelease(
   const healthy = checked();
   if (healthy !== null) markHealthy(deps, healthy);
   try {
-    await commit({ ...commands, beforeCommit, verifyRelease }, request);
+    const { changed } = await commit({ ...commands, beforeCommit, verifyRelease }, request);
+    if (!changed) refuseIfRolledBack(deps, request.updateId);
   } catch (thrown) {
     const { code, message: seen } = asClusterError(thrown);
     if (code !== 'verify-failed' && code !== 'release-invalid') throw thrown;
@@ -169,6 +194,13 @@ async function commitRelease(
     throw new ClusterError('refused', `${deps.service} wrote into its own release`, { seen, next }, thrown);
   }
   if (!isStopped(deps.base)) quietly(() => removeDurable(stopMark(deps.base), deps.disk));
+}
+
+/** The installed release does not show that a trial of secrets alone was rolled back. */
+function refuseIfRolledBack({ base }: ServiceGuardDeps, updateId: string): void {
+  const last = readLastRollback(base);
+  if (last?.updateId !== updateId || last.release !== last.knownGood) return;
+  throw new ClusterError('refused', `deployment ${updateId} has been rolled back on this node`, { seen: last.why });
 }
 
 async function rollBack(deps: ServiceGuardDeps, commands: NodeCommandDeps, { updateId, epoch }: Fenced): Promise<void> {
@@ -183,7 +215,9 @@ async function rollBack(deps: ServiceGuardDeps, commands: NodeCommandDeps, { upd
     if (openTrial(deps.base) !== null) throw thrown;
   }
   // An earlier attempt may have died between its switch and its restart.
-  if (trial === null && readProcess(deps)?.release !== readInstalled(deps.base)) await deps.unit.restart();
+  const latest = readProcess(deps);
+  const isCurrent = latest?.release === readInstalled(deps.base) && hasInstalledSecrets(deps.base, latest);
+  if (trial === null && !isCurrent) await deps.unit.restart();
 }
 
 async function operate(
@@ -223,7 +257,7 @@ function recordOperation({ base, disk }: ServiceGuardDeps, key: string, replaces
   writeJsonAtomic(operationsFile(base), { v: 1, keys, replaces }, disk);
 }
 
-async function remove(deps: ServiceGuardDeps): Promise<void> {
+async function remove(deps: ServiceGuardDeps, keepData: boolean): Promise<void> {
   const installed = readInstalled(deps.base) ?? emptyRelease;
   if (installed !== emptyRelease || openTrial(deps.base) !== null || readProcess(deps)?.state === 'running') {
     throw new ClusterError('refused', `${deps.service} is still deployed on this node`, {
@@ -231,5 +265,6 @@ async function remove(deps: ServiceGuardDeps): Promise<void> {
       next: `claudecluster services remove ${deps.service}`,
     });
   }
-  await deps.releases.removeAll();
+  await requireNoJob(deps);
+  await deps.releases.removeAll(keepData);
 }

@@ -7,10 +7,20 @@ import { type GuardDeps, type GuardResult, runGuard } from '../../trial/guard.ts
 import { readDamage } from '../../trial/release-integrity.ts';
 import { readHealthyMarker } from '../../trial/trial-view.ts';
 import { emptyRelease } from '../base.ts';
+import { createMask } from '../secrets/mask.ts';
+import { readRevision, storedValues } from '../secrets/revisions.ts';
 import type { CheckNote, ServiceProcess } from '../service-host.ts';
 import type { ServiceGuardDeps, UnitFacts } from './deps.ts';
 import { findExcuse } from './excuse.ts';
-import { parseNote, readProcess, readProgress, specOf, writeRunFile } from './files.ts';
+import {
+  hasInstalledSecrets,
+  parseNote,
+  readProcess,
+  readProgress,
+  readRevisions,
+  specOf,
+  writeRunFile,
+} from './files.ts';
 import {
   noFacts,
   observeTrial,
@@ -79,24 +89,34 @@ function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFa
   const progress = readProgress(deps.base, trial);
   const starts = (progress?.bootsUsed ?? 0) + (progress?.spared ?? 0);
   const seen = observeTrial(deps, trial, noteOf(deps));
-  const facts = { ...factsOf(deps, trial.release), ...(writeFailed ? { diskFull: true } : {}) };
+  const facts = { ...factsOf(deps, trial.release, trial.secrets), ...(writeFailed ? { diskFull: true } : {}) };
   // Reading the log takes seconds, in which the note ages and another guard may start the next process.
   const lines = starts === 0 ? [] : orElse(() => deps.unit.logTail(trial.release), []);
-  const logTail = lines.slice(-30).map((line) => line.slice(0, 500));
+  const logTail = maskedTail(deps, lines, 30);
+  const [lastCheck = ''] = maskedTail(deps, [seen.note?.seen ?? ''], 1);
   const excuse = findExcuse({ ...seen, cause: record.cause, facts, logTail });
-  return { ...record, logTail, excuse, starts, lastCheck: seen.note?.seen ?? '' };
+  return { ...record, logTail, excuse, starts, lastCheck };
 }
 
-/** Never throws. */
-export function factsOf(deps: ServiceGuardDeps, release: string): UnitFacts {
+/** The last lines of an application's output. Secrets are masked first, because a cut could leave a part of one. */
+export function maskedTail(deps: ServiceGuardDeps, lines: string[], count: number): string[] {
+  const mask = createMask(lines.some((line) => line !== '') ? storedValues(deps) : []);
+  return lines.slice(-count).map((line) => mask(line).slice(0, 500));
+}
+
+/** The secrets of `revision`, by default the committed one, satisfy `requires`. Never throws. */
+export function factsOf(deps: ServiceGuardDeps, release: string, revision?: string): UnitFacts {
   const spec = specOf(deps.base, release);
-  return spec === null ? noFacts : orElse(() => deps.unit.facts(spec), noFacts);
+  const facts = spec === null ? noFacts : orElse(() => deps.unit.facts(spec), noFacts);
+  if (facts.missing.length === 0) return facts;
+  const secrets = readRevision(deps.base, revision ?? readRevisions(deps.base).committed) ?? [];
+  return { ...facts, missing: facts.missing.filter((name) => !secrets.some((secret) => secret.name === name)) };
 }
 
 const noteOf = (deps: ServiceGuardDeps): CheckNote | null => orElse(() => parseNote(deps.unit.readNote()), null);
 
 /** Missing evidence must not prevent a rollback (P3). */
-function orElse<T>(read: () => T, fallback: T): T {
+export function orElse<T>(read: () => T, fallback: T): T {
   try {
     return read();
   } catch {
@@ -112,12 +132,12 @@ export function acceptNote(deps: ServiceGuardDeps): void {
 }
 
 /** Never throws. Without the marker the trial rolls back. */
-export function markHealthy(
-  { base, bootId, clock, disk }: ServiceGuardDeps,
-  { incarnation, release }: ServiceProcess,
-): void {
+export function markHealthy({ base, bootId, clock, disk }: ServiceGuardDeps, healthy: ServiceProcess): void {
+  const { incarnation, release } = healthy;
   quietly(() => {
     if (openTrial(base)?.release !== release || readHealthyMarker(base)?.incarnation === incarnation) return;
+    // In a trial of secrets alone, the old process has the same release.
+    if (!hasInstalledSecrets(base, healthy)) return;
     writeJsonAtomic(nodePaths(base).healthy, { incarnation, release, bootId, atMs: clock.nowMs() }, disk);
   });
 }

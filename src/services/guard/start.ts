@@ -1,22 +1,32 @@
 /** What a service manager calls around each run of a service. Neither function throws for a disk error. */
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { asClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { GuardDeps } from '../../trial/guard.ts';
 import { progressPath, type Trial, type TrialProgress } from '../../trial/trial-file.ts';
 import { readInstalled } from '../../trial/trial-view.ts';
 import { emptyRelease } from '../base.ts';
+import { openRevision } from '../secrets/revisions.ts';
 import type { ServiceGuardDeps } from './deps.ts';
 import { environmentExcuse } from './excuse.ts';
-import { isStopped, type ProcessRecord, readProcess, readProgress, specOf, writeRunFile } from './files.ts';
+import {
+  isStopped,
+  type ProcessRecord,
+  readProcess,
+  readProgress,
+  readRevisions,
+  specOf,
+  writeRunFile,
+} from './files.ts';
 import { openTrial, stopDelayMs } from './instance.ts';
 import { factsOf, markHealthy, runServiceGuard } from './run.ts';
 
 export interface StartPlan {
   incarnation: string;
   release: string;
-  /** null: run nothing until the next `ServiceUnit.restart`. `why` has the reason. */
-  run: { dir: string; spec: ServiceSpec; port: number | null } | null;
+  /** null: run nothing until the next `ServiceUnit.restart`. `why` has the reason. `secrets` is plain text. */
+  run: { dir: string; spec: ServiceSpec; port: number | null; secrets: Record<string, string> } | null;
   why: string;
   /** What the guard did, for the log. */
   notes: string[];
@@ -32,9 +42,14 @@ export function beforeStart(deps: ServiceGuardDeps): StartPlan {
   const release = result.release ?? readInstalled(base) ?? emptyRelease;
   const spec = specOf(base, release);
   const port = spec === null ? null : (deps.unit.portOf?.(spec) ?? spec.port);
-  const stopped = isStopped(base, release);
-  const run = stopped || spec === null || result.run === null ? null : { dir: result.run, spec, port };
-  const trialId = result.trial?.release === release ? (openTrial(base)?.id ?? '') : '';
+  const revision = readRevisions(base, result).installed;
+  const stopped = isStopped(base, release, revision);
+  const dir = stopped || spec === null ? null : result.run;
+  // Without its secrets, an application could fall back to insecure defaults.
+  const { secrets, problem } = decrypt(deps, dir === null ? '' : revision);
+  const run = dir === null || spec === null || problem !== '' ? null : { dir, spec, port, secrets };
+  const open = result.trial?.release === release ? openTrial(base) : null;
+  const trialId = open !== null && (open.secrets ?? revision) === revision ? open.id : '';
   const previous = readProcess(deps);
   const { crashes, byHand, portWasTaken } =
     trialId !== '' && previous?.trialId === trialId ? previous : { crashes: 0, byHand: false, portWasTaken: false };
@@ -42,9 +57,10 @@ export function beforeStart(deps: ServiceGuardDeps): StartPlan {
     incarnation: clock.randomId(16),
     release,
     state: run === null ? 'stopped' : 'running',
-    why: run === null ? whyIdle(release, stopped) : '',
+    why: run === null ? problem || whyIdle(release, stopped) : '',
     startedAtMs: clock.nowMs(),
     port,
+    ...(revision === '' ? {} : { secrets: revision }),
     bootId,
     trialId,
     counted: (result.trial?.bootsUsed ?? 0) > usedBefore,
@@ -57,6 +73,15 @@ export function beforeStart(deps: ServiceGuardDeps): StartPlan {
   return { incarnation: record.incarnation, release, run, why: record.why, notes: result.notes };
 }
 
+function decrypt(deps: ServiceGuardDeps, revision: string): { secrets: Record<string, string>; problem: string } {
+  try {
+    return { secrets: openRevision(deps, revision), problem: '' };
+  } catch (thrown) {
+    const { message, detail } = asClusterError(thrown);
+    return { secrets: {}, problem: [message, detail.next].filter(Boolean).join('; next: ').slice(0, 500) };
+  }
+}
+
 function whyIdle(release: string, stopped: boolean): string {
   if (release === emptyRelease) return 'no release is deployed on this node';
   return stopped ? 'stopped by `claudecluster stop`' : 'the installed release cannot be read; deploy it again';
@@ -67,7 +92,7 @@ function prepareTrial(deps: ServiceGuardDeps, trial: Trial): GuardDeps['rollback
   if (readInstalled(deps.base) !== trial.release) return undefined;
   const startedAtMs = trial.startedAtMs + stopDelayMs(deps, trial);
   if (startedAtMs > trial.startedAtMs) changeProgress(deps, trial, () => ({ startedAtMs, healthyFromMs: startedAtMs }));
-  const excuse = environmentExcuse(factsOf(deps, trial.release));
+  const excuse = environmentExcuse(factsOf(deps, trial.release, trial.secrets));
   return excuse === null ? undefined : { cause: 'operator', why: `not started: ${excuse.seen}` };
 }
 

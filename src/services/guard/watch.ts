@@ -3,12 +3,13 @@ import { quietly } from '../../base/files.ts';
 import { asClusterError } from '../../errors.ts';
 import { committedHere } from '../../release/committed.ts';
 import { checkDueInMs } from '../../trial/check-due.ts';
+import type { GuardResult } from '../../trial/guard.ts';
 import { completeReleases, markDamaged, unmarkDamaged } from '../../trial/release-integrity.ts';
 import type { Trial } from '../../trial/trial-file.ts';
 import { readInstalled } from '../../trial/trial-view.ts';
 import { emptyRelease } from '../base.ts';
 import type { ServiceGuardDeps } from './deps.ts';
-import { readProcess } from './files.ts';
+import { hasInstalledSecrets, readProcess } from './files.ts';
 import { openTrial, trialClock } from './instance.ts';
 import { acceptNote, runServiceGuard } from './run.ts';
 
@@ -59,16 +60,20 @@ function createPoll(deps: ServiceGuardDeps, report: (line: string) => void): () 
     acceptNote(deps);
     const dueInMs = nextCheckInMs(deps);
     const latest = readProcess(deps);
-    let wanted = dueInMs === null ? readInstalled(deps.base) : null;
+    let refused: GuardResult | undefined;
     if (dueInMs === 0) {
       const result = runServiceGuard(deps, 'tick');
       report(result.notes.join('; '));
       restartDue ||= result.rolledBack !== null;
-      if (result.action === 'disk-refused') wanted = result.release;
+      if (result.action === 'disk-refused') refused = result;
     }
+    const wanted = dueInMs === null ? readInstalled(deps.base) : (refused?.release ?? null);
     // Another guard may have died between its switch and its restart.
     restartDue ||=
-      wanted !== null && latest?.state === 'running' && latest.release !== wanted && latest.incarnation !== restarted;
+      wanted !== null &&
+      latest?.state === 'running' &&
+      (latest.release !== wanted || !hasInstalledSecrets(deps.base, latest, refused)) &&
+      latest.incarnation !== restarted;
     if (restartDue) {
       await deps.unit.restart();
       restartDue = false;

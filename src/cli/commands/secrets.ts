@@ -1,0 +1,121 @@
+/** `claudecluster secrets …`. Values are encrypted here, so no daemon sees them. */
+import { readFileSync } from 'node:fs';
+import { checkServiceName, isServiceName } from '../../base/service-names.ts';
+import { ClusterError } from '../../errors.ts';
+import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
+import { type ExitCode, exit } from '../../front/exit-codes.ts';
+import { line, paintAll, table } from '../../front/render/text.ts';
+import type { Session } from '../../front/session.ts';
+import type { Placement } from '../../ports/services.ts';
+import { minMaskedChars } from '../../services/secrets/mask.ts';
+import { sealSecret } from '../../services/secrets/seal.ts';
+import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';
+import { type Attempt, changeService, type Subject } from '../services/change.ts';
+import { type ChangeOptions, withChangeFlags } from '../services/flags.ts';
+import { checkSecretName, readValue, readValues } from '../services/secret-values.ts';
+
+interface SetOptions extends ChangeOptions {
+  from?: string;
+  raw?: boolean;
+}
+
+export const register: Register = ({ program, ctx, run }) => {
+  const secrets = withGlobals(program.command('secrets'))
+    .description('set, list and remove the encrypted variables of a service')
+    .addHelpText('after', examples('claudecluster secrets set shop DATABASE_URL', 'claudecluster secrets list shop'));
+  const setCommand = secrets
+    .command('set')
+    .description('read a value from a prompt or standard input, and restart the service host by host')
+    .usage('[options] <NAME> [KEY]')
+    .argument('<NAME>', 'the service')
+    // Commander would quote a surplus argument or an unknown option, and either may be a value.
+    .argument('[KEY...]', 'the name of one variable')
+    .allowUnknownOption()
+    .option('--from <file>', 'set all KEY=value lines of a file, or - for standard input (default: set one KEY)')
+    .option('--raw', 'keep every byte (default: drop a byte order mark, CR before LF, and the end of a single line)');
+  withChangeFlags(
+    setCommand,
+    'claudecluster secrets set shop DATABASE_URL               ask for the value',
+    'claudecluster secrets set shop TLS_KEY --yes < key.pem',
+    'claudecluster secrets set shop --from .env                set several with one restart',
+  ).action((name: string, words: string[], _: unknown, self) =>
+    run(set(ctx, name, words, optionsOf<SetOptions>(self))),
+  );
+  withVia(withGlobals(secrets.command('list')))
+    .description('show the names of the secrets, and who set them; values are never shown')
+    .argument('<NAME>', 'the service')
+    .addHelpText('after', examples('claudecluster secrets list shop'))
+    .action((name: string, _: unknown, self) => run(list(ctx, name, optionsOf(self))));
+  withChangeFlags(secrets.command('remove'), 'claudecluster secrets remove shop OLD_TOKEN')
+    .description('delete secrets, and restart the service host by host')
+    .argument('<NAME>', 'the service')
+    .argument('<KEY...>', 'the names of the variables')
+    .action((name: string, names: string[], _: unknown, self) =>
+      run(remove(ctx, name, names, optionsOf<ChangeOptions>(self))),
+    );
+};
+
+/** Throws ClusterError 'usage' without quoting any argument. */
+function checkArguments(service: string, words: string[], { from, raw }: SetOptions): void {
+  const wanted = 'claudecluster secrets set NAME KEY, or claudecluster secrets set NAME --from FILE';
+  if (words.length > 1 || [service, ...words].some((word) => /^-|=/.test(word)))
+    throw new ClusterError('usage', 'a value cannot be an argument, because other users and the shell history see it', {
+      seen: 'an extra argument, an unknown option or KEY=VALUE (not shown)',
+      wanted,
+      next: 'enter the value at the prompt or pipe it in; if you typed a real one, delete it from the history',
+    });
+  if (!isServiceName(service)) throw new ClusterError('usage', 'the first argument must name a service', { wanted });
+  if ((words.length === 0) === (from === undefined))
+    throw new ClusterError('usage', 'specify either a KEY or --from', { wanted });
+  if (raw && from !== undefined) throw new ClusterError('usage', '--raw applies only to the value of one KEY');
+  for (const name of words) checkSecretName(name);
+}
+
+async function set(ctx: Context, service: string, words: string[], options: SetOptions): Promise<ExitCode> {
+  checkArguments(service, words, options);
+  const { from, raw = false } = options;
+  const [key = ''] = words;
+  const prepare = async ({ services }: Session, attempt: Attempt): Promise<Subject> => {
+    const recipients = await services.recipients(service, await hostsInManifest(ctx, service));
+    const values = from === undefined ? [[key, await readValue(ctx, key, raw)] as const] : await readValues(ctx, from);
+    attempt.notes = values.flatMap(([name, value]) => notesOn(name, value));
+    const publicKeys = recipients.map(({ publicKey }) => publicKey);
+    const sealed = values.map(([name, value]) => sealSecret(service, name, value, publicKeys));
+    return { service, secrets: { set: sealed, remove: [] } };
+  };
+  const args = ['set', service, ...(from === undefined ? words : ['--from', 'FILE'])];
+  return changeService(ctx, { action: 'secrets', args, service, prepare }, options);
+}
+
+function notesOn(name: string, value: string): string[] {
+  return [
+    ...(/^[ \t]|[ \t]$/.test(value) ? [`the value of ${name} begins or ends with a space`] : []),
+    ...(value.trim().length < minMaskedChars ? [`the value of ${name} is too short to be masked in logs`] : []),
+  ];
+}
+
+/** Before the first deployment, only the manifest in the current directory says where the service will run. */
+async function hostsInManifest({ cwd }: Context, service: string): Promise<Placement | undefined> {
+  const { findManifest, parseManifest } = await import('../../services/pack/manifest.ts');
+  const file = findManifest(cwd);
+  const manifest = file === null ? null : parseManifest(readFileSync(file), file);
+  return manifest?.name === service ? manifest.hosts : undefined;
+}
+
+async function remove(ctx: Context, service: string, names: string[], options: ChangeOptions): Promise<ExitCode> {
+  checkServiceName(service);
+  for (const name of names) checkSecretName(name);
+  const prepare = async (): Promise<Subject> => ({ service, secrets: { set: [], remove: [...new Set(names)] } });
+  return changeService(ctx, { action: 'secrets', args: ['remove', service, ...names], service, prepare }, options);
+}
+
+async function list(ctx: Context, service: string, options: GlobalOptions): Promise<ExitCode> {
+  checkServiceName(service);
+  const { secrets } = await withSession(ctx, options, ({ services }) => services.secrets(service));
+  const rows = secrets.map(({ name, setAt, setBy }) => [line(name), line(setAt.replace(/\.\d+Z$/, 'Z')), line(setBy)]);
+  const none = line(`${service} has no secrets. Set one with: claudecluster secrets set ${service} KEY`);
+  if (options.json) await jsonLine(ctx, { service, secrets });
+  else
+    await ctx.stdout.write(paintAll(rows.length === 0 ? [none] : table(['KEY', 'SET', 'BY'], rows), wantsColor(ctx)));
+  return exit.done;
+}

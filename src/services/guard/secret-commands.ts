@@ -1,0 +1,62 @@
+/** The commands that need the host's private key. No result or error contains a value. */
+import { ClusterError } from '../../errors.ts';
+import type { SealedSecrets, SecretCommands } from '../../ports/services.ts';
+import { createServiceBase } from '../base.ts';
+import { isPublicKey, isSealedSecrets } from '../secrets/format.ts';
+import { ensureHostKey } from '../secrets/host-key.ts';
+import { openKnown, readRevision, writeRevision } from '../secrets/revisions.ts';
+import { wrapKey } from '../secrets/seal.ts';
+import type { ServiceGuardDeps } from './deps.ts';
+import { readRevisions } from './files.ts';
+import { unfinishedJob } from './jobs.ts';
+import { asRequestError } from './requests.ts';
+
+type Deps = Pick<ServiceGuardDeps, 'base' | 'runDir' | 'bootId' | 'service' | 'disk' | 'keyFile'>;
+type Handlers = {
+  [C in keyof SecretCommands]: (deps: Deps, request: SecretCommands[C]['request']) => SecretCommands[C]['result'];
+};
+
+const handlers: Handlers = {
+  hostKey: ({ keyFile }) => ({ publicKey: ensureHostKey(keyFile).publicKey }),
+  storeSecrets: (deps, { sealed }) => ({ missing: store(deps, requireSealed(sealed)) }),
+  shareSecrets(deps, { sealed, publicKey }) {
+    if (!isPublicKey(publicKey)) throw new ClusterError('usage', 'invalid host key');
+    const known = openKnown(deps, requireSealed(sealed).secrets);
+    return { keys: Object.fromEntries(known.map(({ secret, dataKey }) => [secret.name, wrapKey(dataKey, publicKey)])) };
+  },
+};
+
+/** Runs in the service's request queue. The request is untrusted. Throws ClusterError 'usage', 'refused' or 'disk'. */
+export function applySecretCommand<C extends keyof SecretCommands>(
+  deps: Deps,
+  command: C,
+  request: SecretCommands[C]['request'],
+): SecretCommands[C]['result'] {
+  try {
+    return handlers[command](deps, request);
+  } catch (thrown) {
+    throw asRequestError(thrown, `cannot store the secrets of ${deps.service}`);
+  }
+}
+
+function requireSealed(sealed: unknown): SealedSecrets {
+  if (isSealedSecrets(sealed)) return sealed;
+  throw new ClusterError('usage', 'the encrypted secrets are invalid or too large');
+}
+
+/** Returns the names that this host has no key for. */
+function store(deps: Deps, { revision, secrets }: SealedSecrets): string[] {
+  const { base, disk } = deps;
+  const stored = readRevision(base, revision);
+  // An intact revision never changes, because it may be the rollback target.
+  const isIntact = (): boolean =>
+    JSON.stringify(openKnown(deps, stored ?? []).map(({ secret }) => secret)) === JSON.stringify(stored);
+  if (stored !== null && isIntact()) return [];
+  const own = openKnown(deps, secrets).map(({ secret }) => secret);
+  const missing = secrets.map(({ name }) => name).filter((name) => !own.some((secret) => secret.name === name));
+  if (missing.length > 0) return missing;
+  createServiceBase(base, disk);
+  const { installed, committed } = readRevisions(base);
+  writeRevision(base, { revision, secrets: own }, [installed, committed, unfinishedJob(deps)?.secrets ?? ''], disk);
+  return [];
+}

@@ -1,0 +1,86 @@
+/** The revisions of a service's secrets on one host: `data/secrets/REVISION.json`, encrypted for this host alone. */
+import { join } from 'node:path';
+import { type Disk, quietly } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
+import { ClusterError } from '../../errors.ts';
+import type { SealedSecret, SealedSecrets } from '../../ports/services.ts';
+import { listNumbered, pruneNumbered, readNumbered, writeNumbered } from '../numbered-files.ts';
+import { isRevision, isSealedSecrets } from './format.ts';
+import { readHostKey } from './host-key.ts';
+import { type OpenedSecret, openSecret } from './seal.ts';
+
+export interface SecretFiles {
+  base: string;
+  service: string;
+  keyFile?: string | undefined;
+}
+
+/** Older revisions serve reverts, and mask their values in old log lines. */
+const keptRevisions = 5;
+
+const dirOf = (base: string): string => join(nodePaths(base).data, 'secrets');
+
+/** Returns null if the revision is missing or corrupt. */
+export function readRevision(base: string, revision: string): SealedSecret[] | null {
+  if (revision === '') return [];
+  const fields = isRevision(revision) ? readNumbered(dirOf(base), revision)?.fields : null;
+  return isSealedSecrets(fields) ? fields.secrets : null;
+}
+
+/** Stores a revision, and removes old ones except those `inUse`. Throws errno errors. */
+export function writeRevision(base: string, sealed: SealedSecrets, inUse: string[], disk: Disk): void {
+  writeNumbered(dirOf(base), sealed.revision, sealed, disk);
+  pruneNumbered(dirOf(base), keptRevisions, inUse, disk);
+}
+
+/** Decrypts a revision. Throws ClusterError 'not-found' or 'refused'. */
+export function openRevision({ base, service, keyFile }: SecretFiles, revision: string): Record<string, string> {
+  const secrets = readRevision(base, revision);
+  const detail = { wanted: `revision ${revision}`, next: `claudecluster start ${service}` };
+  if (secrets === null)
+    throw new ClusterError('not-found', `the secrets of ${service} are missing or damaged on this host`, detail);
+  if (secrets.length === 0) return {};
+  const host = readHostKey(keyFile);
+  return Object.fromEntries(
+    secrets.map((secret) => {
+      const opened = openSecret(service, secret, host);
+      if (opened === null) throw new ClusterError('refused', `this host cannot decrypt ${secret.name}`, detail);
+      return [secret.name, opened.value];
+    }),
+  );
+}
+
+const storedSecrets = (base: string): SealedSecret[] =>
+  listNumbered(dirOf(base)).flatMap(({ fields }) => (isSealedSecrets(fields) ? fields.secrets : []));
+
+/**
+ * Returns those secrets that this host can decrypt, with the key that came along or with one that it received earlier.
+ * `secret` has only that key. Throws errno errors, and like `readHostKey`.
+ */
+export function openKnown(
+  { base, service, keyFile }: SecretFiles,
+  secrets: SealedSecret[],
+): (OpenedSecret & { secret: SealedSecret })[] {
+  if (secrets.length === 0) return [];
+  const host = readHostKey(keyFile);
+  const stored = storedSecrets(base);
+  return secrets.flatMap((given) => {
+    const { name, box } = given;
+    for (const { keys } of [given, ...stored.filter((one) => one.box === box)]) {
+      const secret = { name, box, keys: { [host.publicKey]: keys[host.publicKey] ?? '' } };
+      const opened = openSecret(service, secret, host);
+      if (opened !== null) return { ...opened, secret };
+    }
+    return [];
+  });
+}
+
+/** The values of all stored revisions. Never throws. */
+export function storedValues(files: SecretFiles): string[] {
+  let values: string[] = [];
+  quietly(() => {
+    const distinct = new Map(storedSecrets(files.base).map((secret) => [secret.box, secret]));
+    values = openKnown(files, [...distinct.values()]).map(({ value }) => value);
+  });
+  return values;
+}
