@@ -12,6 +12,9 @@ export const specRanges = {
   soakMs: [0, 3_600_000],
   stopMs: [100, 3_600_000],
   atOnce: [1, 1_000],
+  atOncePercent: [1, 100],
+  drainMs: [0, 3_600_000],
+  settleMs: [0, 3_600_000],
   memoryBytes: [32 * 1024 ** 2, 1024 ** 5],
   cpuPercent: [1, 100_000],
   tasks: [16, 100_000],
@@ -24,9 +27,33 @@ export const specPatterns = {
   nodeId: /^[A-Za-z0-9][A-Za-z0-9._-]{0,252}$/,
   loopback: /^(127(\.(25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)){3}|::1)$/,
   path: /^\/[!-~]{0,2000}$/,
+  labelKey: /^[A-Za-z0-9]([A-Za-z0-9._/-]{0,61}[A-Za-z0-9])?$/,
+  labelValue: /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/,
+  unit: /^[A-Za-z0-9][\w:.@-]{0,200}\.service$/,
 };
 
 export const specBytesMax = 64 * 1024;
+/** Of one node, and of one entry of `hosts`. */
+export const labelsMax = 32;
+export const dataPathsMax = 64;
+
+/** A normalised path inside a release. None of its characters needs quoting in a unit. */
+export function isDataPath(value: unknown): value is string {
+  if (typeof value !== 'string' || value.length > 160) return false;
+  return value.split('/').every((part) => /^(?!\.\.?$|\.claudecluster)[\w.@+-]+$/.test(part));
+}
+
+/** Returns a path that repeats another one or lies inside it. */
+export function findNestedPath(paths: string[]): string | undefined {
+  return paths.find((path, index) => paths.some((other, at) => at !== index && `${path}/`.startsWith(`${other}/`)));
+}
+
+/** The fields that need the package's own unit, with what replaces them for an adopted one. */
+export const notWithUnit = {
+  run: "the unit's ExecStart= starts the service",
+  limits: 'set MemoryMax=, CPUQuota=, TasksMax= or LimitNOFILE= in the unit',
+  socket: 'give the unit a .socket unit',
+} satisfies Partial<Record<keyof ServiceSpec, string>>;
 
 type Check = (value: unknown) => boolean;
 
@@ -68,12 +95,24 @@ const isText: Check = (value) => typeof value === 'string' && !value.includes('\
 const isArgv: Check = (value) => Array.isArray(value) && value.every(isText) && Boolean(value[0]);
 const isPort = either(oneOf(null), within(specRanges.port));
 const isVariable = matches(specPatterns.variable);
+const isEmpty: Check = (value) =>
+  value === undefined || (typeof value === 'object' && Object.keys(value ?? {}).length === 0);
+const isLabels: Check = (value) =>
+  isRecord(value) &&
+  within([1, labelsMax])(Object.keys(value).length) &&
+  Object.keys(value).every(matches(specPatterns.labelKey)) &&
+  Object.values(value).every(matches(specPatterns.labelValue));
+const isData: Check = (value) =>
+  Array.isArray(value) &&
+  value.length <= dataPathsMax &&
+  value.every(isDataPath) &&
+  findNestedPath(value) === undefined;
 
 const specFields: Record<keyof ServiceSpec, Check> = {
   v: oneOf(1),
   name: isServiceName,
   version: matches(specPatterns.version),
-  run: isArgv,
+  run: listOf(isText),
   port: isPort,
   health: either(
     shaped({ kind: oneOf('process', 'tcp') }),
@@ -85,7 +124,11 @@ const specFields: Record<keyof ServiceSpec, Check> = {
     }),
     shaped({ kind: oneOf('exec'), argv: isArgv }),
   ),
-  hosts: shaped({ names: listOf(matches(specPatterns.nodeId)), roles: listOf(oneOf('voter', 'worker')) }),
+  hosts: shaped({
+    names: listOf(matches(specPatterns.nodeId)),
+    roles: listOf(oneOf('voter', 'worker')),
+    labels: optional(listOf(isLabels)),
+  }),
   env: (value) => isRecord(value) && Object.entries(value).every(([key, text]) => isVariable(key) && isText(text)),
   requires: listOf(isVariable),
   readyMs: within(specRanges.readyMs),
@@ -98,13 +141,26 @@ const specFields: Record<keyof ServiceSpec, Check> = {
     tasks: optional(within(specRanges.tasks)),
     openFiles: optional(within(specRanges.openFiles)),
   }),
+  atOncePercent: optional(within(specRanges.atOncePercent)),
+  drainMs: optional(within(specRanges.drainMs)),
+  settleMs: optional(within(specRanges.settleMs)),
+  socket: optional(oneOf(true)),
+  data: optional(isData),
+  releaseCommand: optional(isArgv),
+  afterCommand: optional(isArgv),
+  unit: optional(matches(specPatterns.unit)),
 };
 
 /** Returns the first unknown or invalid field, or null if the value is a ServiceSpec. */
 export function invalidSpecField(value: unknown): string | null {
   const field = invalidField(specFields, value);
   if (field !== null) return field;
-  const { health, port } = value as ServiceSpec;
+  const spec = value as ServiceSpec;
+  const { health, port } = spec;
   const usesOwnPort = health.kind === 'tcp' || (health.kind === 'http' && health.port === null);
-  return usesOwnPort && port === null ? 'port' : null;
+  if (usesOwnPort && port === null) return 'port';
+  if (spec.socket && (port === null || health.kind !== 'http')) return 'socket';
+  if (spec.unit === undefined) return isArgv(spec.run) ? null : 'run';
+  if (health.kind === 'exec') return 'health';
+  return Object.entries(spec).find(([key, given]) => Object.hasOwn(notWithUnit, key) && !isEmpty(given))?.[0] ?? null;
 }

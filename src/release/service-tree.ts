@@ -11,7 +11,9 @@ import { ClusterError } from '../errors.ts';
 import type { ReleaseRef, VersionInfo } from '../ports/releases.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { invalidSpecField, specBytesMax, specPatterns } from './service-spec.ts';
-import { printable, serviceStampFile, type TreeHash, type TreeKind } from './tree-hash.js';
+import { dataLinkTarget, printable, serviceStampFile, type TreeHash, type TreeKind } from './tree-hash.js';
+
+export { sharedLink } from './tree-hash.js';
 
 /** In a base directory. It contains the name of the service. */
 export const serviceMarker = 'service-name';
@@ -113,5 +115,16 @@ export function checkServiceTree(service: string, dir: string, tree: TreeHash): 
   const stampEntry = { path: Buffer.from(serviceStampFile), mode: lstatSync(join(dir, serviceStampFile)).mode };
   const writable = [...tree.entries, stampEntry].find(({ mode }) => mode & 0o022);
   if (writable !== undefined) throw invalid(`other users can write to ${printable(writable.path)}`);
+  checkDataLinks(tree, spec?.unit === undefined ? (spec?.data ?? []) : []);
   return stamp;
+}
+
+/** Hashing accepts every link of this form, because it does not read the spec. */
+function checkDataLinks({ entries }: TreeHash, declared: string[]): void {
+  for (const { kind, path, content } of entries) {
+    if (kind !== 'link') continue;
+    const name = path.toString('latin1');
+    if (Buffer.from(content, 'hex').toString('latin1') === dataLinkTarget(name) && !declared.includes(name))
+      throw invalid(`the link ${printable(path)} leaves the release, and is not listed in \`data\``);
+  }
 }

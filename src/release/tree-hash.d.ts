@@ -29,6 +29,8 @@ export class TreeError extends Error {
 export type TreeKind = 'daemon' | 'service';
 export const hostDirectories: readonly string[];
 export const serviceStampFile: string;
+export const sharedLink: string;
+export function dataLinkTarget(path: string): string;
 export function hashServiceTree(dir: string): Promise<TreeHash>;
 export function hashServiceTreeSync(dir: string): TreeHash;
 

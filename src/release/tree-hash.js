@@ -11,13 +11,20 @@ import { lstat, open, readdir, readlink, stat } from 'node:fs/promises';
 /** The directories of a host that a service's release may link to. */
 export const hostDirectories = ['/usr', '/etc/ssl'];
 export const serviceStampFile = '.claudecluster/version.json';
+/** In a service's base directory. It leads to the `data` directories. */
+export const sharedLink = 'shared';
 /**
  * The stamp contains the hash, so the hash excludes it. The prefixes differ, so a tree that was hashed as one kind never
  * passes verification as the other.
  */
 const rulesOf = {
-  daemon: { prefix: 'claudecluster tree 1\n', stamp: Buffer.from('version.json'), outside: [] },
-  service: { prefix: 'claudecluster service tree 1\n', stamp: Buffer.from(serviceStampFile), outside: hostDirectories },
+  daemon: { prefix: 'claudecluster tree 1\n', stamp: Buffer.from('version.json'), outside: [], hasData: false },
+  service: {
+    prefix: 'claudecluster service tree 1\n',
+    stamp: Buffer.from(serviceStampFile),
+    outside: hostDirectories,
+    hasData: true,
+  },
 };
 const slash = Buffer.from('/');
 const sliceMs = 5;
@@ -151,10 +158,21 @@ function isWithin(parts, directories) {
 }
 
 /**
+ * The target of the link that stands for a `data` directory in `releases/<hash>`.
+ * @param {string} path
+ */
+export function dataLinkTarget(path) {
+  return `${'../'.repeat(path.split('/').length + 1)}${sharedLink}/${path}`;
+}
+
+const isDataLink = ({ path, target }) => target.toString('latin1') === dataLinkTarget(path.toString('latin1'));
+
+/**
  * Resolves a link inside the tree as the kernel would. A textual check is not enough: `a/up/../x` leaves the tree if
  * `a/up` is a link to `..`.
  */
-function leavesTree(link, kinds, outside) {
+function leavesTree(link, kinds, { outside, hasData }) {
+  if (hasData && isDataLink(link)) return false;
   let followed = 0;
   const at = components(link.path).slice(0, -1);
   const todo = components(link.target);
@@ -169,6 +187,7 @@ function leavesTree(link, kinds, outside) {
     at.push(part);
     const next = kinds.get(at.join('/'));
     if (next === undefined || next.kind !== 'link') continue;
+    if (hasData && isDataLink(next)) return todo.includes('..');
     followed += 1;
     if (next.target[0] === 0x2f) return !isWithin([...components(next.target), ...todo], outside);
     if (followed > linksAtMost) return false; // A loop is useless, but stays inside the tree.
@@ -178,12 +197,13 @@ function leavesTree(link, kinds, outside) {
   return false;
 }
 
-function refuseLinksThatLeave(entries, { outside }) {
+function refuseLinksThatLeave(entries, rules) {
+  const { outside } = rules;
   const links = entries.filter((entry) => entry.kind === 'link');
   if (links.length === 0) return;
   const kinds = new Map(entries.map((entry) => [entry.path.toString('latin1'), entry]));
   for (const link of links) {
-    if (!leavesTree(link, kinds, outside)) continue;
+    if (!leavesTree(link, kinds, rules)) continue;
     if (outside.length > 0) {
       throw new TreeError(`the link ${printable(link.path)} leaves the release`, {
         seen: `${printable(link.path)} -> ${printable(link.target)}`,

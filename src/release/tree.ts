@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import { constants } from 'node:fs';
 import { chmod, lstat, open, readdir, readlink, rmdir, stat, unlink } from 'node:fs/promises';
-import type { TreeEntry } from './tree-hash.js';
+import { sharedLink, type TreeEntry } from './tree-hash.js';
 
 /** Joins a root and a relative path as bytes. */
 export function below(root: string | Buffer, path: Buffer): Buffer {
@@ -89,13 +89,16 @@ export async function sealLargeTree(dir: string, entries: TreeEntry[]): Promise<
   if (failure !== null) await sealTree(dir);
 }
 
-/** Whether the tree has an absolute link to a directory. */
+/** Whether the tree has an absolute link or a `data` link to a directory that this user can reach. */
 export async function linksToHostDirectory(dir: string | Buffer): Promise<boolean> {
   for (const entry of await readdir(dir, { withFileTypes: true, encoding: 'buffer' })) {
     if (entry.isFile()) continue;
     const path = below(dir, entry.name);
     if (entry.isDirectory() && (await linksToHostDirectory(path))) return true;
-    if (!entry.isSymbolicLink() || !(await readlink(path)).startsWith('/')) continue;
+    if (!entry.isSymbolicLink()) continue;
+    const target = await readlink(path);
+    if (!target.startsWith('/') && !(target.includes(`../../${sharedLink}/`) && target.endsWith(`/${entry.name}`)))
+      continue;
     if ((await stat(path).catch(() => null))?.isDirectory()) return true;
   }
   return false;

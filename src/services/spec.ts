@@ -1,5 +1,5 @@
 /** Reads and applies the spec of a service's release. Root's programs use this file, so it has no dependencies. */
-import type { Placement } from '../ports/services.ts';
+import type { Labels, Placement } from '../ports/services.ts';
 
 export { readSpec } from '../release/service-tree.ts';
 
@@ -18,8 +18,11 @@ export function expandArgv(argv: readonly string[], env: Readonly<Record<string,
 
 /** Whether the service belongs on this node. */
 export function matchesPlacement(
-  { names, roles }: Placement,
-  node: { nodeId: string; role: Placement['roles'][number] },
+  { names, roles, labels = [] }: Placement,
+  node: { nodeId: string; role: Placement['roles'][number]; labels?: Labels | undefined },
 ): boolean {
-  return names.length + roles.length === 0 || names.includes(node.nodeId) || roles.includes(node.role);
+  if (names.length + roles.length + labels.length === 0) return true;
+  const hasAll = (wanted: Labels): boolean =>
+    Object.entries(wanted).every(([key, value]) => node.labels?.[key] === value);
+  return names.includes(node.nodeId) || roles.includes(node.role) || labels.some(hasAll);
 }

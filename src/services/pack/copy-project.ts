@@ -21,7 +21,7 @@ import { metadataDir, serviceDepthMax } from '../../release/service-tree.ts';
 import { hostDirectories, printable } from '../../release/tree-hash.js';
 import { visible } from './field-types.ts';
 import { homeExplained, isInHome } from './manifest-fields.ts';
-import { findPrivateKey } from './secrets.ts';
+import { findPrivateKey, isNamedLikeSecret } from './secrets.ts';
 import { checkVirtualenv, relocateVirtualenv } from './virtualenv.ts';
 
 export const ignoreFile = '.claudeclusterignore';
@@ -42,15 +42,21 @@ function cannotUpload(path: string, seen: string, wanted: string, remedy: string
 }
 
 /**
- * Creates `to`, whose parent is a temporary directory. Returns notes for the user. Throws ClusterError 'release-invalid'
- * or errno errors.
+ * Creates `to`, whose parent is a temporary directory. Returns notes for the user; `secretNotes` name copied files that
+ * may have secrets. Throws ClusterError 'release-invalid' or errno errors.
+ * @param leftOut relative paths, such as the `data` directories
  */
-export async function copyProject(project: string, to: string): Promise<string[]> {
+export async function copyProject(
+  project: string,
+  to: string,
+  leftOut: string[] = [],
+): Promise<{ notes: string[]; secretNotes: string[] }> {
   const from = realpathSync(project);
   const temporary = realpathSync(dirname(to));
   const patterns = (readUserTextOrNull(join(from, ignoreFile)) ?? '').split(/[\r\n]+/);
   const ignored = ignore({ ignorecase: false, allowRelativePaths: true }).add(ignoredByDefault).add(patterns);
   const notes: string[] = [];
+  const secretNotes: string[] = [];
   const links: string[] = [];
   let entries = 0;
 
@@ -89,20 +95,23 @@ export async function copyProject(project: string, to: string): Promise<string[]
         'move it out of the deployed directory',
       );
     if (owner === 'other')
-      notes.push(`${visible(path)} has a private key and is uploaded. To leave it out, list it in ${ignoreFile}.`);
+      secretNotes.push(
+        `${visible(path)} has a private key and is uploaded. To leave it out, list it in ${ignoreFile}.`,
+      );
   };
 
   const copyEntry = async (path: string): Promise<void> => {
+    if (leftOut.includes(path)) return;
     const [source, copy] = [join(from, path), join(to, path)];
     const stats = lstatSync(source);
     if (source === temporary || ignored.ignores(stats.isDirectory() ? `${path}/` : path)) return;
     if (neverUploaded.includes(basename(path)) && !(path === '.env' && isVirtualenv(path))) {
       if (path === '.env')
-        notes.push('.env is not uploaded. Set its variables in `env`, or in the environment file on each host.');
+        notes.push('.env is not uploaded. Set its variables in `env`, or with `claudecluster secrets set`.');
       return;
     }
-    if (/^\.env\.(?!example|sample|template)/.test(path))
-      notes.push(`${visible(path)} is uploaded. If it has secrets, list it in ${ignoreFile}.`);
+    if (stats.isFile() && isNamedLikeSecret(path))
+      secretNotes.push(`${visible(path)} is uploaded. If it has secrets, list it in ${ignoreFile}.`);
     if (stats.isDirectory()) await copyDirectory(path);
     else if (stats.isSymbolicLink()) {
       symlinkSync(portableTarget(path), copy);
@@ -133,6 +142,11 @@ export async function copyProject(project: string, to: string): Promise<string[]
   };
 
   await copyDirectory('.');
-  const broken = links.filter((path) => !existsSync(join(to, path)) && existsSync(join(from, path)));
-  return [...notes, ...broken.slice(0, 5).map((path) => `The target of the link ${visible(path)} is not uploaded.`)];
+  const leadsToData = (path: string): boolean =>
+    leftOut.some((dir) => isBelow(dir, join(dirname(path), readlinkSync(join(to, path)))));
+  const broken = links.filter(
+    (path) => !existsSync(join(to, path)) && !leadsToData(path) && existsSync(join(from, path)),
+  );
+  notes.push(...broken.slice(0, 5).map((path) => `The target of the link ${visible(path)} is not uploaded.`));
+  return { notes, secretNotes };
 }

@@ -56,6 +56,14 @@ export const anyText: Field<string> = {
       : refuse(value, at, 'UTF-8 text; quote a value that has brackets or a colon'),
 };
 
+export const yesOrNo: Field<boolean> = {
+  schema: { enum: [true, false, 'true', 'false', 'yes', 'no'] },
+  read: (value, at) =>
+    typeof value === 'string' && /^(true|false|yes|no)$/i.test(value)
+      ? /^(true|yes)$/i.test(value)
+      : refuse(value, at, 'true or false'),
+};
+
 type Range = readonly [number, number];
 
 export function wholeNumber([minimum, maximum]: Range): Field<number> {

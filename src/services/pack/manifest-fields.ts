@@ -1,8 +1,15 @@
 /** The fields of claudecluster.yaml. The parser and the JSON Schema in contrib/ both come from this table. */
 import { normalize } from 'node:path';
 import { isServiceName, serviceNameRule } from '../../base/service-names.ts';
-import type { HealthCheckSpec, Placement } from '../../ports/services.ts';
-import { specPatterns, specRanges } from '../../release/service-spec.ts';
+import type { HealthCheckSpec, ServiceSpec } from '../../ports/services.ts';
+import {
+  dataPathsMax,
+  findNestedPath,
+  isDataPath,
+  notWithUnit,
+  specPatterns,
+  specRanges,
+} from '../../release/service-spec.ts';
 import { splitCommand } from './command-line.ts';
 import {
   anyText,
@@ -16,7 +23,9 @@ import {
   quantity,
   refuse,
   wholeNumber,
+  yesOrNo,
 } from './field-types.ts';
+import { hosts } from './hosts-field.ts';
 
 /** The sandbox of a service hides these directories. */
 export const isInHome = (path: string): boolean => /^(\/home|\/root|\/Users|~)\//.test(normalize(path));
@@ -74,27 +83,45 @@ const health: Field<HealthCheckSpec> = {
   },
 };
 
-const nodeName = matching(specPatterns.nodeId, 'the name of a node, or `role: worker`');
-const byRole = mapping(
-  { role: listOf(matching(/^(voter|worker)$/, 'voter or worker')) },
-  { unsupported: { label: 'list names or a role', labels: 'list names or a role' } },
-);
-const selectors = listOf<{ name?: string | undefined; role?: string[] }>({
-  schema: { anyOf: [nodeName.schema, byRole.schema] },
-  read: (value, at) => (isMapping(value) ? byRole.read(value, at) : { name: nodeName.read(value, at) }),
+const atOnce: Field<Pick<ServiceSpec, 'atOnce' | 'atOncePercent'>> = {
+  schema: { ...wholeNumber(specRanges.atOnce).schema, pattern: '^\\d+\\s*%?$' },
+  read(value, at) {
+    const [, digits, percent] = (typeof value === 'string' && /^(\d+)\s*(%?)$/.exec(value.trim())) || [];
+    const [min, max] = percent ? specRanges.atOncePercent : specRanges.atOnce;
+    const number = Number(digits);
+    if (number >= min && number <= max) return percent ? { atOnce: 1, atOncePercent: number } : { atOnce: number };
+    return refuse(value, at, `a whole number from ${specRanges.atOnce.join(' to ')}, or a share from 1% to 100%`);
+  },
+};
+
+const dataPaths = listOf<string>({
+  schema: { type: 'string', pattern: '^[\\w.@+-][\\w.@+/-]*$' },
+  read(value, at) {
+    const path = typeof value === 'string' ? value.replace(/^\.\/|\/$/g, '') : value;
+    const expected = 'a directory inside the release, such as uploads or var/cache, with letters, digits and . _ @ + -';
+    return isDataPath(path) ? path : refuse(value, at, expected);
+  },
 });
 
-const hosts: Field<Placement> = {
-  schema: selectors.schema,
+const data: Field<string[]> = {
+  schema: dataPaths.schema,
   read(value, at) {
-    const problemsBefore = at.problems.length;
-    const found = selectors.read(value, at) ?? [];
-    if (at.problems.length > problemsBefore) return undefined;
-    const names = [...new Set(found.flatMap((one) => one.name ?? []))];
-    const roles = (['voter', 'worker'] as const).filter((role) => found.some((one) => one.role?.includes(role)));
-    return names.length + roles.length > 0
-      ? { names, roles }
-      : refuse(value, at, 'at least one name or role; for all nodes, remove the field');
+    const paths = dataPaths.read(value, at);
+    if (paths === undefined) return undefined;
+    if (paths.length > dataPathsMax) return refuse(value, at, `at most ${dataPathsMax} directories`);
+    const nested = findNestedPath(paths);
+    return nested === undefined ? paths : refuse(nested, at, 'only the outer directory, which includes this one');
+  },
+};
+
+const unit: Field<string> = {
+  schema: { type: 'string', pattern: '^\\w[\\w:.@-]*$' },
+  read(value, at) {
+    const name =
+      typeof value === 'string' && !/\.(service|socket|timer|target)$/.test(value) ? `${value}.service` : value;
+    return typeof name === 'string' && specPatterns.unit.test(name)
+      ? name
+      : refuse(value, at, 'the name of an adopted systemd service, such as shop.service');
   },
 };
 
@@ -151,12 +178,13 @@ export const manifestFields = mapping(
   {
     name: described('The name of the service. A new name is a new service.', name),
     run: described('One line or a list of arguments. $NAME is expanded. It starts in the release directory.', command),
+    unit: described('Instead of `run`: the systemd unit of `services adopt`.', unit),
     port: described(
       'Passed as PORT. Without `health`, a TCP connection is the health check.',
       wholeNumber(specRanges.port),
     ),
     health: described('A path on `port`, a loopback URL, or {exec: [bin/check]}.', health),
-    hosts: described('Node names and roles (`role: worker`). Default: all nodes.', hosts),
+    hosts: described('Node names, roles (`role: worker`) and labels (`zone=b`). Default: all nodes.', hosts),
     env: described('Variables that are not secret.', env),
     requires: described('Variables that each host must set.', listOf(variableName)),
     ready: described(
@@ -168,11 +196,26 @@ export const manifestFields = mapping(
       duration(specRanges.soakMs),
     ),
     stop: described('Time from SIGTERM to SIGKILL. Default: 30s.', duration(specRanges.stopMs)),
-    atOnce: described('Nodes out of service at once. Default: 1.', wholeNumber(specRanges.atOnce)),
+    drain: described(
+      'Time out of the load balancer before the stop. Default: 5s, or 0s if nothing asks for readiness.',
+      duration(specRanges.drainMs),
+    ),
+    settle: described(
+      'Time back in rotation before the next node drains. Default: 10s, or 0s if nothing asks for readiness.',
+      duration(specRanges.settleMs),
+    ),
+    atOnce: described('Nodes out of service at once: a number, or a share such as 25%. Default: 1.', atOnce),
+    socket: described(
+      'systemd holds `port` during restarts, and passes it as descriptor 3. Requires an HTTP `health`.',
+      yesOrNo,
+    ),
+    data: described('Directories of the release that are writable and survive releases. They are not uploaded.', data),
+    releaseCommand: described('Runs once in the cluster before the first node changes, such as a migration.', command),
+    afterCommand: described('Runs once in the cluster after all nodes are committed.', command),
     limits: described('Resource limits of each instance.', limits),
   },
   {
-    required: ['name', 'run'],
+    required: ['name'],
     synonyms: {
       service: 'name',
       app: 'name',
@@ -190,15 +233,17 @@ export const manifestFields = mapping(
       memory: 'limits.memory',
       cpu: 'limits.cpu',
       role: 'hosts.role',
+      labels: 'hosts.labels',
+      volumes: 'data',
+      linked_dirs: 'data',
+      release: 'releaseCommand',
+      migrate: 'releaseCommand',
+      postdeploy: 'afterCommand',
+      serial: 'atOnce',
     },
     unsupported: {
-      drain: 'finish open requests after SIGTERM, within `stop`',
-      settle: 'a longer `soak` also delays the next host',
-      data: 'keep files in $STATE_DIRECTORY',
-      releaseCommand: 'run the command yourself before you deploy',
-      afterCommand: 'run the command yourself after you deploy',
-      socket: 'listen on $PORT',
-      unit: 'use `run`',
+      replicas: 'each node in `hosts` runs one instance',
+      canary: 'pass --canary or --canary-for 10m to `deploy`',
       version: 'the version comes from --version, package.json or git',
     },
   },
@@ -209,4 +254,6 @@ export const manifestJsonSchema = {
   $schema: 'http://json-schema.org/draft-07/schema#',
   title: 'claudecluster.yaml',
   ...manifestFields.schema,
+  anyOf: [{ required: ['run'] }, { required: ['unit'] }],
+  dependencies: { unit: { propertyNames: { not: { enum: Object.keys(notWithUnit) } } } },
 };

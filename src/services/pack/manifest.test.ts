@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import type { ClusterError } from '../../errors.ts';
 import { invalidSpecField } from '../../release/service-spec.ts';
-import { expandArgv } from '../spec.ts';
+import { expandArgv, matchesPlacement } from '../spec.ts';
 import { parseManifest } from './manifest.ts';
 import { manifestJsonSchema } from './manifest-fields.ts';
 
@@ -45,10 +45,30 @@ it.each([
   ['prot: 1\nsoak: 10', /^line 3: prot: .*did you mean port\?\nline 4: soak: got "10", expected a duration/],
   ['environment:\n  A: b', /^line 3: .*did you mean env/],
   ['limits:\n  memory: 1M', /^line 4: limits.memory: got "1M".*at least 32M/],
-  ['drain: 5s', /does not support/],
-  ['hosts: {label: eu}', /does not support/],
+  ['replicas: 5', /does not support/],
+  ['drain: 5', /with its unit/],
+  ['hosts: {label: eu}', /such as zone=b/],
+  ['hosts: {labels: {}}', /1 to 32 labels/],
+  ['hosts: {labels: [zone=a, zone=b]}', /each key once/],
+  ['hosts: {role: worker, label: zone=b}', /one of role, label and labels/],
+  ['hosts: zone=a,tier=web', /either label/],
+  ['hosts: role=worker', /not a label/],
+  ['socket: true\nport: 80', /^line 3: socket: .*HTTP `health`/],
+  ['socket: 80', /true or false/],
+  ['data: ../x', /inside the release/],
+  ['data: /srv/x', /inside the release/],
+  ['data: .claudecluster', /inside the release/],
+  ['data: [var/cache, var/]', /"var.cache", expected only the outer/],
+  ['releaseCommand: a && b', /sh, -c/],
+  ['release_command: a', /did you mean releaseCommand/],
+  [
+    'unit: a\nlimits: {cpu: 5%}\nhealth: {exec: a}',
+    /^line 2: run: .*ExecStart.*\nline 4: limits: .*\nline 5: health: /,
+  ],
+  ['unit: a.timer', /such as shop.service/],
+  ['atOnce: 101%', /1% to 100%/],
   ['hosts: []', /at least one/],
-  ['atOnce: 50%', /whole number/],
+  ['atOnce: 0%', /whole number/],
   ['health: /up', /`port` as well/],
   ['health: http://shop.invalid:1/', /loopback/],
   ['name: other', /^line 3: .*unique/],
@@ -79,4 +99,55 @@ it('a command is quoted as in a shell, and a variable never splits an argument',
 it('the published JSON Schema is what scripts/manifest-schema.ts writes', () => {
   const file = new URL('../../../contrib/claudecluster.schema.json', import.meta.url);
   expect(JSON.parse(readFileSync(file, 'utf8'))).toEqual(manifestJsonSchema);
+});
+
+const specOf = (text: string) => ({ ...parseManifest(text), v: 1, version: '1' });
+
+it.each<[string, object]>([
+  [`${least}drain: 0\nsettle: 3s\natOnce: 25 %`, { drainMs: 0, settleMs: 3000, atOnce: 1, atOncePercent: 25 }],
+  [`${least}socket: yes\nport: 80\nhealth: /up`, { socket: true }],
+  [`${least}data: [./uploads/, var/cache, uploads2]`, { data: ['uploads', 'var/cache', 'uploads2'] }],
+  [`${least}releaseCommand: a b\nafterCommand: [c]`, { releaseCommand: ['a', 'b'], afterCommand: ['c'] }],
+  ['name: a\nunit: db@15-main\nenv: {A: b}\nreleaseCommand: a', { unit: 'db@15-main.service', run: [] }],
+])('hosts accept the manifest %j', (text, fields) => {
+  expect(specOf(text)).toMatchObject(fields);
+  expect(invalidSpecField(specOf(text))).toBeNull();
+});
+
+it('a manifest needs `run` or `unit`', () => {
+  expect(problemsOf('name: a')).toContain('run: got nothing');
+});
+
+it.each<[object, string]>([
+  [{ run: [] }, 'run'],
+  [{ unit: 'a.service' }, 'run'],
+  [{ unit: '../a.service', run: [] }, 'unit'],
+  [{ unit: 'a.service', run: [], limits: { tasks: 20 } }, 'limits'],
+  [{ unit: 'a.service', run: [], health: { kind: 'exec', argv: ['a'] } }, 'health'],
+  [{ socket: true, port: 80 }, 'socket'],
+  [{ data: ['a/../../b'] }, 'data'],
+  [{ data: ['a\nb'] }, 'data'],
+  [{ data: ['a', 'a/b'] }, 'data'],
+  [{ releaseCommand: [] }, 'releaseCommand'],
+  [{ hosts: { names: [], roles: [], labels: [{}] } }, 'hosts'],
+])('hosts refuse a spec with %j', (change, field) => {
+  expect(invalidSpecField({ ...specOf(least), ...change })).toBe(field);
+});
+
+it.each([
+  ['zone=b', 'n1 n2'],
+  ['[n3, tier=web]', 'n1 n3'],
+  ['{labels: {zone: b, tier: web}}', 'n1'],
+  ['{label: zone=c}', ''],
+])('`hosts: %s` selects "%s"', (written, selected) => {
+  const spec = specOf(`${least}hosts: ${written}`);
+  const nodes: Record<string, Record<string, string> | undefined> = {
+    n1: { zone: 'b', tier: 'web' },
+    n2: { zone: 'b' },
+    n3: undefined,
+  };
+  const found = Object.keys(nodes).filter((nodeId) =>
+    matchesPlacement(spec.hosts, { nodeId, role: 'voter', labels: nodes[nodeId] }),
+  );
+  expect([found.join(' '), invalidSpecField(spec)]).toEqual([selected, null]);
 });

@@ -5,7 +5,7 @@ import { type Document, isMap, isNode, isSeq, LineCounter, parseDocument } from 
 import { decodeText, findPasteArtifact } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { specBytesMax } from '../../release/service-spec.ts';
+import { notWithUnit, specBytesMax } from '../../release/service-spec.ts';
 import { inside, isMapping, type Place, type Problem, refuse, visible } from './field-types.ts';
 import { manifestFields } from './manifest-fields.ts';
 
@@ -74,14 +74,26 @@ function offsetOf(document: Document, path: Problem['path']): number {
 function readFields(value: unknown, at: Place): Manifest | null {
   const fields = manifestFields.read(value, at);
   if (fields === undefined || !isMapping(value)) return null;
-  const { name, run, port = null, env = {}, limits: { memory, cpu, ...counts } = {} } = fields;
+  const { name, run = [], port = null, env = {}, limits: { memory, cpu, ...counts } = {} } = fields;
   const health: Manifest['health'] = fields.health ?? { kind: port === null ? 'process' : 'tcp' };
   if (health.kind === 'http' && health.port === null && !('port' in value)) {
     refuse(value.health, inside(at, 'health'), 'the field `port` as well, or a URL with a port');
   }
   if (port !== null && env.PORT !== undefined)
     refuse(env.PORT, inside(inside(at, 'env'), 'PORT'), 'no such variable, because `port` sets it');
-  if (name === undefined || run === undefined) return null;
+  const isHealthInvalid = 'health' in value && fields.health === undefined;
+  if ('unit' in value) checkUnit(value, health, at);
+  else if (!('run' in value))
+    refuse('', inside(at, 'run'), 'a command such as `node server.js`, or a list of arguments');
+  else if (fields.socket && (!('port' in value) || (health.kind !== 'http' && !isHealthInvalid))) {
+    refuse(
+      value.socket,
+      inside(at, 'socket'),
+      '`port` and an HTTP `health` as well, because a held port accepts connections while the service is down',
+    );
+  }
+  if (name === undefined) return null;
+  const { drain, settle, socket, data = [], releaseCommand, afterCommand, unit } = fields;
   return {
     name,
     run,
@@ -94,11 +106,28 @@ function readFields(value: unknown, at: Place): Manifest | null {
     readyMs: fields.ready ?? 60_000,
     soakMs: fields.soak ?? 10_000,
     stopMs: fields.stop ?? 30_000,
-    atOnce: fields.atOnce ?? 1,
+    ...(fields.atOnce ?? { atOnce: 1 }),
     limits: {
       ...(memory === undefined ? {} : { memoryBytes: memory }),
       ...(cpu === undefined ? {} : { cpuPercent: cpu }),
       ...counts,
     },
+    ...(drain === undefined ? {} : { drainMs: drain }),
+    ...(settle === undefined ? {} : { settleMs: settle }),
+    ...(socket ? { socket } : {}),
+    ...(data.length > 0 ? { data } : {}),
+    ...(releaseCommand ? { releaseCommand } : {}),
+    ...(afterCommand ? { afterCommand } : {}),
+    ...(unit ? { unit } : {}),
   };
+}
+
+function checkUnit(written: Record<string, unknown>, health: Manifest['health'], at: Place): void {
+  for (const [field, remedy] of Object.entries(notWithUnit)) {
+    if (!(field in written)) continue;
+    const actual = 'a field that does not work with `unit`';
+    at.problems.push({ path: [field], actual, expected: `a manifest without it; ${remedy}` });
+  }
+  if (health.kind === 'exec')
+    refuse(written.health, inside(at, 'health'), 'a path or a URL, because `exec` does not work with `unit`');
 }

@@ -6,6 +6,7 @@ import {
   readdirSync,
   readFileSync,
   readlinkSync,
+  renameSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
@@ -13,6 +14,9 @@ import { basename, dirname, join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { createCa } from '../../grpc/ca.ts';
+import { hashRelease } from '../../release/hash.ts';
+import { checkServiceTree } from '../../release/service-tree.ts';
+import { linksToHostDirectory, removeTree } from '../../release/tree.ts';
 import { parseManifest } from './manifest.ts';
 import { packService } from './pack.ts';
 import { proposeManifest } from './propose.ts';
@@ -101,7 +105,7 @@ it.each<[Record<string, string>, object]>([
     { 'package.json': '{"name":"@a/My_Shop","scripts":{"start":"next start"}}', 'node_modules/.bin/next': '' },
     { name: 'my-shop', run: ['node_modules/.bin/next', 'start'] },
   ],
-  [{ Procfile: 'release: x\r\nweb: a && b\r\n' }, { run: ['sh', '-c', 'a && b'], port: 3000 }],
+  [{ Procfile: 'release: x\r\nweb: a && b\r\n' }, { run: ['sh', '-c', 'a && b'], port: 3000, releaseCommand: ['x'] }],
   [
     { 'pyproject.toml': '[project]\nname = "api"\n[project.scripts]\nserve = "a:b"' },
     { name: 'api', run: ['.venv/bin/serve'] },
@@ -137,4 +141,65 @@ it('packing points out a program that is in the release but not on the PATH', as
 
 it('`port` satisfies a required PORT', () => {
   expect(parseManifest('name: a\nrun: a\nport: 80\nrequires: PORT, A').requires).toEqual(['A']);
+});
+
+const withData = { 'claudecluster.yaml': 'name: shop\nrun: a\ndata: [uploads, var/cache, tmp/pids]' };
+
+it('data directories become links, and a note names the content that is left out', async () => {
+  const dir = project({ ...withData, 'uploads/logo.png': 'x', 'var/cache/.gitkeep': '', 'var/uploads/code': '' });
+  symlinkSync('uploads/logo.png', join(dir, 'logo'));
+  const packed = await pack(dir);
+  expect(['uploads', 'var/cache', 'tmp/pids'].map((path) => readlinkSync(join(packed.dir, path)))).toEqual([
+    '../../shared/uploads',
+    '../../../shared/var/cache',
+    '../../../shared/tmp/pids',
+  ]);
+  expect(readdirSync(join(packed.dir, 'var/uploads'))).toEqual(['code']);
+  expect(packed.notes).toEqual([expect.stringContaining('(logo.png) is not uploaded')]);
+  expect(readFileSync(join(dir, 'uploads/logo.png'), 'utf8')).toBe('x');
+  writeFileSync(join(dir, 'uploads/more'), '');
+  expect((await pack(dir)).version.buildHash).toBe(packed.version.buildHash);
+});
+
+it('the data directories of an adopted unit are empty', async () => {
+  const { dir } = await pack(project({ 'claudecluster.yaml': 'name: a\nunit: a\ndata: log', 'log/old': '' }));
+  expect(readdirSync(join(dir, 'log'))).toEqual([]);
+});
+
+it('packing refuses a data directory that is a file or lies behind a link', async () => {
+  await expect(pack(project({ ...withData, uploads: '' }))).rejects.toThrow('uploads cannot be a data directory');
+  const dir = project({ ...withData, 'real/x': '' });
+  symlinkSync('real', join(dir, 'var'));
+  await expect(pack(dir)).rejects.toThrow('var/cache cannot be a data directory');
+});
+
+it.each(['uploads/../x', '../../shared/uploads', '../../data/link', '../../shared/link'])(
+  'hosts refuse a release with data and another link to %s',
+  async (target) => {
+    const { dir, version } = await pack(project(withData));
+    symlinkSync(target, join(dir, 'link'));
+    const check = async () =>
+      checkServiceTree('shop', dir, { ...(await hashRelease(dir, 'service')), hash: version.buildHash });
+    await expect(check()).rejects.toThrow('the link link leaves the release');
+  },
+);
+
+it("the daemon's own release cannot have a data link", async () => {
+  await expect(hashRelease((await pack(project(withData))).dir, 'daemon')).rejects.toThrow('leaves the release');
+});
+
+it('packing warns of files that are named like secrets, except examples and packages', async () => {
+  const names = ['api/.env.local', 'config/master.key', '.env.example', 'node_modules/a/secrets.json'];
+  const { secretNotes } = await pack(project(Object.fromEntries(names.map((name) => [name, '']))));
+  expect(secretNotes.map((note) => note.split(' ')[0]).sort()).toEqual(names.slice(0, 2));
+});
+
+it('an installed release leads to the data, which neither a transfer nor its removal touches', async () => {
+  const base = project({ 'releases/.keep': '', 'shared/var/cache/page': 'kept' });
+  const release = join(base, 'releases/one');
+  renameSync((await pack(project(withData))).dir, release);
+  expect(readFileSync(join(release, 'var/cache/page'), 'utf8')).toBe('kept');
+  expect(await linksToHostDirectory(release)).toBe(true);
+  await removeTree(release);
+  expect(readdirSync(join(base, 'shared/var/cache'))).toEqual(['page']);
 });

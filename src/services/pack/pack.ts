@@ -15,7 +15,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { rm } from 'node:fs/promises';
-import { basename, join, resolve } from 'node:path';
+import { basename, join, relative, resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
 import { removeOnTermination } from '../../base/termination.ts';
 import { ClusterError } from '../../errors.ts';
@@ -27,6 +27,7 @@ import { specPatterns } from '../../release/service-spec.ts';
 import { checkServiceTree, metadataDir, serviceStamp, specFile } from '../../release/service-tree.ts';
 import { serviceStampFile } from '../../release/tree-hash.js';
 import { copyProject, ignoreFile } from './copy-project.ts';
+import { addDataDirectories, checkDataDirectories } from './data-directories.ts';
 import { visible } from './field-types.ts';
 import { findManifest, type Manifest, manifestName, parseManifest } from './manifest.ts';
 import { askGit, readPackageJson, readProjectFile } from './project.ts';
@@ -43,6 +44,8 @@ export interface PackOptions {
   env?: NodeJS.ProcessEnv | undefined;
   /** A manifest that is not saved in the project, such as a proposal. */
   manifestText?: string | undefined;
+  /** The absolute path of a file that the command itself writes. It is left out. */
+  outputFile?: string | undefined;
 }
 
 export interface PackedService {
@@ -52,6 +55,8 @@ export interface PackedService {
   sizeBytes: number;
   /** Sentences for the user. */
   notes: string[];
+  /** Those of them that name a file which may have secrets. */
+  secretNotes: string[];
   /** Removes `dir`. */
   done(): Promise<void>;
 }
@@ -129,10 +134,16 @@ async function packProject(project: string, options: PackOptions): Promise<Packe
     chmodSync(join(dir, file), 0o444);
   };
   try {
-    const notes = await copyProject(project, dir);
+    const { data = [] } = manifest;
+    const notes = checkDataDirectories(project, data);
+    const output = options.outputFile === undefined ? [] : [relative(project, options.outputFile)];
+    const { notes: copyNotes, secretNotes } = await copyProject(project, dir, [...data, ...output]);
+    notes.push(...copyNotes, ...secretNotes);
     if (manifestText !== undefined && findManifest(dir) === null) add(manifestName, manifestText);
-    prepareProgram(dir, 'run', manifest.run);
-    notes.push(...notesOnPath(dir, manifest));
+    for (const field of ['run', 'releaseCommand', 'afterCommand'] as const) {
+      prepareProgram(dir, field, manifest[field] ?? []);
+      if (manifest.env.PATH === undefined) notes.push(...notesOnPath(dir, field, manifest[field] ?? []));
+    }
     if (manifest.health.kind === 'exec') prepareProgram(dir, 'health.exec', manifest.health.argv);
     if (Object.keys(readPackageJson(dir)?.dependencies ?? {}).length > 0 && !existsSync(join(dir, 'node_modules'))) {
       notes.push(
@@ -144,13 +155,23 @@ async function packProject(project: string, options: PackOptions): Promise<Packe
       ...manifest,
       version: options.version ?? (await chooseVersion(project, dir, git)),
     };
+    // These links leave the temporary directory, so they come after every step that follows links.
+    addDataDirectories(dir, spec);
     mkdirSync(join(dir, metadataDir));
     chmodSync(join(dir, metadataDir), 0o755);
     add(specFile, `${JSON.stringify(spec)}\n`);
     const tree = await hashRelease(dir, 'service');
     const release = { buildHash: tree.hash, version: spec.version, gitCommit: await git('rev-parse', 'HEAD') };
     add(serviceStampFile, `${JSON.stringify(serviceStamp(release, new Date().toISOString()))}\n`);
-    return { dir, version: checkServiceTree(spec.name, dir, tree), spec, sizeBytes: tree.totalBytes, notes, done };
+    return {
+      dir,
+      version: checkServiceTree(spec.name, dir, tree),
+      spec,
+      sizeBytes: tree.totalBytes,
+      notes,
+      secretNotes,
+      done,
+    };
   } catch (thrown) {
     await done();
     throw thrown;
@@ -173,14 +194,14 @@ async function chooseVersion(project: string, copy: string, git: Git): Promise<s
 }
 
 /** npm and an activated virtual environment put their programs on the PATH. A host does not. */
-function notesOnPath(dir: string, { run: [program = ''], env }: Manifest): string[] {
-  if (program.includes('/') || env.PATH !== undefined) return [];
+function notesOnPath(dir: string, field: string, [program = '']: string[]): string[] {
+  if (program === '' || program.includes('/')) return [];
   const own = ['node_modules/.bin', '.venv/bin', 'venv/bin', '.']
     .map((bin) => `${bin}/${program}`)
     .find((path) => existsSync(join(dir, path)) && statSync(join(dir, path)).isFile());
   return own === undefined
     ? []
-    : [`\`run\` starts the host's ${visible(program)}. For the one in the release, write ${visible(own)}.`];
+    : [`\`${field}\` starts the host's ${visible(program)}. For the one in the release, write ${visible(own)}.`];
 }
 
 /** Checks a program that is part of the release, and makes it executable: zip files and Windows lose that mode. */
@@ -191,7 +212,7 @@ function prepareProgram(dir: string, field: string, [program = '']: string[]): v
   const path = join(dir, program);
   const stats = path.startsWith(`${dir}/`) ? lstatSync(path, { throwIfNoEntry: false }) : undefined;
   if (stats === undefined || stats.isDirectory())
-    throw cannotRun('the release has no such file', `build it first, and check ${ignoreFile}`);
+    throw cannotRun('the release has no such file', `build it first, and check ${ignoreFile} and \`data\``);
   // A link may lead to a program of the host.
   if (!existsSync(path) || !realpathSync.native(path).startsWith(`${dir}/`) || !statSync(path).isFile()) return;
   if (/^#![^\n]*\r\n/.test(readProjectFile(dir, program)))

@@ -18,6 +18,7 @@ interface Guess {
   run: string | string[];
   /** The application reads PORT. */
   listens: boolean;
+  releaseCommand?: string | string[];
 }
 
 /** Returns null if nothing in `dir` says how the application starts. Throws errno errors. */
@@ -29,6 +30,7 @@ export function proposeManifest(dir: string): Proposal | null {
   const name = [readPackageJson(dir)?.name, pythonName, resolve(dir)].map(asServiceName).find(isServiceName) ?? 'app';
   const document = new Document({ name });
   document.set('run', document.createNode(guess.run, { flow: true }));
+  if (guess.releaseCommand) document.set('releaseCommand', document.createNode(guess.releaseCommand, { flow: true }));
   const head = document.toString({ lineWidth: 0, flowCollectionPadding: false });
   return { source: guess.source, text: `${head}${guess.listens ? '' : '# '}port: 3000\n# health: /healthz\n` };
 }
@@ -62,7 +64,13 @@ function fromProcfile(dir: string): Guess | null {
   const processes = [...readProjectFile(dir, 'Procfile').matchAll(/^([\w-]+):[ \t]*(\S.*)$/gm)];
   const [, type, line] =
     processes.find((one) => one[1] === 'web') ?? processes.find((one) => one[1] !== 'release') ?? [];
-  return line === undefined ? null : { ...fromCommand(dir, 'Procfile', line.trim()), listens: type === 'web' };
+  if (line === undefined) return null;
+  const release = processes.find((one) => one[1] === 'release')?.[2];
+  return {
+    ...fromCommand(dir, 'Procfile', line.trim()),
+    listens: type === 'web',
+    ...(release ? { releaseCommand: fromCommand(dir, 'Procfile', release.trim()).run } : {}),
+  };
 }
 
 function fromPackageJson(dir: string): Guess | null {

@@ -10,6 +10,15 @@ const keyFileBytesMax = 32 * 1024;
 /** Packages are many, and some have keys for their tests. */
 const inPackage = /(^|\/)(node_modules|site-packages|vendor)\//;
 
+const secretNames =
+  /^\.env\.|\.env$|^\.(envrc|pgpass|htpasswd|my\.cnf)$|^(master|production)\.key$|^(secrets?|credentials)\.(json|ya?ml|toml)$|\.(p12|pfx|tfstate)$/;
+
+/** Whether a file of this name usually has passwords or tokens. */
+export function isNamedLikeSecret(path: string): boolean {
+  const name = basename(path);
+  return secretNames.test(name) && !/example|sample|template/.test(name) && !inPackage.test(path);
+}
+
 /** Throws ClusterError 'release-invalid' if `dir` is the user's home directory or contains it. */
 export function refuseHome(dir: string, home = ''): void {
   if (!existsSync(home) || !join(realpathSync(home), '/').startsWith(join(realpathSync(dir), '/'))) return;
