@@ -16,6 +16,7 @@ const groups: Record<string, Record<string, Loader>> = {
     rollback: () => import('./commands/rollback.ts'),
     logs: () => import('./commands/logs.ts'),
     services: () => import('./commands/services.ts'),
+    secrets: () => import('./commands/secrets.ts'),
     restart: async () => (await import('./commands/operate.ts')).operation('restart'),
     stop: async () => (await import('./commands/operate.ts')).operation('stop'),
     start: async () => (await import('./commands/operate.ts')).operation('start'),

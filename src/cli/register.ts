@@ -3,6 +3,7 @@
  * demand.
  */
 import type { Command } from 'commander';
+import { ClusterError } from '../errors.ts';
 import type { Context, GlobalOptions } from '../front/context.ts';
 import type { ExitCode } from '../front/exit-codes.ts';
 
@@ -26,6 +27,17 @@ export function withGlobals(command: Command): Command {
 /** Adds `--via` to commands that connect to the leader or another node, which may not be reachable from the client. */
 export function withVia(command: Command): Command {
   return command.option('--via <node>', 'relay the connection through this voter (default: connect directly)');
+}
+
+/** For a group with a default subcommand, which would report a mistyped one as its own surplus argument. */
+export function refuseUnknownSubcommand(group: Command): void {
+  group.hook('preSubcommand', ({ args: [word] }, subcommand) => {
+    if (word === undefined || word.startsWith('-') || word === subcommand.name()) return;
+    throw new ClusterError('usage', `unknown command '${group.name()} ${word}'`, {
+      wanted: group.commands.map((one) => one.name()).join(', '),
+      next: `claudecluster ${group.name()} --help`,
+    });
+  });
 }
 
 export function examples(...lines: string[]): string {

@@ -1,5 +1,6 @@
 /** Everything that a command uses of its environment, so that unit tests can run it against a fake. */
 import { existsSync } from 'node:fs';
+import { inlineConfig, inlineConfigText } from '../base/inline-config.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { type HostPaths, hostPaths } from '../host/managers/systemd/host-paths.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -52,8 +53,8 @@ export interface Context {
   yieldToServices(): void;
   /** Asks a yes-or-no question; anything but yes is no. */
   ask(question: string): Promise<boolean>;
-  /** Reads all of standard input. On a terminal it prompts and reads one line without echo. */
-  readInput(prompt: string): Promise<Buffer>;
+  /** Reads all of standard input. On a terminal it prompts and reads without echo: one line, or with `verbatim` a whole paste. */
+  readInput(prompt: string, verbatim?: boolean): Promise<Buffer>;
   /**
    * Returns a signal that aborts at the next SIGINT, SIGTERM or SIGHUP, or when stdout fails. A second signal ends the
    * process, unless the command passes 'ignore' because its cleanup must finish.
@@ -98,7 +99,13 @@ export function configFile(
   paths: HostPaths = hostPaths(),
 ): string {
   const file = options.config ?? ctx.env.CLAUDECLUSTER_CONFIG;
-  if (file) return file;
+  if (file) {
+    if (inlineConfigText(file) === null) return file;
+    if (options.config === undefined) return inlineConfig;
+    throw new ClusterError('usage', '--config takes the path of a file, not its contents', {
+      next: 'omit --config, and put the contents into the variable CLAUDECLUSTER_CONFIG',
+    });
+  }
   const { operatorConfig, nodeConfig } = paths;
   const installed = whose === 'node' ? nodeConfig : operatorConfig;
   if (existsSync(installed)) return installed;

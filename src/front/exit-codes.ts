@@ -47,11 +47,14 @@ export function exitOfError(code: ErrorCode): ExitCode {
 }
 
 /** The exit code for an update. A record without an outcome means that the command detached before the end. */
-export function exitOfRecord(record: Pick<UpdateRecord, 'outcome' | 'operatorMust'>): ExitCode {
+export function exitOfRecord(
+  record: Pick<UpdateRecord, 'outcome' | 'operatorMust'> & Partial<Pick<UpdateRecord, 'failure'>>,
+): ExitCode {
   if (record.operatorMust !== null) return exit.operator;
   switch (record.outcome) {
     case 'committed':
-      return exit.done;
+      // The release stays committed when its `afterCommand` fails.
+      return record.failure?.kind === 'job' ? exit.failed : exit.done;
     case 'refused':
       return exit.refused;
     case 'rolled-back':

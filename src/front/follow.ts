@@ -21,6 +21,7 @@ import { createHeldLine, createProgressLog } from './progress-log.ts';
 import { reportLines } from './render/report.ts';
 import { line, paintAll } from './render/text.ts';
 import { reportOf } from './report.ts';
+import { outputLines } from './services/job-text.ts';
 import type { Session } from './session.ts';
 import { type Followed, followUpdate, type Observer } from './update-flow.ts';
 
@@ -118,6 +119,7 @@ export const showLog: Show = (ctx, session, { updateId, after, record, startedMs
   return followUpdate(ctx, session, updateId, after, signal, {
     event: async (event) => {
       isReconnecting = false;
+      if (event.job) await ctx.stdout.write(paintAll(outputLines(event.job.lines, event.job.omitted), false));
       const text = lineOf(event);
       if (text === null) return omitted.hold(() => print(eventText(event)));
       omitted.drop();

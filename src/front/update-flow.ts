@@ -4,9 +4,9 @@
 import { statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { isBuildHash, isHashPrefix, resolveHashPrefix } from '../base/build-hash.ts';
-import type { ClusterStatus } from '../cluster/control/status.ts';
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
+import type { Endpoints } from '../grpc/endpoints.ts';
 import type { Context, InspectedRelease } from './context.ts';
 import type { NodeEndpoint, Session } from './session.ts';
 
@@ -59,7 +59,7 @@ export async function ensureReleaseOnLeader(
 /** Resolves a hash prefix against the leader's releases, because the leader makes the plan. */
 async function hashOnLeader(session: Session, given: string): Promise<string> {
   if (isBuildHash(given)) return given;
-  const leader = leaderOf(await session.control.status())?.nodeId ?? '';
+  const leader = leaderOf(await session.endpoints())?.nodeId ?? '';
   const rows = await session.control.listReleases();
   const there = rows.filter((row) => row.onNodes.includes(leader)).map((row) => row.buildHash);
   return resolveHashPrefix(given, there, `on ${leader || 'the leader (none is elected)'}`);
@@ -113,12 +113,12 @@ export async function pushToLeader(
 ): Promise<number> {
   let bytes = 0;
   for (let attempt = 1; ; attempt++) {
-    const leader = leaderOf(await session.control.status());
+    const leader = leaderOf(await session.endpoints());
     if (leader) {
       await report(`pushing ${push.name} to ${leader.nodeId}, the leader`);
       const sent = await pushOnce(push, leader);
       bytes += sent.bytes;
-      const after = leaderOf(await session.control.status());
+      const after = leaderOf(await session.endpoints());
       // The leader makes the plan and needs the release. After a leader change it is pushed to the new leader too.
       if (sent.error === null && after?.nodeId === leader.nodeId) return bytes;
       if (sent.error !== null && (after?.nodeId === leader.nodeId || attempt >= pushAttempts))
@@ -164,8 +164,8 @@ async function pushWithRuntime(
   }
 }
 
-function leaderOf(status: ClusterStatus): NodeEndpoint | null {
-  const node = status.nodes.find(({ nodeId }) => nodeId === status.cluster.leader);
+function leaderOf({ leader, nodes }: Endpoints): NodeEndpoint | null {
+  const node = nodes.find(({ nodeId }) => nodeId === leader);
   return node ? { nodeId: node.nodeId, address: node.address } : null;
 }
 

@@ -1,12 +1,14 @@
 /** deploy and rollback: plan a deployment, start it once the client confirms the plan (docs/adr/0017), and follow it. */
 import type { CallToolResult } from '@modelcontextprotocol/server';
 import type { z } from 'zod';
-import type { DeployPlan, DeployRequest } from '../cluster/deployments/service-api.ts';
+import type { DeployOptions, DeployPlan, DeployRequest } from '../cluster/deployments/service-api.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
+import { exit, exitOfRecord } from '../front/exit-codes.ts';
 import { line } from '../front/render/text.ts';
+import { type ShownPlan, shownPlan } from '../front/services/plan.ts';
 import { deployPlanLines } from '../front/services/plan-text.ts';
-import { deployReportOf, refusedDeployReport } from '../front/services/result.ts';
+import { deployReportOf, unstartedDeployReport } from '../front/services/result.ts';
 import { deployResultLines } from '../front/services/result-text.ts';
 import { uploadService } from '../front/services/upload.ts';
 import { followStarted, type ToolCall } from './follow-started.ts';
@@ -34,15 +36,13 @@ export async function runDeployment(call: ToolCall, action: Action, input: Input
     // Packing and uploading a large release can outlast a client's timeout.
     progress.whenQuiet(() => 'preparing the deployment');
     const { service, release, bytesTransferred: bytes, notes } = await resolveTarget(call, action, input, progress);
-    const { canary, onFailure, again } = input;
-    const options = { ...(canary ? { canary } : {}), ...(onFailure ? { onFailure } : {}), ...(again ? { again } : {}) };
-    const start: DeployRequest = { service, action, options, by: `mcp:${ctx.user}` };
+    const start: DeployRequest = { service, action, options: optionsOf(input), by: `mcp:${ctx.user}` };
     if (release !== undefined) start.release = release;
     if (input.plan !== undefined) start.planHash = input.plan;
-    const planned = await session.services.plan(start);
+    const planned = shownPlan(await session.services.plan(start));
     const plan = { ...planned, notes: [...notes, ...planned.notes] };
-    if (input.dryRun || input.plan === undefined || plan.refusals.length > 0) {
-      return planResult(plan, start, input.dryRun === true, refusedDeployReport(start, plan, bytes, elapsedMs()));
+    if (input.dryRun || input.plan === undefined || plan.refusals.length > 0 || plan.unchanged) {
+      return planResult(plan, start, input, unstartedDeployReport(start, plan, bytes, elapsedMs()));
     }
     if (request.mcpReq.signal.aborted) throw new ClusterError('usage', 'the call was cancelled: nothing was started');
     const record = await session.services.start(start);
@@ -61,6 +61,16 @@ export async function runDeployment(call: ToolCall, action: Action, input: Input
   }
 }
 
+function optionsOf({ canary, canarySeconds, onFailure, again, answer }: Input): DeployOptions {
+  return {
+    ...(canary ? { canary } : {}),
+    ...(canarySeconds ? { canary: true, canaryMs: canarySeconds * 1_000 } : {}),
+    ...(onFailure ? { onFailure } : {}),
+    ...(again ? { again } : {}),
+    ...(answer ? { answer } : {}),
+  };
+}
+
 /** Uploads the release if the input has a path. There is no default path: clients start this server in any directory. */
 async function resolveTarget(
   { ctx, session }: ToolCall,
@@ -70,27 +80,38 @@ async function resolveTarget(
 ): Promise<Target> {
   const { path, version, service, release } = input;
   if (path !== undefined && service === undefined && release === undefined) {
-    const source = version === undefined ? { path } : { path, version };
-    const uploaded = await uploadService(ctx, session, source, progress.send);
+    const uploaded = await uploadService(ctx, session, { path, version }, progress.send);
     return { ...uploaded, release: uploaded.buildHash };
   }
-  const isNamed = service !== undefined && (release !== undefined || action === 'rollback');
+  const isNamed =
+    service !== undefined && (release !== undefined || action === 'rollback' || input.answer !== undefined);
   if (isNamed && path === undefined && version === undefined)
     return { service, release, bytesTransferred: 0, notes: [] };
   throw new ClusterError('usage', 'cannot tell what to deploy', {
     seen: Object.keys(input).join(', ') || 'no arguments',
-    wanted: 'either `path` with an optional `version`, or both `service` and `release`',
+    wanted: 'either `path` with an optional `version`, or `service` with `release` or `answer`',
     next: 'call deploy {"path":"DIRECTORY"}; the manifest there names the service',
   });
 }
 
-function planResult(plan: DeployPlan, start: DeployRequest, isDryRun: boolean, report: object): CallToolResult {
-  const rows = deployPlanLines(plan, { detailed: true });
+function planResult(plan: ShownPlan, start: DeployRequest, input: Input, report: object): CallToolResult {
+  const { dryRun: isDryRun = false, canary, canarySeconds, onFailure, again, answer } = input;
+  const rows = deployPlanLines(plan, { detailed: true, options: start.options });
   const output = { ...report, plan, running: false };
   const planOnly = { ...output, outcome: null, dryRun: true };
-  if (plan.refusals.length > 0) return toolResult(rows, isDryRun ? planOnly : { ...output, dryRun: false }, !isDryRun);
+  if (plan.refusals.length > 0 || plan.unchanged)
+    return toolResult(rows, isDryRun ? planOnly : { ...output, dryRun: false }, !isDryRun && !plan.unchanged);
   // Name the release by its hash, so that the second call deploys the reviewed files and uploads nothing.
-  const confirmed = { service: start.service, release: plan.target.buildHash, ...start.options, plan: plan.planHash };
+  const confirmed = {
+    service: start.service,
+    release: plan.target.buildHash,
+    canary,
+    canarySeconds,
+    onFailure,
+    again,
+    answer,
+    plan: plan.planHash,
+  };
   const next = `${start.action} ${JSON.stringify(confirmed)}`;
   const message = line(`Nothing was started: a deployment requires a confirmed plan. To run this one: ${next}`);
   return toolResult([...rows, [], message], { ...planOnly, next });
@@ -98,7 +119,7 @@ function planResult(plan: DeployPlan, start: DeployRequest, isDryRun: boolean, r
 
 function endedResult(record: UpdateRecord, plan: DeployPlan | null, bytes: number, elapsedMs: number): CallToolResult {
   const output = { ...deployReportOf(record, bytes, elapsedMs), dryRun: false, plan, running: false };
-  return toolResult(deployResultLines(record), output, record.outcome !== 'committed');
+  return toolResult(deployResultLines(record), output, exitOfRecord(record) !== exit.done);
 }
 
 /** The result of a finished deployment, for a client that did not wait for it. */

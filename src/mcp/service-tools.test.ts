@@ -115,3 +115,21 @@ it('service_logs limits a huge log and marks every line as data', async () => {
   ).toEqual(Array(50).fill('|'));
   expect(text).toContain(warning);
 });
+
+it('the deploy tool proposes a call that keeps the answer and the canary time', async () => {
+  const { start, call } = await connect();
+  const { output } = await call('deploy', { service: 'shop', answer: 'done', canarySeconds: 60 });
+  await call('deploy', JSON.parse((output as { next: string }).next.slice('deploy '.length)));
+  expect(start.mock.calls).toMatchObject([[{ options: { answer: 'done', canary: true, canaryMs: 60_000 } }]]);
+});
+
+it('the deploy tool succeeds without a deployment if the release already runs', async () => {
+  const { session, start, call } = await connect();
+  session.services.plan = async () =>
+    fakeDeployPlan({ refusals: [{ code: 'already-at-target', nodeId: null, seen: '', wanted: '', next: '' }] });
+  expect(await call('deploy', confirmed)).toMatchObject({
+    isError: false,
+    output: { outcome: 'committed', unchanged: true },
+  });
+  expect(start).not.toHaveBeenCalled();
+});

@@ -1,9 +1,10 @@
-import { existsSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import type { ServiceControl } from '../../cluster/deployments/service-api.ts';
-import type { Deployment, Failure, NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import type { Deployment, Failure, JobRecord, NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import { waitReason } from '../../cluster/update/waits.ts';
 import {
   fakeDeployment,
   fakeDeployPlan,
@@ -242,4 +243,228 @@ describe('services', () => {
     expect((await run(['status'], listed())).out()).toContain('services shop (3 of 3 healthy)');
     expect((await run(['status'], cluster(committed, { list: () => Promise.reject(unavailable) }))).code).toBe(0);
   });
+});
+
+const atTarget = (state: 'healthy' | 'unhealthy'): Partial<ServiceControl> => ({
+  plan: async ({ action }) =>
+    fakeDeployPlan({
+      action,
+      refusals: [{ code: 'already-at-target', nodeId: null, seen: 'it runs', wanted: 'a change', next: '' }],
+      order: hosts.map((nodeId) => ({
+        nodeId,
+        from: target,
+        state: nodeId === 'n3' ? state : 'healthy',
+        does: 'nothing',
+      })),
+    }),
+});
+
+describe('deploying the release that already runs', () => {
+  it('succeeds without a question or a deployment', async () => {
+    const world = cluster(committed, atTarget('healthy'), { canAsk: true });
+    expect((await run(['deploy'], world)).code).toBe(0);
+    expect([world.out(), world.err()]).toEqual([
+      'shop 1.9.0 already runs on 3 hosts: nothing to do.\n',
+      expect.not.stringContaining('Cancelled'),
+    ]);
+    const { code, json } = await run(['deploy', '--yes', '--json'], cluster(committed, atTarget('healthy')));
+    expect([code, json().at(-1)]).toMatchObject([
+      0,
+      { outcome: 'committed', unchanged: true, updateId: null, refusals: [] },
+    ]);
+  });
+
+  it('is refused if an instance is unhealthy, or as a rollback', async () => {
+    expect((await run(['deploy', '--yes'], cluster(committed, atTarget('unhealthy')))).code).toBe(3);
+    expect((await run(['rollback', 'shop', '--yes'], cluster(committed, atTarget('healthy')))).code).toBe(3);
+  });
+});
+
+it.each([
+  [[], 0],
+  [['--dry-run'], 0],
+  [['--yes'], 1],
+  [['--yes', '--json'], 1],
+])('deploy %j warns of a secret before the upload', async (flags, uploads) => {
+  writeFileSync(join(cwd, '.env.production'), '');
+  const world = cluster(committed, {}, { canAsk: true });
+  let before: string | undefined;
+  world.push.mockImplementation(async () => {
+    before = world.out() + world.err();
+    return { bytesTransferred: 1 };
+  });
+  await run(['deploy', ...flags], world);
+  expect(before ?? world.out()).toContain('Note: .env.production');
+  expect(world.push).toHaveBeenCalledTimes(uploads);
+});
+
+const job: JobRecord = {
+  nodeId: 'n1',
+  state: 'failed',
+  why: 'exit code 1',
+  lines: ['\u001b[31mno table'],
+  lineCount: 3,
+};
+const jobFailure: Failure = { ...failure, kind: 'job', seen: 'exit code 1', next: 'fix it', evidence: job.lines };
+const migrationFailed = fakeDeployment({
+  outcome: 'failed',
+  tasks: staged,
+  failure: jobFailure,
+  deployment: { ...deployment, jobs: { releaseCommand: job } },
+});
+const afterFailed = { ...committed, failure: jobFailure, deployment: { ...deployment, jobs: { afterCommand: job } } };
+const unanswered = { ...migrationFailed, operatorMust: 'run `services answer`' };
+
+describe('the commands of a release', () => {
+  it('show their recorded output after a failure', async () => {
+    expect((await run(['updates', 'show', id], cluster(migrationFailed))).out()).toContain(
+      [
+        'n1           releaseCommand failed: exit code 1',
+        '             … 2 lines not shown',
+        '             | no table',
+        'n1, n2, n3   not touched',
+        'No host was changed, and 1.9.0 is not blocked.',
+        'Next: fix it',
+      ].join('\n'),
+    );
+  });
+
+  it.each([
+    [true, []],
+    [false, []],
+    [false, ['--verbose']],
+  ])('show each line once, as it arrives (terminal: %s, %j)', async (isTty, flags) => {
+    const world = cluster(migrationFailed, {}, { isTty });
+    let early = '';
+    world.session.watch = async function* () {
+      const progress = { ...job, kind: 'releaseCommand', omitted: 0 } as const;
+      yield fakeEvent(1, { nodeId: 'n1', job: { ...progress, state: 'running' } });
+      early = world.out();
+      yield fakeEvent(2, { nodeId: 'n1', job: { ...progress, lines: [] } });
+      yield fakeEvent(3, { kind: 'ended' });
+    };
+    await run(['deploy', '--yes', ...flags], world);
+    expect(early).toContain('| no table');
+    expect(world.out().match(/no table/g)).toHaveLength(1);
+  });
+
+  it('are answered with done or again, and nothing else', async () => {
+    const world = cluster();
+    expect((await run(['services', 'answer', 'shop', 'yes', '--yes'], world)).code).toBe(2);
+    await run(['services', 'answer', 'shop', 'done', '--yes'], world);
+    await run(['deploy', '--answer', 'again', '--yes'], world);
+    expect(world.start.mock.calls.map(([{ action, release, options }]) => [action, typeof release, options])).toEqual([
+      ['deploy', 'undefined', { answer: 'done' }],
+      ['deploy', 'string', { answer: 'again' }],
+    ]);
+  });
+
+  it.each([
+    ['deploy', 'committed', false],
+    ['deploy', 'reverted', true],
+    ['rollback', 'committed', true],
+  ] as const)('leave a note on the schema after a %s that ends %s: %s', async (action, outcome, isNoted) => {
+    const record = { ...committed, outcome, deployment: { ...deployment, action, migratedBy: '1.9.0' } };
+    expect((await run(['updates', 'show', id], cluster(record))).out().includes('keeps the new schema')).toBe(isNoted);
+  });
+});
+
+it.each([
+  ['rotation-drain', 'n1  ▸ draining'],
+  ['settle', 'n1  ▸ back in rotation, settling'],
+  ['operator', 'Canary on n1. Continuing in 50s'],
+] as const)('the live view explains the wait %s', async (code, text) => {
+  const waiting = { ...waitReason(code, 'n1'), nodeId: 'n1', seen: '', waitedMs: 10_000, atMostMs: 60_000 };
+  const start = async () => ({ ...begun, waiting, tasks: [task('n1', { phase: 'draining' })] });
+  expect((await run(['rollback', 'shop', '--yes'], cluster(committed, { start }, { isTty: true }))).out()).toContain(
+    text,
+  );
+});
+
+describe('--summary', () => {
+  const argv = ['deploy', '--yes', '--summary', 'out.md'];
+  const summary = (): string => readFileSync(join(cwd, 'out.md'), 'utf8');
+
+  it.each([
+    ['✅ Deployed', 0, committed, {}, 'runs on 3 of 3'],
+    ['✅ Already deployed', 0, committed, atTarget('healthy'), 'nothing to do'],
+    ['❌ Deployment refused', 3, committed, atTarget('unhealthy'), 'already-at-target'],
+    ['❌ Deployment failed', 4, rolledBack, {}, "| Error: Cannot find module 'pg'"],
+    ['❌ Deployment failed', 4, migrationFailed, {}, '| no table'],
+    ['⚠️ Deployed, but afterCommand', 4, afterFailed, {}, 'stays committed'],
+    ['⚠️ Action required', 5, unanswered, {}, 'services answer'],
+    [
+      '❌ Deployment stopped with an error',
+      1,
+      committed,
+      { plan: () => Promise.reject(unavailable) },
+      'no node answers',
+    ],
+  ])('says "%s" with exit code %i', async (headline, code, record, services, detail) => {
+    expect((await run(argv, cluster(record, services))).code).toBe(code);
+    expect(summary()).toContain(`### ${headline}`);
+    expect(summary()).toContain(detail);
+  });
+
+  it('explains an invalid manifest, also with --json', async () => {
+    writeFileSync(manifest(), 'name: shop\nrun: x\nprot: 1\n');
+    await run([...argv, '--json'], cluster());
+    expect(summary()).toContain('did you mean port?');
+  });
+
+  it('keeps text of the release inside code, and fits into a comment', async () => {
+    const markup = '` @all\n```\n</details> @all ``` @all';
+    const evidence = [...Array<string>(500).fill('x'.repeat(5000)), markup];
+    await run(argv, cluster({ ...rolledBack, operatorMust: markup, failure: { ...failure, seen: markup, evidence } }));
+    expect(summary()).toContain('@all');
+    expect(summary().replace(/```.*?```|`[^`\n]+`/gs, '')).not.toContain('@all');
+    expect(summary().length).toBeLessThan(65_536);
+  });
+
+  it('is not part of the next release', async () => {
+    const world = cluster();
+    await run(argv, world);
+    await run(argv, world);
+    expect(world.start.mock.calls[1]).toEqual(world.start.mock.calls[0]);
+  });
+
+  it('with a bad path is refused before the upload, but never changes the exit code later', async () => {
+    const world = cluster();
+    expect((await run(['deploy', '--yes', '--summary', 'none/out.md'], world)).code).toBe(2);
+    expect(world.push).not.toHaveBeenCalled();
+    world.start.mockImplementation(async () => {
+      mkdirSync(join(cwd, 'out.md'));
+      return begun;
+    });
+    expect((await run(argv, world)).code).toBe(0);
+    expect(world.err()).toContain('cannot write the summary');
+  });
+});
+
+it('services remove lists the data before it asks, and can keep it', async () => {
+  const deletes = hosts.map((nodeId) => ({ nodeId, paths: ['/state/uploads'] }));
+  const world = cluster(
+    committed,
+    { plan: async () => fakeDeployPlan({ action: 'remove', deletes }) },
+    { canAsk: true },
+  );
+  expect((await run(['services', 'remove', 'shop'], world)).out()).toMatch(
+    /deleted.*\n {2}.state.uploads on n1, n2 and n3/,
+  );
+  await run(['services', 'remove', 'shop', '--keep-data', '--yes'], world);
+  expect(world.start.mock.calls).toMatchObject([[{ options: { keepData: true } }]]);
+});
+
+it('services and services show name adopted units, a bypassed guard and notes', async () => {
+  const adopted = { unit: 'old.service', code: '/srv/old', user: 'www', asRoot: false, original: '', bypassed: 'x' };
+  const view = fakeServiceDetail({
+    nodes: fakeServiceView().nodes.map((node) => ({ ...node, adopted })),
+    notes: ['users differ'],
+  });
+  const shown = async (...words: string[]) =>
+    (await run(words, cluster(committed, { list: async () => [view], show: async () => view }))).out();
+  expect(await shown('services')).toMatch(/guard bypassed +adopted: old.service.*Note: users differ/s);
+  expect(await shown('services', 'show', 'shop')).toMatch(
+    /n1 +old.service +.srv.old +www +bypassed.*Note: users differ/s,
+  );
 });

@@ -1,11 +1,15 @@
 /** `claudecluster deploy` */
-import type { Context } from '../../front/context.ts';
+import { type Context, wantsColor } from '../../front/context.ts';
 import { createHeldLine } from '../../front/progress-log.ts';
-import { uploadService } from '../../front/services/upload.ts';
+import { clean, paintAll } from '../../front/render/text.ts';
+import { noteLine } from '../../front/services/plan-text.ts';
+import { packApplication, pushApplication } from '../../front/services/upload.ts';
 import type { Session } from '../../front/session.ts';
+import type { PackedService } from '../../services/pack/pack.ts';
+import { isConfirmed } from '../consent.ts';
 import { optionsOf, type Register } from '../register.ts';
 import { type Attempt, changeService, type Subject } from '../services/change.ts';
-import { type ChangeOptions, versionHelp, withChangeFlags, withRolloutFlags } from '../services/flags.ts';
+import { answerHelp, type ChangeOptions, versionHelp, withChangeFlags, withRolloutFlags } from '../services/flags.ts';
 
 interface DeployCommandOptions extends ChangeOptions {
   version?: string;
@@ -19,13 +23,15 @@ export const register: Register = ({ program, ctx, run }) => {
     .command('deploy')
     .description('roll out an application host by host; a host rolls back if it fails')
     .argument('[DIR|ARCHIVE]', 'a directory with claudecluster.yaml, or a tar archive of one (default: this directory)')
-    .option('--version <version>', versionHelp);
+    .option('--version <version>', versionHelp)
+    .option('--answer <done|again>', `after a releaseCommand with an unknown result: ${answerHelp} (default: refuse)`);
   withChangeFlags(
     withRolloutFlags(command),
     'claudecluster deploy                    show the plan, ask, and deploy; proposes a missing manifest',
     'claudecluster deploy --dry-run          show the order of the hosts and any refusals',
     'claudecluster deploy --canary-for 10m   wait after the first host',
     'claudecluster deploy shop.tar.gz --version 1.8.0 --yes --json   for scripts; the last line is the report',
+    'claudecluster deploy --yes --summary summary.md                 in a pipeline',
   ).action((path: string | undefined, _: unknown, self) => {
     const options = optionsOf<DeployCommandOptions>(self);
     const prepare = (session: Session, attempt: Attempt) => upload(ctx, session, path ?? '.', options, attempt);
@@ -46,14 +52,28 @@ async function upload(
   const held = createHeldLine(ctx.clock, slowUploadMs);
   const print = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   const report = options.verbose ? print : async (text: string) => held.hold(() => print(text));
-  const onPacked = (service: string): void => {
-    attempt.service = service;
-  };
-  const request = { path, version: options.version, ...manifest, onPacked };
-  const { service, buildHash, bytesTransferred, notes } = await uploadService(ctx, session, request, report).finally(
-    held.drop,
-  );
-  attempt.pushedBytes = bytesTransferred;
-  attempt.notes = notes;
-  return { service, release: buildHash };
+  await report(`packing ${clean(path)}`);
+  const request = { path, version: options.version, ...manifest, outputFile: attempt.summaryFile };
+  const packed = await packApplication(ctx, request).finally(held.drop);
+  try {
+    attempt.service = packed.spec.name;
+    attempt.notes = packed.notes;
+    if (!(await confirmUpload(ctx, packed, options))) return null;
+    attempt.pushedBytes = await pushApplication(ctx, session, packed, report).finally(held.drop);
+    return { service: packed.spec.name, release: packed.version.buildHash };
+  } finally {
+    await packed.done();
+  }
+}
+
+/** Shows the notes. The upload precedes the plan, so files that may have secrets need a question of their own. */
+async function confirmUpload(
+  ctx: Context,
+  { notes, secretNotes }: PackedService,
+  options: ChangeOptions,
+): Promise<boolean> {
+  if (options.json) await ctx.stderr.write(paintAll(secretNotes.map(noteLine), false));
+  else await ctx.stdout.write(paintAll(notes.map(noteLine), wantsColor(ctx)));
+  if (secretNotes.length === 0 || options.json || isConfirmed(options) || !ctx.canAsk) return true;
+  return ctx.ask('Nothing is uploaded yet. Upload these files too? [y/N] ');
 }

@@ -3,11 +3,27 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine, withSession } from '../../front/context.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { line, paintAll } from '../../front/render/text.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { examples, optionsOf, type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
+import { labelNode, listNodes } from './node-labels.ts';
 import { deliverToken } from './token.ts';
 
 export const register: Register = ({ program, ctx, run }) => {
-  const nodes = program.command('nodes').description('approve, remove and replace nodes');
+  const nodes = program.command('nodes').description('list, label, approve, remove and replace nodes');
+  refuseUnknownSubcommand(nodes);
+  withVia(withGlobals(nodes.command('list', { isDefault: true })))
+    .description('list the nodes with their roles and labels (the default)')
+    .addHelpText('after', examples('claudecluster nodes', 'claudecluster nodes list --json'))
+    .action((_, self) => run(listNodes(ctx, optionsOf(self))));
+  withVia(withGlobals(nodes.command('label')))
+    .description('set or remove labels; services whose `hosts` name them then start or stop on the node')
+    .argument('<NODE>', 'node name, as shown by `status`')
+    .argument('<LABEL...>', 'KEY=VALUE sets a label, and KEY- removes it')
+    .addHelpText(
+      'after',
+      examples('claudecluster nodes label host4 zone=b tier=web', 'claudecluster nodes label host4 zone-'),
+    )
+    .addHelpText('after', exitCodesHelp)
+    .action((node: string, words: string[], _: unknown, self) => run(labelNode(ctx, node, words, optionsOf(self))));
   withGlobals(nodes.command('approve'))
     .description('admit a node that is waiting for approval (pending_approval)')
     .argument('<NODE>', 'node name, as shown by `status`')

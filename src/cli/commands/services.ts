@@ -1,6 +1,5 @@
 /** `claudecluster services …` */
 import { checkServiceName } from '../../base/service-names.ts';
-import { ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
 import { formatBytes } from '../../front/duration.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
@@ -8,9 +7,9 @@ import { type Line, line, paintAll, short, span } from '../../front/render/text.
 import { noteLine } from '../../front/services/plan-text.ts';
 import { placementText, serviceDetailLines, servicesLines } from '../../front/services/service-text.ts';
 import { packApplication } from '../../front/services/upload.ts';
-import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';
-import { changeNamedService } from '../services/change.ts';
-import { type ChangeOptions, versionHelp, withChangeFlags } from '../services/flags.ts';
+import { examples, optionsOf, type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
+import { changeNamedService, changeService } from '../services/change.ts';
+import { answerHelp, type ChangeOptions, versionHelp, withChangeFlags, withRolloutFlags } from '../services/flags.ts';
 
 interface CheckOptions extends GlobalOptions {
   version?: string;
@@ -18,21 +17,13 @@ interface CheckOptions extends GlobalOptions {
 
 export const register: Register = ({ program, ctx, run }) => {
   const services = withGlobals(program.command('services'))
-    .description('list, inspect, check, create and remove services')
+    .description('list, inspect, check, create, adopt and remove services')
     .addHelpText('after', examples('claudecluster services', 'claudecluster services show shop'));
   withVia(withGlobals(services.command('list', { isDefault: true })))
     .description('show what runs where, on which release, and its health (the default)')
     .addHelpText('after', examples('claudecluster services', 'claudecluster services list --json'))
     .action((_, self) => run(list(ctx, optionsOf(self))));
-  // Without this, a mistyped subcommand would be reported as a surplus argument of `list`.
-  services.hook('preSubcommand', ({ args: [word] }, subcommand) => {
-    if (word === undefined || word.startsWith('-') || word === subcommand.name()) return;
-    const wanted = services.commands.map((one) => one.name()).join(', ');
-    throw new ClusterError('usage', `unknown command 'services ${word}'`, {
-      wanted,
-      next: 'claudecluster services --help',
-    });
-  });
+  refuseUnknownSubcommand(services);
   withVia(withGlobals(services.command('show')))
     .description('show the hosts, releases and deployments of a service')
     .argument('<NAME>', 'the service')
@@ -53,8 +44,24 @@ export const register: Register = ({ program, ctx, run }) => {
     .option('--yes', 'accepted for scripts (default: this command never asks)')
     .addHelpText('after', examples('claudecluster services create shop'))
     .action((name: string, _: unknown, self) => run(create(ctx, name, optionsOf(self))));
-  withChangeFlags(services.command('remove'), 'claudecluster services remove shop')
-    .description('stop a service and delete its releases; its data stays on the hosts')
+  withChangeFlags(
+    withRolloutFlags(services.command('answer')),
+    'claudecluster services answer shop done',
+    'claudecluster services answer shop again --yes',
+  )
+    .description('continue after a releaseCommand whose result is unknown')
+    .argument('<NAME>', 'the service')
+    .argument('<done|again>', answerHelp)
+    .action((name: string, word: string, _: unknown, self) =>
+      run(answer(ctx, name, { ...optionsOf<ChangeOptions>(self), answer: word })),
+    );
+  withChangeFlags(
+    services.command('remove'),
+    'claudecluster services remove shop --dry-run   list the data that would be deleted',
+    'claudecluster services remove shop --keep-data',
+  )
+    .description('stop a service and delete its releases, secrets and data directories')
+    .option('--keep-data', 'leave the data directories on the hosts (default: list and delete them)')
     .argument('<NAME>', 'the service')
     .action((name: string, _: unknown, self) =>
       run(changeNamedService(ctx, 'remove', name, optionsOf<ChangeOptions>(self))),
@@ -82,6 +89,12 @@ async function create(ctx: Context, name: string, options: GlobalOptions): Promi
   checkServiceName(name);
   await withSession(ctx, options, ({ services }) => services.create(name, ctx.user));
   return print(ctx, options, { service: name }, [line(`${name} is created. Deploy it with: claudecluster deploy DIR`)]);
+}
+
+function answer(ctx: Context, service: string, options: ChangeOptions): Promise<ExitCode> {
+  const prepare = async () => ({ service: checkServiceName(service) });
+  const words = { command: ['services', 'answer'], args: [service, options.answer] };
+  return changeService(ctx, { action: 'deploy', ...words, service, prepare }, options);
 }
 
 async function check(ctx: Context, path: string, options: CheckOptions): Promise<ExitCode> {

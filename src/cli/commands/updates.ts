@@ -161,7 +161,8 @@ export async function show(ctx: Context, id: string | undefined, options: Servic
 
 function recordBody(record: UpdateRecord): Line[] {
   if (!record.deployment) return reportLines(reportOf(record, 0, 0));
-  const failure = record.failure ? [[], ...failureLines(record.failure)] : [];
+  // The result has the output of a failed job already.
+  const failure = record.failure && record.failure.kind !== 'job' ? [[], ...failureLines(record.failure)] : [];
   return [...deployResultLines(record), [], ...nodesTable(deployReportOf(record, 0, 0).nodes, line('-')), ...failure];
 }
 

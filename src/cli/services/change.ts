@@ -1,16 +1,19 @@
 /** The steps of every command that changes a service: plan, confirm, start, watch. */
 import { checkServiceName } from '../../base/service-names.ts';
-import type { DeployPlan, DeployRequest } from '../../cluster/deployments/service-api.ts';
+import type { DeployRequest } from '../../cluster/deployments/service-api.ts';
 import { asClusterError } from '../../errors.ts';
 import { type Context, jsonLine, wantsColor, withSession } from '../../front/context.ts';
 import { type ExitCode, exit, exitOfError, exitOfPlan } from '../../front/exit-codes.ts';
 import { line, paintAll } from '../../front/render/text.ts';
+import { shownPlan } from '../../front/services/plan.ts';
 import { deployPlanLines } from '../../front/services/plan-text.ts';
 import { showDeployment } from '../../front/services/progress.ts';
-import { type DeployReport, deployReportOf, refusedDeployReport } from '../../front/services/result.ts';
+import { type DeployReport, deployReportOf, unstartedDeployReport } from '../../front/services/result.ts';
+import type { SummaryInput } from '../../front/services/summary.ts';
 import type { Session } from '../../front/session.ts';
 import { checkConsent, isConfirmed } from '../consent.ts';
 import { type ChangeOptions, deployOptionsOf } from './flags.ts';
+import { checkSummaryFile, writeSummary } from './summary-file.ts';
 
 type Action = DeployRequest['action'];
 
@@ -21,24 +24,25 @@ const wording: Record<Action, { command: string[]; noun: string; question: strin
   stop: { command: ['stop'], noun: 'stop', question: 'Stop?' },
   start: { command: ['start'], noun: 'start', question: 'Start?' },
   remove: { command: ['services', 'remove'], noun: 'removal', question: 'Remove?' },
+  secrets: { command: ['secrets'], noun: 'change of secrets', question: 'Change the secrets?' },
 };
 
 /** How far the command got, for the plan and for the report after an error. */
-export interface Attempt {
-  action: Action;
-  service: string | null;
+export interface Attempt extends SummaryInput {
   startedMs: number;
   pushedBytes: number;
-  /** Warnings from packing. */
+  /** Warnings from packing. Text output has shown them before the upload. */
   notes: string[];
-  plan: DeployPlan | null;
-  began: boolean;
+  /** The absolute path of `--summary`. */
+  summaryFile?: string;
 }
 
-export type Subject = Pick<DeployRequest, 'service' | 'release'>;
+export type Subject = Pick<DeployRequest, 'service' | 'release' | 'secrets'>;
 
 interface Change {
   action: Action;
+  /** Default: the command of the action. */
+  command?: string[];
   /** The command's arguments, for advice. */
   args: (string | undefined)[];
   /** Default: unknown until `prepare` has read the manifest. */
@@ -63,7 +67,7 @@ export function changeNamedService(
 }
 
 export async function changeService(ctx: Context, change: Change, options: ChangeOptions): Promise<ExitCode> {
-  const { action, args, service = null } = change;
+  const { action, args, service = null, command = wording[action].command } = change;
   const attempt: Attempt = {
     action,
     service,
@@ -71,33 +75,38 @@ export async function changeService(ctx: Context, change: Change, options: Chang
     pushedBytes: 0,
     notes: [],
     plan: null,
-    began: false,
+    record: null,
+    error: null,
   };
   try {
+    if (options.summary !== undefined) attempt.summaryFile = checkSummaryFile(ctx, options.summary);
     const given = {
       action,
       by: ctx.user,
       options: deployOptionsOf(options),
       ...(options.plan ? { planHash: options.plan } : {}),
     };
-    checkConsent(ctx, options, wording[action].noun, [...wording[action].command, ...args]);
+    checkConsent(ctx, options, wording[action].noun, [...command, ...args]);
     return await withSession(ctx, options, async (session) => {
       const subject = await change.prepare(session, attempt);
       return subject === null ? cancel(ctx) : planAndStart(ctx, session, { ...subject, ...given }, options, attempt);
     });
   } catch (thrown) {
-    if (!options.json || attempt.began) throw thrown;
-    // The last JSON line always has an outcome, even if the manifest is invalid or the push or the start failed.
     const error = asClusterError(thrown);
+    attempt.error = error;
+    if (!options.json || attempt.record !== null) throw thrown;
+    // The last JSON line always has an outcome, even if the manifest is invalid or the push or the start failed.
     const code = exitOfError(error.code);
     const isRefusal = code === exit.refused || code === exit.usage || error.code === 'denied';
-    await jsonLine(ctx, { ...refusal(ctx, attempt), outcome: isRefusal ? 'refused' : 'failed', error });
+    await jsonLine(ctx, { ...unstartedReport(ctx, attempt), outcome: isRefusal ? 'refused' : 'failed', error });
     return code;
+  } finally {
+    if (attempt.summaryFile !== undefined) await writeSummary(ctx, attempt.summaryFile, attempt);
   }
 }
 
-function refusal({ clock }: Context, attempt: Attempt): DeployReport {
-  return refusedDeployReport(attempt, attempt.plan, attempt.pushedBytes, clock.nowMs() - attempt.startedMs);
+function unstartedReport({ clock }: Context, attempt: Attempt): DeployReport {
+  return unstartedDeployReport(attempt, attempt.plan, attempt.pushedBytes, clock.nowMs() - attempt.startedMs);
 }
 
 async function cancel(ctx: Context): Promise<ExitCode> {
@@ -113,22 +122,25 @@ async function planAndStart(
   attempt: Attempt,
 ): Promise<ExitCode> {
   const { json = false, verbose = false, dryRun = false } = options;
-  const planned = await session.services.plan(request);
+  const planned = shownPlan(await session.services.plan(request));
   const plan = { ...planned, notes: [...attempt.notes, ...planned.notes] };
   attempt.plan = plan;
   if (json) await jsonLine(ctx, dryRun ? plan : { plan });
-  else await ctx.stdout.write(paintAll(deployPlanLines(plan, { detailed: dryRun || verbose }), wantsColor(ctx)));
+  else
+    await ctx.stdout.write(
+      paintAll(deployPlanLines(planned, { detailed: dryRun || verbose, options: request.options }), wantsColor(ctx)),
+    );
   if (dryRun) return exitOfPlan(plan);
-  if (plan.refusals.length > 0) {
-    if (json) await jsonLine(ctx, refusal(ctx, attempt));
-    return exit.refused;
+  if (plan.refusals.length > 0 || plan.unchanged) {
+    if (json) await jsonLine(ctx, unstartedReport(ctx, attempt));
+    return exitOfPlan(plan);
   }
   const asks = !isConfirmed(options);
   if (asks && !(await ctx.ask(`${wording[request.action].question} [y/N] `))) return cancel(ctx);
   // From here on Ctrl-C stops only the view. An answer at the prompt confirms only the plan that was shown.
   ctx.interrupts();
   const record = await session.services.start(asks ? { ...request, planHash: plan.planHash } : request);
-  attempt.began = true;
+  attempt.record = record;
   const { startedMs, pushedBytes } = attempt;
   if (!options.detach)
     return showDeployment(ctx, session, {
@@ -139,6 +151,9 @@ async function planAndStart(
       startedMs,
       json,
       verbose,
+      onEnded: (ended) => {
+        attempt.record = ended;
+      },
     });
   const next = `claudecluster updates watch ${record.id}`;
   if (json) await jsonLine(ctx, { ...deployReportOf(record, pushedBytes, ctx.clock.nowMs() - startedMs), next });

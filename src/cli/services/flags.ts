@@ -1,6 +1,7 @@
 /** The flags and help texts that all commands which change a service share. */
 import type { Command } from 'commander';
 import type { DeployOptions } from '../../cluster/deployments/service-api.ts';
+import { ClusterError } from '../../errors.ts';
 import { exitCodesHelp } from '../../front/exit-codes.ts';
 import { verboseHelp } from '../../front/follow.ts';
 import type { ConsentOptions } from '../consent.ts';
@@ -11,6 +12,9 @@ export interface ChangeOptions extends ConsentOptions, Record<string, unknown> {
   detach?: boolean;
   verbose?: boolean;
   again?: boolean;
+  answer?: string;
+  keepData?: boolean;
+  summary?: string;
 }
 
 export function withChangeFlags(command: Command, ...exampleLines: string[]): Command {
@@ -34,12 +38,36 @@ export function withRolloutFlags(command: Command): Command {
     .option('--again', 'try a blocked release once more (default: refuse it)')
     .option('--canary', 'pause after the first host until `updates resume --service NAME` (default: no pause)')
     .option('--canary-for <duration>', 'like --canary, but resume after this time, such as 10m (default: no pause)')
-    .option('--on-failure <abort|revert>', 'what happens to hosts already changed when one fails (default revert)');
+    .option('--on-failure <abort|revert>', 'what happens to hosts already changed when one fails (default revert)')
+    .option(
+      '--summary <file>',
+      'write the result as Markdown for a pull request, also after a failure (default: none)',
+    );
 }
 
 /** Only the given flags are sent, because the cluster has the defaults. Throws ClusterError 'usage'. */
-export function deployOptionsOf({ onFailure, canary, canaryFor, again }: ChangeOptions): DeployOptions {
-  return { ...updateOptionsOf({ onFailure, canary, canaryFor }), ...(again ? { again } : {}) };
+export function deployOptionsOf({
+  onFailure,
+  canary,
+  canaryFor,
+  again,
+  answer,
+  keepData,
+}: ChangeOptions): DeployOptions {
+  if (answer !== undefined && answer !== 'done' && answer !== 'again') {
+    throw new ClusterError('usage', 'invalid answer', {
+      seen: `"${answer}"`,
+      wanted: answerHelp,
+      next: 'check the database, then answer done or again',
+    });
+  }
+  return {
+    ...updateOptionsOf({ onFailure, canary, canaryFor }),
+    ...(again ? { again } : {}),
+    ...(answer ? { answer } : {}),
+    ...(keepData ? { keepData } : {}),
+  };
 }
 
+export const answerHelp = '`done` if the command completed, or `again` to run it once more';
 export const versionHelp = 'the version of the release (default: from package.json or git)';

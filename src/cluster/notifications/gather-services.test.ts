@@ -128,3 +128,29 @@ it("a straggler's deployment that a user replaced is not notified as failed", as
   await leadFor(1);
   expect(await types()).toEqual(['deployment.started', 'deployment.ended']);
 });
+
+it('a bypassed guard is notified once for each reason, across leaders and an absence of the node', async () => {
+  const { shop, leadFor, sent } = await setUp();
+  const [apt, edit] = [{ bypassed: 'apt' }, { bypassed: 'edit' }];
+  for (const adopted of [{}, apt, undefined, apt, edit, {}, edit]) {
+    shop.nodes = instances(2, 'healthy').map((node) => ({ ...node, adopted }) as InstanceView);
+    await leadFor(1);
+  }
+  expect((await sent()).map(({ text }) => text)).toEqual(
+    ['apt', 'edit', 'edit'].map((why) => `the guard of shop is bypassed on w0, w1 (w0: ${why})`),
+  );
+});
+
+it('an afterCommand with an unknown result asks for an operator, and a timed canary does not', async () => {
+  const { shop, leadFor, types } = await setUp();
+  shop.records = [recordOf('d-1', { waiting: { code: 'operator', atMostMs: 60_000 } })];
+  await leadFor(1);
+  shop.records = [recordOf('d-1', { ...committed, failure: { nodeId: 'w1', kind: 'job' }, operatorMust: 'answer' })];
+  await leadFor(1);
+  expect(await types()).toEqual([
+    'deployment.started',
+    'deployment.ended',
+    'deployment.failed',
+    'deployment.action-required',
+  ]);
+});

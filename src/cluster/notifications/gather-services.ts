@@ -3,6 +3,7 @@
  * was reported, in one key per service. The outbox's own state cannot hold that: a 0.4.0 leader would drop unknown
  * fields, and report the end of every condition that it does not know.
  */
+import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
@@ -14,7 +15,13 @@ import type { InstanceView, ServiceControl, ServiceView } from '../deployments/s
 import type { Journal } from '../journal/journal.ts';
 import type { NotificationDraft } from './notification.ts';
 import { append, readState } from './outbox.ts';
-import { deploymentEnded, deploymentPaused, deploymentStarted, healthChanged } from './service-drafts.ts';
+import {
+  deploymentEnded,
+  deploymentPaused,
+  deploymentStarted,
+  guardBypassed,
+  healthChanged,
+} from './service-drafts.ts';
 
 export interface ServiceGatherDeps {
   store: Pick<Store, 'get' | 'list' | 'txn'>;
@@ -32,6 +39,8 @@ const reportedSchema = z.object({
   unhealthy: z.array(z.string()),
   /** The deployment whose current pause was reported. */
   paused: z.string().optional(),
+  /** The nodes whose bypassed guard was reported, each with a digest of the reason. */
+  bypassed: z.array(z.tuple([z.string(), z.string()])).optional(),
 });
 type Reported = z.infer<typeof reportedSchema>;
 
@@ -53,6 +62,22 @@ const isReported = ({ deployment }: ServiceView, { running, ended }: Reported): 
   deployment === null ||
   (deployment.endedAt === '' && deployment.id === running) ||
   (running === '' && ended.includes(deployment.id));
+
+/** A bypassed guard is reported once for each reason. */
+function readBypasses({ name, nodes }: ServiceView, before: Reported['bypassed']) {
+  const reported = new Map(before);
+  const now = new Map<string, string>();
+  for (const { nodeId, adopted } of nodes) {
+    // A node that is offline or has just started says nothing about its unit.
+    const digest =
+      adopted === undefined
+        ? reported.get(nodeId)
+        : adopted.bypassed && createHash('sha256').update(adopted.bypassed).digest('hex').slice(0, 8);
+    if (digest) now.set(nodeId, digest);
+  }
+  const changed = nodes.filter(({ nodeId }) => now.has(nodeId) && now.get(nodeId) !== reported.get(nodeId));
+  return { bypassed: now.size === 0 ? undefined : [...now].sort(), drafts: guardBypassed(name, changed) };
+}
 
 /** Reads the deployments that began or ended since `before`. @param latest the id in the list of services, or '' */
 async function readDeployments(journal: Pick<Journal, 'list' | 'get'>, before: Reported, latest: string) {
@@ -128,9 +153,15 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
     const record = running === '' ? null : await deployments.journalOf(view.name).get(running);
     const pause = record && deploymentPaused(record);
     const newPause = pause !== null && before.paused !== running ? [pause] : [];
-    const after = { running, ended, unhealthy: health.unhealthy, paused: pause?.subject };
+    const guards = readBypasses(view, before.bypassed);
+    const after = { running, ended, unhealthy: health.unhealthy, paused: pause?.subject, bypassed: guards.bypassed };
     if (JSON.stringify(after) === JSON.stringify(before)) return;
-    await save(view.name, stored?.modRevision ?? 0, after, [...drafts, ...newPause, ...health.drafts]);
+    await save(view.name, stored?.modRevision ?? 0, after, [
+      ...drafts,
+      ...newPause,
+      ...health.drafts,
+      ...guards.drafts,
+    ]);
   };
 
   const pollRemoved = async (name: string, stored: KeyValue): Promise<void> => {

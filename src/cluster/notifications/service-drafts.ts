@@ -2,18 +2,23 @@
  * The notifications about services. Pure. Viewers and chat rooms read them, so they leave out the text of a failure,
  * which may quote the application.
  */
+import { emptyRelease } from '../../services/base.ts';
 import type { InstanceView } from '../deployments/service-api.ts';
 import type { UpdateRecord } from '../update/record.ts';
 import { waitCode } from '../update/waits.ts';
 import type { NotificationDraft } from './notification.ts';
 
-const actionNouns: Record<string, string> = { deploy: 'deployment', remove: 'removal' };
+const actionNouns: Record<string, string> = {
+  deploy: 'deployment',
+  remove: 'removal',
+  secrets: 'change of the secrets',
+};
 /** One notification covers any number of hosts, and names this many. */
 const namedHosts = 10;
 
 function describe({ id, service, target, deployment }: UpdateRecord) {
   const action = deployment?.action ?? 'deploy';
-  const release = action === 'remove' ? null : target;
+  const release = action === 'remove' || target.buildHash === emptyRelease ? null : target;
   const to = action === 'deploy' || action === 'rollback' ? ` to ${target.version}` : '';
   return {
     title: `${actionNouns[action] ?? action} of ${service}${to}`,
@@ -27,10 +32,10 @@ export function deploymentStarted(record: UpdateRecord): NotificationDraft {
   return { type: 'deployment.started', subject, text: `${title} started by ${by}`, data: { ...data, by } };
 }
 
-/** Returns null unless the deployment is paused or waits after its canary. */
+/** Returns null unless the deployment is paused or waits after a canary without a duration. */
 export function deploymentPaused(record: UpdateRecord): NotificationDraft | null {
   const { id: subject, waiting } = record;
-  if (!waiting || waitCode(waiting) !== 'operator') return null;
+  if (!waiting || waitCode(waiting) !== 'operator' || waiting.atMostMs > 0) return null;
   const { title, data } = describe(record);
   const text = `${title} is waiting: ${waiting.seen}. Continue with: claudecluster updates resume ${subject}`;
   return { type: 'deployment.action-required', subject, text, data: { ...data, nodeId: waiting.nodeId } };
@@ -45,11 +50,21 @@ export function deploymentEnded(record: UpdateRecord): NotificationDraft[] {
   const hostFailed = failure !== null && failure.kind !== 'operator';
   // A user's deployment ends that of a straggler without a failure.
   const wasReplaced = record.kind === 'straggler' && failure === null;
-  if ((outcome === 'failed' && !wasReplaced) || (outcome !== 'committed' && hostFailed)) {
+  if ((outcome === 'failed' && !wasReplaced) || (outcome !== 'committed' && hostFailed) || failure?.kind === 'job') {
     const where = hostFailed ? ` on ${failure.nodeId} (${failure.kind})` : '';
-    const text = `${title} failed${where}. Details: claudecluster updates show ${subject}`;
+    const what = outcome === 'committed' ? `the afterCommand of the ${title}` : title;
+    const text = `${what} failed${where}. Details: claudecluster updates show ${subject}`;
     const cause = { nodeId: failure?.nodeId ?? null, kind: failure?.kind ?? null };
     drafts.push({ type: 'deployment.failed', subject, text, data: { ...data, ...cause } });
+  }
+  if (record.operatorMust) {
+    const text = `${title} needs an operator. Details: claudecluster updates show ${subject}`;
+    drafts.push({
+      type: 'deployment.action-required',
+      subject,
+      text,
+      data: { ...data, nodeId: failure?.nodeId ?? null },
+    });
   }
   if (deployment?.blocked) {
     const log = `claudecluster logs ${service} --release ${target.buildHash.slice(0, 12)}`;
@@ -67,14 +82,30 @@ export function healthChanged(
 ): NotificationDraft[] {
   const [first] = changed;
   if (first === undefined) return [];
-  const named = changed.slice(0, namedHosts).map(({ nodeId }) => nodeId);
-  const hosts = `${named.join(', ')}${changed.length > namedHosts ? ` and ${changed.length - namedHosts} more` : ''}`;
+  const { hosts, nodeIds } = nameHosts(changed);
   const healthy = nodes.filter((node) => node.healthy).length;
   const state =
     type === 'service.recovered'
       ? `healthy again on ${hosts}`
       : `unhealthy on ${hosts} (${first.nodeId}: ${first.reason || first.state})`;
   const text = `${service} is ${state}. ${healthy} of ${nodes.length} instances are healthy`;
-  const data = { service, nodeIds: named.join(','), count: changed.length, healthy, instances: nodes.length };
+  const data = { service, nodeIds, count: changed.length, healthy, instances: nodes.length };
   return [{ type, subject: service, text, data }];
+}
+
+/** Returns one notification for all `changed` instances of an adopted service, or none if there are none. */
+export function guardBypassed(service: string, changed: readonly InstanceView[]): NotificationDraft[] {
+  const [first] = changed;
+  if (first === undefined) return [];
+  const { hosts, nodeIds } = nameHosts(changed);
+  const text = `the guard of ${service} is bypassed on ${hosts} (${first.nodeId}: ${first.adopted?.bypassed})`;
+  return [
+    { type: 'service.guard-bypassed', subject: service, text, data: { service, nodeIds, count: changed.length } },
+  ];
+}
+
+function nameHosts(instances: readonly InstanceView[]): { hosts: string; nodeIds: string } {
+  const named = instances.slice(0, namedHosts).map(({ nodeId }) => nodeId);
+  const more = instances.length > namedHosts ? ` and ${instances.length - namedHosts} more` : '';
+  return { hosts: `${named.join(', ')}${more}`, nodeIds: named.join(',') };
 }

@@ -2,6 +2,7 @@
 
 import type { ReleaseRow, UpdateSummary } from '../../cluster/control/control-api.ts';
 import type { Failure, Outcome, UpdateRecord } from '../../cluster/update/record.ts';
+import { emptyRelease } from '../../services/base.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import type { UpdateReport } from '../report.ts';
 import { fit, type Line, line, releaseText, type Style, short, span, table } from './text.ts';
@@ -88,8 +89,8 @@ const maxUserWidth = 11;
  * value.
  */
 export const userOf = (by: string): string => {
-  const [, identity = by] = /^(\w+\/[^ ]+) \(as /.exec(by) ?? /\((\w+\/[^ )]+)\)$/.exec(by) ?? [];
-  return identity.replace(/^(operator|deployer|viewer)\//, '');
+  const [, identity = by] = /^([\w-]+\/[^ ]+) \(as /.exec(by) ?? /\((\w+\/[^ )]+)\)$/.exec(by) ?? [];
+  return identity.replace(/^(operator|deployer|app-deployer|viewer)\//, '');
 };
 
 export function updatesTable(updates: UpdateSummary[]): Line[] {
@@ -124,7 +125,8 @@ const namesText = (names: string[]): string =>
 
 export function recordHead(record: UpdateRecord): Line[] {
   const { deployment, service } = record;
-  const target = deployment?.action === 'remove' ? 'none' : releaseText(record.target);
+  const target =
+    deployment?.action === 'remove' || record.target.buildHash === emptyRelease ? 'none' : releaseText(record.target);
   const rows: Line[] = [
     [
       span(deployment ? `${deployment.action} ${service}: ` : 'update '),

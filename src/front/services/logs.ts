@@ -180,7 +180,7 @@ async function findHosts(
 ): Promise<{ detail: ServiceDetail; hosts: Host[] }> {
   const [detail, { nodes }] = await Promise.all([
     session.services.show(checkServiceName(service)),
-    session.control.status(),
+    session.endpoints(),
   ]);
   const unknown = named.find((name) => !nodes.some(({ nodeId }) => nodeId === name));
   if (unknown !== undefined) {

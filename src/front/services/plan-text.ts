@@ -1,19 +1,26 @@
 /** Renders the plan of a deployment: one sentence, then its warnings and refusals. */
-import type { DeployPlan, PlannedHost } from '../../cluster/deployments/service-api.ts';
+import type { DeployOptions, DeployPlan, PlannedHost } from '../../cluster/deployments/service-api.ts';
 import { formatBytes } from '../duration.ts';
 import { refusalLines } from '../render/plan.ts';
 import { type Line, line, releaseText, span, table } from '../render/text.ts';
-import { hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
+import type { ShownPlan } from './plan.ts';
+import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
 /** `detailed` adds the order of the hosts and the plan's hash. */
-export function deployPlanLines(plan: DeployPlan, { detailed = false } = {}): Line[] {
+export function deployPlanLines(
+  plan: ShownPlan,
+  { detailed = false, options = {} }: { detailed?: boolean; options?: DeployOptions | undefined } = {},
+): Line[] {
+  if (plan.unchanged) return [...unchangedLines(plan), ...plan.notes.map(noteLine)];
   const isRefused = plan.refusals.length > 0;
-  const rows = isRefused ? [] : intentLines(plan);
+  const rows = isRefused ? [] : [...intentLines(plan), ...stepLines(plan, options), ...dataLines(plan, options)];
   rows.push(...plan.notes.map(noteLine));
   if (detailed && plan.order.length > 0) rows.push([], ...detailLines(plan));
   if (!isRefused) return rows;
-  const verb = plan.action === 'rollback' ? 'roll back' : plan.action;
-  const refused = [span(`Refused to ${verb} ${plan.service}.`, 'bad'), span(' Nothing was changed.')];
+  const refused = [
+    span(`Refused to ${actionText(plan.action)} ${plan.service}.`, 'bad'),
+    span(' Nothing was changed.'),
+  ];
   return [...rows, refused, ...plan.refusals.flatMap(refusalLines)];
 }
 
@@ -29,15 +36,60 @@ function intentLines(plan: DeployPlan): Line[] {
   const rows = [[span(plan.service, 'bold'), span(` ${intentText(plan)}  `), span(facts.join(', '), 'dim')]];
   const retired = hostsThat(plan, 'retire');
   if (retired && plan.action !== 'remove') rows.push(line(`Then it stops running on ${retired}.`));
+  return [...rows, ...laterLines(plan)];
+}
+
+function laterLines(plan: DeployPlan): Line[] {
   const later = hostsThat(plan, 'later');
-  if (later) rows.push(line(`Offline, left for later: ${later}.`, 'warn'));
-  return rows;
+  return later ? [line(`Offline, left for later: ${later}.`, 'warn')] : [];
+}
+
+function unchangedLines(plan: DeployPlan): Line[] {
+  const hosts = hostsText(plan.order.filter(({ state }) => state === 'healthy').length);
+  return [
+    line(`${plan.service} ${versionText(plan.target)} already runs on ${hosts}: nothing to do.`, 'good'),
+    ...laterLines(plan),
+  ];
+}
+
+function stepLines({ jobs = [], rotation, order }: DeployPlan, { canary, canaryMs }: DeployOptions): Line[] {
+  const [first, second] = order.filter(({ does }) => does === 'change');
+  const texts: string[] = [];
+  if (jobs.includes('releaseCommand')) texts.push('releaseCommand runs once, before the first host changes.');
+  if (rotation && first) {
+    const time = (ms: number): string => (ms === 0 ? '0s' : secondsText(ms));
+    texts.push(`Load balancer: drain ${time(rotation.drainMs)}, settle ${time(rotation.settleMs)}.`);
+  }
+  if (canary && first && second)
+    texts.push(
+      `${first.nodeId} is the canary. The others follow ${canaryMs ? `after ${secondsText(canaryMs)}` : 'when you resume'}.`,
+    );
+  if (jobs.includes('afterCommand')) texts.push('afterCommand runs once, after all hosts are committed.');
+  return texts.map((text) => line(text));
+}
+
+/** Lists every directory once, with its hosts. */
+function dataLines({ deletes = [] }: DeployPlan, { keepData }: DeployOptions): Line[] {
+  if (keepData) return [line('Its data directories stay on the hosts.')];
+  const hostsByPath = new Map<string, string[]>();
+  for (const { nodeId, paths } of deletes) {
+    for (const path of paths) hostsByPath.set(path, [...(hostsByPath.get(path) ?? []), nodeId]);
+  }
+  if (hostsByPath.size === 0) return [];
+  return [
+    [span('These data directories will be deleted.', 'bad'), span(' To keep them, pass --keep-data.')],
+    ...[...hostsByPath].map(([path, hosts]) => line(`  ${path} on ${listText(hosts)}`)),
+  ];
 }
 
 function intentText(plan: DeployPlan): string {
   const { action, target } = plan;
   if (action === 'remove') return `will be removed from ${hostsThat(plan, 'change', 'retire') || 'the cluster'}.`;
   const hosts = hostsThat(plan, 'change');
+  if (action === 'secrets')
+    return hosts
+      ? `will restart with the changed secrets on ${hosts}.`
+      : 'will get the changed secrets without a restart.';
   if (hosts === '') return action === 'rollback' ? `will be set to ${versionText(target)}.` : 'restarts on no host.';
   if (action !== 'deploy' && action !== 'rollback') return `will ${action} on ${hosts}.`;
   if (plan.isNew) return `is new. It will run on ${hosts}.`;

@@ -17,11 +17,16 @@ import { createHeldLine } from '../progress-log.ts';
 import { type Line, line, paintAll, span } from '../render/text.ts';
 import type { Session } from '../session.ts';
 import { type Followed, followUpdate } from '../update-flow.ts';
+import { isJobOpen, jobStateLine, jobsOf, outputLines } from './job-text.ts';
 import { deployReportOf, withDroppedTasks } from './result.ts';
 import { deployResultLines, isUntouched, labelled, labelWidth, taskLines } from './result-text.ts';
-import { hostsText } from './words.ts';
+import { hostsText, secondsText } from './words.ts';
 
-type DeploymentRequest = FollowRequest & { record: UpdateRecord };
+interface DeploymentRequest extends FollowRequest {
+  record: UpdateRecord;
+  /** Receives the final record. */
+  onEnded?(record: UpdateRecord): void;
+}
 
 /** Returns the exit code. An interrupt ends only the view. */
 export async function showDeployment(ctx: Context, session: Session, request: DeploymentRequest): Promise<ExitCode> {
@@ -38,12 +43,14 @@ export async function showDeployment(ctx: Context, session: Session, request: De
     const { service, action, target } = report;
     return reportDetached(ctx, request, followed, { service, action, target, nodes: [] });
   }
+  request.onEnded?.(record);
   if (request.json) await jsonLine(ctx, report);
   else {
     // The current health says nothing about a deployment that ended earlier. The result is complete without it.
     const now = request.record.outcome === null ? await session.services.show(record.service).catch(() => null) : null;
     const rest = record.tasks.filter((task) => !printed.has(keyOf(task)));
-    await ctx.stdout.write(paintAll(deployResultLines(record, now, rest), wantsColor(ctx)));
+    const jobs = request.verbose ? [] : jobsOf(record).filter(({ kind }) => !printed.has(kind));
+    await ctx.stdout.write(paintAll(deployResultLines(record, now, rest, jobs), wantsColor(ctx)));
   }
   return exitOfRecord(record);
 }
@@ -53,7 +60,7 @@ const keyOf = ({ nodeId, direction, phase }: NodeTask): string => `${nodeId} ${d
 /** The record grows with the hosts, so it is read less often in a large cluster. */
 const readPauseMsPerHost = 5;
 
-/** Prints the result of each task when it has one, and adds the task to `printed`. */
+/** Prints the result of each task and job when it has one, and adds its key to `printed`. */
 async function showHosts(
   ctx: Context,
   session: Session,
@@ -70,10 +77,21 @@ async function showHosts(
   let lastEvent = 0;
   let lost: { why: string; sinceMs: number } | null = null;
 
-  const ageMs = (task: NodeTask): number => {
-    const sinceMs = firstSeenMs.get(keyOf(task)) ?? clock.nowMs();
-    firstSeenMs.set(keyOf(task), sinceMs);
+  const ageMs = (key: string): number => {
+    const sinceMs = firstSeenMs.get(key) ?? clock.nowMs();
+    firstSeenMs.set(key, sinceMs);
     return clock.nowMs() - sinceMs;
+  };
+  const print = async (rows: Line[]): Promise<void> => {
+    if (rows.length === 0) return;
+    remarks.drop();
+    // Both writes are queued at once, so that no frame is drawn between them.
+    await Promise.all([screen?.clear(), stdout.write(paintAll(rows, wantsColor(ctx)))]);
+  };
+  const readRecord = async (): Promise<void> => {
+    // A failed read is repeated in the next round.
+    const read = lastEvent > record.lastEvent ? await session.control.getUpdate(record.id).catch(() => null) : null;
+    if (read !== null && read.lastEvent > record.lastEvent) record = read;
   };
   const printResults = async (): Promise<void> => {
     const shown = record;
@@ -83,10 +101,22 @@ async function showHosts(
       if (lines.length > 0) printed.add(keyOf(task));
       return lines;
     });
-    if (rows.length === 0) return;
-    remarks.drop();
-    await screen?.clear();
-    await stdout.write(paintAll(rows, wantsColor(ctx)));
+    await print(rows);
+  };
+  const printJob = async (nodeId: string, job: NonNullable<UpdateEvent['job']>): Promise<void> => {
+    const width = labelWidth(request.record);
+    const rows = outputLines(job.lines, job.omitted).map((text) => labelled('', width, text));
+    if (!printed.has(`${job.kind} started`)) {
+      printed.add(`${job.kind} started`);
+      rows.unshift(labelled(nodeId, width, jobStateLine({ ...job, state: 'running' })));
+      // The result of the last host belongs above it.
+      if (job.kind === 'afterCommand') await readRecord().then(printResults);
+    }
+    if (!isJobOpen(job)) {
+      printed.add(job.kind);
+      rows.push(labelled(nodeId, width, jobStateLine(job)));
+    }
+    await print(rows);
   };
   const repaint = async (): Promise<void> => {
     while (!ended.signal.aborted) {
@@ -99,9 +129,7 @@ async function showHosts(
   };
   const refresh = async (): Promise<void> => {
     while (!ended.signal.aborted) {
-      // A failed read is repeated in the next round.
-      const read = lastEvent > record.lastEvent ? await session.control.getUpdate(record.id).catch(() => null) : null;
-      if (read !== null && read.lastEvent > record.lastEvent) record = read;
+      await readRecord();
       await clock.sleep(redrawMs + readPauseMsPerHost * record.tasks.length, ended.signal);
     }
   };
@@ -113,7 +141,8 @@ async function showHosts(
     event: async (event) => {
       lost = null;
       lastEvent = event.number;
-      if (screen === null) await remarks.event(event);
+      if (event.job) await printJob(event.nodeId ?? '', event.job);
+      else if (screen === null) await remarks.event(event);
     },
     reconnecting: (why) => {
       lost = { why, sinceMs: lost?.sinceMs ?? clock.nowMs() };
@@ -133,20 +162,25 @@ function createRemarks(ctx: Context, record: UpdateRecord) {
   const held = createHeldLine(ctx.clock);
   const print = (text: string): Promise<void> => ctx.stderr.write(paintAll([line(text)], false));
   const hold = (text: string): void => held.hold(() => print(text));
-  let wasPaused = false;
+  let lastPauseMs: number | undefined;
   const event = async (next: UpdateEvent): Promise<void> => {
     const pause = next.waiting && waitCode(next.waiting) === 'operator' ? next.waiting : null;
     if (pause !== null) held.drop();
-    if (pause !== null && !wasPaused) await print(waitText(record, pause));
+    if (pause !== null && pause.atMostMs !== lastPauseMs) await print(waitText(record, pause));
     else if (next.kind === 'leader') await print(eventText(next));
     else if (pause === null) hold(eventText(next));
-    wasPaused = pause !== null;
+    lastPauseMs = pause?.atMostMs;
   };
   return { event, hold, drop: held.drop };
 }
 
-function waitText({ service }: UpdateRecord, waiting: Waiting): string {
+/** @param ageMs the time since the leader recorded the wait */
+function waitText({ service }: UpdateRecord, waiting: Waiting, ageMs = 0): string {
   if (waitCode(waiting) !== 'operator') return `waiting for ${describeWait(waiting)}: ${waiting.seen}`;
+  if (waiting.atMostMs > 0) {
+    const left = secondsText(waiting.atMostMs - waiting.waitedMs - ageMs);
+    return `Canary on ${waiting.nodeId}. Continuing in ${left}, or now with: claudecluster updates resume --service ${service}`;
+  }
   return `Paused. Continue with: claudecluster updates resume --service ${service}  (${waiting.seen})`;
 }
 
@@ -160,23 +194,36 @@ const activities: Partial<Record<TaskPhase, string>> = {
 };
 
 /** A line for at most `maxHosts` hosts without a result, the busy ones first, and what the deployment waits for. */
-function busyLines(record: UpdateRecord, ageMs: (task: NodeTask) => number, maxHosts: number): Line[] {
+function busyLines(record: UpdateRecord, ageMs: (key: string) => number, maxHosts: number): Line[] {
   const { tasks, waiting, deployment } = record;
   const width = labelWidth(record);
   const open = [...tasks.filter(({ phase }) => inFlightPhases.includes(phase)), ...tasks.filter(isUntouched)];
-  const isCheck = waiting !== null && ['health', 'stability', 'response', 'staging'].includes(waitCode(waiting));
+  const isCheck =
+    waiting !== null && ['health', 'stability', 'response', 'staging', 'rotation-drain'].includes(waitCode(waiting));
   const stops = deployment?.action === 'stop' || deployment?.action === 'remove';
   const rows = open.slice(0, Math.max(1, maxHosts)).map((task) => {
     const activity = activities[task.phase] ?? task.phase;
     if (isUntouched(task)) return labelled(task.nodeId, width, line(`· ${stops ? 'waiting' : activity}`, 'dim'));
     const seen = task.failure?.seen ?? (isCheck && waiting.nodeId === task.nodeId ? waiting.seen : '');
-    const label = stops && task.failure === null ? 'stopping' : activity;
+    const drains =
+      waiting?.nodeId === task.nodeId
+        ? waitCode(waiting) === 'rotation-drain'
+        : task.phase === 'draining' && Boolean(deployment?.rotation?.drainMs);
+    const label = drains ? 'draining' : stops && task.failure === null ? 'stopping' : activity;
     return labelled(task.nodeId, width, [
       span(`▸ ${label}`, 'warn'),
-      span(`  ${wholeSeconds(ageMs(task))}  `),
+      span(`  ${wholeSeconds(ageMs(keyOf(task)))}  `),
       span(seen, 'dim'),
     ]);
   });
   if (open.length > rows.length) rows.push(line(`… ${hostsText(open.length - rows.length)} more`, 'dim'));
-  return waiting === null || isCheck ? rows : [...rows, line(waitText(record, waiting))];
+  if (waiting === null || isCheck) return rows;
+  if (waitCode(waiting) === 'settle') {
+    const settling = [
+      span('▸ back in rotation, settling', 'warn'),
+      span(`  ${wholeSeconds(ageMs(`${waiting.what} ${record.state}`))}`),
+    ];
+    return [labelled(waiting.nodeId ?? '', width, settling), ...rows];
+  }
+  return [...rows, line(waitText(record, waiting, ageMs(`${waiting.what} ${record.epoch} ${waiting.waitedMs}`)))];
 }

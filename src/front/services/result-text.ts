@@ -4,21 +4,37 @@ import type { ServiceView } from '../../cluster/deployments/service-api.ts';
 import type { Failure, NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { emptyRelease } from '../../services/base.ts';
 import { type Line, line, short, span } from '../render/text.ts';
+import { isJobOpen, type Job, jobStateLine, jobsOf, outputLines, schemaNote } from './job-text.ts';
+import { noteLine } from './plan-text.ts';
 import { deployReportOf, droppedHosts } from './result.ts';
 import { tellingLine } from './telling-line.ts';
-import { hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
+import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
 /**
  * @param now the service right after the deployment. Without it, no host is said to have served throughout.
  * @param tasks the tasks that get lines of their own; by default all
+ * @param jobs likewise
  */
-export function deployResultLines(record: UpdateRecord, now: ServiceView | null = null, tasks = record.tasks): Line[] {
+export function deployResultLines(
+  record: UpdateRecord,
+  now: ServiceView | null = null,
+  tasks = record.tasks,
+  jobs = jobsOf(record),
+): Line[] {
   const width = labelWidth(record);
+  const linesOf = (kind: Job['kind']): Line[] => jobs.flatMap((job) => (job.kind === kind ? jobLines(job, width) : []));
   return [
+    ...linesOf('releaseCommand'),
     ...tasks.flatMap((task) => taskLines(record, task, width)),
+    ...linesOf('afterCommand'),
     ...(record.outcome === null ? [] : untouchedLines(record, now, width)),
     ...summaryLines(record, now),
   ];
+}
+
+function jobLines(job: Job, width: number): Line[] {
+  const output = outputLines(job.lines, job.lineCount - job.lines.length);
+  return [labelled(job.nodeId, width, jobStateLine(job)), ...output.map((text) => labelled('', width, text))];
 }
 
 export const isUntouched = ({ phase }: NodeTask): boolean => phase === 'pending' || phase === 'staged';
@@ -83,15 +99,17 @@ function doneText({ deployment }: UpdateRecord, task: NodeTask): string {
 }
 
 function revertedLine(record: UpdateRecord, { nodeId }: NodeTask): Line {
+  if (record.deployment?.action === 'secrets') return [span('↺ ', 'warn'), span('reverted to the previous secrets')];
   const before = realRelease(record.tasks.find((task) => task.nodeId === nodeId)?.from ?? null);
   return [span('↺ ', 'warn'), span(before ? `reverted to ${versionText(before, record.target)}` : 'stopped again')];
 }
 
-function rolledBackText({ target }: UpdateRecord, task: NodeTask): string {
+function rolledBackText({ target, deployment }: UpdateRecord, task: NodeTask): string {
   // Without a measured wait, the sum would only be the time of the command.
   const waitedMs = timeOf(task, 'health', 'stability', 'rollback');
   const after = waitedMs === 0 ? '' : ` after ${secondsText(waitedMs + timeOf(task, 'activate'))}`;
   const before = realRelease(task.from);
+  if (before && deployment?.action === 'secrets') return `rolled back to the previous secrets${after}`;
   return before
     ? `rolled back to ${versionText(before, target)}${after}`
     : `stopped${after}: it has no earlier release`;
@@ -101,7 +119,7 @@ function rolledBackText({ target }: UpdateRecord, task: NodeTask): string {
 export function failureLine({ kind, seen, evidence, excused }: Failure): Line {
   if (kind === 'operator') return [span('interrupted: ', 'warn'), span(seen)];
   const telling = excused || kind === 'internal' ? '' : tellingLine(evidence);
-  return [span('failed: ', 'bad'), span(seen.includes(telling) ? seen : `${seen}: ${telling}`)];
+  return [span(kind === 'job' ? '' : 'failed: ', 'bad'), span(seen.includes(telling) ? seen : `${seen}: ${telling}`)];
 }
 
 function untouchedLines(record: UpdateRecord, now: ServiceView | null, width: number): Line[] {
@@ -128,18 +146,46 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null): Line[] {
   const { service, outcome, operatorMust } = record;
   if (outcome === null) return [line(`The deployment of ${service} is still in progress.`, 'warn')];
   const took = span(`  Took ${secondsText(Date.parse(record.endedAt) - Date.parse(record.startedAt))}`, 'dim');
-  const rows = outcome === 'committed' ? [[span(successText(record, now), 'good'), took]] : setbackLines(record);
+  const rows = outcome === 'committed' ? [[span(successText(record, now), 'good'), took]] : [];
+  if (record.failure?.kind === 'job') rows.push(...jobFailureLines(record, record.failure));
+  else if (outcome !== 'committed') rows.push(...setbackLines(record));
+  const schema = schemaNote(record);
+  if (schema !== null) rows.push(noteLine(schema));
   return operatorMust === null ? rows : [...rows, [span('Action required: ', 'bad'), span(operatorMust)]];
 }
 
+function jobFailureLines(record: UpdateRecord, { seen, next }: Failure): Line[] {
+  const version = versionText(record.target);
+  // A job that has ended has a line of its own.
+  const isShown = jobsOf(record).some((job) => !isJobOpen(job) && job.state !== 'succeeded');
+  const verdict =
+    record.outcome === 'committed'
+      ? `${version} stays committed, but its afterCommand has not succeeded.`
+      : `No host was changed, and ${version} is not blocked.`;
+  return [
+    ...(isShown ? [] : [line(seen)]),
+    line(verdict, 'bad'),
+    ...(next && record.operatorMust === null ? [[span('Next: ', 'dim'), span(next)]] : []),
+  ];
+}
+
 function successText({ service, target, tasks, deployment }: UpdateRecord, now: ServiceView | null): string {
-  if (deployment?.action === 'remove')
-    return `${service} is removed. Its data and environment files stay on the hosts.`;
+  if (deployment?.action === 'remove') {
+    const kept = deployment.keepData
+      ? 'Its data and environment files'
+      : 'Environment files, and state outside `data`,';
+    return `${service} is removed. ${kept} stay on the hosts.`;
+  }
   const done = tasks.filter(({ to, phase }) => to !== emptyRelease && (phase === 'committed' || phase === 'skipped'));
   // Offline hosts have no task, and retired hosts no longer count.
   const all = new Set([...tasks, ...(now?.nodes ?? [])].map(({ nodeId }) => nodeId));
   for (const { nodeId, to } of tasks) if (to === emptyRelease) all.delete(nodeId);
   const hosts = `${done.length} of ${hostsText(all.size)}`;
+  if (deployment?.action === 'secrets') {
+    return done.length === 0
+      ? `The secrets of ${service} are saved for its next deployment or start.`
+      : `${service} runs with the changed secrets on ${hosts}.`;
+  }
   if (deployment?.action === 'stop') return `${service} is stopped on ${hosts}.`;
   if (deployment?.action === 'rollback' && (now?.stopped ?? done.length === 0)) {
     return `${service} stays stopped. \`claudecluster start ${service}\` starts ${versionText(target)}.`;
@@ -159,7 +205,7 @@ function setbackLines(record: UpdateRecord): Line[] {
   }
   const kept = nodes.filter(({ after }) => after?.buildHash === target.buildHash).map(({ nodeId }) => nodeId);
   if (switches && kept.length > 0) rows.push(line(`${version} still runs on ${listText(kept)}.`, 'warn'));
-  let verdict = `Could not ${action} ${service} on all hosts.`;
+  let verdict = `Could not ${actionText(action)} ${service} on all hosts.`;
   if (blocked) verdict = `${version} is blocked on all hosts.`;
   else if (failure === null || failure.kind === 'operator')
     verdict = `The deployment of ${service} was ${record.state}.`;

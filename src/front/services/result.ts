@@ -1,11 +1,14 @@
 /** The final report of a deployment: the last line of `deploy --json`. */
-import type { DeployPlan } from '../../cluster/deployments/service-api.ts';
 import type { Deployment, UpdateRecord } from '../../cluster/update/record.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
+import type { ShownPlan } from './plan.ts';
 import { realRelease } from './words.ts';
 
 /** A node's `before` and `after` are also null where the service does not run. */
-export interface DeployReport extends UpdateReport {
+export interface DeployReport
+  extends UpdateReport,
+    Pick<Deployment, 'jobs' | 'migratedBy'>,
+    Pick<ShownPlan, 'unchanged'> {
   /** Null if the manifest could not be read. */
   service: string | null;
   action: Deployment['action'];
@@ -19,17 +22,34 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
   for (const nodeId of droppedHosts(record)) {
     report.nodes.push({ nodeId, before: null, after: null, phase: 'pending', durationsMs: {}, bytesTransferred: 0 });
   }
-  return { service, action: deployment?.action ?? 'deploy', ...report, blocked: deployment?.blocked === true };
+  return {
+    service,
+    action: deployment?.action ?? 'deploy',
+    ...report,
+    blocked: deployment?.blocked === true,
+    ...(deployment?.jobs ? { jobs: deployment.jobs } : {}),
+    ...(deployment?.migratedBy ? { migratedBy: deployment.migratedBy } : {}),
+  };
 }
 
 /** The report of a deployment that never started. Without a plan, the fields of `target` are empty. */
-export function refusedDeployReport(
+export function unstartedDeployReport(
   { service, action }: Pick<DeployReport, 'service' | 'action'>,
-  plan: DeployPlan | null,
+  plan: ShownPlan | null,
   pushedBytes: number,
   elapsedMs: number,
 ): DeployReport {
-  return { service, action, ...withoutEmptyRelease(refusedReport(plan, pushedBytes, elapsedMs)), blocked: false };
+  const report = {
+    service,
+    action,
+    ...withoutEmptyRelease(refusedReport(plan, pushedBytes, elapsedMs)),
+    blocked: false,
+  };
+  if (!plan?.unchanged) return report;
+  const nodes = report.nodes.map((node, index) =>
+    plan.order[index]?.does === 'later' ? node : { ...node, phase: 'skipped' },
+  );
+  return { ...report, outcome: 'committed', nodes, unchanged: true };
 }
 
 /** The untouched hosts whose tasks a revert has removed from the record. */

@@ -7,8 +7,10 @@ import type {
   ServiceView,
 } from '../../cluster/deployments/service-api.ts';
 import type { Placement } from '../../ports/services.ts';
+import { formatLabels } from '../../services/labels.ts';
 import { minuteOf, outcomeCell, userOf } from '../render/report.ts';
 import { type Line, line, releaseText, type Style, short, span, table } from '../render/text.ts';
+import { noteLine } from './plan-text.ts';
 import { listText, realRelease, versionText } from './words.ts';
 
 /** The list shows this many hosts of a service, the unhealthy ones first. */
@@ -27,6 +29,7 @@ export function servicesLines(services: ServiceView[]): Line[] {
       headLine(service),
       ...instancesTable(shown.slice(0, maxListedHosts)),
       ...(hidden > 0 ? [line(`  … ${hidden} more: claudecluster services show ${name}`, 'dim')] : []),
+      ...notesOf(service),
     ];
   });
 }
@@ -35,6 +38,8 @@ export function serviceDetailLines(service: ServiceDetail): Line[] {
   const { hosts, nodes, releases, deployments } = service;
   const sections = [
     instancesTable(nodes),
+    adoptionTable(nodes),
+    notesOf(service),
     releases.length === 0 ? [] : table(['RELEASE', 'VERSION', ''], releases.map(releaseRow), '  '),
     deployments.length === 0 ? [] : deploymentsTable(deployments.slice(0, maxShownDeployments), '  '),
   ];
@@ -42,8 +47,9 @@ export function serviceDetailLines(service: ServiceDetail): Line[] {
   return [headLine(service), line(`hosts: ${placementText(hosts)}`), ...body];
 }
 
-export function placementText({ names, roles }: Placement): string {
-  return [...names, ...roles.map((role) => `all ${role}s`)].join(', ') || 'all nodes';
+export function placementText({ names, roles, labels = [] }: Placement): string {
+  const labelled = labels.map((all) => `nodes with ${formatLabels(all).join(' and ')}`);
+  return [...names, ...roles.map((role) => `all ${role}s`), ...labelled].join(', ') || 'all nodes';
 }
 
 export function deploymentsTable(deployments: DeploymentSummary[], indent = ''): Line[] {
@@ -72,6 +78,8 @@ function healthOf({ release, stopped, nodes, deployment }: ServiceView): { text:
   const healthy = nodes.filter((node) => node.healthy).length;
   const text = `${healthy} of ${nodes.length} healthy`;
   if (deployment?.outcome === null) return { text: `${text}, ${deployment.action} in progress`, style: 'warn' };
+  if (nodes.some(({ adopted }) => adopted?.bypassed)) return { text: `${text}, guard bypassed`, style: 'bad' };
+  if (healthy === 0 && release === null && nodes.some(({ adopted }) => adopted)) return { text, style: 'bad' };
   if (healthy === 0 && release === null) return { text: 'not deployed', style: 'dim' };
   if (healthy === 0 && stopped) return { text: 'stopped', style: 'warn' };
   return { text, style: healthy > 0 && healthy === nodes.length ? 'good' : 'bad' };
@@ -80,7 +88,13 @@ function healthOf({ release, stopped, nodes, deployment }: ServiceView): { text:
 function headLine(service: ServiceView): Line {
   const { text, style } = healthOf(service);
   const release = realRelease(service.release);
-  return [span(service.name, 'bold'), span(release ? ` ${versionText(release)}  ` : '  '), span(text, style)];
+  const units = listText([...new Set(service.nodes.flatMap(({ adopted }) => adopted?.unit ?? []))]);
+  return [
+    span(service.name, 'bold'),
+    span(release ? ` ${versionText(release)}  ` : '  '),
+    span(text, style),
+    ...(units ? [span(`  adopted: ${units}`, 'dim')] : []),
+  ];
 }
 
 function instancesTable(nodes: InstanceView[]): Line[] {
@@ -92,6 +106,20 @@ function instancesTable(nodes: InstanceView[]): Line[] {
     line(reason === state ? '' : reason),
   ]);
   return rows.length === 0 ? [] : table(instanceHead, rows, '  ');
+}
+
+function notesOf({ notes = [] }: ServiceView): Line[] {
+  return notes.map((note) => [span('  '), ...noteLine(note)]);
+}
+
+function adoptionTable(nodes: InstanceView[]): Line[] {
+  const rows = nodes.flatMap(({ nodeId, adopted }) => {
+    if (adopted === undefined) return [];
+    const { unit, code, user, asRoot, bypassed } = adopted;
+    const guard = bypassed ? line('bypassed', 'bad') : line('active', 'good');
+    return [[line(nodeId), line(unit), line(code), line(asRoot ? `${user} (--as-root)` : user), guard]];
+  });
+  return rows.length === 0 ? [] : table(['HOST', 'UNIT', 'CODE', 'USER', 'GUARD'], rows, '  ');
 }
 
 function releaseRow({ buildHash, version, role, blocked }: ServiceReleaseRow): Line[] {

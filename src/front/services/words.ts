@@ -1,4 +1,5 @@
 /** How texts about services name releases, hosts and times. */
+import type { Deployment } from '../../cluster/update/record.ts';
 import type { ReleaseRef } from '../../ports/releases.ts';
 import { emptyRelease } from '../../services/base.ts';
 import { formatDuration } from '../duration.ts';
@@ -14,6 +15,14 @@ export function versionText({ version, buildHash }: ReleaseRef, other?: ReleaseR
   if (version === '') return short(buildHash);
   return other?.version === version && other.buildHash !== buildHash ? `${version} (${short(buildHash)})` : version;
 }
+
+const verbs: Partial<Record<Deployment['action'], string>> = {
+  rollback: 'roll back',
+  secrets: 'change the secrets of',
+};
+
+/** The verb that fits before the name of the service. */
+export const actionText = (action: Deployment['action']): string => verbs[action] ?? action;
 
 const maxNames = 6;
 

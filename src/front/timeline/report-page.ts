@@ -4,9 +4,10 @@ import { formatBytes, formatDuration } from '../duration.ts';
 import { eventText } from '../live-view.ts';
 import { documentOf, html, styleElement } from '../render/html.ts';
 import { stepsText } from '../render/report.ts';
-import { releaseText } from '../render/text.ts';
+import { paint, paintAll, releaseText } from '../render/text.ts';
 import type { Tree } from '../render/tree.ts';
 import type { UpdateReport } from '../report.ts';
+import { jobStateLine, jobsOf, outputLines, schemaNote } from '../services/job-text.ts';
 import { timelineChart } from './chart.ts';
 import type { Timeline } from './timeline.ts';
 
@@ -44,10 +45,21 @@ export function reportPage({ record, events, timeline, report }: ReportInput): s
 <p>${record.deployment?.action === 'remove' ? 'Removal' : `To ${releaseText(record.target)}`}, by ${record.startedBy || 'unknown'}, ${record.startedAt.slice(0, 19).replace('T', ' ')} UTC, ${formatDuration(timeline.totalMs)}. ${formatBytes(report.bytesTransferred)} transferred; leader changes: ${record.leaderMoves}.${record.writeGap === undefined ? '' : ` Longest gap between store writes: ${formatDuration(record.writeGap.ms)}.`}</p>
 ${record.operatorMust === null ? null : html`<p><strong>Action required:</strong> ${record.operatorMust}</p>`}
 <div class="scroll" tabindex="0">${timelineChart(timeline, `Timeline of ${record.id} by node`)}</div>
-${record.failure === null ? null : failureOf(record.failure)}
+${record.failure === null ? null : failureOf(record.failure)}${jobsSection(record)}
 <h2>Nodes</h2><div class="scroll" tabindex="0"><table><thead><tr><th>Node</th><th>Before</th><th>After</th><th>Phase</th><th>Steps</th></tr></thead><tbody>${rows}</tbody></table></div>
 <h2>Events</h2><div class="scroll" tabindex="0"><table><tbody>${events.map(eventRow)}</tbody></table></div>
 </main></body></html>`);
+}
+
+/** The jobs of a deployment with their last output. An update has none. */
+export function jobsSection(record: UpdateRecord): Tree {
+  const jobs = jobsOf(record).map((job) => {
+    const text = paintAll(outputLines(job.lines, job.lineCount - job.lines.length), false);
+    const output = job.lines.length === 0 ? null : html`<p>Its output (untrusted text):</p><pre>${text}</pre>`;
+    return html`<p><strong>${job.nodeId}</strong> ${paint(jobStateLine(job), false)}</p>${output}`;
+  });
+  const schema = schemaNote(record);
+  return schema === null ? jobs : [...jobs, html`<p>${schema}</p>`];
 }
 
 function failureOf({ nodeId, kind, phase, seen, wanted, next, evidence }: Failure): Tree {

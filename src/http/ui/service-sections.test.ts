@@ -6,7 +6,18 @@ import { fakeDeployment, fakeServiceDetail, fakeServices, fakeServiceView } from
 import { fakeClock, fakeSession } from '../../front/testing/world.ts';
 import { createSite } from './site.ts';
 
-const record = fakeDeployment({ state: 'running', outcome: null, endedAt: '' });
+const record = fakeDeployment({
+  state: 'running',
+  outcome: null,
+  endedAt: '',
+  deployment: {
+    action: 'deploy',
+    isFirst: false,
+    hosts: { names: [], roles: [] },
+    soakMs: 0,
+    jobs: { releaseCommand: { nodeId: 'n1', state: 'running', why: '', lines: ['<b>table'], lineCount: 1 } },
+  },
+});
 
 async function load(services: Partial<ServiceControl>, path = '/', token: string | null = 'csrf'): Promise<string> {
   const session = fakeSession({ getUpdate: async () => record }, { services: fakeServices(services) });
@@ -45,4 +56,20 @@ it('the page shows the unhealthy instance among a thousand as text, and all on t
   expect(page).not.toMatch(/w500|<img|No action required/);
   expect(await load({ show: async () => shop }, '/services/shop')).toContain('w500');
   expect(await load({}, '/services/No_Name')).toContain('Page not found');
+});
+
+it('the page shows the output of a migration as text', async () => {
+  const list = async () => [fakeServiceView({ deployment: { ...record, action: 'deploy', nodes: 3 } })];
+  expect(await load({ list })).toMatch(/running releaseCommand.*\| &[#\w]+;b/s);
+});
+
+it('the page shows an adopted service before its first deployment, with a bypassed guard', async () => {
+  const adopted = { unit: 'old.service', code: '/srv/old', user: 'www', asRoot: false, original: '', bypassed: 'x' };
+  const view = fakeServiceDetail({
+    release: null,
+    nodes: fakeServiceView().nodes.map((node) => ({ ...node, adopted })),
+    notes: ['users differ'],
+  });
+  expect(await load({ list: async () => [view] })).toContain('The guard of shop is bypassed on n1, n2 and n3.');
+  expect(await load({ show: async () => view }, '/services/shop')).toMatch(/users differ.*old.service.*bypassed/s);
 });

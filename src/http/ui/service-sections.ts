@@ -10,6 +10,9 @@ import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { html } from '../../front/render/html.ts';
 import { releaseText } from '../../front/render/text.ts';
 import type { Tree } from '../../front/render/tree.ts';
+import { placementText } from '../../front/services/service-text.ts';
+import { listText } from '../../front/services/words.ts';
+import { jobsSection } from '../../front/timeline/report-page.ts';
 import { failureOf, outcomeOf, updateSection, whenOf } from './sections.ts';
 import type { ServicesSnapshot } from './service-feed.ts';
 
@@ -19,15 +22,26 @@ const instancesShown = 10;
 const table = (heads: readonly string[], rows: readonly Tree[]): Tree =>
   html`<div class="scroll" tabindex="0"><table><thead><tr>${heads.map((head) => html`<th scope="col">${head}</th>`)}</tr></thead><tbody>${rows}</tbody></table></div>`;
 
-const isDegraded = ({ release, stopped, nodes }: ServiceView): boolean =>
-  release !== null && !stopped && (nodes.length === 0 || nodes.some((node) => !node.healthy && !node.onTrial));
+/** An adopted service runs before its first deployment. */
+const hasCode = ({ release, nodes }: ServiceView): boolean => release !== null || nodes.some(({ adopted }) => adopted);
+
+const isDegraded = (service: ServiceView): boolean =>
+  hasCode(service) &&
+  !service.stopped &&
+  (service.nodes.length === 0 || service.nodes.some((node) => !node.healthy && !node.onTrial));
 
 const healthText = ({ nodes }: ServiceView): string =>
   `healthy on ${nodes.filter(({ healthy }) => healthy).length} of ${nodes.length} hosts`;
 
 /** Problems of services for the list of required actions. */
 export function serviceProblems({ list }: ServicesSnapshot): string[] {
-  return list.filter(isDegraded).map((service) => `${service.name} is ${healthText(service)}.`);
+  return list.flatMap((service) => {
+    const bypassed = listText(service.nodes.filter(({ adopted }) => adopted?.bypassed).map(({ nodeId }) => nodeId));
+    return [
+      ...(isDegraded(service) ? [`${service.name} is ${healthText(service)}.`] : []),
+      ...(bypassed ? [`The guard of ${service.name} is bypassed on ${bypassed}.`] : []),
+    ];
+  });
 }
 
 /** Lists all services, degraded ones first. */
@@ -45,17 +59,18 @@ export function servicesSection({ list, problem }: ServicesSnapshot): Tree {
 }
 
 function summary(service: ServiceView): Tree {
-  const { release, stopped, deployment } = service;
+  const { release, stopped, deployment, notes = [] } = service;
   const health = isDegraded(service)
     ? html`<span class="bad">✗ ${healthText(service)}</span>`
     : html`<span class="good">✓ ${healthText(service)}</span>`;
-  const state =
-    release === null ? 'No release committed yet' : html`${releaseText(release)}: ${stopped ? 'stopped' : health}`;
+  const state = hasCode(service)
+    ? html`${release === null ? 'Adopted' : releaseText(release)}: ${stopped ? 'stopped' : health}`
+    : 'No release committed yet';
   const latest =
     deployment === null
       ? null
       : html` Latest: <a href="/updates/${deployment.id}">${actionText(deployment)}</a>, ${outcomeOf(deployment.outcome) ?? deployment.state}, ${whenOf(deployment.startedAt)}.`;
-  return html`<p>${state}.${latest}</p>`;
+  return html`<p>${state}.${latest}</p>${notes.map((note) => html`<p><strong>Note:</strong> ${note}</p>`)}`;
 }
 
 const actionText = ({ action, target }: DeploymentSummary): string =>
@@ -82,7 +97,7 @@ function instances({ name, nodes, stopped }: ServiceView, limit: number): Tree {
 export function deploymentsSection({ running }: ServicesSnapshot, access: { token: string } | null): Tree {
   return running.map(
     (record) =>
-      html`<div key="${record.id}"><h3>Deployment of ${record.service}</h3><p>Hosts: ${phaseCounts(record)}. <a href="/updates/${record.id}">Report</a></p>${updateSection(record, access)}${failureOf(record)}</div>`,
+      html`<div key="${record.id}"><h3>Deployment of ${record.service}</h3><p>Hosts: ${phaseCounts(record)}. <a href="/updates/${record.id}">Report</a></p>${updateSection(record, access)}${jobsSection(record)}${failureOf(record)}</div>`,
   );
 }
 
@@ -97,6 +112,20 @@ function phaseCounts({ tasks }: UpdateRecord): string {
   return [...counts].map(([label, count]) => `${count} ${label}`).join(', ') || 'none';
 }
 
+function adoptedUnits({ nodes }: ServiceView): Tree {
+  const rows = nodes.flatMap(({ nodeId, adopted }): Tree[] => {
+    if (adopted === undefined) return [];
+    const { unit, code, user, asRoot, bypassed } = adopted;
+    const guard = bypassed ? html`<span class="bad">✗ bypassed</span>` : html`<span class="good">✓ active</span>`;
+    return [
+      html`<tr><th scope="row">${nodeId}</th><td>${unit}</td><td>${code}</td><td>${user}${asRoot ? ' (--as-root)' : ''}</td><td>${guard}</td></tr>`,
+    ];
+  });
+  return rows.length === 0
+    ? null
+    : html`<h2>Adopted units</h2>${table(['Host', 'Unit', 'Code', 'User', 'Guard'], rows)}`;
+}
+
 /** The page of one service: all instances, its releases and its history. */
 export function serviceSection(service: ServiceDetail): Tree {
   const releaseRow = (release: ServiceReleaseRow): Tree => {
@@ -107,8 +136,8 @@ export function serviceSection(service: ServiceDetail): Tree {
   };
   const deploymentRow = (one: DeploymentSummary): Tree =>
     html`<tr><th scope="row"><a href="/updates/${one.id}">${one.id}</a></th><td>${actionText(one)}</td><td>${outcomeOf(one.outcome) ?? one.state}</td><td>${one.startedBy || '-'}</td><td>${whenOf(one.startedAt)}</td></tr>`;
-  if (service.deployments.length === 0 && service.release === null) return summary(service);
-  return html`${summary(service)}<h2>Instances</h2>${instances(service, service.nodes.length)}
+  if (service.deployments.length === 0 && !hasCode(service)) return summary(service);
+  return html`${summary(service)}<h2>Instances</h2><p>Hosts: ${placementText(service.hosts)}.</p>${instances(service, service.nodes.length)}${adoptedUnits(service)}
 <h2>Releases</h2>${table(['Release', 'Commit', 'State'], service.releases.map(releaseRow))}
 <h2>Deployments</h2>${table(['Deployment', 'Action', 'Outcome', 'By', 'Started'], service.deployments.map(deploymentRow))}`;
 }

@@ -1,6 +1,7 @@
 /** The session cookie of a voter's page. It contains only a short-lived certificate and its key. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import type { PeerCertificate } from 'node:tls';
+import { userRoles } from '../../grpc/authorise.ts';
 import type { Revoked } from '../../grpc/revoked.ts';
 import { type Tls, tlsFromPem } from '../../grpc/tls.ts';
 import { findIssuingCa } from '../../grpc/trust.ts';
@@ -50,7 +51,7 @@ export function openSession(cookie: string, { tls, revoked, clock }: SessionTrus
     const pem = own.export({ format: 'pem', type: 'pkcs8' });
     const session = tlsFromPem({ ca: tls.ca, cert, key: pem });
     const { clusterId, role } = session.identity;
-    if (clusterId !== tls.identity.clusterId || role === 'node') return null;
+    if (clusterId !== tls.identity.clusterId || !userRoles.includes(role)) return null;
     const peer = presented.toLegacyObject() as unknown as PeerCertificate;
     const { endsMs } = lifetimeOf(cert);
     let trusted: { by: Tls['ca'] | null; is: boolean } = { by: null, is: false };

@@ -1,0 +1,72 @@
+/** `claudecluster nodes list` and `nodes label` */
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
+import { type ExitCode, exit } from '../../front/exit-codes.ts';
+import { line, paintAll, table } from '../../front/render/text.ts';
+import type { Labels } from '../../ports/services.ts';
+import { specPatterns } from '../../release/service-spec.ts';
+import { formatLabels, labelRule, parseLabel } from '../../services/labels.ts';
+
+export async function listNodes(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
+  // An older cluster, or one without a quorum, still has nodes to list.
+  const warn = async (thrown: unknown): Promise<null> => {
+    await ctx.stderr.write(
+      paintAll([line(`warning: cannot read the labels: ${asClusterError(thrown).message}`)], false),
+    );
+    return null;
+  };
+  const nodes = await withSession(ctx, options, async ({ control, services }) => {
+    const cluster = await control.status();
+    const byNode = await services.labels().then((all) => new Map<string, Labels>(Object.entries(all)), warn);
+    return cluster.nodes.map(({ nodeId, role, status, address }) => ({
+      nodeId,
+      role,
+      status,
+      address,
+      labels: byNode && (byNode.get(nodeId) ?? {}),
+    }));
+  });
+  if (options.json) await jsonLine(ctx, { nodes });
+  else {
+    const rows = nodes.map(({ nodeId, role, status, address, labels }) => [
+      line(nodeId, 'bold'),
+      line(role),
+      line(status),
+      line(address),
+      line(labels === null ? 'unknown' : formatLabels(labels).join(' ') || '-'),
+    ]);
+    await ctx.stdout.write(paintAll(table(['NODE', 'ROLE', 'STATUS', 'ADDRESS', 'LABELS'], rows), wantsColor(ctx)));
+  }
+  return exit.done;
+}
+
+export async function labelNode(
+  ctx: Context,
+  nodeId: string,
+  words: string[],
+  options: GlobalOptions,
+): Promise<ExitCode> {
+  const changes = parseChanges(words);
+  const labels = await withSession(ctx, options, ({ services }) => services.label(nodeId, changes));
+  if (options.json) await jsonLine(ctx, { nodeId, labels });
+  else await ctx.stdout.write(paintAll([line(`${nodeId}: ${formatLabels(labels).join(' ') || 'no labels'}`)], false));
+  return exit.done;
+}
+
+function parseChanges(words: string[]): Record<string, string | null> {
+  const changes = new Map<string, string | null>();
+  for (const word of words) {
+    const invalid = (wanted: string): ClusterError =>
+      new ClusterError('usage', 'invalid label', {
+        seen: `"${word}"`,
+        wanted,
+        next: 'claudecluster nodes label --help',
+      });
+    const isRemoval = word.endsWith('-') && specPatterns.labelKey.test(word.slice(0, -1));
+    const change: [string, string | null] | null = isRemoval ? [word.slice(0, -1), null] : parseLabel(word);
+    if (change === null) throw invalid(`${labelRule}; or zone- to remove it`);
+    if (changes.has(change[0])) throw invalid('each key once, because it has one value');
+    changes.set(...change);
+  }
+  return Object.fromEntries(changes);
+}
