@@ -99,6 +99,11 @@ export async function change(host: Host, ...words: string[]): Promise<Result> {
 export const deploy = (host: Host, app: App, ...flags: string[]): Promise<Result> =>
   change(host, ...deployWords(app), ...flags);
 
+export async function setSecret(host: Host, service: string, key: string, input: string): Promise<Result> {
+  const argv = ['claudecluster', 'secrets', 'set', service, key, '--yes', '--json'];
+  return resultOf(await host.run(argv, { input, timeoutMs: 200_000 }));
+}
+
 export function expectCommitted(result: Result): void {
   expect([result.code, result.outcome], result.text).toEqual([0, 'committed']);
 }
