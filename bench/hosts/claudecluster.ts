@@ -11,7 +11,7 @@ interface Status {
   update: object | null;
 }
 
-async function status(host: Host): Promise<Status> {
+export async function status(host: Host): Promise<Status> {
   return JSON.parse(await host.ok(['claudecluster', 'status', '--json'])) as Status;
 }
 

@@ -42,6 +42,17 @@ export async function allHealthy(hosts: Host[], timeoutMs = 120_000): Promise<vo
   await waitFor('three healthy hosts', healthy, { timeoutMs, everyMs: 250 });
 }
 
+/** The hosts must serve their metrics. */
+export async function formCluster(hosts: Host[]): Promise<void> {
+  const [first, ...rest] = hosts as [Host, ...Host[]];
+  const initOutput = await first.ok(['claudecluster', 'init', '--advertise', first.address, '--json']);
+  const { token } = JSON.parse(initOutput) as { token: string };
+  for (const next of rest) {
+    await next.ok(['claudecluster', 'join', first.address, '--token-file', '-'], { input: token });
+  }
+  await allHealthy(hosts);
+}
+
 /** @param packages directory with `this.deb` and the builds */
 export async function prepareTestbed(packages: string): Promise<Testbed> {
   const fleet = await startFleet(4, { packages, also: ['openssh-server', 'ansible-core'] });
@@ -55,12 +66,7 @@ export async function prepareTestbed(packages: string): Promise<Testbed> {
         writeFileSync(join(host.root, 'etc/claudecluster/defaults.yaml'), defaults);
       }),
     );
-    const initOutput = await first.ok(['claudecluster', 'init', '--advertise', first.address, '--json']);
-    const { token } = JSON.parse(initOutput) as { token: string };
-    for (const next of [second, third]) {
-      await next.ok(['claudecluster', 'join', first.address, '--token-file', '-'], { input: token });
-    }
-    await allHealthy(hosts);
+    await formCluster(hosts);
     await installSshKey(desk, hosts);
   } catch (thrown) {
     await fleet.stop();
@@ -83,8 +89,8 @@ export async function prepareTestbed(packages: string): Promise<Testbed> {
   };
 }
 
-/** Sets up SSH keys as `ssh-keygen` and `ssh-copy-id` do. Only the script and Ansible need them. */
-async function installSshKey(desk: Host, hosts: Host[]): Promise<void> {
+/** Sets up SSH keys as `ssh-keygen` and `ssh-copy-id` do. claudecluster does not need them. */
+export async function installSshKey(desk: Host, hosts: Host[]): Promise<void> {
   await desk.ok(['ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', '/root/.ssh/id_ed25519']);
   const key = readFileSync(join(desk.root, 'root/.ssh/id_ed25519.pub'), 'utf8');
   for (const host of hosts) {

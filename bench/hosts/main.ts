@@ -1,6 +1,7 @@
 /**
  * `npm run bench:hosts` compares claudecluster with Ansible and a shell script, using the same hosts, service, change
- * and health check. Like the host tests, it requires root and Debian.
+ * and health check. With `--deploy` it compares deployments of an application instead (see deploy/).
+ * Like the host tests, it requires root and Debian.
  */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, renameSync } from 'node:fs';
@@ -13,6 +14,8 @@ import { repoRoot } from '../../test/support/cli.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { describeMachine } from '../machine.ts';
 import { claudecluster } from './claudecluster.ts';
+import { compareDeployments, deployMethods } from './deploy/compare.ts';
+import { startSite } from './deploy/site.ts';
 import { prepareTestbed, type Testbed } from './hosts.ts';
 import { faultScenarios, measureFault, measureGoodUpdate, restartSeconds } from './measure.ts';
 import { ansible, script } from './scripted.ts';
@@ -22,11 +25,15 @@ import type { Build, UpdateMethod } from './way.ts';
 /** claudecluster runs last, because it keeps managing a cluster's release once it has updated it. */
 const methods: UpdateMethod[] = [script, ansible, claudecluster];
 
-const help = `Usage: npm run bench:hosts -- [--only METHOD]… [--write]
+const namesOf = (all: { name: string }[]): string => all.map(({ name }) => `"${name}"`).join(', ');
 
-  --only METHOD   one of: ${methods.map(({ name }) => `"${name}"`).join(', ')}
+const help = `Usage: npm run bench:hosts -- [--deploy] [--only METHOD]… [--write]
+
+  --deploy        compare deployments of an application, instead of updates of claudecluster
+  --only METHOD   one of: ${namesOf(methods)}
+                  with --deploy: ${namesOf(deployMethods)}
   --write         put the table into docs/figures.md
-Takes about half an hour. Exit codes: 0 measured · 1 measurement failed · 2 usage
+Takes about half an hour, or ten minutes with --deploy. Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
 type BuildFactory = (name: string, behaviour?: 'crash' | 'hang' | 'dies-after=2000') => Promise<Build>;
@@ -70,32 +77,45 @@ async function measure(method: UpdateMethod, testbed: Testbed, make: BuildFactor
 }
 
 async function main(): Promise<number> {
-  let values: { only?: string[]; write?: boolean };
+  let values: { only?: string[]; write?: boolean; deploy?: boolean };
   try {
-    ({ values } = parseArgs({ options: { only: { type: 'string', multiple: true }, write: { type: 'boolean' } } }));
+    ({ values } = parseArgs({
+      options: { only: { type: 'string', multiple: true }, write: { type: 'boolean' }, deploy: { type: 'boolean' } },
+    }));
+    const known = (values.deploy ? deployMethods : methods).map(({ name }) => name);
+    const unknown = values.only?.find((name) => !known.includes(name));
+    if (unknown !== undefined) throw new Error(`Unknown method '${unknown}'`);
   } catch (wrong) {
     console.error(`${(wrong as Error).message}\n\n${help}`);
     return 2;
   }
-  const chosen = methods.filter(({ name }) => values.only?.includes(name) ?? true);
+  const isChosen = ({ name }: { name: string }): boolean => values.only?.includes(name) ?? true;
   const packages = tempDir('bench-hosts');
-  let testbed: Testbed | undefined;
+  let stop: (() => Promise<void>) | undefined;
   try {
-    const measured: Measured[] = [];
-    await untilInterrupted(async () => {
+    const results = await untilInterrupted(async () => {
       const make = await prepareBuilds(packages);
-      testbed = await prepareTestbed(packages);
-      for (const method of chosen) measured.unshift(await measure(method, testbed, make));
+      if (values.deploy) {
+        const site = await startSite(packages);
+        stop = site.fleet.stop;
+        return compareDeployments(site, deployMethods.filter(isChosen));
+      }
+      const testbed = await prepareTestbed(packages);
+      stop = testbed.stop;
+      const measured: Measured[] = [];
+      for (const method of methods.filter(isChosen)) measured.unshift(await measure(method, testbed, make));
+      return asTable(measured, faultScenarios);
     });
-    const table = `${asTable(measured, faultScenarios)}\n\nMeasured on ${describeMachine().slice(0, 1).join()}.`;
+    const table = `${results}\n\nMeasured on ${describeMachine().slice(0, 1).join()}.`;
     console.log(table);
-    if (values.write) writeInto(join(repoRoot, 'docs/figures.md'), table);
+    if (values.write)
+      writeInto(join(repoRoot, 'docs/figures.md'), values.deploy ? '--deploy --write' : '--write', table);
     return 0;
   } catch (failed) {
     console.error(failed);
     return 1;
   } finally {
-    await testbed?.stop();
+    await stop?.();
     removeDir(packages);
   }
 }

@@ -10,10 +10,8 @@ export interface Measured {
   troubles: Record<string, FaultResult>;
 }
 
-const marks = { begin: '<!-- side by side: npm run bench:hosts -- --write -->', end: '<!-- end of side by side -->' };
-
 /** Counts the lines that are neither blank nor comments. */
-const linesOf = ({ files }: UpdateMethod): number =>
+export const linesOf = ({ files }: { files: string[] }): number =>
   files.flatMap((path) => readFileSync(path, 'utf8').split('\n')).filter((line) => /^\s*[^\s#]/.test(line)).length;
 
 export function asTable(measured: Measured[], troubles: FaultScenario[]): string {
@@ -37,10 +35,15 @@ export function asTable(measured: Measured[], troubles: FaultScenario[]): string
   ].join('\n');
 }
 
-/** Writes the table between the markers of a page. Throws if they are missing. */
-export function writeInto(page: string, table: string): void {
+/** Writes the table between the markers that name these flags. Throws if they are missing. */
+export function writeInto(page: string, flags: string, table: string): void {
+  const marks = {
+    begin: `<!-- side by side: npm run bench:hosts -- ${flags} -->`,
+    end: '<!-- end of side by side -->',
+  };
   const text = readFileSync(page, 'utf8');
-  const [from, to] = [text.indexOf(marks.begin), text.indexOf(marks.end)];
+  const from = text.indexOf(marks.begin);
+  const to = text.indexOf(marks.end, from);
   if (from < 0 || to < from) throw new Error(`${page} lacks the table marker: ${marks.begin}`);
   writeFileSync(page, `${text.slice(0, from + marks.begin.length)}\n${table}\n${text.slice(to)}`);
 }

@@ -1,0 +1,1 @@
+role :app, %w[root@host1 root@host2 root@host3]
