@@ -16,6 +16,9 @@ export const keys = {
   /** Durable: every node that belongs to the cluster, offline or not. */
   members: `${root}/members/`,
   member: (nodeId: string): string => `${root}/members/${nodeId}`,
+  /** Only operators set labels, so they are not part of a record that the node writes (P9). */
+  labels: `${root}/labels/`,
+  labelsOf: (nodeId: string): string => `${root}/labels/${nodeId}`,
   update: `${root}/update`,
   /** The voter hold (ADR 14). */
   byHand: `${root}/by-hand`,
@@ -80,6 +83,10 @@ export const keys = {
   deployments: `${root}/deploying/`,
   deploying: (name: string): string => `${root}/deploying/${name}`,
   lastDeployment: `${root}/last-deployment`,
+  /** The encrypted secrets of a service by revision, and the pinned public key of each host (cluster/secrets/). */
+  secretSets: (name: string): string => `${root}/secrets/${name}/`,
+  secretSet: (name: string, revision: string): string => `${root}/secrets/${name}/${revision}`,
+  hostKey: (nodeId: string): string => `${root}/host-keys/${nodeId}`,
   quarantine: `${root}/quarantine/`,
   quarantined: (hash: string): string => `${root}/quarantine/${hash}`,
 };

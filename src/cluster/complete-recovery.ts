@@ -61,9 +61,10 @@ export async function completeRecovery(deps: CompleteRecoveryDeps): Promise<void
         { put: keys.epoch, value: String(epoch) },
         { remove: keys.leader },
         { remove: keys.byHand },
-        // The recovered cluster has its own CAs, and a rebuilt host starts a new audit log.
+        // The recovered cluster has its own CAs, and a rebuilt host has a new audit log and a new key for secrets.
         { remove: keys.cas },
         { remove: keys.audit(nodeId) },
+        { remove: keys.hostKey(nodeId) },
         { removeAll: keys.nodes },
         { removeAll: keys.tokens },
         { removeAll: keys.endedTokens },

@@ -135,6 +135,7 @@ const executors: { [K in StepKind]: Executor<K> } = {
       }),
     ),
 
+  job: nothing, // Only deployments have jobs.
   revert: nothing,
   finish: nothing,
   await: nothing,

@@ -13,10 +13,13 @@ export type HealthCheckSpec =
   | { kind: 'http'; host: string; port: number | null; path: string }
   | { kind: 'exec'; argv: string[] };
 
-/** A node matches if its name or its role is listed. Two empty lists match every node. */
+export type Labels = Record<string, string>;
+
+/** A node matches if its name or its role is listed, or if it has all labels of an entry. Empty lists match every node. */
 export interface Placement {
   names: string[];
   roles: ('voter' | 'worker')[];
+  labels?: Labels[];
 }
 
 export interface ServiceLimits {
@@ -27,7 +30,7 @@ export interface ServiceLimits {
   openFiles?: number;
 }
 
-/** A validated manifest with all defaults filled in. It is part of the release, so hosts never parse YAML. */
+/** A validated manifest with its defaults. It is part of the release, so hosts never parse YAML. */
 export interface ServiceSpec {
   v: 1;
   name: string;
@@ -44,6 +47,80 @@ export interface ServiceSpec {
   stopMs: number;
   atOnce: number;
   limits: ServiceLimits;
+  /** Replaces `atOnce` with a share of the hosts, rounded down, and at least 1. */
+  atOncePercent?: number;
+  /** Their defaults depend on whether a load balancer asks for readiness. */
+  drainMs?: number;
+  settleMs?: number;
+  /** The service manager holds the port, and passes it as descriptor 3. */
+  socket?: true;
+  /** Relative paths of directories that survive releases. */
+  data?: string[];
+  releaseCommand?: string[];
+  afterCommand?: string[];
+  /** The adopted systemd unit that runs the release. `run` is then empty. */
+  unit?: string;
+}
+
+/** How a host runs a service under a unit of its own. */
+export interface Adoption {
+  unit: string;
+  /** The path at which the unit finds its code. */
+  code: string;
+  user: string;
+  /** Code of a release runs as root, so only operators deploy. */
+  asRoot: boolean;
+  /** The buildHash of the release that was made from the code on the host. */
+  original: string;
+  /** Why the unit runs without the guard or not from its release, with the remedy. */
+  bypassed?: string;
+}
+
+/** What a host answers to load balancers. */
+export interface Rotation {
+  state: 'in' | 'draining' | 'out';
+  /** How long it has had this state, ms. */
+  forMs: number;
+  /** Whether the host has `services.listen`, and whether anything asked about this service in the last minute. */
+  listens: boolean;
+  asked: boolean;
+}
+
+/** A job is one run of a release's command for the whole cluster. */
+export type JobKind = 'releaseCommand' | 'afterCommand';
+
+export interface JobStatus {
+  /** 'none': it has not started on this host. 'unknown': it started, and ended without a recorded result. */
+  state: 'none' | 'running' | 'succeeded' | 'failed' | 'unknown';
+  /** Such as "exit code 1"; '' while it runs and after a success. */
+  why: string;
+  /** The last lines of its output, with secrets masked, and the number of all lines so far. */
+  lines: string[];
+  lineCount: number;
+}
+
+/** One secret, encrypted with a key of its own. */
+export interface SealedSecret {
+  name: string;
+  box: string;
+  /** That key, encrypted for hosts, by their public keys. */
+  keys: Record<string, string>;
+}
+
+/** All secrets of a service at one time. The revision is random hex, or '' for a service that never had secrets. */
+export interface SealedSecrets {
+  revision: string;
+  secrets: SealedSecret[];
+}
+
+/** The commands that need the host's private key. */
+export interface SecretCommands {
+  /** Creates the host's key pair if it is missing. */
+  hostKey: { request: object; result: { publicKey: string } };
+  /** Stores a revision without using it. It is stored only if the host has a key for every secret. */
+  storeSecrets: { request: { sealed: SealedSecrets }; result: { missing: string[] } };
+  /** Returns, by name, the keys that this host has for these secrets, encrypted for another host. */
+  shareSecrets: { request: { sealed: SealedSecrets; publicKey: string }; result: { keys: Record<string, string> } };
 }
 
 /** 'absent': the empty release is installed, so nothing runs. 'stopped': by `claudecluster stop` or by hand. */
@@ -59,6 +136,11 @@ export interface InstanceSummary {
   reason?: string;
   port?: number;
   onTrial?: true;
+  /** The revision of the installed secrets. */
+  secrets?: string;
+  /** It stays in rotation whatever its health. */
+  lastResort?: true;
+  adopted?: Adoption;
 }
 
 /** A cause of failure that does not count against a release. */
@@ -99,6 +181,10 @@ export interface InstanceReport {
   staged: string[];
   /** The disruption that holds the host, or null. `service` is 'claudecluster' for the node's own update. */
   heldBy: { service: string; updateId: string } | null;
+  rotation?: Rotation;
+  /** The revisions of the secrets that the next start gets, that the latest one got, and that a rollback returns to. */
+  secrets?: { installed: string; running: string; committed: string };
+  adopted?: Adoption;
 }
 
 /** A verified release on a node's disk. */
@@ -120,6 +206,8 @@ export interface HostFacts {
   assignsPorts: boolean;
   /** Free space above the disk reserve. */
   diskAvailableBytes: number;
+  /** The paths of the service's `data` directories on this host, of any release. */
+  data?: string[];
 }
 
 /** Names the deployment and the leadership that a command belongs to (P6). */
@@ -143,11 +231,25 @@ export interface InstanceCommands {
   /**
    * Takes or releases the host hold. It throws 'unavailable' while another disruption has it. An unused hold expires.
    * A used one lasts until the trial, rollback or restart has ended.
+   * With `drainMs` the instance leaves the rotation, and an unused hold lasts that much longer.
    */
-  hold: { request: Fenced & { held: boolean }; result: null };
-  /** Puts a release on trial, and starts a stopped service. Throws 'unavailable' without the host hold. */
+  hold: { request: Fenced & { held: boolean; drainMs?: number }; result: null };
+  /** Keeps the instance in rotation whatever its health, or ends that. */
+  lastResort: { request: { epoch: number; on: boolean }; result: null };
+  /** Starts a job with a staged release and stored secrets, at most once for each `updateId` and kind. */
+  startJob: { request: Fenced & { kind: JobKind; release: string; secrets: string }; result: null };
+  /** Ends a running job. One that has not started never will. */
+  stopJob: { request: Fenced & { kind: JobKind }; result: null };
+  job: { request: { updateId: string; kind: JobKind }; result: JobStatus };
+  hostKey: SecretCommands['hostKey'];
+  storeSecrets: SecretCommands['storeSecrets'] & { request: { epoch: number } };
+  shareSecrets: SecretCommands['shareSecrets'] & { request: { epoch: number } };
+  /**
+   * Puts a release on trial, and starts a stopped service. Throws 'unavailable' without the host hold.
+   * `secrets` is a stored revision, by default the committed one. Another revision alone also begins a trial.
+   */
   activate: {
-    request: Fenced & { release: string; trialMs: number; healthTimeoutMs: number; bootsMax: number };
+    request: Fenced & { release: string; trialMs: number; healthTimeoutMs: number; bootsMax: number; secrets?: string };
     result: null;
   };
   /** Throws 'refused' unless this incarnation is healthy now and has been for the release's `soak` (P4). */
@@ -155,8 +257,8 @@ export interface InstanceCommands {
   rollback: { request: Fenced; result: null };
   /** Runs once for each `updateId`. Throws 'unavailable' without the host hold. */
   operate: { request: Fenced & { action: 'restart' | 'stop' | 'start' }; result: null };
-  /** Deletes the releases of an absent instance. Its state directory and environment file stay. */
-  remove: { request: { epoch: number }; result: null };
+  /** Deletes the releases, secrets and `data` directories of an absent instance. Its other files stay. */
+  remove: { request: { epoch: number; keepData?: boolean }; result: null };
 }
 
 export type InstanceCommand = keyof InstanceCommands;

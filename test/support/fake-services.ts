@@ -1,9 +1,9 @@
 /** A cluster for unit tests of deployments: a store in memory, a stepped clock, and hosts that follow a script. */
-import { createHash } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import { keys } from '../../src/base/store-keys.ts';
 import type { Control } from '../../src/cluster/control/control-api.ts';
 import { createDeployments } from '../../src/cluster/deployments/deployments.ts';
-import type { DeployRequest } from '../../src/cluster/deployments/service-api.ts';
+import type { DeployPlan, DeployRequest } from '../../src/cluster/deployments/service-api.ts';
 import { memoryStore } from '../../src/cluster/testing/memory-store.ts';
 import { isEnded, type UpdateRecord } from '../../src/cluster/update/record.ts';
 import { ClusterError } from '../../src/errors.ts';
@@ -12,12 +12,16 @@ import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
 import type {
+  Adoption,
   Excuse,
   HostFacts,
   InstanceCommand,
   InstanceCommands,
   InstanceReport,
   InstanceState,
+  JobKind,
+  JobStatus,
+  Rotation,
   ServiceAgent,
   ServiceRelease,
   ServiceRollback,
@@ -34,22 +38,35 @@ interface Instance {
   stopped: boolean;
   trial: TrialView | null;
   lastRollback: ServiceRollback | null;
+  secrets: { installed: string; committed: string; stored: Set<string> };
+  drainsSinceMs: number | null;
+  lastResort: boolean;
 }
 
 type Commands = { [C in InstanceCommand]: (request: InstanceCommands[C]['request']) => unknown };
 
 const startMs = 200;
 const crashLoopMs = 600;
+const noJob: JobStatus = { state: 'none', why: '', lines: [], lineCount: 0 };
 
 class FakeHost {
   online = true;
-  /** The versions that crash on this host. */
+  /** The versions and the revisions of secrets that crash on this host. */
   broken = new Set<string>();
   excuse: Excuse | null = null;
   heldBy: InstanceReport['heldBy'] = null;
   info: Partial<NodeInfo> = {};
   facts: HostFacts = { missing: [], envFile: 'shop.env', envProblem: '', assignsPorts: false, diskAvailableBytes: 1e9 };
+  /** Variables that are missing only if they are required. */
+  unset = new Set<string>();
+  readiness = { listens: false, asked: false };
+  adopted: Adoption | undefined;
+  /** The rotation just before each stop, and when that was. */
+  readonly stops: (Rotation & { atMs: number })[] = [];
+  /** By deployment and kind. A job runs until the test ends it. */
+  readonly jobs = new Map<string, JobStatus & { kind: JobKind; secrets?: string }>();
   readonly instances = new Map<string, Instance>();
+  private readonly publicKey = randomBytes(32).toString('base64url');
   private readonly clock: Clock;
   private readonly releases: Map<string, ServiceRelease>;
 
@@ -67,6 +84,9 @@ class FakeHost {
       stopped: false,
       trial: null,
       lastRollback: null,
+      secrets: { installed: '', committed: '', stored: new Set(['']) },
+      drainsSinceMs: null,
+      lastResort: false,
     };
     this.instances.set(service, instance);
     return instance;
@@ -78,6 +98,7 @@ class FakeHost {
       this.rollBack(one, 'boots');
     const state = this.stateOf(one);
     const { installed, trial, lastRollback } = one;
+    const { installed: running, committed } = one.secrets;
     return {
       state,
       installed,
@@ -91,6 +112,9 @@ class FakeHost {
       excuse: null,
       staged: [...one.staged],
       heldBy: this.heldBy,
+      rotation: this.rotationOf(one),
+      ...(running + committed === '' ? {} : { secrets: { installed: running, running, committed } }),
+      ...(this.adopted === undefined ? {} : { adopted: this.adopted }),
     };
   }
 
@@ -101,16 +125,37 @@ class FakeHost {
     };
     return {
       report: () => this.report(service),
-      facts: () => this.facts,
+      facts: ({ requires }) => ({
+        ...this.facts,
+        missing: [...this.facts.missing, ...requires.filter((name) => this.unset.has(name))],
+      }),
       inspect: ({ release }) => this.releases.get(release),
       stage: ({ release }) => ({ bytesTransferred: one.staged.add(release).size }),
-      hold: ({ updateId, held }) => {
+      hold: ({ updateId, held, drainMs }) => {
         if (held) this.heldBy ??= { service, updateId };
         checkHold(updateId);
+        if (drainMs !== undefined) one.drainsSinceMs ??= this.clock.nowMs();
+        if (!held) one.drainsSinceMs = null;
         if (!held && one.trial === null) this.heldBy = null;
       },
-      activate: ({ updateId, epoch, release }) => {
+      lastResort: ({ on }) => Object.assign(one, { lastResort: on }),
+      startJob: ({ updateId, kind, secrets }) =>
+        this.jobs.has(updateId + kind) || this.jobs.set(updateId + kind, { ...noJob, state: 'running', kind, secrets }),
+      stopJob: ({ updateId, kind }) =>
+        this.jobs.set(updateId + kind, { ...noJob, state: 'failed', why: 'stopped', kind }),
+      job: ({ updateId, kind }) => ({ ...(this.jobs.get(updateId + kind) ?? noJob) }),
+      hostKey: () => ({ publicKey: this.publicKey }),
+      storeSecrets: ({ sealed }) => {
+        const missing = sealed.secrets.filter((secret) => !(this.publicKey in secret.keys)).map(({ name }) => name);
+        if (missing.length === 0) one.secrets.stored.add(sealed.revision);
+        return { missing };
+      },
+      shareSecrets: ({ sealed }) => ({
+        keys: Object.fromEntries(sealed.secrets.map((secret) => [secret.name, secret.keys[this.publicKey]])),
+      }),
+      activate: ({ updateId, epoch, release, secrets = one.secrets.committed }) => {
         checkHold(updateId);
+        if (!one.secrets.stored.has(secrets)) throw new ClusterError('not-found', 'the revision is not stored');
         one.trial = {
           updateId,
           epoch,
@@ -123,10 +168,12 @@ class FakeHost {
           commitInMs: 1,
         };
         this.run(one, release);
+        one.secrets.installed = secrets;
       },
       commit: () => {
         if (this.report(service).healthyForMs < (this.releases.get(one.installed)?.spec.soakMs ?? 0))
           throw new ClusterError('refused', 'not stable');
+        one.secrets.committed = one.secrets.installed;
         one.trial = null;
         this.heldBy = null;
       },
@@ -135,16 +182,20 @@ class FakeHost {
         checkHold(updateId);
         this.run(one, one.installed, action === 'stop');
       },
-      remove: () => this.instances.delete(service),
+      remove: ({ keepData }) => {
+        if (keepData !== true) delete this.facts.data;
+        this.instances.delete(service);
+      },
     };
   }
 
   node(nodeId: string): NodeInfo {
     const services = [...this.instances.keys()].map((name) => {
-      const { installed, release, state, trial } = this.report(name);
+      const { installed, release, state, trial, secrets, adopted } = this.report(name);
+      const more = { secrets: secrets?.installed, adopted, lastResort: this.instance(name).lastResort || undefined };
       return [
         name,
-        { release: installed, version: release.version, state, ...(trial === null ? {} : { onTrial: true }) },
+        { release: installed, version: release.version, state, ...more, ...(trial === null ? {} : { onTrial: true }) },
       ];
     });
     return {
@@ -164,15 +215,31 @@ class FakeHost {
     };
   }
 
-  private stateOf({ installed, stopped, startedMs }: Instance): InstanceState {
+  private rotationOf(one: Instance): Rotation {
+    const nowMs = this.clock.nowMs();
+    if (one.drainsSinceMs !== null && !one.lastResort)
+      return { ...this.readiness, state: 'draining', forMs: nowMs - one.drainsSinceMs };
+    const state = one.lastResort || this.stateOf(one) === 'healthy' ? 'in' : 'out';
+    return { ...this.readiness, state, forMs: Math.max(0, nowMs - one.startedMs - startMs) };
+  }
+
+  private stateOf({ installed, stopped, startedMs, secrets }: Instance): InstanceState {
     if (installed === emptyRelease) return 'absent';
     if (stopped) return 'stopped';
     if (this.clock.nowMs() - startedMs < startMs) return 'starting';
+    if (this.broken.has(secrets.installed)) return 'unhealthy';
     return this.broken.has(this.releases.get(installed)?.version.version ?? '') ? 'unhealthy' : 'healthy';
   }
 
   private run(one: Instance, installed: string, stopped = false): void {
-    Object.assign(one, { installed, stopped, starts: one.starts + 1, startedMs: this.clock.nowMs() });
+    if (one.installed !== emptyRelease) this.stops.push({ ...this.rotationOf(one), atMs: this.clock.nowMs() });
+    Object.assign(one, {
+      installed,
+      stopped,
+      drainsSinceMs: null,
+      starts: one.starts + 1,
+      startedMs: this.clock.nowMs(),
+    });
   }
 
   private rollBack(one: Instance, cause: string): void {
@@ -190,6 +257,7 @@ class FakeHost {
       lastCheck: '',
     };
     this.run(one, one.trial.knownGood);
+    one.secrets.installed = one.secrets.committed;
     one.trial = null;
     this.heldBy = null;
   }
@@ -291,6 +359,8 @@ export function fakeServices() {
       ),
     deploy: (version: string, spec: Partial<ServiceSpec> = {}): Promise<UpdateRecord> =>
       world.run(world.upload(version, spec)),
+    plan: (request: Partial<DeployRequest>): Promise<DeployPlan> =>
+      world.control.plan({ service: 'shop', action: 'deploy', by: 'ann', isOperator: true, ...request }),
     /** For each host: the version if it is healthy, otherwise the state. */
     runs: (): string =>
       [...hosts.values()]
@@ -301,8 +371,23 @@ export function fakeServices() {
   return world;
 }
 
+export type World = ReturnType<typeof fakeServices>;
+
+/** Runs `before` ahead of each such command. */
+export function intercept(world: World, nodeId: string, command: InstanceCommand, before: () => unknown): void {
+  const host = world.host(nodeId);
+  const commands = host.commands.bind(host);
+  host.commands = (service) => ({
+    ...commands(service),
+    [command]: async (request: never) => {
+      await before();
+      return commands(service)[command](request);
+    },
+  });
+}
+
 /** A cluster that runs version 1 of "shop". */
-export async function runningShop(spec: Partial<ServiceSpec> = {}): Promise<ReturnType<typeof fakeServices>> {
+export async function runningShop(spec: Partial<ServiceSpec> = {}): Promise<World> {
   const world = fakeServices();
   await world.deploy('1', spec);
   world.calls.length = 0;

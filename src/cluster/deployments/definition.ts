@@ -7,21 +7,32 @@ import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/releases.ts';
-import type { Placement, ServiceRelease } from '../../ports/services.ts';
+import type { Adoption, Placement, ServiceRelease } from '../../ports/services.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
-import { emptyRelease } from '../../services/base.ts';
+import { emptyRelease, emptyReleaseRef } from '../../services/base.ts';
 import { generationOfEpoch } from '../complete-recovery.ts';
 import { summarise } from '../journal/journal.ts';
 import { releaseFailureKinds } from '../update/change.ts';
-import type { NodeTask, ReleaseSettings, UpdateRecord } from '../update/record.ts';
+import type { ReleaseSettings, UpdateRecord } from '../update/record.ts';
+import { createPrefixReader } from './prefix-reader.ts';
 import type { DeploymentSummary } from './service-api.ts';
-import { deploymentOf } from './tasks.ts';
+import { defaultTiming, deploymentOf, isDone } from './tasks.ts';
 
 export interface KnownRelease {
   version: VersionInfo;
   settings: ReleaseSettings;
   /** Only workers vouch for it: it was found on them, and no deployment brought it (P9). */
   fromWorkers?: true;
+  /** It stands for the code that each host had at its adoption. */
+  isOriginal?: true;
+  /** The latest version whose `releaseCommand` has run since this release was deployed. */
+  migratedBy?: string;
+}
+
+export interface AdoptedHost extends Pick<Adoption, 'unit' | 'original' | 'asRoot'> {
+  nodeId: string;
+  /** A user has deployed since this adoption. Until then, the leader leaves the adopted code in place. */
+  deployed?: true;
 }
 
 export interface Definition {
@@ -46,13 +57,33 @@ export interface Definition {
   running: { id: string; port: number | null; hosts: Placement } | null;
   /** The running deployment, or else the last one. */
   last: DeploymentSummary | null;
+  /** The committed secrets, and the cluster generation in which a deployment confirmed them. */
+  secrets?: { revision: string; generation: number | null };
+  /** A `releaseCommand` with an unknown result. Nothing is deployed until an operator has answered. */
+  unanswered?: { updateId: string; nodeId: string; release: string; hosts: Placement };
+  /** The buildHash of a committed release whose `afterCommand` has not succeeded. */
+  afterCommandDue?: string;
+  /** In a tombstone: the `data` directories stay on the hosts. */
+  keepData?: true;
+  /** The hosts that run the service under a unit of their own. It is never empty. */
+  adopted?: AdoptedHost[];
 }
+
+/** The target of a deployment that needs no release. */
+export const noRelease: KnownRelease = {
+  version: { ...emptyReleaseRef, builtAt: '', protocol: { min: 0, max: 0 }, node: '' },
+  settings: { ...defaultTiming, soakMs: 0, port: null, atOnce: 1, requires: [], sizeBytes: 0 },
+};
 
 /** The leader leaves a node alone after this many attempts, until the next deployment. */
 export const maxAttempts = 3;
 const keptReleases = 20;
 
-const placement = z.looseObject({ names: z.array(z.string()), roles: z.array(z.string()) });
+const placement = z.looseObject({
+  names: z.array(z.string()),
+  roles: z.array(z.string()),
+  labels: z.array(z.record(z.string(), z.string())).optional(),
+});
 const settings = z.looseObject({
   readyMs: z.number(),
   soakMs: z.number(),
@@ -78,6 +109,13 @@ const schema = z.looseObject({
   generation: z.number().nullable(),
   running: z.looseObject({ id: z.string(), hosts: placement }).nullable(),
   last: z.looseObject({ id: z.string() }).nullable(),
+  secrets: z.looseObject({ revision: z.string(), generation: z.number().nullable() }).optional(),
+  unanswered: z
+    .looseObject({ updateId: z.string(), nodeId: z.string(), release: z.string(), hosts: placement })
+    .optional(),
+  adopted: z
+    .array(z.looseObject({ nodeId: z.string(), unit: z.string(), original: z.string(), asRoot: z.boolean() }))
+    .optional(),
 }) as unknown as z.ZodType<Definition>;
 
 /** Returns an empty definition. One that replaces a tombstone still knows the releases on offline hosts. */
@@ -97,6 +135,7 @@ export function newDefinition(name: string, createdBy: string, tombstone: Defini
     generation: tombstone?.generation ?? null,
     running: null,
     last: null,
+    ...(tombstone?.secrets === undefined ? {} : { secrets: tombstone.secrets }),
   };
 }
 
@@ -111,16 +150,21 @@ export function findRelease(definition: Definition | null, hash: string | null |
 export const refOf = ({ buildHash, version, gitCommit }: ReleaseRef): ReleaseRef => ({ buildHash, version, gitCommit });
 
 export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): KnownRelease {
-  const { port, readyMs, soakMs, stopMs, atOnce, env } = spec;
+  const { port, readyMs, soakMs, stopMs, atOnce, env, atOncePercent, drainMs, settleMs, unit } = spec;
   // A variable that the manifest sets is set on every host.
   const requires = spec.requires.filter((name) => !Object.hasOwn(env, name) || env[name] === '');
-  return { version, settings: { port, readyMs, soakMs, stopMs, atOnce, requires, sizeBytes } };
+  const jobs = (['releaseCommand', 'afterCommand'] as const).filter((kind) => spec[kind] !== undefined);
+  const optional = { atOncePercent, drainMs, settleMs, unit, jobs: jobs.length > 0 ? jobs : undefined };
+  const present = Object.fromEntries(Object.entries(optional).filter(([, value]) => value !== undefined));
+  return { version, settings: { ...present, port, readyMs, soakMs, stopMs, atOnce, requires, sizeBytes } };
 }
 
-/** Returns the list with `release` first. The current and the previous release are never dropped. */
+/** Returns the list with `release` first. The current, the previous and the adopted release are never dropped. */
 export function releasesWith({ releases, current, previous }: Definition, release: KnownRelease): KnownRelease[] {
   const all = [release, ...releases.filter(({ version }) => version.buildHash !== release.version.buildHash)];
-  return all.filter(({ version }, at) => at < keptReleases || [current, previous].includes(version.buildHash));
+  return all.filter(
+    ({ version, isOriginal }, at) => at < keptReleases || isOriginal || [current, previous].includes(version.buildHash),
+  );
 }
 
 export const summariseDeployment = (record: UpdateRecord): DeploymentSummary => ({
@@ -133,7 +177,7 @@ export function definitionAtBegin(stored: Definition | null, record: UpdateRecor
   const before =
     (record.kind === 'straggler' ? stored : unlessRemoved(stored)) ??
     newDefinition(record.service, record.startedBy, stored);
-  const next = {
+  const next: Definition = {
     ...before,
     running: { id: record.id, port: settings?.port ?? null, hosts },
     last: summariseDeployment(record),
@@ -143,18 +187,29 @@ export function definitionAtBegin(stored: Definition | null, record: UpdateRecor
   // Only an upload vouches for a release that was found on workers.
   const known = action === 'rollback' ? findRelease(before, record.target.buildHash) : undefined;
   const releases = releasesWith(before, known ?? { version: record.target, settings });
+  // Preflight has required the answer.
+  if (action === 'deploy') delete next.unanswered;
+  if (findRelease(before, before.current)?.isOriginal === true) next.generation = generationOfEpoch(record.epoch);
   return { ...next, releases, ...(isFirst ? { hosts, generation: generationOfEpoch(record.epoch) } : {}) };
 }
 
 export function definitionAtEnd(before: Definition, record: UpdateRecord): Definition {
-  const next = { ...before, running: null, last: summariseDeployment(record) };
-  const { action, hosts, later = [] } = deploymentOf(record);
+  const next: Definition = { ...afterJobs(before, record), running: null, last: summariseDeployment(record) };
+  const { action, hosts, later = [], keepData, secrets, isOriginal } = deploymentOf(record);
   if (action === 'restart') return next;
   const done = new Set(record.tasks.filter(isDone).map(({ nodeId }) => nodeId));
   const stillMissed = before.missed.filter((nodeId) => !done.has(nodeId));
   if (record.kind === 'straggler')
     return { ...next, missed: stillMissed, attempts: countAttempts(before.attempts, record) };
   if (record.outcome !== 'committed') return afterFailure(next, record);
+  if (next.adopted !== undefined && (action === 'deploy' || (action === 'secrets' && isOriginal === true)))
+    next.adopted = next.adopted.map((host) => ({ ...host, deployed: true }));
+  if (action === 'secrets') return afterSecrets(next, record);
+  const generation = generationOfEpoch(record.epoch);
+  if (next.secrets !== undefined && (secrets !== undefined || action === 'remove'))
+    next.secrets = { revision: secrets?.revision ?? '', generation };
+  if (keepData === true) next.keepData = true;
+  else delete next.keepData;
 
   const stopped = action === 'stop' || (action === 'rollback' && before.stopped);
   const notReached = [...later, ...record.tasks.filter((task) => !isDone(task)).map(({ nodeId }) => nodeId)];
@@ -170,11 +225,34 @@ export function definitionAtEnd(before: Definition, record: UpdateRecord): Defin
     removedAt: action === 'remove' ? record.endedAt : null,
     missed: isSwitch ? notReached : stillMissed,
     attempts: countAttempts([], record),
-    generation: generationOfEpoch(record.epoch),
+    generation,
   };
 }
 
-const isDone = ({ phase }: NodeTask): boolean => phase === 'committed' || phase === 'skipped';
+/** Keeps what later deployments must know about the jobs, however this one has ended. */
+function afterJobs(before: Definition, record: UpdateRecord): Definition {
+  const { action, hosts, jobs = {}, jobsDue = [], migratedBy } = deploymentOf(record);
+  const release = record.target.buildHash;
+  const next = { ...before };
+  const { nodeId = '', state = 'failed' } = jobs.releaseCommand ?? {};
+  if (state !== 'succeeded' && state !== 'failed') next.unanswered = { updateId: record.id, nodeId, release, hosts };
+  if (action === 'deploy' && migratedBy !== undefined)
+    next.releases = before.releases.map((one) => (one.version.buildHash === release ? one : { ...one, migratedBy }));
+  if (jobs.afterCommand?.state === 'succeeded') delete next.afterCommandDue;
+  else if (jobsDue.includes('afterCommand') && record.outcome === 'committed') next.afterCommandDue = release;
+  return next;
+}
+
+/** New secrets may cure a host on which the release has failed. Hosts that an abort left on another release stay. */
+function afterSecrets(before: Definition, record: UpdateRecord): Definition {
+  const onOther = new Set(record.tasks.filter(({ to }) => to !== before.current).map(({ nodeId }) => nodeId));
+  const kept = before.attempts.filter(([nodeId]) => onOther.has(nodeId));
+  return {
+    ...before,
+    secrets: { revision: deploymentOf(record).secrets?.revision ?? '', generation: generationOfEpoch(record.epoch) },
+    attempts: [...new Map([...countAttempts([], record), ...kept])],
+  };
+}
 
 /** After an abort the changed hosts keep what they have. All others return to the definition. */
 function afterFailure(before: Definition, record: UpdateRecord): Definition {
@@ -229,19 +307,6 @@ export async function readDefinition(
 
 /** Returns a reader of all readable definitions, by name. A call transfers only those that changed (P12). */
 export function createDefinitionReader(store: Store): () => Promise<Definition[]> {
-  let cache = { revision: 0, byKey: new Map<string, Definition | null>() };
-  return async () => {
-    for (let from = cache; ; from = { revision: 0, byKey: new Map() }) {
-      const { changed, count, revision } = await store.changes(keys.definitions, from.revision);
-      const byKey = new Map(from.byKey);
-      for (const { key, value } of changed) {
-        const parsed = parseAs(value, schema);
-        byKey.set(key, 'value' in parsed ? parsed.value : null);
-      }
-      // A key was removed, or the store was restored.
-      if (from.revision > 0 && (byKey.size !== count || revision < from.revision)) continue;
-      cache = { revision, byKey };
-      return [...byKey.values()].filter((one) => one !== null).sort((one, two) => (one.name < two.name ? -1 : 1));
-    }
-  };
+  const read = createPrefixReader(store, keys.definitions, schema);
+  return async () => [...(await read()).values()].sort((one, two) => (one.name < two.name ? -1 : 1));
 }

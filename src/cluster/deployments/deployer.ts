@@ -4,6 +4,7 @@ import { generationOfEpoch } from '../complete-recovery.ts';
 import { Drive } from '../drive.ts';
 import { agreeOn } from '../journal/agreed-protocol.ts';
 import { createFence } from '../journal/write-queue.ts';
+import { secretsOp } from '../secrets/sets.ts';
 import { finish } from '../update/change.ts';
 import { lowestProtocol } from '../update/features.ts';
 import { refusedBy } from '../update/preflight.ts';
@@ -12,12 +13,14 @@ import { createStallLogger } from '../updater.ts';
 import type { Definition } from './definition.ts';
 import { createInstanceExecutor } from './execute.ts';
 import { type GatherDeps, gather } from './gather.ts';
-import { createInstanceObserver, untilSoakedMs } from './observe.ts';
+import type { DeployInput } from './input.ts';
+import { createLastResortKeeper } from './last-resort.ts';
+import { createInstanceObserver, untilDueMs } from './observe.ts';
 import { deploymentRules } from './plan.ts';
 import { newDeployment, preflight } from './preflight.ts';
 import { createReconciler, type Snapshot } from './reconcile.ts';
-import type { DeployInput } from './refusals.ts';
 import type { DeployRequest } from './service-api.ts';
+import { sharedOps } from './service-journal.ts';
 
 export interface Deployer {
   /** Writes the record of a user's deployment. Throws 'refused', 'update-running' or 'stale-epoch'. */
@@ -28,6 +31,8 @@ export interface Deployer {
   wake(): void;
 }
 
+type Work = 'drive' | 'reconcile' | 'last-resort';
+
 /** @param onChange called when a deployment has begun or ended */
 export function createDeployer(deps: GatherDeps, service: string, onChange: () => void): Deployer {
   const { clock, raft } = deps;
@@ -37,7 +42,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     rules: deploymentRules,
     observe: createInstanceObserver(deps, service),
     execute: createInstanceExecutor(deps),
-    dueInMs: untilSoakedMs,
+    dueInMs: untilDueMs,
   };
   // A user's deployment ends a straggler's at any moment. The loop then gets the ended record, and stops.
   const change: typeof journal.change = (id, epoch, apply) =>
@@ -48,8 +53,9 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     });
   const drive = new Drive({ ...deps, journal: { ...journal, change }, logger, subject });
   const reconciler = createReconciler(deps, service);
+  const lastResort = createLastResortKeeper(deps, service);
   const stalls = createStallLogger(logger);
-  const background = new Set<'drive' | 'reconcile'>();
+  const background = new Set<Work>();
   let queue: Promise<unknown> = Promise.resolve();
   let queued = 0;
   /** Counts the requests of users. A plan for stragglers that is older than the latest request is dropped. */
@@ -98,8 +104,10 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     const record = newDeployment(input, plan, { startedAt, suffix, epoch });
     const hosts = record.tasks.filter(({ phase }) => phase !== 'skipped').map(({ nodeId }) => nodeId);
     const what = plan.action === 'remove' ? service : `${service} ${plan.target.version}`;
-    const text = `${plan.action} ${what}: ${hosts.join(', ') || 'no host changes'}`;
-    const created = await journal.create(record, text, { liftsQuarantine: input.blocked !== null });
+    const text = `${plan.action === 'secrets' ? `change the secrets of ${service}` : `${plan.action} ${what}`}: ${hosts.join(', ') || 'no host changes'}`;
+    const writes =
+      plan.action === 'secrets' && input.secrets !== null ? sharedOps([secretsOp(service, input.secrets)]) : [];
+    const created = await journal.create(record, text, { liftsQuarantine: input.blocked !== null, writes });
     logger.info({ updateId: created.id, epoch, by: created.startedBy }, text);
     drive.wake();
     onChange();
@@ -125,7 +133,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     return false;
   };
 
-  const spawn = async (kind: 'drive' | 'reconcile', work: () => Promise<boolean>): Promise<void> => {
+  const spawn = async (kind: Work, work: () => Promise<boolean>): Promise<void> => {
     if (background.has(kind)) return;
     background.add(kind);
     try {
@@ -151,6 +159,8 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     tend(definition, snapshot, signal) {
       if (definition?.running != null) void spawn('drive', () => run(snapshot.epoch, signal));
       else if (isIdle() && reconciler.isDue(definition, snapshot)) void spawn('reconcile', () => reconcile(snapshot));
+      const change = lastResort.due(definition, snapshot.members);
+      if (change !== null) void spawn('last-resort', () => lastResort.apply(change, snapshot.epoch).then(() => false));
     },
     isIdle,
     wake: () => drive.wake(),

@@ -141,6 +141,41 @@ describe('a deployment', () => {
     expect(world.runs()).toBe(runs);
   });
 
+  it.each([
+    ['committed', '2 2 2'],
+    ['reverted', '1 1 1'],
+  ])('watches a timed canary for its whole duration, and ends as %s', async (outcome, runs) => {
+    const world = await runningShop();
+    const record = await world.control.start({ ...world.upload('2', { atOnce: 3 }), options: { canaryMs: 20_000 } });
+    await world.clock.pass(20_000);
+    expect(world.runs()).toBe('2 1 1');
+    if (outcome === 'reverted') world.host('h1').broken.add('2');
+    expect([(await world.until(record)).outcome, world.runs()]).toEqual([outcome, runs]);
+  });
+
+  it.each([
+    [1, 1],
+    [66, 1],
+    [67, 2],
+    [100, 3],
+  ])('with atOnce %i percent changes %i of 3 hosts at once', async (atOncePercent, atOnce) => {
+    const world = fakeServices();
+    expect(await world.plan(world.upload('1', { atOncePercent }))).toMatchObject({ atOnce });
+  });
+
+  it.each([false, true])('with keepData %s deletes what its plan lists, also on a former host', async (keepData) => {
+    const world = await runningShop();
+    await world.deploy('2', on('h1'));
+    const paths = ['/data/uploads'];
+    world.host('h3').facts.data = paths;
+    const request = { action: 'remove', options: { keepData } } as const;
+    expect((await world.plan(request)).deletes).toEqual(keepData ? undefined : [{ nodeId: 'h3', paths }]);
+    await world.run(request);
+    await world.clock.pass(5_000);
+    expect(world.calls).toContain('remove h3');
+    expect(world.host('h3').facts.data).toEqual(keepData ? paths : undefined);
+  });
+
   it('retires hosts last, and a rollback keeps the latest `hosts`', async () => {
     const world = await runningShop(on('h1', 'h2'));
     await world.deploy('2', on('h2', 'h3'));

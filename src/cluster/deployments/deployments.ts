@@ -3,8 +3,13 @@
  *
  *   deployer.ts                            begins and drives the deployments of one service
  *   gather.ts, preflight.ts, refusals.ts   turn a request into a plan and a record
+ *   input.ts, notes.ts                     have the input and the warnings of that plan
  *   observe.ts, execute.ts                 give the loop the instances instead of the daemons
  *   plan.ts, plan-host.ts, tasks.ts        have the planner's rules that differ (pure)
+ *   plan-rotation.ts, last-resort.ts       keep hosts in and out of a load balancer
+ *   plan-job.ts                            runs a release's commands at most once (pure)
+ *   adopted.ts, record-adoptions.ts        handle services that run under units of their hosts
+ *   labels.ts                              keeps the labels that `hosts` can select
  *   service-journal.ts, definition.ts      keep the service's records, and what should run where
  *   drift.ts, reconcile.ts                 bring hosts up to date between deployments
  *   views.ts, route.ts                     serve clients (service-api.ts)
@@ -16,6 +21,8 @@ import { matchesPlacement } from '../../services/spec.ts';
 import { atLeader } from '../control/control.ts';
 import type { Control } from '../control/control-api.ts';
 import type { Journal } from '../journal/journal.ts';
+import { findRecipients } from '../secrets/hosts.ts';
+import { readSecrets, viewSecrets } from '../secrets/sets.ts';
 import { createStallLogger } from '../updater.ts';
 import {
   createDefinitionReader,
@@ -26,9 +33,11 @@ import {
   unlessRemoved,
 } from './definition.ts';
 import { createDeployer, type Deployer } from './deployer.ts';
-import { type DeploymentsDeps, readMembers } from './deps.ts';
+import { type DeploymentsDeps, readMembers, readNodes } from './deps.ts';
 import { type GatherDeps, gather } from './gather.ts';
+import { changeLabels, createLabelReader, withLabels } from './labels.ts';
 import { preflight } from './preflight.ts';
+import { recordAdoptions } from './record-adoptions.ts';
 import { routeDeployments } from './route.ts';
 import type { ServiceControl } from './service-api.ts';
 import { createServiceJournal } from './service-journal.ts';
@@ -65,7 +74,12 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
     journals.set(name, journal);
     return journal;
   };
-  const deps: GatherDeps = { ...ports, journalOf, definitions: createDefinitionReader(store) };
+  const deps: GatherDeps = {
+    ...ports,
+    journalOf,
+    definitions: createDefinitionReader(store),
+    labels: createLabelReader(store),
+  };
 
   const deployerOf = (name: string): Deployer => {
     const deployer = deployers.get(name) ?? createDeployer(deps, name, wake);
@@ -73,9 +87,11 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
     return deployer;
   };
 
-  /** One round makes three reads, whatever the number of services (P12). */
+  /** One round makes three reads, or four with labels, whatever the number of services (P12). */
   const tendAll = async (signal: AbortSignal): Promise<void> => {
-    const [definitions, members] = await Promise.all([deps.definitions(), readMembers(deps)]);
+    const [definitions, nodes] = await Promise.all([deps.definitions(), readNodes(deps)]);
+    const usesLabels = definitions.some(({ hosts }) => hosts.labels !== undefined);
+    const members = usesLabels ? withLabels(nodes, await deps.labels()) : nodes;
     const services = servicesOf(definitions, members);
     for (const [name, deployer] of deployers) if (!services.has(name) && deployer.isIdle()) deployers.delete(name);
     if (services.size === 0) return;
@@ -93,7 +109,7 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
   };
 
   return {
-    control: createServiceControl(deps, deployerOf),
+    control: createServiceControl(deps, deployerOf, wake),
     async lead(signal) {
       const stalls = createStallLogger(deps.logger);
       signal.addEventListener('abort', wake, { once: true });
@@ -124,27 +140,39 @@ function servicesOf(definitions: Definition[], members: NodeInfo[]): Map<string,
 }
 
 async function mayFetch(deps: GatherDeps, nodeId: string, name: string): Promise<boolean> {
-  const node = (await readMembers(deps)).find((one) => one.nodeId === nodeId);
+  const node = withLabels(await readNodes(deps), await deps.labels()).find((one) => one.nodeId === nodeId);
   if (node === undefined || !isServiceName(name)) return false;
   if (node.role === 'voter') return true;
   const { definition } = await readDefinition(deps.store, name);
+  if (definition?.adopted?.every((host) => host.nodeId !== nodeId)) return false;
   if (definition?.current != null && matchesPlacement(definition.hosts, node)) return true;
   return definition?.running != null && matchesPlacement(definition.running.hosts, node);
 }
 
-function createServiceControl(deps: GatherDeps, deployerOf: (name: string) => Deployer): ServiceControl {
+function createServiceControl(
+  deps: GatherDeps,
+  deployerOf: (name: string) => Deployer,
+  wake: () => void,
+): ServiceControl {
   const { store } = deps;
   const asLeader = <T>(work: () => Promise<T>): Promise<T> => atLeader({ ...deps, controlAt: null }, work, work);
+  /** A deployment right after an adoption must not depend on the next round of the loop. */
+  const withAdoptions = <T>(name: string, work: () => Promise<T>): Promise<T> =>
+    asLeader(async () => {
+      await recordAdoptions(deps, checkServiceName(name), await readNodes(deps));
+      return work();
+    });
+  const existing = async (name: string): Promise<Definition> => {
+    const definition = unlessRemoved((await readDefinition(store, checkServiceName(name))).definition);
+    if (definition !== null) return definition;
+    throw new ClusterError('not-found', `there is no service ${name}`, {
+      seen: name,
+      next: '`claudecluster services` lists the services',
+    });
+  };
   return {
     list: () => listServices(deps),
-    async show(name) {
-      const definition = unlessRemoved((await readDefinition(store, checkServiceName(name))).definition);
-      if (definition !== null) return showService(deps, definition);
-      throw new ClusterError('not-found', `there is no service ${name}`, {
-        seen: name,
-        next: '`claudecluster services` lists the services',
-      });
-    },
+    show: async (name) => showService(deps, await existing(name)),
     async create(name, by) {
       for (;;) {
         const { definition, unchanged } = await readDefinition(store, checkServiceName(name));
@@ -153,7 +181,21 @@ function createServiceControl(deps: GatherDeps, deployerOf: (name: string) => De
         if ((await store.txn([unchanged], [definitionOp(created)])) > 0) return;
       }
     },
-    plan: (request) => asLeader(async () => preflight(await gather(deps, request, null))),
-    start: (request) => asLeader(() => deployerOf(request.service).start(request)),
+    plan: (request) => withAdoptions(request.service, async () => preflight(await gather(deps, request, null))),
+    start: (request) => withAdoptions(request.service, () => deployerOf(request.service).start(request)),
+    secrets: async (name) =>
+      viewSecrets(await readSecrets(store, name, (await existing(name)).secrets?.revision ?? '')),
+    recipients: (name, hosts = { names: [], roles: [] }) =>
+      asLeader(async () => {
+        const { definition } = await readDefinition(store, checkServiceName(name));
+        const placement = definition?.current == null ? hosts : definition.hosts;
+        return findRecipients(
+          deps,
+          name,
+          (await readMembers(deps)).filter((node) => matchesPlacement(placement, node)),
+        );
+      }),
+    labels: async () => Object.fromEntries(await deps.labels()),
+    label: (nodeId, changes) => changeLabels(store, nodeId, changes).finally(wake),
   };
 }

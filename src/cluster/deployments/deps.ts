@@ -8,6 +8,7 @@ import type { Raft } from '../../ports/raft.ts';
 import type { InstanceReport, InstanceSummary, ServiceAgents } from '../../ports/services.ts';
 import type { Store } from '../../ports/store.ts';
 import { emptyRelease } from '../../services/base.ts';
+import { createLabelReader, withLabels } from './labels.ts';
 
 export interface DeploymentsDeps {
   store: Store;
@@ -24,11 +25,16 @@ export interface DeploymentsDeps {
 
 /** Maximum number of hosts that are asked at once. */
 export const concurrency = 64;
-const reportTimeoutMs = 3_000;
+export const reportTimeoutMs = 3_000;
 
-/** Returns the approved nodes, offline ones too. */
-export async function readMembers({ membership }: DeploymentsDeps): Promise<NodeInfo[]> {
+/** Returns the approved nodes, offline ones too, without their labels. */
+export async function readNodes({ membership }: DeploymentsDeps): Promise<NodeInfo[]> {
   return (await membership.getAllNodes()).filter(({ status }) => status !== 'pending_approval');
+}
+
+/** Returns the same nodes with their labels, which `matchesPlacement` needs. */
+export async function readMembers(deps: DeploymentsDeps): Promise<NodeInfo[]> {
+  return withLabels(...(await Promise.all([readNodes(deps), createLabelReader(deps.store)()])));
 }
 
 export const isOnline = ({ status }: NodeInfo): boolean => status !== 'offline';

@@ -3,6 +3,7 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import { emptyRelease } from '../../services/base.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import type { Deployment } from '../update/record.ts';
+import { adoptedHostsOf, manageable, scopeOf } from './adopted.ts';
 import { type Definition, findRelease } from './definition.ts';
 import { hasInstance, isOnline, summaryOf } from './deps.ts';
 
@@ -23,7 +24,8 @@ export interface DriftInput {
   mayTry(node: NodeInfo): boolean;
 }
 
-export function findCorrection(input: DriftInput): Correction | null {
+export function findCorrection(all: DriftInput): Correction | null {
+  const input = { ...all, members: manageable(scopeOf(all.definition), all.members) };
   const { definition, members, generation } = input;
   const { name, current, hosts } = definition;
   const [most, second] = countReleases(definition, members);
@@ -46,8 +48,8 @@ export function findCorrection(input: DriftInput): Correction | null {
 function countReleases({ name, current }: Definition, members: NodeInfo[]): { release: string; nodes: NodeInfo[] }[] {
   const byRelease = new Map<string, NodeInfo[]>();
   for (const node of members) {
-    const { release = emptyRelease, onTrial = false } = summaryOf(node, name) ?? {};
-    if (release === emptyRelease || onTrial) continue;
+    const { release = emptyRelease, onTrial = false, adopted } = summaryOf(node, name) ?? {};
+    if (release === emptyRelease || onTrial || release === adopted?.original) continue;
     const nodes = byRelease.get(release) ?? [];
     nodes.push(node);
     byRelease.set(release, nodes);
@@ -59,7 +61,7 @@ function countReleases({ name, current }: Definition, members: NodeInfo[]): { re
   );
 }
 
-function correctHosts({ definition, members, mayTry }: DriftInput): Correction | null {
+function correctHosts({ definition, members, generation, mayTry }: DriftInput): Correction | null {
   const { name, current, hosts, missed } = definition;
   const free = members.filter(
     (node) => node.status === 'active' && summaryOf(node, name)?.onTrial !== true && mayTry(node),
@@ -70,7 +72,18 @@ function correctHosts({ definition, members, mayTry }: DriftInput): Correction |
   };
   const has = (node: NodeInfo): boolean => hasInstance(node, name);
   const isStopped = (node: NodeInfo): boolean => summaryOf(node, name)?.state === 'stopped';
-  const isCurrent = (node: NodeInfo): boolean => summaryOf(node, name)?.release === current;
+  const adopted = adoptedHostsOf(definition);
+  const isOriginal = findRelease(definition, current)?.isOriginal === true;
+  const isCurrent = (node: NodeInfo): boolean =>
+    summaryOf(node, name)?.release === (isOriginal ? adopted.get(node.nodeId)?.original : current);
+  const isJustAdopted = (node: NodeInfo): boolean => {
+    const host = adopted.get(node.nodeId);
+    return host !== undefined && host.deployed !== true && summaryOf(node, name)?.release === host.original;
+  };
+  // After a recovery the hosts may have newer secrets than the store.
+  const revision = definition.secrets?.generation === generation ? definition.secrets.revision : null;
+  const lacksSecrets = (node: NodeInfo): boolean =>
+    revision !== null && (summaryOf(node, name)?.secrets ?? '') !== revision;
   if (current === null) {
     const nodes = definition.removedAt === null ? [] : free.filter((node) => summaryOf(node, name)?.state === 'absent');
     return catchUp('remove', has) ?? (nodes.length === 0 ? null : { kind: 'clean', nodes });
@@ -84,8 +97,9 @@ function correctHosts({ definition, members, mayTry }: DriftInput): Correction |
     members.some((node) => node.role === 'voter' && isCurrent(node));
   const isBehind = (node: NodeInfo): boolean => {
     if (!matchesPlacement(hosts, node) || !(isVouched || (node.role === 'worker' && has(node)))) return false;
+    if (isJustAdopted(node) && !(isOriginal && isStopped(node))) return false;
     // An instance that was stopped by hand stays stopped.
-    return isStopped(node) ? missed.includes(node.nodeId) : !isCurrent(node);
+    return isStopped(node) ? missed.includes(node.nodeId) : !isCurrent(node) || lacksSecrets(node);
   };
   const placed = members.filter((node) => isOnline(node) && matchesPlacement(hosts, node));
   const othersServe = placed.every(has) && placed.some((node) => summaryOf(node, name)?.state === 'healthy');

@@ -2,19 +2,25 @@
 import { asClusterError } from '../../errors.ts';
 import type { Fenced, ServiceAgent } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base.ts';
+import { matchesPlacement } from '../../services/spec.ts';
 import type { Subject } from '../drive.ts';
 import { asRetry, attempt, bestEffort, failureFrom, outcomeOfStaging } from '../execute.ts';
+import { deliverSecrets } from '../secrets/hosts.ts';
 import {
   currentTask,
   isEnded,
+  type JobStep,
   type NodeTask,
   nodeOf,
   type Step,
   type StepOutcome,
   type UpdateRecord,
 } from '../update/record.ts';
-import type { DeploymentsDeps } from './deps.ts';
-import { checkLogAdvice, limitsOf, operationOf, retires, timingOf } from './tasks.ts';
+import { readDefinition } from './definition.ts';
+import { type DeploymentsDeps, readNodes } from './deps.ts';
+import type { GatherDeps } from './gather.ts';
+import { withLabels } from './labels.ts';
+import { checkLogAdvice, deploymentOf, limitsOf, operationOf, retires, secretsOf, timingOf } from './tasks.ts';
 
 /** Timeout of a command that may hash a large release, without the time to stop the service, ms. */
 const commandTimeoutMs = 60_000;
@@ -29,7 +35,7 @@ interface Host {
   limits: { timeoutMs: number; signal?: AbortSignal };
 }
 
-export function createInstanceExecutor(deps: DeploymentsDeps): Subject['execute'] {
+export function createInstanceExecutor(deps: GatherDeps): Subject['execute'] {
   return async (step, record, signal) => {
     const nodeId = nodeOf(step);
     if (nodeId === null || isEnded(record)) return { kind: 'ok', ms: 0 };
@@ -44,9 +50,15 @@ export function createInstanceExecutor(deps: DeploymentsDeps): Subject['execute'
       case 'stage':
         return stage(deps, host, step);
       case 'drain':
-        return failIfRefused(deps, host, takeHold);
+        return failIfRefused(deps, host, () => takeHold(host, step.drainMs));
       case 'activate':
+        if (step.lastResort === true)
+          await bestEffort(() =>
+            host.agent.call(record.service, 'lastResort', { epoch: record.epoch, on: true }, quick),
+          );
         return failIfRefused(deps, host, activate);
+      case 'job':
+        return controlJob(deps, host, step);
       case 'commit':
         if (step.done === true) return releaseHold(host);
         return asRetry(
@@ -56,10 +68,10 @@ export function createInstanceExecutor(deps: DeploymentsDeps): Subject['execute'
         );
       case 'rollback': {
         // The guard may have been faster. The planner asks again if the trial stays open.
-        const { ms } = await attempt(
-          deps,
-          async () => void (await host.agent.call(record.service, 'rollback', fenced, limits)),
-        );
+        const { ms } = await attempt(deps, async () => {
+          if (step.drainMs === undefined) await host.agent.call(record.service, 'rollback', fenced, limits);
+          else await takeHold(host, step.drainMs);
+        });
         return { kind: 'ok', ms };
       }
       case 'failed':
@@ -70,21 +82,64 @@ export function createInstanceExecutor(deps: DeploymentsDeps): Subject['execute'
   };
 }
 
-function stage(
-  deps: DeploymentsDeps,
-  { agent, record, task, limits }: Host,
-  step: Extract<Step, { kind: 'stage' }>,
-): Promise<StepOutcome> {
+function stage(deps: GatherDeps, host: Host, step: Extract<Step, { kind: 'stage' }>): Promise<StepOutcome> {
+  const { agent, record, task, limits } = host;
   const timeoutMs = record.options.stageTimeoutMs;
   const fetch = async (): Promise<number> => {
-    if (step.release === emptyRelease) return 0;
+    if (step.release === emptyRelease || step.release === task.from?.buildHash) return 0;
     const isSource = ({ nodeId }: { nodeId: string }): boolean => nodeId === step.from;
     const { nodeId, address } =
       record.tasks.find(isSource) ?? (await deps.membership.getAllNodes()).find(isSource) ?? task;
     const request = { release: step.release, from: { nodeId, address }, timeoutMs };
     return (await agent.call(record.service, 'stage', request, { ...limits, timeoutMs })).bytesTransferred;
   };
-  return outcomeOfStaging(step, deps, fetch, checkLogAdvice(record, task.nodeId));
+  const prepare = async (): Promise<number> => {
+    const bytes = await fetch();
+    const revision = secretsOf(record, task) ?? task.secretsBefore ?? '';
+    if (revision !== '' && !retires(task)) await stageSecrets(deps, host, revision);
+    return bytes;
+  };
+  return outcomeOfStaging(step, deps, prepare, checkLogAdvice(record, task.nodeId));
+}
+
+/** Only `hosts` entitles a node to secrets. Reporting an instance does not (P9). */
+async function stageSecrets(deps: GatherDeps, { record, task, limits }: Host, revision: string): Promise<void> {
+  const { service, epoch } = record;
+  const members = withLabels(await readNodes(deps), await deps.labels());
+  const node = members.find(({ nodeId }) => nodeId === task.nodeId);
+  const placements = [deploymentOf(record).hosts];
+  if (task.direction === 'back') {
+    const { definition } = await readDefinition(deps.store, service);
+    if (definition !== null) placements.push(definition.hosts);
+  }
+  const entitled = node !== undefined && placements.some((hosts) => matchesPlacement(hosts, node));
+  const signal = limits.signal === undefined ? {} : { signal: limits.signal };
+  await deliverSecrets(deps, {
+    service,
+    revision,
+    epoch,
+    node: task,
+    entitled,
+    members: async () => members,
+    ...signal,
+  });
+}
+
+async function controlJob(deps: DeploymentsDeps, host: Host, { job: kind, does }: JobStep): Promise<StepOutcome> {
+  const { agent, record, task, fenced, limits } = host;
+  const { service, id: updateId } = record;
+  // A write whose response was lost may have recorded another host after this step was planned (P5).
+  if (does === 'record' || deploymentOf(record).jobs?.[kind]?.nodeId !== task.nodeId) return { kind: 'ok', ms: 0 };
+  const stop = async (): Promise<void> => void (await agent.call(service, 'stopJob', { ...fenced, kind }, limits));
+  if (does === 'stop') return asRetry(await attempt(deps, stop));
+  const request = { ...fenced, kind, release: task.to, secrets: secretsOf(record, task) ?? task.secretsBefore ?? '' };
+  const outcome = await attempt(deps, async () => void (await agent.call(service, 'startJob', request, limits)));
+  if (outcome.kind !== 'refused') return outcome;
+  // An error does not prove that the job has not started.
+  const status = await agent.call(service, 'job', { updateId, kind }, limits).catch(() => null);
+  if (status?.state !== 'none') return asRetry(outcome);
+  await bestEffort(stop);
+  return { kind: 'refused', ms: outcome.ms, failure: failureFrom(task.nodeId, task.phase, outcome.error, 'job') };
 }
 
 async function failIfRefused(
@@ -100,9 +155,11 @@ async function failIfRefused(
 }
 
 /** An ended deployment of this service may still hold the host. Its trial is rolled back, so that a fix need not wait. */
-async function takeHold({ agent, record: { service }, fenced, limits }: Host): Promise<void> {
+async function takeHold({ agent, record: { service }, fenced, limits }: Host, drainMs?: number): Promise<void> {
+  // A last resort would stay in rotation.
+  if (drainMs !== undefined) await agent.call(service, 'lastResort', { epoch: fenced.epoch, on: false }, quick);
   try {
-    await agent.call(service, 'hold', { ...fenced, held: true }, quick);
+    await agent.call(service, 'hold', { ...fenced, held: true, ...(drainMs === undefined ? {} : { drainMs }) }, quick);
   } catch (thrown) {
     if (asClusterError(thrown).code !== 'unavailable') throw thrown;
     const { heldBy, trial } = await agent.call(service, 'report', {}, quick);
@@ -124,7 +181,16 @@ async function activate({ agent, record, task, fenced, limits }: Host): Promise<
   const action = operationOf(record, task);
   if (action === null) {
     const { trialMs, healthTimeoutMs } = limitsOf(timingOf(record, task));
-    const request = { ...fenced, release: task.to, trialMs, healthTimeoutMs, bootsMax: record.options.bootsMax };
+    const secrets = secretsOf(record, task);
+    const request = {
+      ...fenced,
+      release: task.to,
+      // The guard must not end the trial during the drain before a rollback.
+      trialMs: trialMs + (deploymentOf(record).rotation?.drainMs ?? 0),
+      healthTimeoutMs,
+      bootsMax: record.options.bootsMax,
+      ...(secrets === undefined ? {} : { secrets }),
+    };
     await agent.call(record.service, 'activate', request, limits);
   } else if (!retires(task)) {
     await agent.call(record.service, 'operate', { ...fenced, action }, limits);

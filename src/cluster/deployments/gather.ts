@@ -3,10 +3,10 @@ import pMap from 'p-map';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { asClusterError, isTransient } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import type { HostFacts } from '../../ports/services.ts';
-import { emptyReleaseRef } from '../../services/base.ts';
+import type { HostFacts, JobStatus, Labels } from '../../ports/services.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import type { Journal } from '../journal/journal.ts';
+import { changeSecrets, readSecrets, type SecretSet } from '../secrets/sets.ts';
 import { refusal } from '../update/refusals.ts';
 import type { Refusal } from '../update/request.ts';
 import {
@@ -14,6 +14,7 @@ import {
   type Definition,
   findRelease,
   type KnownRelease,
+  noRelease,
   readDefinition,
   unlessRemoved,
 } from './definition.ts';
@@ -26,13 +27,14 @@ import {
   readMembers,
   summaryOf,
 } from './deps.ts';
-import { type DeployInput, refuseOlderNodes } from './refusals.ts';
+import { type DeployInput, isUsersDeploy } from './input.ts';
+import { refuseOlderNodes } from './refusals.ts';
 import type { DeployRequest } from './service-api.ts';
 import { checkOwnUpdate } from './service-journal.ts';
-import { defaultTiming } from './tasks.ts';
 
 export interface GatherDeps extends DeploymentsDeps {
   definitions(): Promise<Definition[]>;
+  labels(): Promise<Map<string, Labels>>;
   journalOf(name: string): Journal;
 }
 
@@ -40,11 +42,6 @@ export interface GatherDeps extends DeploymentsDeps {
 export const inspectTimeoutMs = 120_000;
 const factsTimeoutMs = 15_000;
 const maxSources = 3;
-
-const nothing: KnownRelease = {
-  version: { ...emptyReleaseRef, builtAt: '', protocol: { min: 0, max: 0 }, node: '' },
-  settings: { ...defaultTiming, soakMs: 0, port: null, atOnce: 1, requires: [], sizeBytes: 0 },
-};
 
 export async function gather(
   deps: GatherDeps,
@@ -70,8 +67,10 @@ export async function gather(
     definition,
     running,
     others: all.filter(({ name, removedAt }) => name !== service && removedAt === null),
-    target: nothing,
+    target: noRelease,
     hosts: definition?.hosts ?? { names: [], roles: [] },
+    secrets: null,
+    unansweredJob: null,
     blocked: null,
     reports: new Map(),
     facts: new Map(),
@@ -83,28 +82,60 @@ export async function gather(
     ],
   };
   if (input.obstacles.length > 0) return input;
-  const found =
-    request.action === 'deploy' && stragglers === null ? await inspectUpload(deps, input) : chooseRelease(input);
+  const repeats = request.options?.answer !== undefined && !request.release;
+  const found = isUsersDeploy(input) && !repeats ? await inspectUpload(deps, input) : chooseRelease(input);
   if ('code' in found) return { ...input, obstacles: [found] };
+  input.secrets = await chooseSecrets(deps, input, stored.definition);
+  if (isUsersDeploy(input)) input.unansweredJob = await askAboutJob(deps, input);
   return askHosts(deps, { ...input, ...found, blocked: await journal.quarantine(found.target.version.buildHash) });
 }
 
+/** A change of secrets gets a new revision. Every other deployment has the committed one. */
+async function chooseSecrets(
+  { store, clock }: GatherDeps,
+  input: DeployInput,
+  stored: Definition | null,
+): Promise<SecretSet | null> {
+  const { service, action, by, secrets: change = { set: [], remove: [] } } = input.request;
+  const committed = stored?.secrets;
+  if (action === 'secrets') {
+    const before = await readSecrets(store, service, committed?.revision ?? '');
+    return changeSecrets(before, change, { service, revision: clock.randomId(16), by, at: clock.wallIso() });
+  }
+  if (committed === undefined || action === 'stop' || action === 'remove') return null;
+  return readSecrets(store, service, committed.revision);
+}
+
+async function askAboutJob(deps: GatherDeps, { definition, members }: DeployInput): Promise<JobStatus | null> {
+  const { updateId = '', nodeId } = definition?.unanswered ?? {};
+  const node = members.find((one) => one.nodeId === nodeId && isOnline(one));
+  if (definition === null || node === undefined) return null;
+  return deps
+    .agents(node)
+    .call(definition.name, 'job', { updateId, kind: 'releaseCommand' }, { timeoutMs: factsTimeoutMs })
+    .catch(() => null);
+}
+
 function refuseCaller(
-  { service, action, isOperator = false }: DeployRequest,
+  { service, action, options, isOperator = false }: DeployRequest,
   definition: Definition | null,
 ): Refusal[] {
-  if (action === 'remove' && !isOperator) {
-    return [
-      refusal(
-        'denied',
-        null,
-        'only operators remove services',
-        'an operator',
-        `ask an operator to run \`claudecluster services remove ${service}\``,
-      ),
-    ];
+  const deny = (seen: string, what: string): Refusal[] => [
+    refusal('denied', null, seen, 'an operator', `ask an operator to ${what}`),
+  ];
+  if (!isOperator) {
+    if (action === 'remove')
+      return deny('only operators remove services', `run \`claudecluster services remove ${service}\``);
+    if (action === 'secrets') return deny('only operators change secrets', 'run `claudecluster secrets`');
+    if (definition?.adopted?.some(({ asRoot }) => asRoot))
+      return deny(`only operators change ${service}, because its code runs as root`, `run \`claudecluster ${action}\``);
   }
-  if (definition !== null || (action === 'deploy' && isOperator)) return [];
+  // An answer that stays in a script must not decide a future question.
+  if (options?.answer !== undefined && (action !== 'deploy' || definition?.unanswered === undefined)) {
+    const seen = `${service} has no releaseCommand with an unknown result`;
+    return [refusal('no-question', null, seen, 'a question to answer', 'run `claudecluster deploy` without an answer')];
+  }
+  if (definition !== null || ((action === 'deploy' || action === 'secrets') && isOperator)) return [];
   const next =
     action === 'deploy'
       ? `ask an operator to run \`claudecluster services create ${service}\``
@@ -133,12 +164,12 @@ async function inspectUpload(
 }
 
 /** Chooses the target among the releases that the definition knows. */
-function chooseRelease(input: DeployInput): Pick<DeployInput, 'target'> | Refusal {
+function chooseRelease(input: DeployInput): { target: KnownRelease; hosts?: DeployInput['hosts'] } | Refusal {
   const {
     definition,
     request: { action, service, release = '' },
   } = input;
-  if (action === 'remove' || definition === null) return { target: nothing };
+  if (action === 'remove' || definition === null) return { target: noRelease };
   const none = (seen: string): Refusal =>
     refusal(
       'no-way-back',
@@ -147,7 +178,14 @@ function chooseRelease(input: DeployInput): Pick<DeployInput, 'target'> | Refusa
       'a release that was deployed before',
       `\`claudecluster services show ${service}\` lists its releases, and \`claudecluster deploy\` adds one`,
     );
+  if (isUsersDeploy(input) && definition.unanswered !== undefined) {
+    const target = findRelease(definition, definition.unanswered.release);
+    return target === undefined
+      ? none('the stopped release is no longer known')
+      : { target, hosts: definition.unanswered.hosts };
+  }
   const current = findRelease(definition, definition.current);
+  if (action === 'secrets') return { target: current ?? noRelease };
   if (current === undefined) return none(`${service} has no committed release`);
   if (action !== 'rollback') return { target: current };
   const previous = findRelease(definition, definition.previous);
@@ -187,19 +225,20 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
   const isHost = (node: NodeInfo): boolean =>
     stragglers?.has(node.nodeId) ??
     (hasInstance(node, service) ||
+      // A former host still has its data.
+      (action === 'remove' && summaryOf(node, service) !== undefined) ||
       matchesPlacement(hosts, node) ||
       (definition !== null && matchesPlacement(definition.hosts, node)));
   const holders = online.filter((node) => summaryOf(node, service)?.release === hash).slice(0, maxSources);
   const asked = online.filter((node) => isHost(node) || holders.includes(node) || node.nodeId === input.self);
   const { reports } = await pollReports(deps, service, asked);
+  const requires = target.settings.requires.filter((name) => !input.secrets?.secrets.some((one) => one.name === name));
   const facts = new Map<string, HostFacts>();
   const readFacts = async (node: NodeInfo): Promise<void> => {
     try {
       facts.set(
         node.nodeId,
-        await deps
-          .agents(node)
-          .call(service, 'facts', { requires: target.settings.requires }, { timeoutMs: factsTimeoutMs }),
+        await deps.agents(node).call(service, 'facts', { requires }, { timeoutMs: factsTimeoutMs }),
       );
     } catch (thrown) {
       // The host checks the same before it starts the release, so one host cannot block a fix here.
@@ -209,7 +248,7 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
       );
     }
   };
-  if (action !== 'stop' && action !== 'remove')
+  if (action !== 'stop')
     await pMap(
       asked.filter((node) => isHost(node) && reports.has(node.nodeId)),
       readFacts,

@@ -1,24 +1,32 @@
 /** Observes the instances of one service. A few hosts are polled, and heartbeats describe the others (P12). */
 import type { NodeHealth } from '../../ports/agent.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import type { InstanceReport } from '../../ports/services.ts';
+import type { InstanceReport, JobStatus } from '../../ports/services.ts';
 import { emptyRelease, emptyReleaseRef } from '../../services/base.ts';
 import type { Subject } from '../drive.ts';
+import { isUnfinished } from '../update/change-job.ts';
 import { findNode, isResponding, type NodeObservation, type Observation } from '../update/observation.ts';
 import { inFlightPhases, type NodeTask, type UpdateRecord } from '../update/record.ts';
 import { noteAwait, waitsAt } from '../update/waits.ts';
-import { type DeploymentsDeps, isOnline, pollReports, readMembers, summaryOf } from './deps.ts';
-import { deploymentOf, shouldServe, timingOf } from './tasks.ts';
+import { type DeploymentsDeps, isOnline, pollReports, readNodes, reportTimeoutMs, summaryOf } from './deps.ts';
+import { asksToStop, jobCandidates, latestJob } from './plan-job.ts';
+import { deploymentOf, runsTarget, shouldServe, timingOf } from './tasks.ts';
 
 /** Maximum number of deployed hosts that are polled because they are suspect, and because they are recent. */
 const maxRechecked = 8;
 /** Polling interval when the end of a soak is due, ms. */
 const duePollMs = 100;
+/** The number of hosts that are polled to confirm that they are in rotation, and that they can run a job. */
+const witnesses = 3;
+/** Polling interval for a running job. Each poll may start a program on its host, ms. */
+const jobPollMs = 1_000;
+const jobTimeoutMs = 5 * reportTimeoutMs;
 
 export function createInstanceObserver(deps: DeploymentsDeps, service: string): Subject['observe'] {
   const { selfNodeId, raft, clock, heartbeatMs } = deps;
+  const observeJob = createJobObserver(deps);
   return async (since, record, busy) => {
-    const [members, leadership] = await Promise.all([readMembers(deps), raft.leadership()]);
+    const [members, leadership] = await Promise.all([readNodes(deps), raft.leadership()]);
     const wanted = record === undefined ? null : hostsToPoll(record, members, since);
     const asked = members.filter(
       (node) => isOnline(node) && !busy.has(node.nodeId) && (wanted?.has(node.nodeId) ?? true),
@@ -47,6 +55,7 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
       };
     });
     if (record !== undefined) runTimers(since, record, nodes, { busy, nowMs: clock.nowMs() });
+    const job = record?.deployment?.jobs === undefined ? undefined : await observeJob(record, nodes, since);
     const epoch = leadership.leader === selfNodeId && raft.isLeader() ? leadership.epoch : 0;
     return {
       self: selfNodeId,
@@ -56,7 +65,31 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
       raftLeader: null,
       heartbeatMs,
       waits: waitsOfReports(since, askedAtMs, clock.nowMs()),
+      ...(job === undefined ? {} : { job }),
     };
+  };
+}
+
+/** The observer returns the status of the unfinished job, and runs its timers. */
+function createJobObserver({ agents, clock }: DeploymentsDeps) {
+  let last: { key: string; atMs: number; status: JobStatus | undefined } | null = null;
+  return async (record: UpdateRecord, nodes: NodeObservation[], since: Map<string, number>) => {
+    const job = latestJob(record);
+    if (job === null || !isUnfinished(job)) return undefined;
+    const key = `${record.id} ${job.kind}`;
+    if (last?.key !== key || last.status?.state !== 'running' || clock.nowMs() - last.atMs >= jobPollMs) {
+      const node = findNode({ nodes }, job.nodeId);
+      const status =
+        node &&
+        (await agents(node)
+          .call(record.service, 'job', { updateId: record.id, kind: job.kind }, { timeoutMs: jobTimeoutMs })
+          .catch(() => undefined));
+      last = { key, atMs: clock.nowMs(), status };
+    }
+    const { status } = last;
+    runTimer(since, 'job-silent', status === undefined, clock.nowMs());
+    runTimer(since, 'job-ignored', status?.state === 'none' || asksToStop(record), clock.nowMs());
+    return status;
   };
 }
 
@@ -73,7 +106,10 @@ function hostsToPoll(record: UpdateRecord, members: NodeInfo[], since: ReadonlyM
   const idsOf = (which: (task: NodeTask) => boolean): string[] =>
     record.tasks.filter(which).map(({ nodeId }) => nodeId);
   const inFlight = idsOf(({ phase }) => inFlightPhases.includes(phase));
-  if (record.revertBegun) return new Set(inFlight);
+  const job = latestJob(record);
+  if (job !== null && isUnfinished(job)) return new Set([job.nodeId]);
+  const always = [...inFlight, ...rotationWitnesses(record, members, inFlight)];
+  if (record.revertBegun) return new Set(always);
   const sources = record.tasks.some(({ phase }) => phase === 'pending') ? (deploymentOf(record).sources ?? []) : [];
   const deployed = idsOf((task) => task.phase === 'committed' && shouldServe(record, task));
   const states = new Map(members.filter(isOnline).map((node) => [node.nodeId, summaryOf(node, record.service)?.state]));
@@ -82,7 +118,24 @@ function hostsToPoll(record: UpdateRecord, members: NodeInfo[], since: ReadonlyM
   );
   // A heartbeat may be seconds old, so the latest hosts are asked before the next one begins and before the end.
   const recent = inFlight.length === 0 ? deployed.slice(-maxRechecked) : [];
-  return new Set([...inFlight, ...sources, ...suspects.slice(0, maxRechecked), ...recent]);
+  const forJobs = (inFlight.length === 0 ? (deploymentOf(record).jobsDue ?? []) : []).flatMap((kind) =>
+    jobCandidates(record, kind)
+      .map(({ nodeId }) => nodeId)
+      .filter((nodeId) => states.has(nodeId))
+      .slice(0, witnesses),
+  );
+  return new Set([...always, ...sources, ...suspects.slice(0, maxRechecked), ...recent, ...forJobs]);
+}
+
+/** Heartbeats do not show the rotation, so the next host, the latest ones and a few that should serve are asked. */
+function rotationWitnesses(record: UpdateRecord, members: NodeInfo[], inFlight: string[]): string[] {
+  if (deploymentOf(record).rotation === undefined) return [];
+  const next = record.tasks.filter(({ phase }) => phase === 'staged').slice(0, 1);
+  const changed = record.tasks.filter(({ phase }) => phase === 'committed' || phase === 'rolled-back');
+  const healthy = members.filter(
+    (node) => summaryOf(node, record.service)?.state === 'healthy' && !inFlight.includes(node.nodeId),
+  );
+  return [...next, ...changed.slice(-maxRechecked), ...healthy.slice(-witnesses)].map(({ nodeId }) => nodeId);
 }
 
 /** Runs each timer for exactly as long as its condition holds. */
@@ -99,20 +152,22 @@ function runTimers(
     const conditions = {
       silent: !isResponding(node),
       health: task.phase === 'activating' && report !== undefined,
-      ready: task.phase === 'activating' && report !== undefined && hasStarted(task, report),
+      ready: task.phase === 'activating' && report !== undefined && hasStarted(record, task, report),
       stable: task.phase === 'trial' && report !== undefined,
       rollback: task.phase === 'rolling-back',
       unwell: task.incarnationTrial !== '' && report !== undefined && !isSteady(record, task, report),
     };
-    for (const [timer, holds] of Object.entries(conditions)) {
-      if (holds) noteAwait(since, `${timer}:${nodeId}`, nowMs);
-      else since.delete(`${timer}:${nodeId}`);
-    }
+    for (const [timer, holds] of Object.entries(conditions)) runTimer(since, `${timer}:${nodeId}`, holds, nowMs);
   }
 }
 
-export function hasStarted(task: NodeTask, { incarnation, release }: InstanceReport): boolean {
-  return incarnation !== task.incarnationBefore && release.buildHash === task.to;
+function runTimer(since: Map<string, number>, key: string, holds: boolean, nowMs: number): void {
+  if (holds) noteAwait(since, key, nowMs);
+  else since.delete(key);
+}
+
+export function hasStarted(record: UpdateRecord, task: NodeTask, report: InstanceReport): boolean {
+  return report.incarnation !== task.incarnationBefore && runsTarget(record, task, report);
 }
 
 /** Whether the process that was checked is still healthy, or its successor has been healthy for a whole soak. */
@@ -146,13 +201,19 @@ function asHealth(node: NodeInfo, service: string, report: InstanceReport): Node
   };
 }
 
-/** Returns the time until the first soak ends, in ms. */
-export function untilSoakedMs(observation: Observation, record: UpdateRecord): number {
+/** Returns the time until the first soak, drain or settling ends, in ms. */
+export function untilDueMs(observation: Observation, record: UpdateRecord): number {
   const left = record.tasks
     .filter(({ phase }) => phase === 'trial')
     .flatMap((task) => {
       const report = findNode(observation, task.nodeId)?.instance;
       return report?.state === 'healthy' ? [timingOf(record, task).soakMs - report.healthyForMs] : [];
     });
+  const { drainMs = 0, settleMs = 0 } = deploymentOf(record).rotation ?? {};
+  for (const { instance } of observation.nodes) {
+    const { state = 'out', forMs = 0 } = instance?.rotation ?? {};
+    const leftMs = { draining: drainMs, in: settleMs, out: 0 }[state] - forMs;
+    if (leftMs > 0) left.push(leftMs);
+  }
   return Math.max(duePollMs, Math.min(...left) / 2);
 }

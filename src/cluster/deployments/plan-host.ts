@@ -17,12 +17,24 @@ import {
 } from '../update/record.ts';
 import { type WaitReason, waitReason } from '../update/waits.ts';
 import { hasStarted } from './observe.ts';
-import { checkLogAdvice, commandOf, limitsOf, operationOf, retires, shouldServe, timingOf } from './tasks.ts';
+import { drainMsOf, drainStep, needsLastResort, waitForDrain } from './plan-rotation.ts';
+import {
+  checkLogAdvice,
+  commandOf,
+  deploymentOf,
+  isDue,
+  limitsOf,
+  matchesSecrets,
+  operationOf,
+  repeatMs,
+  retires,
+  runsTarget,
+  shouldServe,
+  timingOf,
+} from './tasks.ts';
 
 /** An unchanged host is postponed after it has not responded for this long. A daemon restarts faster, ms. */
 const postponeAfterMs = 20_000;
-/** A command without a visible effect is repeated after this long, ms. */
-const repeatMs = 2_000;
 /** The guard acts first at a deadline, because it knows more about the cause, ms. */
 const guardFirstMs = 1_000;
 /** The record is one value in the store, so only the first failures keep the application's output. */
@@ -95,32 +107,40 @@ export function planUnreachable(observation: Observation, record: UpdateRecord, 
   return fail(isUnchanged ? { ...failure, postponed: true } : failure);
 }
 
-/** Takes the host hold and activates. Both commands are repeated if they were lost. */
+/** Takes the host hold, drains and activates. The commands are repeated if they were lost. */
 function planActivation(host: Host): Step {
   const { observation, record, task, report, timer } = host;
   const { nodeId, address } = task;
   const { heldBy } = report;
-  const drain: Step = { kind: 'drain', nodeId, address };
+  const drain = drainStep(observation, record, task);
   if (heldBy !== null && heldBy.updateId !== record.id) {
     const isLeftOver = heldBy.service === record.service;
     return isLeftOver && isDue(timer('last:drain')) ? drain : waitForHost(observation, task, heldBy);
   }
-  if (
-    timer(heldBy === null ? 'first:drain' : 'first:activate') >=
-    record.options.gateTimeoutMs + timingOf(record, task).stopMs
-  ) {
+  // A daemon that restarts has to drain once more.
+  const drainsMs = 2 * (deploymentOf(record).rotation?.drainMs ?? 0);
+  const limitMs = record.options.gateTimeoutMs + timingOf(record, task).stopMs + drainsMs;
+  if (timer(heldBy === null ? 'first:drain' : 'first:activate') >= limitMs) {
     return giveUp(host, 'activate', `${nodeId} did not accept the ${heldBy === null ? 'host hold' : 'activation'}`);
   }
-  return heldBy === null ? drain : { kind: 'activate', nodeId, address, release: task.to };
+  if (heldBy === null) return drain;
+  const draining = waitForDrain(observation, record, task);
+  if (draining === null) {
+    const stays = needsLastResort(observation, record, task);
+    return { kind: 'activate', nodeId, address, release: task.to, ...(stays ? { lastResort: true } : {}) };
+  }
+  if (timer('first:drain') >= limitMs) return giveUp(host, 'activate', `${nodeId} did not leave the rotation`);
+  return report.rotation?.state !== 'draining' && isDue(timer('last:drain')) ? drain : draining;
 }
 
 function planStarting(host: Host): Step {
   const { record, task, report, timer } = host;
   const operation = operationOf(record, task);
   const isNew = report.incarnation !== task.incarnationBefore;
-  const hasChanged = operation === null ? hasStarted(task, report) : isNew || operation !== 'restart';
+  const hasChanged = operation === null ? hasStarted(record, task, report) : isNew || operation !== 'restart';
   if (hasChanged && isAsWanted(host)) return beginSoak(host);
-  const isLost = operation === null ? report.installed !== task.to : !isNew;
+  const hasSecrets = isOnTrial(host) || matchesSecrets(record, task, report.secrets?.installed);
+  const isLost = operation === null ? report.installed !== task.to || !hasSecrets : !isNew;
   if (isLost && isDue(timer('last:activate'))) return planActivation(host);
 
   const { readyMs, stopMs } = timingOf(record, task);
@@ -172,12 +192,16 @@ function planRollingBack(host: Host): Step {
   if (isOnTrial(host)) {
     if (isOverdue)
       return fail(failureFor(host, 'unknown', `${recorded.seen}; not rolled back within ${seconds(limitMs)}`));
-    return isDue(timer('last:rollback')) ? rollBack(task, recorded) : waitOn('still on trial');
+    const mayDrain = timer('rollback') < (deploymentOf(record).rotation?.drainMs ?? 0) + 2 * repeatMs;
+    const draining = mayDrain ? waitForDrain(host.observation, record, task) : null;
+    if (!isDue(timer('last:rollback'))) return draining ?? waitOn('still on trial');
+    if (draining === null) return rollBack(task, recorded);
+    return report.rotation?.state === 'draining' ? draining : drainAndRollBack(host, recorded);
   }
   if (hasCommitted(host)) return commit(host); // The response to the commit was lost (P5).
   const failure = reportedFailure(host);
   if (failure === null) return fail(recorded);
-  const isBack = report.state === 'stopped' || (report.release.buildHash !== task.to && !isDown(report.state));
+  const isBack = report.state === 'stopped' || (!runsTarget(record, task, report) && !isDown(report.state));
   if (isBack || isDown(task.stateBefore)) return { kind: 'rolledBack', nodeId, failure };
   if (!isOverdue && record.requested !== 'abort') return waitOn(report.reason || 'not started yet');
   return {
@@ -230,6 +254,7 @@ function hasCommitted(host: Host): boolean {
     operationOf(record, task) === null &&
     report.trial === null &&
     report.installed === task.to &&
+    matchesSecrets(record, task, report.secrets?.committed) &&
     reportedFailure(host) === null
   );
 }
@@ -243,7 +268,7 @@ function failureFor({ record, task }: Host, kind: FailureKind, seen: string): Fa
   const wanted = `${record.service} to ${shouldServe(record, task) ? 'be healthy' : 'stop'} on ${task.nodeId}`;
   let next = checkLogAdvice(record, task.nodeId);
   if (kind === 'operator') next = `run ${commandOf(record)} when you are ready`;
-  else if (releaseFailureKinds.includes(kind) && operationOf(record, task) === null && !retires(task)) {
+  else if (releaseFailureKinds.includes(kind) && task.from?.buildHash !== task.to && !retires(task)) {
     next = `check \`claudecluster logs ${record.service} --release ${task.to.slice(0, 12)}\`, then deploy a fixed release`;
   }
   return failureOf(task, kind, seen.slice(0, 300), wanted, next, []);
@@ -252,7 +277,13 @@ function failureFor({ record, task }: Host, kind: FailureKind, seen: string): Fa
 /** Rolls an open trial back. Without one there is nothing to undo. */
 function giveUp(host: Host, kind: FailureKind, seen: string): Step {
   const failure = failureFor(host, kind, seen);
-  return isOnTrial(host) ? rollBack(host.task, failure) : fail(failure);
+  return isOnTrial(host) ? drainAndRollBack(host, failure) : fail(failure);
+}
+
+/** An instance that serves leaves the rotation first. */
+function drainAndRollBack({ observation, record, task }: Host, failure: Failure): Step {
+  const drainMs = drainMsOf(observation, record, task);
+  return { ...rollBack(task, failure), ...(drainMs > 0 ? { drainMs } : {}) };
 }
 
 function reasonOf({ record, task }: Host, code: 'health' | 'stability'): WaitReason {
@@ -287,5 +318,4 @@ const rollBack = ({ nodeId, address }: NodeTask, failure: Failure): Step => ({
   failure,
 });
 const fail = (failure: Failure): Step => ({ kind: 'failed', nodeId: failure.nodeId, failure });
-const isDue = (lastMs: number): boolean => lastMs === 0 || lastMs >= repeatMs;
 const seconds = (ms: number): string => `${ms / 1000}s`;

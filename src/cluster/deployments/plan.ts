@@ -1,5 +1,5 @@
 /** The planner's rules for a deployment as a whole: the order of hosts, when it stops, and how it ends. Pure. */
-import { releaseFailureKinds } from '../update/change.ts';
+import { isRevertible, releaseFailureKinds } from '../update/change.ts';
 import { busyNodes, findNode, isResponding, type Observation, waited } from '../update/observation.ts';
 import { type PlanRules, planCanary, planStaging, waitForAnswer } from '../update/plan.ts';
 import { failureOf, waitFor } from '../update/plan-node.ts';
@@ -7,21 +7,25 @@ import { type Failure, inFlightPhases, isDown, type NodeTask, type Step, type Up
 import { waitReason } from '../update/waits.ts';
 import { isSteady } from './observe.ts';
 import { planHost, planUnreachable, stopAt } from './plan-host.ts';
-import { checkLogAdvice, deploymentOf, operationOf, retires, shouldServe, timingOf } from './tasks.ts';
+import { jobCandidates, planAfterCommand, planJob, planJobStart } from './plan-job.ts';
+import { drainStep, isLastInRotation, waitForOthers } from './plan-rotation.ts';
+import { checkLogAdvice, deploymentOf, retires, shouldServe, timingOf } from './tasks.ts';
 
 export const deploymentRules: PlanRules = { planActive: planHost, planNext: planAnother, planBetweenNodes };
 
 const isOpen = ({ phase }: NodeTask): boolean => phase === 'pending' || phase === 'staged';
-const drain = ({ nodeId, address }: NodeTask): Step => ({ kind: 'drain', nodeId, address });
 
 /** Plans a further host while others are in flight (`atOnce`). */
 function planAnother(observation: Observation, record: UpdateRecord, task: NodeTask): Step {
   const comesFirst = (other: NodeTask): boolean =>
     other.phase === 'pending' ||
     (retires(task) && !retires(other) && (isOpen(other) || inFlightPhases.includes(other.phase)));
-  if (record.tasks.some(comesFirst)) return waitForAnswer(observation);
-  return checkDeployed(observation, record) ?? drain(task);
+  if (record.tasks.some(comesFirst) || isLastInRotation(observation, record, task)) return waitForAnswer(observation);
+  return checkDeployed(observation, record) ?? beginHost(observation, record, task);
 }
+
+const beginHost = (observation: Observation, record: UpdateRecord, task: NodeTask): Step =>
+  waitForOthers(observation, record, task) ?? drainStep(observation, record, task);
 
 function planBetweenNodes(observation: Observation, record: UpdateRecord): Step {
   const busy = busyNodes(observation);
@@ -31,7 +35,10 @@ function planBetweenNodes(observation: Observation, record: UpdateRecord): Step 
   if (record.revertBegun && record.tasks.some(stopsRevert)) return finishRevert(record);
   const open = record.tasks.filter(isOpen);
   const asksRevert = record.requested === 'revert' && !record.revertBegun;
-  if (asksRevert && canRevert(record)) return { kind: 'revert' };
+  const job = planJob(observation, record);
+  // A job is stopped before a revert begins.
+  if (asksRevert && canRevert(record) && (job === null || job.kind === 'finish')) return { kind: 'revert' };
+  if (job !== null) return job;
   if ((asksRevert || record.requested === 'abort') && open[0] !== undefined) return stopAt(record, open[0]);
   return (
     checkDeployed(observation, record) ??
@@ -44,9 +51,13 @@ function planOpen(observation: Observation, record: UpdateRecord, open: NodeTask
   const responds = ({ nodeId }: NodeTask): boolean => isResponding(findNode(observation, nodeId));
   const unstaged = open.filter((task) => task.phase === 'pending' && responds(task));
   if (unstaged.length > 0) {
+    const { sources = [] } = deploymentOf(record);
+    // Hosts that have the release, and may lack only their secrets, must not wait for a source.
+    const needsSource = unstaged.some(({ nodeId, from, to }) => from?.buildHash !== to && !sources.includes(nodeId));
+    const mayWait = needsSource && deploymentOf(record).isOriginal !== true;
     // A host that failed may not have the release, so it is no source.
     return planStaging(
-      observation,
+      mayWait ? observation : { ...observation, waits: { ...observation.waits, source: Number.POSITIVE_INFINITY } },
       { ...record, tasks: record.tasks.filter(({ phase }) => phase !== 'failed') },
       unstaged,
     );
@@ -57,13 +68,18 @@ function planOpen(observation: Observation, record: UpdateRecord, open: NodeTask
     return isDown(findNode(observation, task.nodeId)?.instanceState) ? 0 : 1;
   };
   const [next] = open.toSorted((one, two) => rankOf(one) - rankOf(two));
-  if (next === undefined)
-    return record.revertBegun ? finishRevert(record) : { kind: 'finish', outcome: 'committed', operatorMust: null };
+  if (next === undefined) {
+    if (record.revertBegun) return finishRevert(record);
+    return planAfterCommand(observation, record) ?? { kind: 'finish', outcome: 'committed', operatorMust: null };
+  }
   if (record.requested === 'pause')
     return waitFor(observation, 'pause', null, waitReason('operator'), `paused, ${open.length} hosts to go`, 0);
+  const [jobHost] = jobCandidates(record, 'releaseCommand');
+  if (jobHost !== undefined)
+    return planJobStart(observation, record, 'releaseCommand') ?? planUnreachable(observation, record, jobHost);
   return (
     planCanary(observation, record, open.length) ??
-    (responds(next) ? drain(next) : planUnreachable(observation, record, next))
+    (responds(next) ? beginHost(observation, record, next) : planUnreachable(observation, record, next))
   );
 }
 
@@ -132,7 +148,7 @@ function checkProgress(observation: Observation, record: UpdateRecord, open: Nod
 }
 
 const canRevert = (record: UpdateRecord): boolean =>
-  record.tasks.some((task) => task.phase === 'committed' && operationOf(record, task) === null);
+  record.tasks.some((task) => task.phase === 'committed' && isRevertible(record, task));
 
 /** @param failure the reason, if the record does not have it yet */
 function planStop(record: UpdateRecord, failure?: Failure): Step {
@@ -155,12 +171,13 @@ function finishRevert(record: UpdateRecord): Step {
     ({ direction, phase, failure }) => direction === 'back' && phase !== 'committed' && failure?.postponed !== true,
   );
   const { service, failure } = record;
-  const { isFirst } = deploymentOf(record);
+  const { isFirst, action } = deploymentOf(record);
   if (left.length === 0) {
     const hasFailed = isFirst && failure !== null && failure.kind !== 'operator';
     return { kind: 'finish', outcome: hasFailed ? 'failed' : 'reverted', operatorMust: null };
   }
-  const command = `claudecluster ${isFirst ? 'services remove' : 'rollback'} ${service}`;
+  const repair = action === 'secrets' ? 'start' : 'rollback';
+  const command = `claudecluster ${isFirst ? 'services remove' : repair} ${service}`;
   const operatorMust = `the revert did not complete on ${left.map(({ nodeId }) => nodeId).join(', ')}: check \`claudecluster services show ${service}\`, then deploy a fixed release or run \`${command}\``;
   return { kind: 'finish', outcome: 'failed', operatorMust };
 }

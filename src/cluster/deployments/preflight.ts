@@ -8,27 +8,45 @@ import { matchesPlacement } from '../../services/spec.ts';
 import { servicesProtocol } from '../update/features.ts';
 import { commitMarginMs, defaultOptions, type UpdateOptions } from '../update/options.ts';
 import { newRecord, newTask, type UpdateStart } from '../update/preflight.ts';
-import { isDown, type NodeTask, type ReleaseTiming, type UpdateRecord } from '../update/record.ts';
+import {
+  type Deployment,
+  isDown,
+  type NodeTask,
+  type ReleaseTiming,
+  type RotationTiming,
+  type UpdateRecord,
+} from '../update/record.ts';
 import { refusal } from '../update/refusals.ts';
+import { manageable } from './adopted.ts';
 import { findRelease, refOf } from './definition.ts';
 import { hasInstance, isOnline } from './deps.ts';
-import { type DeployInput, refuseDeployment } from './refusals.ts';
+import { type DeployInput, jobsOf, lacksSecrets, migratedByOf, releaseFor, scopeOfInput } from './input.ts';
+import { notesOf } from './notes.ts';
+import { refuseDeployment } from './refusals.ts';
 import type { DeployPlan, PlannedHost } from './service-api.ts';
-import { defaultTiming, limitsOf } from './tasks.ts';
+import { allowsRevert, defaultTiming, limitsOf } from './tasks.ts';
 
 /** The assumed time to stop and start an instance, for the estimate, ms. */
 const typicalRestartMs = 2_000;
+/** The defaults if a load balancer asks for readiness. */
+const balanced: RotationTiming = { drainMs: 5_000, settleMs: 10_000 };
 
 export function preflight(input: DeployInput): DeployPlan {
   const { request, target, definition, stragglers } = input;
   const { service, action, options = {} } = request;
-  const candidates =
-    input.obstacles.length > 0 ? [] : input.members.filter(({ nodeId }) => stragglers?.has(nodeId) ?? true);
+  const onlyStores = action === 'secrets' && (definition?.current == null || definition.stopped);
+  const candidates = input.obstacles.length > 0 || onlyStores ? [] : manageable(scopeOfInput(input), input.members);
   const order = candidates
+    .filter(({ nodeId }) => stragglers?.has(nodeId) ?? true)
     .flatMap((node) => plannedHost(input, node) ?? [])
     .sort((one, two) => rankOf(one) - rankOf(two));
   const changed = order.filter(({ does }) => does === 'change');
-  const atOnce = action === 'deploy' || action === 'rollback' ? target.settings.atOnce : 1;
+  const rotation = rotationOf(input);
+  const placed = candidates.filter((node) => isOnline(node) && matchesPlacement(input.hosts, node)).length;
+  const wanted = atOnceOf(input, placed);
+  const atOnce = rotation === undefined ? wanted : Math.max(1, Math.min(wanted, placed - 1));
+  const jobs = jobsOf(input, order);
+  const deletes = deletesOf(input);
   const ends = action === 'stop' || action === 'remove';
   const healthy = (hosts: PlannedHost[]): number => hosts.filter(({ state }) => state === 'healthy').length;
   const retiring = order.filter(({ does }) => does === 'retire').length;
@@ -42,7 +60,12 @@ export function preflight(input: DeployInput): DeployPlan {
     options.onFailure ?? 'revert',
     options.canary ?? false,
     options.canaryMs ?? 0,
+    jobs,
+    deletes,
+    options.keepData ?? false,
   ];
+  const { drainMs = 0, settleMs = 0 } = (healthy(order) > 1 ? rotation : undefined) ?? {};
+  const servingAtOnce = rotation === undefined ? atOnce : Math.max(1, Math.min(atOnce, healthy(order) - 1));
   const plan: DeployPlan = {
     service,
     action,
@@ -51,14 +74,22 @@ export function preflight(input: DeployInput): DeployPlan {
     planHash: createHash('sha256').update(JSON.stringify(hashed)).digest('hex'),
     order,
     atOnce,
-    keepServing: ends ? 0 : Math.min(staying, healthy(order) - Math.min(atOnce, healthy(changed))),
+    keepServing: ends ? 0 : Math.min(staying, healthy(order) - Math.min(servingAtOnce, healthy(changed))),
     sizeBytes: target.settings.sizeBytes,
     expectedMs:
-      Math.ceil(changed.length / atOnce) * (typicalRestartMs + (ends ? 0 : target.settings.soakMs)) +
-      retiring * typicalRestartMs,
+      Math.ceil(changed.length / atOnce) *
+        (drainMs + typicalRestartMs + (ends ? 0 : Math.max(target.settings.soakMs, settleMs))) +
+      retiring * (drainMs + typicalRestartMs) +
+      (changed.length + retiring > 1 ? (options.canaryMs ?? 0) : 0),
     refusals: refuseDeployment(input, order),
-    notes: notesOf(input, order),
+    notes: [],
+    ...(deletes.length > 0 ? { deletes } : {}),
+    ...(jobs.length > 0 ? { jobs } : {}),
+    ...(rotation === undefined ? {} : { rotation }),
   };
+  plan.notes = notesOf(input, plan);
+  if (atOnce < Math.min(wanted, placed))
+    plan.notes.push(`\`atOnce\` is limited to ${atOnce}, so that one host stays in rotation`);
   if (!ends && healthy(changed) > 0 && staying <= atOnce && plan.keepServing === 0) {
     const cause = staying === 1 ? `${service} runs on a single host` : `\`atOnce\` covers all hosts of ${service}`;
     plan.notes.push(`${cause}, so it is interrupted while it restarts`);
@@ -75,6 +106,28 @@ export function preflight(input: DeployInput): DeployPlan {
     );
   }
   return plan;
+}
+
+/** A percentage counts the online hosts, because the others may not serve. */
+function atOnceOf({ request: { action }, target: { settings } }: DeployInput, hosts: number): number {
+  if (action !== 'deploy' && action !== 'rollback') return 1;
+  const { atOnce, atOncePercent } = settings;
+  return atOncePercent === undefined ? atOnce : Math.max(1, Math.floor((hosts * atOncePercent) / 100));
+}
+
+/** Returns undefined if neither the hosts nor the manifest suggest a load balancer. */
+function rotationOf({ request, target, definition, reports }: DeployInput): RotationTiming | undefined {
+  const isAsked = [...reports.values()].some(({ rotation }) => rotation?.asked === true);
+  const { settings } = (request.action === 'remove' ? findRelease(definition, definition?.current) : null) ?? target;
+  const { drainMs = isAsked ? balanced.drainMs : 0, settleMs = isAsked ? balanced.settleMs : 0 } = settings;
+  return isAsked || drainMs + settleMs > 0 ? { drainMs, settleMs } : undefined;
+}
+
+function deletesOf({ request, members, facts, definition }: DeployInput): NonNullable<DeployPlan['deletes']> {
+  if (request.action !== 'remove' || request.options?.keepData === true || definition?.adopted !== undefined) return [];
+  return members
+    .map(({ nodeId }) => ({ nodeId, paths: facts.get(nodeId)?.data ?? [] }))
+    .filter(({ paths }) => paths.length > 0);
 }
 
 /** Instances that are down come first, then new hosts, so that capacity grows before it shrinks. */
@@ -106,11 +159,12 @@ function plannedHost(input: DeployInput, node: NodeInfo): PlannedHost | null {
   };
 }
 
-function changeOf(
-  { request: { action }, definition, target }: DeployInput,
-  report: InstanceReport,
-  isPlaced: boolean,
-): PlannedHost['does'] {
+function changeOf(input: DeployInput, report: InstanceReport, isPlaced: boolean): PlannedHost['does'] {
+  const {
+    request: { action },
+    definition,
+  } = input;
+  if (action === 'secrets') return isPlaced && report.state !== 'stopped' ? 'change' : 'nothing';
   if (action === 'remove') return 'retire';
   if (action === 'restart') return 'change';
   // An instance that was stopped by hand would start again at the next boot.
@@ -118,22 +172,9 @@ function changeOf(
   // A stopped release cannot pass a trial, so the hosts switch at the next start.
   if (action === 'rollback' && definition?.stopped === true) return 'nothing';
   if (!isPlaced) return 'retire';
-  const isAtTarget = report.installed === target.version.buildHash && report.trial === null;
+  const isAtTarget =
+    report.installed === releaseFor(input, report) && report.trial === null && !lacksSecrets(input, report);
   return isAtTarget && (report.state !== 'stopped' || action === 'rollback') ? 'nothing' : 'change';
-}
-
-function notesOf({ request: { service, action }, definition, target }: DeployInput, order: PlannedHost[]): string[] {
-  const notes: string[] = [];
-  const later = order.filter(({ does }) => does === 'later').map(({ nodeId }) => nodeId);
-  if (later.length > 0)
-    notes.push(
-      `offline, and ${action === 'restart' ? 'not restarted' : 'brought up to date later'}: ${later.join(', ')}`,
-    );
-  if (definition?.stopped !== true) return notes;
-  if (action === 'deploy') notes.push(`${service} is stopped, and this deployment starts it`);
-  if (action === 'rollback')
-    notes.push(`${service} stays stopped; \`claudecluster start ${service}\` starts ${target.version.version}`);
-  return notes;
 }
 
 export function newDeployment(
@@ -173,8 +214,25 @@ export function newDeployment(
       sources,
       later: [...new Set(later.map(({ nodeId }) => nodeId))],
       ...(definition?.current === version.buildHash ? { isCurrent: true } : {}),
+      ...optionalPartsOf(input, plan),
     },
   };
+}
+
+function optionalPartsOf(input: DeployInput, { action, jobs, rotation, order }: DeployPlan): Partial<Deployment> {
+  const parts: Partial<Deployment> = {};
+  const migratedBy = migratedByOf(input);
+  if (migratedBy !== undefined) parts.migratedBy = migratedBy;
+  if (rotation !== undefined) parts.rotation = rotation;
+  if (jobs !== undefined) parts.jobsDue = jobs;
+  if (jobs?.includes('afterCommand'))
+    parts.behind = order.filter(({ does }) => does === 'later').map(({ nodeId }) => nodeId);
+  // A restart has no trial, so it keeps the secrets of the host.
+  if (input.secrets !== null && action !== 'restart')
+    parts.secrets = { revision: input.secrets.revision, before: input.definition?.secrets?.revision ?? '' };
+  if (input.target.isOriginal === true) parts.isOriginal = true;
+  if (action === 'remove' && input.request.options?.keepData === true) parts.keepData = true;
+  return parts;
 }
 
 function optionsOf(
@@ -183,12 +241,13 @@ function optionsOf(
   before: ReleaseTiming,
 ): UpdateOptions {
   const stopMs = Math.max(settings.stopMs, before.stopMs);
-  const canRevert = stragglers === null && (action === 'deploy' || action === 'rollback');
+  const canRevert = stragglers === null && allowsRevert(action);
   const { canaryMs = 0, canary = canaryMs > 0, onFailure = 'revert' } = options;
   return {
     ...defaultOptions,
     ...limitsOf({ ...settings, stopMs }),
-    rollbackTimeoutMs: stopMs + Math.max(settings.readyMs, before.readyMs) + commitMarginMs,
+    rollbackTimeoutMs:
+      stopMs + Math.max(settings.readyMs, before.readyMs) + (plan.rotation?.drainMs ?? 0) + commitMarginMs,
     // A first release that fails is always stopped everywhere.
     onFailure: canRevert && (plan.isNew || onFailure === 'revert') ? 'revert' : 'abort',
     canary,
@@ -198,16 +257,21 @@ function optionsOf(
   };
 }
 
-function tasksOf({ members }: DeployInput, { order, action, target }: DeployPlan): NodeTask[] {
-  const addresses = new Map(members.map(({ nodeId, address }) => [nodeId, address]));
+function tasksOf(input: DeployInput, { order, action }: DeployPlan): NodeTask[] {
+  const addresses = new Map(input.members.map(({ nodeId, address }) => [nodeId, address]));
   return order.flatMap(({ nodeId, state, does, from: installed }) => {
     if (state === 'offline') return [];
     const from = installed ?? emptyReleaseRef;
-    const release = action === 'restart' || action === 'stop' ? from : target;
-    const to = does === 'retire' ? emptyRelease : release.buildHash;
+    const report = input.reports.get(nodeId);
+    const release = ['restart', 'stop', 'secrets'].includes(action) ? from.buildHash : releaseFor(input, report);
+    const to = does === 'retire' ? emptyRelease : release;
     const skip = does === 'nothing';
     const task = newTask({ nodeId, address: addresses.get(nodeId) ?? '', role: 'worker', from, skip, left: '' }, to);
-    const isOnDisk = to === emptyRelease || to === from.buildHash;
-    return [{ ...task, stateBefore: state, phase: isOnDisk && !skip ? 'staged' : task.phase }];
+    // A start or a restart delivers the secrets again, which repairs a damaged copy.
+    const isIntact = state !== 'stopped' || !input.secrets?.revision;
+    const hasSecrets = action === 'restart' ? report?.secrets === undefined : isIntact && !lacksSecrets(input, report);
+    const isOnDisk = to === emptyRelease || (to === from.buildHash && hasSecrets);
+    const secrets = report?.secrets === undefined ? {} : { secretsBefore: report.secrets.committed };
+    return [{ ...task, ...secrets, stateBefore: state, phase: isOnDisk && !skip ? 'staged' : task.phase }];
   });
 }

@@ -1,23 +1,7 @@
 /** Deployments with hosts that answer late or not at all. */
 import { expect, it, vi } from 'vitest';
-import { runningShop } from '../../../test/support/fake-services.ts';
+import { fakeServices, intercept, runningShop } from '../../../test/support/fake-services.ts';
 import { ClusterError } from '../../errors.ts';
-import type { InstanceCommand } from '../../ports/services.ts';
-
-type World = Awaited<ReturnType<typeof runningShop>>;
-
-/** Runs `before` ahead of each such command. */
-function intercept(world: World, nodeId: string, command: InstanceCommand, before: () => unknown): void {
-  const host = world.host(nodeId);
-  const commands = host.commands.bind(host);
-  host.commands = (service) => ({
-    ...commands(service),
-    [command]: async (request: never) => {
-      await before();
-      return commands(service)[command](request);
-    },
-  });
-}
 
 it('a report that waited for a slow host does not prove a missed deadline', async () => {
   const world = await runningShop();
@@ -48,4 +32,14 @@ it('a host that misses the cleanup of a removed service is asked again without a
   await world.clock.pass(20_000);
   expect(world.host('h2').instances.size).toBe(0);
   expect(error).not.toHaveBeenCalled();
+});
+
+it('staging ends if the only source of the release is lost after a failed attempt', async () => {
+  const world = fakeServices();
+  intercept(world, 'h2', 'stage', () => {
+    world.host('h1').instances.clear();
+    throw new ClusterError('transfer-failed', 'the source has gone');
+  });
+  const record = await world.deploy('1', { hosts: { names: ['h2'], roles: [] } });
+  expect(record).toMatchObject({ outcome: 'failed', failure: { kind: 'fetch' } });
 });

@@ -75,3 +75,14 @@ describe('between deployments the leader', () => {
     expect((await world.control.show('shop')).release?.version).toBe('2');
   });
 });
+
+it('a removal from before a recovery deletes no data', async () => {
+  const world = await runningShop();
+  await world.run({ action: 'remove' });
+  world.elect('h1', 1_000_001);
+  world.host('h4').instance('shop');
+  world.host('h4').facts.data = ['/data/uploads'];
+  await world.clock.pass(5_000);
+  expect(world.calls).toContain('remove h4');
+  expect(world.host('h4').facts.data).toHaveLength(1);
+});

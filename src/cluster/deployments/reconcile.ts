@@ -17,11 +17,12 @@ import {
   readDefinition,
   releasesWith,
 } from './definition.ts';
-import { concurrency, hasInstance, isOnline, pollReports, summaryOf } from './deps.ts';
+import { concurrency, hasInstance, isOnline, pollReports, readMembers, summaryOf } from './deps.ts';
 import { type Correction, findCorrection } from './drift.ts';
 import { type GatherDeps, gather, inspectTimeoutMs } from './gather.ts';
+import type { DeployInput } from './input.ts';
 import { preflight } from './preflight.ts';
-import type { DeployInput } from './refusals.ts';
+import { changedAdoptions, recordAdoptions } from './record-adoptions.ts';
 
 /** Delay before a node is checked again, by the number of its failed attempts, ms. */
 const retryMs = [10_000, 60_000, 600_000];
@@ -48,6 +49,8 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
   /** When each node was last tried, by the monotonic clock. The key '' stands for the definition. */
   const triedMs = new Map<string, number>();
   let lastWarning = '';
+  /** The nodes whose adoption was checked last, and when. Other nodes need not wait. */
+  let checked = { nodes: '', atMs: Number.NEGATIVE_INFINITY };
 
   const hasRested = (key: string, failures: number): boolean => {
     if (failures > 0 && !triedMs.has(key)) triedMs.set(key, clock.nowMs());
@@ -62,6 +65,15 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
     const mayTry = ({ nodeId }: NodeInfo): boolean => hasRested(nodeId, attempts.get(nodeId) ?? 0);
     const correction = findCorrection({ definition, members, generation: generationOfEpoch(epoch), mayTry });
     return correction?.kind === 'follow' && !hasRested('', 0) ? null : correction;
+  };
+
+  const adoptionsDue = (definition: Definition, { members }: Snapshot): string | null => {
+    const nodes =
+      changedAdoptions(definition, members)
+        ?.map(({ nodeId }) => nodeId)
+        .join() ?? null;
+    if (nodes === null) checked.atMs = Number.NEGATIVE_INFINITY;
+    return nodes === checked.nodes && clock.nowMs() - checked.atMs < (retryMs[0] ?? 0) ? null : nodes;
   };
 
   const isExpired = ({ removedAt, missed }: Definition, { members, isSurplus }: Snapshot): boolean => {
@@ -92,22 +104,34 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
 
   return {
     isDue: (definition, snapshot) =>
-      correctionOf(definition ?? unknown, snapshot) !== null || isExpired(definition ?? unknown, snapshot),
+      adoptionsDue(definition ?? unknown, snapshot) !== null ||
+      correctionOf(definition ?? unknown, snapshot) !== null ||
+      isExpired(definition ?? unknown, snapshot),
 
     async reconcile(snapshot) {
       const { epoch, members } = snapshot;
       const { definition: stored, unchanged } = await readDefinition(store, name);
       const definition = stored ?? unknown;
       if (definition.running !== null) return null;
+      const adoptions = adoptionsDue(definition, snapshot);
+      if (adoptions !== null) {
+        checked = { nodes: adoptions, atMs: clock.nowMs() };
+        await recordAdoptions(deps, name, members);
+        return null;
+      }
       if (isExpired(definition, snapshot)) {
-        await write(epoch, unchanged, [{ remove: keys.definition(name) }, { removeAll: keys.service(name) }]);
+        await write(epoch, unchanged, [
+          { remove: keys.definition(name) },
+          { removeAll: keys.service(name) },
+          { removeAll: keys.secretSets(name) },
+        ]);
         return null;
       }
       const correction = correctionOf(definition, snapshot);
       if (correction === null) return null;
       if (correction.kind === 'follow') {
         triedMs.set('', clock.nowMs());
-        const next = await followHosts(deps, definition, correction, members);
+        const next = await followHosts(deps, definition, correction, await readMembers(deps));
         if (next === null) return null;
         await write(epoch, unchanged, [definitionOp(next)]);
         logger.warn(
@@ -118,10 +142,12 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
       }
       for (const { nodeId } of correction.nodes) triedMs.set(nodeId, clock.nowMs());
       if (correction.kind === 'catch-up') return prepare(correction);
+      // A tombstone from a backup may be older than the data.
+      const keepData = definition.keepData === true || definition.generation !== generationOfEpoch(epoch);
       const remove = (node: NodeInfo) =>
         deps
           .agents(node)
-          .call(name, 'remove', { epoch }, { timeoutMs: inspectTimeoutMs })
+          .call(name, 'remove', { epoch, keepData }, { timeoutMs: inspectTimeoutMs })
           .catch((thrown: unknown) => {
             const about = { service: name, nodeId: node.nodeId, err: asClusterError(thrown).toJSON() };
             logger.warn(about, 'releases of a removed service not deleted, retrying later');
@@ -163,5 +189,6 @@ async function followHosts(
     missed: [],
     attempts: [],
     generation: null,
+    ...(definition.secrets === undefined ? {} : { secrets: { ...definition.secrets, generation: null } }),
   };
 }

@@ -1,38 +1,14 @@
 /** Every reason why a deployment cannot begin, each with its remedy (P8). Pure. */
 import type { NodeInfo } from '../../ports/membership.ts';
-import type { HostFacts, InstanceReport, Placement } from '../../ports/services.ts';
 import { matchesPlacement } from '../../services/spec.ts';
-import type { QuarantineEntry } from '../journal/quarantine.ts';
 import { servicesProtocol } from '../update/features.ts';
-import type { UpdateRecord } from '../update/record.ts';
 import { refusal } from '../update/refusals.ts';
 import type { Refusal } from '../update/request.ts';
-import { type Definition, findRelease, type KnownRelease } from './definition.ts';
+import { type Definition, findRelease } from './definition.ts';
 import { hasInstance, summaryOf } from './deps.ts';
-import type { DeployRequest, PlannedHost } from './service-api.ts';
-
-/** Everything that the plan of a deployment depends on. gather.ts collects it. */
-export interface DeployInput {
-  request: DeployRequest;
-  /** The nodes that the leader brings up to date on its own, or null for a user's request. */
-  stragglers: ReadonlySet<string> | null;
-  self: string;
-  members: NodeInfo[];
-  /** null if the service does not exist. */
-  definition: Definition | null;
-  others: Definition[];
-  running: UpdateRecord | null;
-  target: KnownRelease;
-  hosts: Placement;
-  blocked: QuarantineEntry | null;
-  /** By nodeId. A node without a report counts as offline. */
-  reports: Map<string, InstanceReport>;
-  facts: Map<string, HostFacts>;
-  /** The nodes that have the target on disk. */
-  sources: string[];
-  /** The reasons why no plan can be made. The hosts were not asked if there is one. */
-  obstacles: Refusal[];
-}
+import { type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from './input.ts';
+import type { PlannedHost } from './service-api.ts';
+import { answerAdvice, nameSome } from './tasks.ts';
 
 /** The first contract of the host package that runs services. */
 const servicesContract = 2;
@@ -81,17 +57,81 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     return [refusal('update-running', null, seen, `no other deployment of ${request.service}`, next)];
   }
   if (input.obstacles.length > 0) return input.obstacles;
-  if (request.action === 'remove') return [];
+  const first = [...refuseAdopted(input, order), ...refuseUnanswered(input)];
+  if (first.length > 0 || request.action === 'remove') return first;
   if (request.action === 'stop') return refuseNoChange(input, order);
   const does = new Map(order.map((one) => [one.nodeId, one.does]));
+  const ofHosts = members
+    .filter(({ nodeId }) => does.get(nodeId) === 'change')
+    .flatMap((node) => refuseHost(input, node));
+  // New secrets need at least one trial, unless nothing runs.
+  if (request.action === 'secrets') return order.length === 0 ? [] : [...refusePlacement(input, order), ...ofHosts];
   const found = [
     ...refuseRelease(input),
     ...refuseWorkersRelease(input, order),
     ...members.filter(({ nodeId }) => does.has(nodeId)).flatMap(refusePackage),
     ...refusePlacement(input, order),
-    ...members.filter(({ nodeId }) => does.get(nodeId) === 'change').flatMap((node) => refuseHost(input, node)),
+    ...ofHosts,
   ];
-  return found.length > 0 ? found : refuseNoChange(input, order);
+  const hasWork = jobsOf(input, order).length > 0 || request.options?.answer !== undefined;
+  return found.length > 0 || hasWork ? found : refuseNoChange(input, order);
+}
+
+function refuseUnanswered(input: DeployInput): Refusal[] {
+  const {
+    definition,
+    unansweredJob,
+    request: { service, options },
+  } = input;
+  const question = definition?.unanswered;
+  if (question === undefined) return [];
+  const { nodeId, updateId, release } = question;
+  // A rollback runs no job, so it must not bring the release whose migration is in doubt.
+  const isInDoubt = input.request.action === 'rollback' && input.target.version.buildHash === release;
+  if (!isUsersDeploy(input) && !isInDoubt) return [];
+  const job = `the releaseCommand of ${updateId}`;
+  const state = unansweredJob?.state ?? 'unknown';
+  if (state === 'running') {
+    const next = `wait until it has ended, or end it on ${nodeId}`;
+    return [refusal('job-running', nodeId, `${job} is still running`, 'one releaseCommand at a time', next)];
+  }
+  if (options?.answer !== undefined && !isInDoubt) return [];
+  const since =
+    state === 'unknown' ? '' : `; ${nodeId} now reports that it ${state === 'none' ? 'never started' : state}`;
+  const seen = `the result of ${job} is unknown${since}`;
+  return [refusal('unanswered', nodeId, seen, 'an answer', answerAdvice(service, nodeId))];
+}
+
+function refuseAdopted(input: DeployInput, order: PlannedHost[]): Refusal[] {
+  const {
+    definition,
+    target,
+    members,
+    request: { service, action },
+  } = input;
+  const { unit } = target.settings;
+  const adopt = `run \`sudo claudecluster services adopt ${unit}\` on each host`;
+  const [first] = definition?.adopted ?? [];
+  if (first === undefined) {
+    if (unit === undefined) return [];
+    const [seen, next] =
+      definition?.current == null
+        ? [`no host has adopted ${unit} as ${service}`, adopt]
+        : [`${service} was deployed with \`run\``, 'keep `run` in claudecluster.yaml, or choose another `name`'];
+    return [refusal('not-adopted', null, seen, 'an adopted unit for `unit`', next)];
+  }
+  const hosts = nameSome(definition?.adopted?.map(({ nodeId }) => nodeId) ?? []);
+  const refuse = (next: string): Refusal[] => [
+    refusal('adopted', null, `${service} runs under the adopted unit ${first.unit}`, 'a service with `run`', next),
+  ];
+  if (action === 'remove') return refuse(`run \`sudo claudecluster services release-to-host ${service}\` on ${hosts}`);
+  if (unit === undefined) return refuse(`replace \`run\` with \`unit: ${first.unit}\` in claudecluster.yaml`);
+  if (order.length > 0 || input.stragglers !== null) return [];
+  const { adoptionOf } = scopeOfInput(input);
+  const next = members.some((node) => adoptionOf(node)?.unit === unit)
+    ? 'correct `hosts` in claudecluster.yaml'
+    : `set \`unit: ${first.unit}\` in claudecluster.yaml, or ${adopt}`;
+  return [refusal('not-adopted', null, `no node in \`hosts\` has adopted ${unit}`, 'at least one host', next)];
 }
 
 function refuseRelease({ request, blocked, target, sources, definition, reports }: DeployInput): Refusal[] {
@@ -107,7 +147,7 @@ function refuseRelease({ request, blocked, target, sources, definition, reports 
     const next = `deploy a fixed release, or try this one once more: \`claudecluster ${command} --again\``;
     return [refusal('quarantined', null, `${name} is blocked: ${blocked.why}`, 'a release that is not blocked', next)]; // P10
   }
-  if (sources.length > 0 || reports.size === 0) return [];
+  if (sources.length > 0 || reports.size === 0 || target.isOriginal === true) return [];
   return [
     refusal(
       'no-way-back',
@@ -140,7 +180,10 @@ function refuseWorkersRelease(
 
 function refusePlacement({ request, hosts, members, stragglers }: DeployInput, order: PlannedHost[]): Refusal[] {
   if (stragglers !== null) return [];
-  const next = 'correct `hosts` in claudecluster.yaml; `claudecluster status` lists the nodes';
+  const next =
+    hosts.labels === undefined
+      ? 'correct `hosts` in claudecluster.yaml; `claudecluster status` lists the nodes'
+      : 'correct `hosts` in claudecluster.yaml, or run `claudecluster nodes label NODE KEY=VALUE`';
   const unknown =
     request.action === 'deploy' ? hosts.names.filter((name) => !members.some(({ nodeId }) => nodeId === name)) : [];
   if (unknown.length > 0)
@@ -163,11 +206,18 @@ function refusePlacement({ request, hosts, members, stragglers }: DeployInput, o
 
 function refuseHost(input: DeployInput, node: NodeInfo): Refusal[] {
   const { nodeId } = node;
-  const { settings, version } = input.target;
+  const { settings, isOriginal } = input.target;
+  const { action, service } = input.request;
+  const report = input.reports.get(nodeId);
+  const isOnDisk = report?.staged.includes(releaseFor(input, report)) === true;
+  if (isOriginal === true && !isOnDisk && action !== 'restart') {
+    const next = 'upload that code with `claudecluster deploy`';
+    return [refusal('no-way-back', nodeId, 'its adopted code is no longer on its disk', 'the adopted release', next)];
+  }
   const facts = input.facts.get(nodeId);
   if (facts === undefined) return [];
   const { envFile, envProblem, missing, diskAvailableBytes } = facts;
-  const found = facts.assignsPorts ? [] : refusePort(input, node);
+  const found = facts.assignsPorts || isOriginal === true ? [] : refusePort(input, node);
   if (envProblem !== '')
     found.push(refusal('env-file', nodeId, envProblem, 'a valid environment file', `correct ${envFile} on ${nodeId}`));
   else if (missing.length > 0)
@@ -177,11 +227,11 @@ function refuseHost(input: DeployInput, node: NodeInfo): Refusal[] {
         nodeId,
         `not set: ${missing.join(', ')}`,
         'every variable in `requires`',
-        `add ${missing.join(', ')} to ${envFile} on ${nodeId}`,
+        `add ${missing.join(', ')} to ${envFile} on ${nodeId}, or run \`claudecluster secrets set ${service} ${missing[0]}\``,
       ),
     );
   const needed = Math.ceil(settings.sizeBytes * (diskFactor + (node.host === undefined ? 0 : 1)));
-  if (diskAvailableBytes < needed && input.reports.get(nodeId)?.staged.includes(version.buildHash) !== true) {
+  if (diskAvailableBytes < needed && !isOnDisk) {
     found.push(
       refusal(
         'disk',
@@ -197,10 +247,12 @@ function refuseHost(input: DeployInput, node: NodeInfo): Refusal[] {
 
 function refusePort({ target, others }: DeployInput, node: NodeInfo): Refusal[] {
   const { port } = target.settings;
+  const isPlaced = ({ adopted }: Definition, hosts: Definition['hosts']): boolean =>
+    matchesPlacement(hosts, node) && (adopted?.some(({ nodeId }) => nodeId === node.nodeId) ?? true);
   const owner = others.find(
     (other) =>
-      (findRelease(other, other.current)?.settings.port === port && matchesPlacement(other.hosts, node)) ||
-      (other.running?.port === port && matchesPlacement(other.running.hosts, node)) ||
+      (findRelease(other, other.current)?.settings.port === port && isPlaced(other, other.hosts)) ||
+      (other.running?.port === port && isPlaced(other, other.running.hosts)) ||
       (hasInstance(node, other.name) && summaryOf(node, other.name)?.port === port),
   );
   if (port === null || owner === undefined) return [];

@@ -6,7 +6,7 @@ import type { Control, ControlAction } from '../control/control-api.ts';
 import type { UpdateRecord } from '../update/record.ts';
 import type { GatherDeps } from './gather.ts';
 import { serviceStore } from './service-journal.ts';
-import { deploymentOf } from './tasks.ts';
+import { allowsRevert, deploymentOf } from './tasks.ts';
 
 export function routeDeployments(deps: GatherDeps, control: Control, wake: (service: string) => void): Control {
   const get = async (service: string, id: string): Promise<UpdateRecord> => {
@@ -53,7 +53,7 @@ export function routeDeployments(deps: GatherDeps, control: Control, wake: (serv
 
 function checkRevertible(record: UpdateRecord): void {
   const { action } = deploymentOf(record);
-  if (record.kind === 'update' && (action === 'deploy' || action === 'rollback')) return;
+  if (record.kind === 'update' && allowsRevert(action)) return;
   throw new ClusterError('refused', `${record.id} cannot be reverted`, {
     seen: record.kind === 'update' ? `its action is ${action}` : 'it brings stragglers up to date',
     wanted: 'the deployment of another release',

@@ -3,9 +3,9 @@
  * pauses and aborts it by its id.
  */
 import type { ReleaseRef } from '../../ports/releases.ts';
-import type { InstanceState, Placement } from '../../ports/services.ts';
+import type { Adoption, InstanceState, JobKind, Labels, Placement, SealedSecret } from '../../ports/services.ts';
 import type { UpdateSummary } from '../control/control-api.ts';
-import type { Deployment, Failure, UpdateRecord } from '../update/record.ts';
+import type { Deployment, Failure, RotationTiming, UpdateRecord } from '../update/record.ts';
 import type { Refusal } from '../update/request.ts';
 
 export interface DeployOptions {
@@ -16,6 +16,25 @@ export interface DeployOptions {
   canaryMs?: number;
   /** Deploys a blocked release once more. Default false. */
   again?: boolean;
+  /** Resolves a `releaseCommand` whose result is unknown. Without `release`, the stopped deployment is repeated. */
+  answer?: 'done' | 'again';
+  /** For 'remove': the `data` directories stay on the hosts. Default false. */
+  keepData?: boolean;
+}
+
+export interface SecretsChange {
+  set: SealedSecret[];
+  remove: string[];
+}
+
+export interface SecretsView {
+  secrets: { name: string; setAt: string; setBy: string }[];
+}
+
+/** A host that a client encrypts a new secret for. */
+export interface Recipient {
+  nodeId: string;
+  publicKey: string;
 }
 
 export interface DeployRequest {
@@ -26,6 +45,8 @@ export interface DeployRequest {
    * buildHash; by default the previous release.
    */
   release?: string;
+  /** For 'secrets'. */
+  secrets?: SecretsChange;
   options?: DeployOptions;
   /** Start only if the plan's hash begins with this. */
   planHash?: string;
@@ -60,6 +81,12 @@ export interface DeployPlan {
   refusals: Refusal[];
   /** Warnings, such as the interruption on a single host. */
   notes: string[];
+  /** For 'remove': the `data` directories that it deletes. */
+  deletes?: { nodeId: string; paths: string[] }[];
+  /** The commands of the release that it runs. */
+  jobs?: JobKind[];
+  /** Present behind a load balancer. */
+  rotation?: RotationTiming;
 }
 
 export interface InstanceView {
@@ -72,6 +99,7 @@ export interface InstanceView {
   reason: string;
   release: ReleaseRef | null;
   onTrial: boolean;
+  adopted?: Adoption;
 }
 
 export interface ServiceView {
@@ -85,6 +113,8 @@ export interface ServiceView {
   nodes: InstanceView[];
   /** The running deployment, or else the last one. */
   deployment: DeploymentSummary | null;
+  /** What an operator should know, such as differences between the hosts of an adopted service. */
+  notes?: string[];
 }
 
 export interface DeploymentSummary extends UpdateSummary {
@@ -104,7 +134,7 @@ export interface ServiceDetail extends ServiceView {
   deployments: DeploymentSummary[];
 }
 
-/** All methods throw ClusterError. Only the leader serves `plan` and `start`; other voters throw 'not-leader'. */
+/** All methods throw ClusterError. Only the leader serves `plan`, `start` and `recipients`; other voters throw 'not-leader'. */
 export interface ServiceControl {
   list(): Promise<ServiceView[]>;
   /** Throws 'not-found'. */
@@ -114,4 +144,11 @@ export interface ServiceControl {
   plan(request: DeployRequest): Promise<DeployPlan>;
   /** Throws 'refused' or 'update-running'. */
   start(request: DeployRequest): Promise<UpdateRecord>;
+  secrets(name: string): Promise<SecretsView>;
+  /** `hosts` applies until the service's first deployment. */
+  recipients(name: string, hosts?: Placement): Promise<Recipient[]>;
+  /** Returns the labels by node. */
+  labels(): Promise<Record<string, Labels>>;
+  /** Changes the labels of a node, and returns all of them. null removes one. */
+  label(nodeId: string, changes: Record<string, string | null>): Promise<Labels>;
 }

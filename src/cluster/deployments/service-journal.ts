@@ -6,6 +6,7 @@ import { emptyRelease } from '../../services/base.ts';
 import { createJournal, type Journal } from '../journal/journal.ts';
 import { parseRunningRecord } from '../journal/stored-record.ts';
 import type { Companion } from '../journal/write-queue.ts';
+import { pruneSecretsOps } from '../secrets/sets.ts';
 import { type Change, releaseFailureKinds } from '../update/change.ts';
 import { servicesProtocol } from '../update/features.ts';
 import { currentTask, type EventDraft, type Failure, isDown, type UpdateRecord } from '../update/record.ts';
@@ -21,6 +22,10 @@ const keptBlocked = 100;
 
 /** Marks a key that the store of a service passes on unchanged. */
 const sharedMark = 'shared:';
+const shared = (key: string): string => sharedMark + key;
+
+/** Lets the journal of a service write keys outside its prefix. */
+export const sharedOps = (ops: Op[]): Op[] => mapKeys([], ops, shared).ops;
 
 function mapKeys(compares: Compare[], ops: Op[], map: (key: string) => string): { compares: Compare[]; ops: Op[] } {
   return {
@@ -79,8 +84,6 @@ export async function checkOwnUpdate(store: Store): Promise<{ refusals: Refusal[
 }
 
 export function createServiceJournal({ store, clock, selfNodeId, logger }: DeploymentsDeps, name: string): Journal {
-  const shared = (key: string): string => sharedMark + key;
-
   const atBegin: Companion = async (record) => {
     const [{ definition, unchanged }, update] = await Promise.all([readDefinition(store, name), checkOwnUpdate(store)]);
     const [refused] = update.refusals;
@@ -97,6 +100,8 @@ export function createServiceJournal({ store, clock, selfNodeId, logger }: Deplo
     const { definition, unchanged } = await readDefinition(store, name);
     const next = definitionAtEnd(definition ?? definitionAtBegin(null, record), record);
     const { compares, ops } = mapKeys([unchanged], [definitionOp(next), { remove: keys.deploying(name) }], shared);
+    if (record.deployment?.action === 'secrets' || next.removedAt !== null)
+      ops.push(...sharedOps(await pruneSecretsOps(store, name, [next.secrets?.revision ?? ''])));
     if (next.removedAt !== null) ops.push({ removeAll: keys.quarantine });
     else if (record.deployment?.blocked === true) {
       const blocked = (await journal.quarantined()).sort((one, two) => (one.at < two.at ? 1 : -1));
@@ -137,8 +142,8 @@ function asDeployment(before: UpdateRecord, change: Change): Change {
 
 /** Only a rollback that a node reported without an excuse blocks a release, and only if it stopped the deployment (P10). */
 function reasonToBlock(record: UpdateRecord): Failure | null {
-  const { blocked, isCurrent } = deploymentOf(record);
-  if (blocked === true || isCurrent === true || record.failure === null) return null;
+  const { blocked, isCurrent, isOriginal } = deploymentOf(record);
+  if (blocked === true || isCurrent === true || isOriginal === true || record.failure === null) return null;
   for (const task of record.tasks) {
     const { nodeId, phase, direction, failure, stateBefore } = task;
     if (phase !== 'rolled-back' || direction !== 'forward' || failure === null || retires(task)) continue;
@@ -171,10 +176,16 @@ function textOf(record: UpdateRecord, { kind, nodeId, step, phase, text }: Event
   const task = record.tasks.findLast((one) => one.nodeId === nodeId);
   if (task === undefined) return text;
   const operation = retires(task) ? 'retire' : operationOf(record, task);
-  if (step?.kind === 'drain') return `take the host hold on ${nodeId}`;
+  if (step?.kind === 'drain')
+    return step.drainMs === undefined ? `take the host hold on ${nodeId}` : `take ${nodeId} out of rotation`;
   if (phase === 'rolled-back')
     return `${nodeId}: ${task.from?.buildHash === emptyRelease ? 'stopped again' : 'rolled back'}`;
-  if (operation === null) return text;
+  if (operation === null) {
+    if (task.from?.buildHash !== task.to) return text;
+    const secrets = `the ${task.direction === 'forward' ? 'new' : 'previous'} secrets`;
+    if (step?.kind === 'activate') return `restart ${record.service} on ${nodeId} with ${secrets}`;
+    return phase === 'trial' ? `${nodeId}: healthy with ${secrets}, on trial` : text;
+  }
   if (step?.kind === 'activate') return `${operation} ${record.service} on ${nodeId}`;
   if (phase === 'trial') return `${nodeId}: ${shouldServe(record, task) ? 'healthy' : 'stopped'}`;
   return phase === 'committed' ? `${nodeId}: ${shouldServe(record, task) ? 'stable' : 'done'}` : text;

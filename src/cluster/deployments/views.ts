@@ -4,11 +4,13 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { parseUpdateRecord } from '../journal/stored-record.ts';
 import type { UpdateRecord } from '../update/record.ts';
+import { adoptionNotes, manageable, scopeOf } from './adopted.ts';
 import { type Definition, findRelease, refOf, summariseDeployment } from './definition.ts';
 import { hasInstance, isOnline, readMembers, summaryOf } from './deps.ts';
 import type { GatherDeps } from './gather.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from './service-api.ts';
 import { serviceStore } from './service-journal.ts';
+import { answerAdvice, nameSome } from './tasks.ts';
 
 export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
   const definitions = (await deps.definitions()).filter(({ removedAt }) => removedAt === null);
@@ -45,8 +47,13 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
 function viewOf(definition: Definition, members: NodeInfo[], running: UpdateRecord | null): ServiceView {
   const { name, hosts, stopped, last } = definition;
   const current = findRelease(definition, definition.current);
+  const included = new Set(manageable(scopeOf(definition), members));
+  const notes = [
+    ...adoptionNotes(scopeOf(definition), members),
+    ...(running === null ? notesOf(definition, members) : []),
+  ];
   const isPlaced = (node: NodeInfo): boolean =>
-    (current !== undefined || running !== null) && matchesPlacement(hosts, node);
+    (current !== undefined || running !== null) && included.has(node) && matchesPlacement(hosts, node);
   return {
     name,
     release: current === undefined ? null : refOf(current.version),
@@ -56,7 +63,27 @@ function viewOf(definition: Definition, members: NodeInfo[], running: UpdateReco
       .filter((node) => hasInstance(node, name) || isPlaced(node))
       .map((node) => instanceOf(definition, node)),
     deployment: running === null ? last : summariseDeployment(running),
+    ...(notes.length > 0 ? { notes } : {}),
   };
+}
+
+/** Returns what is left to do between deployments. */
+function notesOf(definition: Definition, members: NodeInfo[]): string[] {
+  const { name, current, hosts, unanswered, afterCommandDue, secrets, stopped } = definition;
+  const notes: string[] = [];
+  if (unanswered !== undefined) notes.push(`deployments wait for an answer: ${answerAdvice(name, unanswered.nodeId)}`);
+  if (afterCommandDue === current)
+    notes.push('the afterCommand has not succeeded; deploy the same release again to run it');
+  if (current !== null && !members.some((node) => matchesPlacement(hosts, node)))
+    notes.push('no node matches `hosts`, so the last hosts keep the service');
+  const other = members
+    .filter((node) => hasInstance(node, name) && (summaryOf(node, name)?.secrets ?? '') !== secrets?.revision)
+    .map(({ nodeId }) => nodeId);
+  if (secrets !== undefined && !stopped && other.length > 0)
+    notes.push(
+      `the secrets on ${nameSome(other)} differ from the stored ones; \`claudecluster start ${name}\` installs those`,
+    );
+  return notes;
 }
 
 function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
@@ -68,7 +95,7 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
       : (['offline', 'the node is offline'] as const);
     return { nodeId, healthy: false, state, url: null, reason, release: null, onTrial: false };
   }
-  const { state, port, release, version, reason = state, onTrial = false } = summary;
+  const { state, port, release, version, reason = state, onTrial = false, adopted } = summary;
   return {
     nodeId,
     healthy: state === 'healthy',
@@ -77,5 +104,6 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     reason: state === 'healthy' ? '' : reason,
     release: { buildHash: release, version, gitCommit: findRelease(definition, release)?.version.gitCommit ?? '' },
     onTrial,
+    ...(adopted === undefined ? {} : { adopted }),
   };
 }

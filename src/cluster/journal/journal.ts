@@ -13,7 +13,7 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { readCaProgress } from '../../members/ca-steps.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { Compare, Store } from '../../ports/store.ts';
+import type { Compare, Op, Store } from '../../ports/store.ts';
 import type { UpdateSummary } from '../control/control-api.ts';
 import type { Change } from '../update/change.ts';
 import { servicesProtocol } from '../update/features.ts';
@@ -46,11 +46,15 @@ export interface Journal extends Quarantine {
   /** Returns the running update. Like all methods that read it, throws 'operator-needed' if this build cannot. */
   current(): Promise<UpdateRecord | null>;
   /**
-   * Begins an update.
+   * Begins an update. `writes` are part of the same transaction.
    * @throws ClusterError 'update-running', 'quorum-unsafe' (a voter hold exists), 'quarantined' (since preflight),
    * 'stale-epoch'
    */
-  create(record: UpdateRecord, text: string, options?: { liftsQuarantine?: boolean }): Promise<UpdateRecord>;
+  create(
+    record: UpdateRecord,
+    text: string,
+    options?: { liftsQuarantine?: boolean; writes?: Op[] },
+  ): Promise<UpdateRecord>;
   /**
    * Applies `change` to the current record and writes it as the leader of `epoch`. If an operator's request changed the
    * record in between, `change` is applied again. Throws 'stale-epoch' if the leader has changed.
@@ -100,7 +104,7 @@ export function createJournal(
   return {
     current: async () => (await running.read())?.record ?? null,
 
-    create: async (record, text, { liftsQuarantine = false } = {}) => {
+    create: async (record, text, { liftsQuarantine = false, writes = [] } = {}) => {
       const fenced = await fence.read(record.epoch);
       const change: Change = { record, events: [{ kind: 'started', nodeId: null, text }], quarantine: null };
       const started = numberEvents(deps, change, record);
@@ -115,7 +119,7 @@ export function createJournal(
       // The quarantine ends in the same transaction, so it stays if the record is not written.
       const lifted = liftsQuarantine ? [keys.quarantined(buildHash)] : [];
       const free = none.filter((key) => !lifted.includes(key)).map((key): Compare => ({ key, modRevision: 0 }));
-      const ops = [...tasks.ops, headOp(started.record, tasks.set), ...agreed.ops, ...started.ops];
+      const ops = [...tasks.ops, headOp(started.record, tasks.set), ...agreed.ops, ...started.ops, ...writes];
       ops.unshift(...lifted.map((remove) => ({ remove })));
       const modRevision = await store.txn([fenced, ...free, ...agreed.compares], ops);
       if (modRevision > 0) {

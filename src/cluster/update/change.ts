@@ -3,6 +3,7 @@
  * failures, waits and leader changes. Pure; the journal writes the results with compare-and-swap.
  * An illegal transition of a phase or a state is an internal error and throws.
  */
+import { notStarted, recordJob } from './change-job.ts';
 import { findNode, type Observation } from './observation.ts';
 import {
   currentTask,
@@ -30,6 +31,7 @@ import { describeWait, stepWaitReason } from './waits.ts';
 
 /** Records the step as the intent, together with everything that must be stored before it runs (P1, P5). */
 export function recordIntent(record: UpdateRecord, step: Step, observation: Observation): Change {
+  if (step.kind === 'job') return recordJob(record, step, step.does === 'record' ? step.status : notStarted);
   let next: UpdateRecord = { ...record, intent: step, waiting: null };
   if (record.deployment !== undefined) next = noteStateBefore(next, step, observation);
   if (step.kind === 'drain') {
@@ -57,8 +59,10 @@ export function recordIntent(record: UpdateRecord, step: Step, observation: Obse
 /** Records the state of an instance just before a deployment changes it. It may differ from the state in the plan. */
 function noteStateBefore(record: UpdateRecord, step: Step, observation: Observation): UpdateRecord {
   if (step.kind !== 'activate' || phaseOf(record, step.nodeId) !== 'draining') return record;
-  const stateBefore = findNode(observation, step.nodeId)?.instanceState;
-  return stateBefore === undefined ? record : changeTask(record, step.nodeId, (task) => ({ ...task, stateBefore }));
+  const { instanceState: stateBefore, instance } = findNode(observation, step.nodeId) ?? {};
+  if (stateBefore === undefined) return record;
+  const secrets = record.deployment?.secrets === undefined ? {} : { secretsBefore: instance?.secrets?.committed ?? '' };
+  return changeTask(record, step.nodeId, (task) => ({ ...task, stateBefore, ...secrets }));
 }
 
 /** Applies `change` after recording a failure that changes no task, if there is one. */
@@ -86,6 +90,8 @@ export function recordOutcome(
   if (outcome.kind === 'retry') return recordRetry(base, step, outcome.seen);
   if (outcome.kind === 'refused') {
     const { failure } = outcome;
+    if (step.kind === 'job')
+      return recordJob(base, step, { ...notStarted, state: 'failed', why: `not started: ${failure.seen}` });
     const phase = base.tasks.findLast((one) => one.nodeId === failure.nodeId)?.phase;
     // A refused activation may be partly done, so the leader watches the node until it is known to be rolled back.
     if (phase === 'activating') return beginRollback(base, failure);
@@ -189,11 +195,16 @@ function recordStaged(record: UpdateRecord, results: StageResult[]): Change {
   return all;
 }
 
+/** Whether a task of a deployment changes something that a revert restores. */
+export function isRevertible({ deployment }: UpdateRecord, { from, to }: NodeTask): boolean {
+  return from?.buildHash !== to || deployment?.secrets?.revision !== deployment?.secrets?.before;
+}
+
 /** Adds tasks that revert the updated nodes in reverse order. They pass the same gates and use the releases on disk. */
 function beginRevert(record: UpdateRecord): Change {
   const updated = record.tasks.filter((task) => task.direction === 'forward' && task.phase === 'committed');
   const back: NodeTask[] = updated.toReversed().flatMap((task) =>
-    task.from === null || (record.deployment !== undefined && task.from.buildHash === task.to)
+    task.from === null || (record.deployment !== undefined && !isRevertible(record, task))
       ? []
       : [
           {
@@ -207,6 +218,7 @@ function beginRevert(record: UpdateRecord): Change {
             durations: {},
             bytesTransferred: 0,
             failure: null,
+            ...(record.deployment?.secrets === undefined ? {} : { secretsBefore: record.deployment.secrets.revision }),
           },
         ],
   );

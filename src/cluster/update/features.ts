@@ -99,6 +99,8 @@ export const features = {
   'option maxFailedWorkers': 2,
   // Workers report to voters and need no access to the store.
   'workers without a store': 2,
+  'step job': 3,
+  'failure job': 3,
 } as const satisfies Record<FeatureName, number>;
 
 export type Feature = keyof typeof features;

@@ -3,7 +3,7 @@ import type { NodeHealth } from '../../ports/agent.ts';
 import type { HostPackage, NodeRole, NodeStatus } from '../../ports/membership.ts';
 import type { RaftPeer } from '../../ports/raft.ts';
 import type { ReleaseRef } from '../../ports/releases.ts';
-import type { InstanceReport, InstanceState } from '../../ports/services.ts';
+import type { InstanceReport, InstanceState, JobStatus } from '../../ports/services.ts';
 import { type NodeTask, nodeOf, type Step, type UpdateRecord } from './record.ts';
 
 export interface Observation {
@@ -22,6 +22,8 @@ export interface Observation {
   waits: Record<string, number>;
   /** Concurrent steps that are still running. The planner skips their nodes. Default: none. */
   underWay?: Step[];
+  /** In a deployment: the status of the unfinished job. Absent if there is none, or if its host did not respond. */
+  job?: JobStatus;
 }
 
 /** Everything that may influence a decision about one node. */

@@ -247,13 +247,18 @@ export function planStaging(observation: Observation, record: UpdateRecord, due:
   }
   const [first] = free.length > 0 ? free : due;
   const release = first?.to ?? record.target.buildHash;
-  if (transfers.length > 0 || free.some((task) => waited(observation, `last:stage:${task.to}:${task.nodeId}`) > 0)) {
+  if (transfers.length > 0 || free.some((task) => hasJustFailed(observation, task))) {
     const seen = `${due.length} remaining, ${transfers.length} in progress`;
     return waitFor(observation, 'staging', null, waitReason('staging', release.slice(0, 12)), seen, 0);
   }
   // The previous leader died before any other node had the release. It may return soon (P5).
   const reason = waitReason('source', release.slice(0, 12));
   return waitFor(observation, 'source', null, reason, 'no responding node has it', gateTimeoutMs);
+}
+
+function hasJustFailed(observation: Observation, { to, nodeId }: NodeTask): boolean {
+  const last = waited(observation, `last:stage:${to}:${nodeId}`);
+  return last > 0 && last < tryAgainMs;
 }
 
 /** Returns the nodes that report an intact copy of the release or were staged by this update, the leader first. */
@@ -289,8 +294,7 @@ function stageFrom(
 ): Step | null {
   const { nodeId, address, to } = task;
   const mark = `${to}:${nodeId}`;
-  const last = waited(observation, `last:stage:${mark}`);
-  if (last > 0 && last < tryAgainMs) return null;
+  if (hasJustFailed(observation, task)) return null;
   let attempt = 1;
   while (waited(observation, `try-${attempt}:${mark}`) > 0) attempt += 1;
   const patient = waited(observation, `first:stage:${mark}`) < patientMs;

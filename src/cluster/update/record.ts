@@ -5,7 +5,7 @@
  */
 import type { NodeRole } from '../../ports/membership.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/releases.ts';
-import type { InstanceState, Placement, ServiceSpec } from '../../ports/services.ts';
+import type { InstanceState, JobKind, JobStatus, Placement, ServiceSpec } from '../../ports/services.ts';
 import type { UpdateOptions } from './options.ts';
 
 export interface UpdateRecord {
@@ -63,7 +63,7 @@ export interface UpdateRecord {
 }
 
 export interface Deployment {
-  action: 'deploy' | 'rollback' | 'restart' | 'stop' | 'start' | 'remove';
+  action: 'deploy' | 'rollback' | 'restart' | 'stop' | 'start' | 'remove' | 'secrets';
   /** No release of the service had been committed before. */
   isFirst: boolean;
   hosts: Placement;
@@ -72,6 +72,8 @@ export interface Deployment {
   blocked?: true;
   /** The target was the service's release already. A failure never blocks it. */
   isCurrent?: true;
+  /** The target stands for the code that each host had at its adoption. A failure never blocks it either. */
+  isOriginal?: true;
   /** The settings of the target, and the longest times of the releases that it replaces. */
   settings?: ReleaseSettings;
   timingBefore?: ReleaseTiming;
@@ -81,12 +83,38 @@ export interface Deployment {
   later?: string[];
   /** Nodes whose tasks a revert dropped before they began. */
   untouched?: string[];
+  /** A job's host is recorded before it starts, and no other host ever starts it. */
+  jobs?: Partial<Record<JobKind, JobRecord>>;
+  /** The version whose `releaseCommand` has run. Returning to an older release does not undo it. */
+  migratedBy?: string;
+  /** The jobs that this deployment has to run. */
+  jobsDue?: JobKind[];
+  /** The offline hosts of the service, if an `afterCommand` is due. */
+  behind?: string[];
+  /** Present behind a load balancer. */
+  rotation?: RotationTiming;
+  /** The revision that the hosts get, and the one that a revert restores. Absent if the service never had secrets. */
+  secrets?: { revision: string; before: string };
+  /** For 'remove': the `data` directories stay on the hosts. */
+  keepData?: true;
+}
+
+export type RotationTiming = Required<Pick<ServiceSpec, 'drainMs' | 'settleMs'>>;
+
+export interface JobRecord extends JobStatus {
+  nodeId: string;
+  /** The size of the output in the deployment's events, in characters. */
+  shown?: number;
 }
 
 export type ReleaseTiming = Pick<ServiceSpec, 'readyMs' | 'soakMs' | 'stopMs'>;
 
 /** The part of a manifest that the leader needs. It has no command and no values of variables. */
-export type ReleaseSettings = ReleaseTiming & Pick<ServiceSpec, 'port' | 'atOnce' | 'requires'> & { sizeBytes: number };
+export type ReleaseSettings = ReleaseTiming &
+  Pick<ServiceSpec, 'port' | 'atOnce' | 'requires' | 'atOncePercent' | 'drainMs' | 'settleMs' | 'unit'> & {
+    sizeBytes: number;
+    jobs?: JobKind[];
+  };
 
 /** Whether an instance exists but does not serve. Changing it interrupts nothing. */
 export function isDown(state: InstanceState | 'offline' | undefined): boolean {
@@ -122,6 +150,8 @@ export interface NodeTask {
   failure: Failure | null;
   /** In a deployment: the state of the instance before this task changed it. */
   stateBefore?: InstanceState;
+  /** In a deployment with secrets: the revision that the host had committed. */
+  secretsBefore?: string;
 }
 
 /** Returns the node's latest task. A revert task follows the forward task. */
@@ -204,19 +234,29 @@ export type Step =
   | { kind: 'rehearse'; nodes: { nodeId: string; address: string }[]; release: string }
   | { kind: 'canaryPassed' }
   | { kind: 'moveRaftLeader'; from: string; to: string }
-  | { kind: 'drain'; nodeId: string; address: string }
-  | { kind: 'activate'; nodeId: string; address: string; release: string }
+  /** With `drainMs`, the instance of a service leaves the rotation. */
+  | { kind: 'drain'; nodeId: string; address: string; drainMs?: number }
+  /** With `lastResort`, the instance stays in rotation while it restarts. */
+  | { kind: 'activate'; nodeId: string; address: string; release: string; lastResort?: true }
   | { kind: 'trial'; nodeId: string; incarnation: string }
   /** With `done`, the node already runs the wanted release and has no trial, so only the record is written. */
   | { kind: 'commit'; nodeId: string; address: string; done?: true }
-  | { kind: 'rollback'; nodeId: string; address: string; failure: Failure }
+  /** With `drainMs`, the instance only leaves the rotation, and a later step rolls it back. */
+  | { kind: 'rollback'; nodeId: string; address: string; failure: Failure; drainMs?: number }
   | { kind: 'rolledBack'; nodeId: string; failure: Failure }
   | { kind: 'failed'; nodeId: string; failure: Failure }
   | { kind: 'handOver'; to: string }
   /** A deployment gives a `failure` here and in 'finish' if no task has stopped it. */
   | { kind: 'revert'; failure?: Failure }
   | { kind: 'finish'; outcome: Outcome; operatorMust: string | null; failure?: Failure }
+  | JobStep
   | { kind: 'await'; key: string; waiting: Waiting };
+
+/** Starts or stops a job of a deployment, or records what its host reports. */
+export type JobStep = { kind: 'job'; nodeId: string; job: JobKind } & (
+  | { does: 'start' | 'stop' }
+  | { does: 'record'; status: JobStatus }
+);
 
 export type StepKind = Step['kind'];
 
@@ -262,7 +302,8 @@ export const failureKinds = [
   'internal', // an internal error; the release is not to blame
   'unknown',
 ] as const;
-export type FailureKind = (typeof failureKinds)[number];
+/** Only deployments have jobs. */
+export type FailureKind = (typeof failureKinds)[number] | 'job';
 
 export interface Failure {
   nodeId: string;
@@ -298,6 +339,8 @@ export interface UpdateEvent {
   outcome?: Outcome;
   /** On the last event: the action required from an operator. */
   operatorMust?: string;
+  /** The progress of a job, with its new lines of output and the number of lines that were left out before them. */
+  job?: Omit<JobStatus, 'lineCount'> & { kind: JobKind; omitted: number };
 }
 
 /** An event before the journal adds its number, time and leader. */
@@ -346,6 +389,8 @@ export function describeStep(step: Step): string {
       return 'revert the nodes already updated';
     case 'finish':
       return `finish: ${step.outcome}`;
+    case 'job':
+      return `${step.does} ${step.job} on ${step.nodeId}`;
     case 'await':
       return step.waiting.what; // Waits are never logged as steps. People see `describeWait`.
   }

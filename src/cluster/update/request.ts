@@ -95,7 +95,12 @@ export type RefusalCode =
   | 'env-file'
   | 'not-created'
   | 'denied'
-  | 'stopped';
+  | 'stopped'
+  | 'unanswered'
+  | 'no-question'
+  | 'job-running'
+  | 'adopted'
+  | 'not-adopted';
 
 /** Everything that preflight checks. */
 export interface PreflightInput {

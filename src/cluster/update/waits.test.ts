@@ -83,7 +83,10 @@ describe('the reason for a wait', () => {
     evidence: [],
   };
   /** The texts that 0.1.0 and 0.4.0 write and compare. Never change them. */
-  const released: Record<Exclude<WaitCode, 'unknown' | 'host-hold'>, [WaitReason, string]> = {
+  const released: Record<
+    Exclude<WaitCode, 'unknown' | 'host-hold' | 'rotation-drain' | 'settle' | 'rotation' | 'job'>,
+    [WaitReason, string]
+  > = {
     'step-rollback': [
       stepWaitReason({ kind: 'rollback', ...n2, failure }),
       'roll back n2: no answer: $1\nn3 to answer',

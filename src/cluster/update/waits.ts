@@ -52,6 +52,11 @@ const waitTexts = {
   health: { what: '$1 to be healthy on $2' },
   stability: { what: '$1 to be stable on $2' },
   rollback: { what: '$1 to run its known-good release again' },
+  // Only in deployments.
+  'rotation-drain': { what: 'the load balancer to drain $1' },
+  settle: { what: '$1 to settle in the load balancer' },
+  rotation: { what: 'a host other than $1 to be in rotation' },
+  job: { what: '$1 to end on $2' },
   // Any other wait, such as one of a newer build.
   unknown: { what: '$1' },
 } as const satisfies Record<string, { what: string; shown?: string }>;
@@ -146,6 +151,8 @@ export const answerKeys: readonly string[] = ['answer', 'staging'];
 /** Starts the timer of a wait, unless it is already running. */
 export function noteAwait(since: Map<string, number>, key: string, nowMs: number): void {
   if (!since.has(key)) since.set(key, nowMs);
+  // A drain that is repeated after a lost activation does not count as time to become healthy.
+  if (key.startsWith('rotation-drain:')) since.delete(key.replace('rotation-drain:', 'health:'));
   if (!key.startsWith('host-hold:')) return;
   // The time that another disruption holds the host counts against no limit.
   const nodeId = key.slice('host-hold:'.length);

@@ -152,7 +152,7 @@ export async function removeUnderHold(deps: RemovalDeps, nodeId: string): Promis
 
 /** Deletes a removed node's keys from the store. Throws ClusterError 'unavailable'. */
 export async function forgetNode(store: Pick<Store, 'txn'>, nodeId: string): Promise<void> {
-  const known = [keys.node, keys.member, keys.audit, keys.probe, keys.writeGap];
+  const known = [keys.node, keys.member, keys.audit, keys.probe, keys.writeGap, keys.labelsOf, keys.hostKey];
   await store.txn(
     [],
     known.map((key) => ({ remove: key(nodeId) })),

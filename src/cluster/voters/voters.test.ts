@@ -77,6 +77,14 @@ describe('a voter change', () => {
     expect([held[keys.member('n3')], held[keys.byHand]]).toEqual([undefined, undefined]);
   });
 
+  it('leaves neither labels nor a pinned key for a later node of the same name', async () => {
+    const { deps, held } = group();
+    const owned = [keys.labelsOf('n3'), keys.hostKey('n3')];
+    for (const key of owned) held[key] = '{}';
+    await removeVoter(deps, 'n3');
+    expect(owned.filter((key) => key in held)).toEqual([]);
+  });
+
   it("restores the hold of the voter's trial if the removal is refused, and drops it otherwise (P1)", async () => {
     const ill = ['n1'];
     const { deps, held, hold } = group({ ill });

@@ -1,0 +1,81 @@
+/** The input of preflight, and the conclusions from it that the plan, its notes and its refusals share. Pure. */
+import type { NodeInfo } from '../../ports/membership.ts';
+import type { HostFacts, InstanceReport, JobKind, JobStatus, Placement } from '../../ports/services.ts';
+import type { QuarantineEntry } from '../journal/quarantine.ts';
+import type { SecretSet } from '../secrets/sets.ts';
+import type { UpdateRecord } from '../update/record.ts';
+import type { Refusal } from '../update/request.ts';
+import type { Scope } from './adopted.ts';
+import type { Definition, KnownRelease } from './definition.ts';
+import { summaryOf } from './deps.ts';
+import type { DeployRequest, PlannedHost } from './service-api.ts';
+
+/** Everything that the plan of a deployment depends on. gather.ts collects it. */
+export interface DeployInput {
+  request: DeployRequest;
+  /** The nodes that the leader brings up to date on its own, or null for a user's request. */
+  stragglers: ReadonlySet<string> | null;
+  self: string;
+  members: NodeInfo[];
+  /** null if the service does not exist. */
+  definition: Definition | null;
+  others: Definition[];
+  running: UpdateRecord | null;
+  target: KnownRelease;
+  hosts: Placement;
+  /** The secrets that the hosts get, or null if they keep what they have. */
+  secrets: SecretSet | null;
+  /** What its host now reports about the unanswered `releaseCommand`, if it responds. */
+  unansweredJob: JobStatus | null;
+  blocked: QuarantineEntry | null;
+  /** By nodeId. A node without a report counts as offline. */
+  reports: Map<string, InstanceReport>;
+  facts: Map<string, HostFacts>;
+  /** The nodes that have the target on disk. */
+  sources: string[];
+  /** The reasons why no plan can be made. The hosts were not asked if there is one. */
+  obstacles: Refusal[];
+}
+
+export const isUsersDeploy = ({ request, stragglers }: DeployInput): boolean =>
+  request.action === 'deploy' && stragglers === null;
+
+export const scopeOfInput = ({ definition, target, hosts, reports, request }: DeployInput): Scope => ({
+  definition,
+  target,
+  hosts,
+  adoptionOf: (node) => (reports.get(node.nodeId) ?? summaryOf(node, request.service))?.adopted,
+});
+
+/** Returns the buildHash that the target has on a host. Adopted code never leaves its host. */
+export function releaseFor({ target }: DeployInput, report: InstanceReport | undefined): string {
+  return (target.isOriginal === true ? report?.adopted?.original : undefined) ?? target.version.buildHash;
+}
+
+/** Whether the host has committed other secrets than it should have. */
+export function lacksSecrets({ secrets }: DeployInput, report: InstanceReport | undefined): boolean {
+  return secrets !== null && secrets.revision !== (report?.secrets?.committed ?? '');
+}
+
+/** Returns the answer, if the question was about the target. Another release has its own `releaseCommand`. */
+function answerFor({ request, definition, target }: DeployInput): 'done' | 'again' | undefined {
+  return definition?.unanswered?.release === target.version.buildHash ? request.options?.answer : undefined;
+}
+
+/** The current release has been migrated already. It only makes up for an `afterCommand` that has not succeeded. */
+export function jobsOf(input: DeployInput, order: PlannedHost[]): JobKind[] {
+  const { definition, target } = input;
+  if (!isUsersDeploy(input)) return [];
+  const isCurrent = definition?.current === target.version.buildHash;
+  return (target.settings.jobs ?? []).filter((kind) =>
+    kind === 'afterCommand'
+      ? !isCurrent || definition?.afterCommandDue === target.version.buildHash
+      : !isCurrent && answerFor(input) !== 'done' && order.some(({ does }) => does === 'change'),
+  );
+}
+
+/** Returns the version whose `releaseCommand` has run before this deployment, if that matters to it. */
+export function migratedByOf(input: DeployInput): string | undefined {
+  if (input.request.action === 'rollback') return input.target.migratedBy;
+  return isUsersDeploy(input) && answerFor(input) === 'done' ? input.target.version.version : undefined;
+}
