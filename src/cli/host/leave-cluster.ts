@@ -46,10 +46,13 @@ export async function statusUnlessRemoved(
  * @param status null if the cluster has removed the node, and so cannot stop its services any more
  */
 export function refuseRunningServices(
-  host: Pick<ServiceHost, 'names' | 'baseOf' | 'process'>,
+  host: Pick<ServiceHost, 'names' | 'baseOf' | 'process' | 'adoption'>,
   nodeId: string,
   status: Pick<ClusterStatus, 'nodes'> | null,
 ): void {
+  // Even a stopped one needs its releases for its next start.
+  const adopted = host.names().filter((name) => host.adoption?.(name));
+  refuseWithServices(nodeId, [], [], adopted);
   const runs = (name: string): boolean =>
     (host.process(name)?.state ?? 'stopped') !== 'stopped' || openTrialOf(host.baseOf(name)) !== null;
   const running = host.names().filter(runs);

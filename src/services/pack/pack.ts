@@ -129,17 +129,13 @@ async function packProject(project: string, options: PackOptions): Promise<Packe
   const cancel = removeOnTermination(temporary);
   const done = (): Promise<void> => rm(temporary, { recursive: true, force: true }).finally(cancel);
   const dir = join(temporary, 'release');
-  const add = (file: string, text: string): void => {
-    writeFileSync(join(dir, file), text, { flag: 'wx' });
-    chmodSync(join(dir, file), 0o444);
-  };
   try {
     const { data = [] } = manifest;
     const notes = checkDataDirectories(project, data);
     const output = options.outputFile === undefined ? [] : [relative(project, options.outputFile)];
     const { notes: copyNotes, secretNotes } = await copyProject(project, dir, [...data, ...output]);
     notes.push(...copyNotes, ...secretNotes);
-    if (manifestText !== undefined && findManifest(dir) === null) add(manifestName, manifestText);
+    if (manifestText !== undefined && findManifest(dir) === null) addFile(dir, manifestName, manifestText);
     for (const field of ['run', 'releaseCommand', 'afterCommand'] as const) {
       prepareProgram(dir, field, manifest[field] ?? []);
       if (manifest.env.PATH === undefined) notes.push(...notesOnPath(dir, field, manifest[field] ?? []));
@@ -157,17 +153,10 @@ async function packProject(project: string, options: PackOptions): Promise<Packe
     };
     // These links leave the temporary directory, so they come after every step that follows links.
     addDataDirectories(dir, spec);
-    mkdirSync(join(dir, metadataDir));
-    chmodSync(join(dir, metadataDir), 0o755);
-    add(specFile, `${JSON.stringify(spec)}\n`);
-    const tree = await hashRelease(dir, 'service');
-    const release = { buildHash: tree.hash, version: spec.version, gitCommit: await git('rev-parse', 'HEAD') };
-    add(serviceStampFile, `${JSON.stringify(serviceStamp(release, new Date().toISOString()))}\n`);
     return {
       dir,
-      version: checkServiceTree(spec.name, dir, tree),
+      ...(await stampService(dir, spec, await git('rev-parse', 'HEAD'))),
       spec,
-      sizeBytes: tree.totalBytes,
       notes,
       secretNotes,
       done,
@@ -176,6 +165,26 @@ async function packProject(project: string, options: PackOptions): Promise<Packe
     await done();
     throw thrown;
   }
+}
+
+function addFile(dir: string, file: string, text: string): void {
+  writeFileSync(join(dir, file), text, { flag: 'wx' });
+  chmodSync(join(dir, file), 0o444);
+}
+
+/** Adds the spec and the stamp to a copy of an application. Throws ClusterError 'release-invalid', or errno errors. */
+export async function stampService(
+  dir: string,
+  spec: ServiceSpec,
+  gitCommit: string,
+): Promise<Pick<PackedService, 'version' | 'sizeBytes'>> {
+  mkdirSync(join(dir, metadataDir));
+  chmodSync(join(dir, metadataDir), 0o755);
+  addFile(dir, specFile, `${JSON.stringify(spec)}\n`);
+  const tree = await hashRelease(dir, 'service');
+  const release = { buildHash: tree.hash, version: spec.version, gitCommit };
+  addFile(dir, serviceStampFile, `${JSON.stringify(serviceStamp(release, new Date().toISOString()))}\n`);
+  return { version: checkServiceTree(spec.name, dir, tree), sizeBytes: tree.totalBytes };
 }
 
 type Git = (...args: string[]) => Promise<string>;

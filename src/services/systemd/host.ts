@@ -214,7 +214,7 @@ function currentProcess(
   }
   if (latest?.state !== 'running') return latest;
   if (start?.incarnation !== latest.incarnation) {
-    const why = `systemd has not started it; see systemctl status ${serviceUnit(name)}`;
+    const why = `systemd has not started it; see systemctl status ${readEvent(events, 'unit') || serviceUnit(name)}`;
     return nowMs - latest.startedAtMs < startMs ? latest : { ...latest, state: 'exited', why };
   }
   if (start.exit === null) return latest;

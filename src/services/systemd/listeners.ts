@@ -5,7 +5,7 @@ import { listeningSockets } from '../sockets.ts';
 type Listener = Awaited<ReturnType<ServiceHost['listener']>>;
 
 /** The wildcard and loopback addresses, as /proc/net prints them on a little-endian host. */
-const reachedByChecks = /^(0+|(0{16}FFFF0000)?(\w{6}7F|0{8})|0{24}01000000)$/;
+export const reachedByChecks = /^(0+|(0{16}FFFF0000)?(\w{6}7F|0{8})|0{24}01000000)$/;
 
 /**
  * `uid` is the service's user, or null if it does not run. `net` is a directory like /proc/net. The socket of `heldPort`

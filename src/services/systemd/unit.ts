@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
 import { quietly, writeTextAtomic } from '../../base/files.ts';
 import { takeCommandLock } from '../../base/lock.ts';
+import { ClusterError } from '../../errors.ts';
 import { readSmall } from '../../host/managers/systemd/as-owner.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { createHostDisk, type RootLog, rootClock } from '../../host/managers/systemd/root-ports.ts';
@@ -15,7 +16,7 @@ import { envFacts } from '../env-file.ts';
 import type { ServiceGuardDeps, ServiceReleases, UnitFacts } from '../guard/deps.ts';
 import { readProcess } from '../guard/files.ts';
 import { openTrial } from '../guard/instance.ts';
-import { afterExit, beforeStart } from '../guard/start.ts';
+import { afterExit, beforeStart, type StartPlan } from '../guard/start.ts';
 import { writeCredential } from './credentials.ts';
 import { eventFile, formatPlan, readHeldPort, readUnitStart } from './events.ts';
 import { readJobOutput, settleJob, startJobUnit, stopJobUnit } from './jobs.ts';
@@ -35,10 +36,14 @@ import {
 export interface SystemdGuard extends ServiceGuardDeps {
   paths: ServicePaths;
   systemctl: Systemctl;
+  /** The unit that runs the service, and the one that runs its guard. */
+  units: { service: string; start: string };
+  /** For a unit that does not record its own starts and exits: records them now. */
+  follow?(): Promise<unknown>;
 }
 
-/** The start and stop timeouts of claudecluster-start@.service together. */
-const guardTimeoutMs = 11_000;
+/** The longest start and stop timeouts of a guard's unit together. */
+const guardTimeoutMs = 40_000;
 /** TimeoutStopSec of claudecluster-service@.service. */
 const templateStopMs = 30_000;
 /** A rollback before a start reads the journal, and must end within the guard's timeout. */
@@ -46,6 +51,11 @@ const journalTimeoutMs = 2_000;
 const noteBytesMax = 8_000;
 const fullBelowBytes = 1 << 20;
 const noStatus = { exitCode: null, signal: null };
+
+const tooSlow = (): Promise<never> =>
+  Promise.reject(new ClusterError('internal', 'a start must not wait for work on releases'));
+/** For a program that only follows starts and exits. */
+export const noReleaseWork: ServiceReleases = { verify: tooSlow, import: tooSlow, prune: tooSlow, removeAll: tooSlow };
 
 /** Throws errno errors if /run is not writable. */
 export function createSystemdGuard(
@@ -68,6 +78,7 @@ export function createSystemdGuard(
     bootId: readBootId(),
     clock: rootClock,
     systemctl: run,
+    units: { service: serviceUnit(service), start: startUnit(service) },
     unit: {
       restart: () => restart(guard),
       watch: async () => void (await run(['start', watchUnit(service)])),
@@ -108,16 +119,17 @@ const stateOf = async (guard: SystemdGuard, unit: string): Promise<string> =>
 
 /** An operator may have added a start limit. The command fails for a unit that is not loaded. */
 const clearStartLimit = (guard: SystemdGuard): Promise<string> =>
-  guard.systemctl(['reset-failed', serviceUnit(guard.service)]).catch(() => '');
+  guard.systemctl(['reset-failed', guard.units.service]).catch(() => '');
 
-async function restart(guard: SystemdGuard): Promise<void> {
-  const { service, clock, paths, disk } = guard;
+/** See `ServiceUnit.restart`. */
+export async function restart(guard: SystemdGuard): Promise<void> {
+  const { units, clock, paths, disk } = guard;
   // A restart would join a running guard, which may have read the state before our change.
   const until = clock.nowMs() + guardTimeoutMs;
-  while ((await stateOf(guard, startUnit(service))) === 'activating' && clock.nowMs() < until) await clock.sleep(50);
+  while ((await stateOf(guard, units.start)).endsWith('activating') && clock.nowMs() < until) await clock.sleep(50);
   await clearStartLimit(guard);
   quietly(() => writeTextAtomic(eventFile(paths.events, 'requested'), '', disk));
-  await guard.systemctl(['restart', '--no-block', serviceUnit(service)]);
+  await guard.systemctl(['restart', '--no-block', units.service]);
 }
 
 /** Keeps a late record of an exit from overwriting the next start. A stuck lock never prevents a start. */
@@ -133,7 +145,7 @@ export async function withProcessLock<T>({ paths, clock }: SystemdGuard, work: (
 }
 
 /** Records an exit. A start that systemd refused during a trial does not count, and is repeated. */
-async function refresh(guard: SystemdGuard): Promise<void> {
+export async function refresh(guard: SystemdGuard): Promise<void> {
   // Wait for a guard that is preparing a start. Joining its rollback would record the next process as evidence.
   const latest = await withProcessLock(guard, () => readProcess(guard));
   if (latest?.state !== 'running') return;
@@ -144,11 +156,10 @@ async function refresh(guard: SystemdGuard): Promise<void> {
     if (exit !== null) await withProcessLock(guard, () => afterExit(guard, exit));
     return;
   }
-  const { ActiveState: state, Job: job } = await showUnit(guard.systemctl, serviceUnit(guard.service), [
-    'ActiveState',
-    'Job',
-  ]);
-  if (job !== '' || !['failed', 'inactive'].includes(state) || readUnitStart(guard.paths.events) !== null) return;
+  const { ActiveState: state, Job: job } = await showUnit(guard.systemctl, guard.units.service, ['ActiveState', 'Job']);
+  if (job !== '' || !['failed', 'inactive'].includes(state)) return;
+  await guard.follow?.();
+  if (readUnitStart(guard.paths.events) !== null) return;
   // `systemctl stop` cancels a start that waits for its guard.
   const how = state === 'failed' ? 'never-ran' : 'by-hand';
   await withProcessLock(guard, () => afterExit(guard, { ...noStatus, how, incarnation }));
@@ -157,13 +168,30 @@ async function refresh(guard: SystemdGuard): Promise<void> {
 
 /** Runs before each start: records the last exit, runs the guard, and applies the settings of the selected release. */
 export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<void> {
-  const { paths, disk, service } = guard;
-  const last = readUnitStart(paths.events);
+  const { paths, service } = guard;
   // `systemctl start` runs the guard even if the service is running.
-  if (last?.exit === null) {
+  if (readUnitStart(paths.events)?.exit === null) {
     const { MainPID: pid } = await showUnit(guard.systemctl, serviceUnit(service), ['MainPID']);
     if (Number(pid) > 0) return;
   }
+  const plan = await planStart(guard, log, (next) => {
+    writeCredential(
+      guard,
+      'service',
+      next.run === null ? {} : { secrets: next.run.secrets, revision: readProcess(guard)?.secrets ?? '' },
+    );
+  });
+  await applySettings(guard, plan.run?.spec ?? null);
+}
+
+/** Records the last exit, runs the guard, and writes its plan. The old process has ended. */
+export async function planStart(
+  guard: SystemdGuard,
+  log: RootLog,
+  writeSecrets: (plan: StartPlan) => void,
+): Promise<StartPlan> {
+  const { paths, disk } = guard;
+  const last = readUnitStart(paths.events);
   const wasOnTrial = openTrial(guard.base) !== null;
   const plan = await withProcessLock(guard, () => {
     rmSync(eventFile(paths.events, 'plan'), { force: true });
@@ -171,11 +199,7 @@ export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<v
     const next = beforeStart(guard);
     for (const name of ['started', 'ended', 'requested'] as const)
       rmSync(eventFile(paths.events, name), { force: true });
-    writeCredential(
-      guard,
-      'service',
-      next.run === null ? {} : { secrets: next.run.secrets, revision: readProcess(guard)?.secrets ?? '' },
-    );
+    writeSecrets(next);
     writeTextAtomic(eventFile(paths.events, 'plan'), formatPlan(next), disk);
     return next;
   });
@@ -183,7 +207,7 @@ export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<v
   for (const note of [...plan.notes, outcome]) log(note, { release: plan.release });
   // The trial's crashes must not use up the start of the rollback target (P3).
   if (wasOnTrial && openTrial(guard.base) === null) await clearStartLimit(guard);
-  await applySettings(guard, plan.run?.spec ?? null);
+  return plan;
 }
 
 /** Sets the limits, holds or frees the port, and connects the data. `spec` is null if nothing runs. */

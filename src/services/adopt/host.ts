@@ -1,0 +1,54 @@
+/** The daemon's side of adopted units. It reads root's record, and asks the monitor for what only root can see. */
+import { monotonicMs } from '../../base/boot.ts';
+import { asClusterError } from '../../errors.ts';
+import { readAnswer } from '../../host/managers/systemd/helper-client.ts';
+import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import type { Adoption } from '../../ports/services.ts';
+import { readOrEmpty } from '../../trial/guard.ts';
+import { emptyRelease } from '../base.ts';
+import type { ServiceHost } from '../service-host.ts';
+import { callOnDemand } from '../systemd/on-demand.ts';
+import { servicePaths } from '../systemd/paths.ts';
+import type { MonitorRequest } from './monitor.ts';
+import { adoptedFiles, isAdopted, monitorBeat, monitorSocket, monitorUnit, readAdoption } from './record.ts';
+import { withUnitVariables } from './variables.ts';
+
+const answerMs = 10_000;
+/** Many rounds of the monitor. */
+const silentMs = 180_000;
+
+export function withAdoptedUnits(packaged: ServiceHost, host: HostPaths): ServiceHost {
+  const adopted = (name: string): boolean => isAdopted(packaged.baseOf(name));
+  const ask = async <T extends object>(request: MonitorRequest): Promise<T> =>
+    readAnswer<T>(await callOnDemand(monitorSocket(host), monitorUnit, request, answerMs));
+  return {
+    ...packaged,
+    adoption: (name) => (adopted(name) ? describeAdoption(host, name) : null),
+    listener: (service, port) => (adopted(service) ? ask({ service, port }) : packaged.listener(service, port)),
+    async facts(service, requires) {
+      const facts = await packaged.facts(service, requires);
+      if (facts.missing.length === 0 || !adopted(service)) return facts;
+      await ask({ service });
+      return withUnitVariables(servicePaths(host, service), facts);
+    },
+  };
+}
+
+function describeAdoption(host: HostPaths, name: string): Adoption | null {
+  const paths = servicePaths(host, name);
+  try {
+    const record = readAdoption(paths.base);
+    if (record === null) return null;
+    const { unit, code, user, asRoot, original } = record;
+    const beat = readOrEmpty(monitorBeat(host));
+    const bypassed =
+      beat && monotonicMs() - Number(beat) > silentMs
+        ? `nothing checks that ${unit} runs its release. Next: on that host, run systemctl restart ${monitorUnit}`
+        : readOrEmpty(adoptedFiles(paths).bypassed);
+    return { unit, code, user, asRoot, original, ...(bypassed && { bypassed }) };
+  } catch (thrown) {
+    // The cluster must not take it for a service of its own, which it could remove.
+    const unknown = { unit: 'unknown.service', code: '', user: '', asRoot: true, original: emptyRelease };
+    return { ...unknown, bypassed: asClusterError(thrown).message };
+  }
+}
