@@ -7,7 +7,10 @@ const commands: string[][] = [
   ['status'],
   ['update'],
   ...['deploy', 'rollback', 'logs', 'restart', 'stop', 'start'].map((command) => [command]),
-  ...['list', 'show', 'check', 'create', 'answer', 'remove'].map((subcommand) => ['services', subcommand]),
+  ...['list', 'show', 'check', 'create', 'answer', 'remove', 'adopt', 'release-to-host'].map((subcommand) => [
+    'services',
+    subcommand,
+  ]),
   ...['list', 'show', 'report', 'watch', 'pause', 'resume', 'abort', 'revert'].map((subcommand) => [
     'updates',
     subcommand,

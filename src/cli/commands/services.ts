@@ -10,6 +10,7 @@ import { packApplication } from '../../front/services/upload.ts';
 import { examples, optionsOf, type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { changeNamedService, changeService } from '../services/change.ts';
 import { answerHelp, type ChangeOptions, versionHelp, withChangeFlags, withRolloutFlags } from '../services/flags.ts';
+import { registerAdoption } from './adopt.ts';
 
 interface CheckOptions extends GlobalOptions {
   version?: string;
@@ -66,6 +67,7 @@ export const register: Register = ({ program, ctx, run }) => {
     .action((name: string, _: unknown, self) =>
       run(changeNamedService(ctx, 'remove', name, optionsOf<ChangeOptions>(self))),
     );
+  registerAdoption(services, { program, ctx, run });
 };
 
 async function print(ctx: Context, { json }: GlobalOptions, document: object, rows: Line[]): Promise<ExitCode> {
