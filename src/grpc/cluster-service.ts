@@ -4,6 +4,7 @@ import { checkHashPrefix } from '../base/build-hash.ts';
 import { withSignals } from '../base/signals.ts';
 import type { Control, ControlAction, StartRequest } from '../cluster/control/control-api.ts';
 import { parseUpdateOptions } from '../cluster/control/update-options.ts';
+import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import { notificationRequestSchema } from '../cluster/notifications/request.ts';
 import type { RequestedOptions } from '../cluster/update/options.ts';
 import { ClusterError } from '../errors.ts';
@@ -33,7 +34,7 @@ import {
   parseObject,
   parseRequest,
 } from './request-checks.ts';
-import { type NodeScope, needControl, needRecord, outOfScope } from './service-rights.ts';
+import { createNodeScope, needControl, needRecord, outOfScope } from './service-rights.ts';
 import { type NodeAddressLookup, tunnel } from './tunnel-service.ts';
 
 const actions: readonly ControlAction[] = ['pause', 'resume', 'abort', 'revert'];
@@ -124,8 +125,9 @@ export function createClusterService(
   logger: Logger,
   stopping: AbortSignal,
   addressOf: NodeAddressLookup,
-  scope: NodeScope,
+  services: ServiceControl,
 ): UntypedServiceImplementation {
+  const scope = createNodeScope(control, services);
   return {
     GetStatus: unary<StatusRequestMessage, DocumentMessage>(logger, async (_, caller) =>
       document(await control.status(), caller),
@@ -152,7 +154,7 @@ export function createClusterService(
       checkUpdateId(request.updateId);
       checkText('why', request.why, maxWhyLength);
       const action = actionOf(request.action);
-      await needControl(control, caller, request.updateId, action);
+      await needControl(control, services, caller, request.updateId, action);
       return document(
         await control.controlUpdate(request.updateId, action, recordedBy(caller, request.by), request.why),
       );

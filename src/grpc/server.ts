@@ -28,7 +28,6 @@ import {
 import type { NodeRights } from './node-rights.ts';
 import { agentServiceName, clusterServiceName, loadProto, type Proto, workerServiceName } from './proto.ts';
 import type { Revoked } from './revoked.ts';
-import { createNodeScope } from './service-rights.ts';
 import { addReflection, createHealthService, loadStandardProtos } from './standard-services.ts';
 import type { Tls } from './tls.ts';
 import type { NodeAddressLookup } from './tunnel-service.ts';
@@ -130,13 +129,7 @@ export async function createGrpcServer(deps: GrpcServerDeps): Promise<GrpcServer
   ]);
   server.addService(proto.agent, deps.agent);
   server.addService(proto.cluster, {
-    ...createClusterService(
-      deps.control,
-      deps.logger,
-      stopping.signal,
-      deps.addressOf,
-      createNodeScope(deps.control, deps.services),
-    ),
+    ...createClusterService(deps.control, deps.logger, stopping.signal, deps.addressOf, deps.services),
     ...createDeploymentHandlers(deps.services, deps.logger),
   });
   if (deps.workers) server.addService(proto.worker, deps.workers);

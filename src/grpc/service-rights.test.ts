@@ -16,7 +16,7 @@ import { type Channel, createChannel } from './channel.ts';
 import { fromStatus } from './errors.ts';
 import { type Identity, identityOfAltName } from './identity.ts';
 import { loadProto } from './proto.ts';
-import { createNodeScope, mayUseService } from './service-rights.ts';
+import { createNodeScope, mayUseService, needControl } from './service-rights.ts';
 
 const proto = loadProto();
 const methods = { ...proto.agent, ...proto.cluster, ...proto.worker } as unknown as Record<
@@ -170,6 +170,24 @@ it.each([
 ] as const)("%s sees %j of a job's output", async (who, lines) => {
   const { deployment } = JSON.parse(await call(who, 'GetUpdate', { updateId: own }));
   expect(deployment.jobs.releaseCommand).toMatchObject({ state: 'succeeded', lines });
+});
+
+it.each([
+  ['operator', true, 'allowed'],
+  ['deployer', false, 'allowed'],
+  ['deployer', true, 'denied'],
+  ['app-deployer', true, 'denied'],
+] as const)('an abort by role %s of an adopted service with asRoot %s is %s', async (role, asRoot, expected) => {
+  const adopted = { unit: 'shop.service', code: '/srv', user: 'www', asRoot, original: buildHash };
+  const show = async () => ({ ...detail, nodes: detail.nodes.map((node) => ({ ...node, adopted })) });
+  const caller = { clusterId: 'c1', role, name: 'ann', services: ['shop'] };
+  const checked = needControl({ getUpdate: async (id) => recordOf(id) }, { show }, caller, own, 'abort');
+  expect(
+    await checked.then(
+      () => 'allowed',
+      (error: ClusterError) => error.code,
+    ),
+  ).toBe(expected);
 });
 
 it('tunnels share one lookup, and an app-deployer loses the hosts of a removed service', async () => {

@@ -61,15 +61,27 @@ export function needAction(caller: Identity, { service, action, options }: Deplo
   });
 }
 
-/** An app-deployer only aborts what it could have started. So it cannot block a change of secrets, or end a pause. */
+/** Checks the right to pause, resume, abort or revert. */
 export async function needControl(
   control: Pick<Control, 'getUpdate'>,
+  services: Pick<ServiceControl, 'show'>,
   caller: Identity,
   id: string,
   action: ControlAction,
 ): Promise<void> {
-  if (caller.role !== 'app-deployer') return;
   needRecord(caller, id);
+  const service = serviceOfId(id);
+  if (service === null || caller.role === 'operator') return;
+  const asRoot = (await services.show(service)).nodes.find(({ adopted }) => adopted?.asRoot);
+  if (asRoot !== undefined) {
+    throw new ClusterError('denied', `${caller.role} ${caller.name} may not ${action} ${id}`, {
+      seen: `${service} runs as root on ${asRoot.nodeId}`,
+      wanted: 'role operator',
+      next: `as an operator, run \`claudecluster updates ${action} ${id}\``,
+    });
+  }
+  if (caller.role !== 'app-deployer') return;
+  // It only aborts what it could have started. So it cannot block a change of secrets, or end a pause.
   if (action === 'abort') {
     const { kind, deployment } = await control.getUpdate(id);
     if (kind === 'update' && deployment && actionRoles[deployment.action].includes(caller.role)) return;
