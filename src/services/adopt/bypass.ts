@@ -8,7 +8,7 @@ import { readUnitStart } from '../systemd/events.ts';
 import type { ServicePaths } from '../systemd/paths.ts';
 import { detectCode } from './find-code.ts';
 import { haveSameContent } from './host-files.ts';
-import { uidOf } from './processes.ts';
+import { accountOf } from './processes.ts';
 import { type AdoptionRecord, adoptedFiles, adoptedStartUnit, codeInUnit } from './record.ts';
 import { type UnitSettings, whyRoot, wordsOf } from './unit-settings.ts';
 import { entriesOf, viewOf } from './view.ts';
@@ -37,7 +37,7 @@ export function checkSettings(paths: ServicePaths, record: AdoptionRecord, unit:
   const code = detectCode(unit);
   if (code !== record.code && code !== record.detected)
     return { seen: `${record.unit} now starts ${code || 'other code'}, not its release at ${record.code}`, next: undo };
-  const root = record.asRoot ? '' : whyRoot(unit, uidOf(unit));
+  const root = record.asRoot ? '' : whyRoot(unit, accountOf(unit));
   if (root === '') return null;
   return {
     seen: `${record.unit} now gives releases root's rights: ${root}`,

@@ -6,7 +6,7 @@ import { isBuildHash } from '../../base/build-hash.ts';
 import { readTextOrNull, writeTextAtomic } from '../../base/files.ts';
 import { readInstalled } from '../../trial/trial-view.ts';
 import { afterExit, type ServiceExit } from '../guard/start.ts';
-import { eventFile, readEvent, readUnitStart } from '../systemd/events.ts';
+import { eventFile, readUnitStart } from '../systemd/events.ts';
 import { createJournal } from '../systemd/journal.ts';
 import { type SystemdGuard, withProcessLock } from '../systemd/unit.ts';
 import { adoptedFiles } from './record.ts';
@@ -50,7 +50,7 @@ export async function followUnit(guard: SystemdGuard, wasStopped = hadStopJob): 
 function recordStart(guard: SystemdGuard, invocation: string): void {
   const { paths, disk, base } = guard;
   const { seen, view } = adoptedFiles(paths);
-  let [incarnation, release] = readEvent(paths.events, 'plan').split(' ');
+  let [incarnation, release] = (readTextOrNull(eventFile(paths.events, 'plan')) ?? '').split(' ');
   if (!isBuildHash(release)) {
     // It started without the guard, so the process in the guard's record has ended.
     afterExit(guard, { how: 'by-hand', exitCode: null, signal: null });

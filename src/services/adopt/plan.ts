@@ -17,7 +17,7 @@ import { reachedByChecks } from '../systemd/listeners.ts';
 import { servicePaths } from '../systemd/paths.ts';
 import { detectCode, findCode, isSharedDirectory, realPath } from './find-code.ts';
 import { adoptedNames } from './monitor.ts';
-import { gidsOf, programWithCapabilities, socketsAround, uidOf, writtenFiles } from './processes.ts';
+import { accountOf, programWithCapabilities, socketsAround, writtenFiles } from './processes.ts';
 import { type AdoptionRecord, isPlainPath, isWithin, readAdoption } from './record.ts';
 import { type CodeEntry, pathsInside, type Scan, scanCode } from './scan.ts';
 import { isLive, parseSpanMs, readUnit, type UnitSettings, variablesOf, whyRoot, wordsOf } from './unit-settings.ts';
@@ -58,7 +58,7 @@ export async function planAdoption(
     .map((name) => ({ name, record: readAdoption(servicePaths(host, name).base) as AdoptionRecord }))
     .find(({ record }) => record.unit === unit.Id);
   const asRoot = options.asRoot === true || earlier?.record.asRoot === true;
-  const seen = asRoot ? '' : whyRoot(unit, uidOf(unit));
+  const seen = asRoot ? '' : whyRoot(unit, accountOf(unit));
   if (seen !== '') {
     const next = 'change the unit, or pass --as-root; then only operators can deploy this service';
     throw new ClusterError('refused', `${unit.Id} would run the code of a release as root`, { seen, next });
@@ -85,7 +85,7 @@ export async function planAdoption(
 async function readAdoptable(systemctl: Systemctl, given: string): Promise<UnitSettings> {
   const id = /\.(service|socket|timer|target|path|mount)$/.test(given) ? given : `${given}.service`;
   const next = '`systemctl list-units --type=service` lists the units';
-  if (!specPatterns.unit.test(id)) {
+  if (!specPatterns.unit.test(id) || id.endsWith('@.service')) {
     const wanted = 'a service unit such as shop.service or worker@1.service';
     throw new ClusterError('usage', 'invalid unit name', { seen: JSON.stringify(given.slice(0, 80)), wanted, next });
   }
@@ -162,7 +162,7 @@ function locateCode(host: HostPaths, unit: UnitSettings, given: string | undefin
   if (isOurs || isSharedDirectory(code.slice(root.length) || '/'))
     throw refuse(`${code} is not the code of one application`);
   if (!isWithin(root, code)) throw refuse(`${code} is outside its RootDirectory=`);
-  if (uidOf(unit) !== 0 && isWithin(code, programWithCapabilities(unit.MainPID)))
+  if (accountOf(unit).uid !== 0 && isWithin(code, programWithCapabilities(unit.MainPID)))
     throw refuse(
       'its program has file capabilities, which a release does not keep',
       'set AmbientCapabilities= in the unit instead',
@@ -187,8 +187,7 @@ function scanDirectory(unit: UnitSettings, code: string, { keep, asCode }: Adopt
     );
   return scanCode({
     code,
-    uid: uidOf(unit),
-    gids: gidsOf(unit),
+    ...accountOf(unit),
     written: inside([...writtenFiles(unit.ControlGroup), unit.PIDFile]),
     declared: inside(wordsOf(unit.ReadWritePaths)),
     envFiles: inside(unit.envFiles),

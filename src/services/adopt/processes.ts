@@ -1,10 +1,10 @@
 /** What the processes of a unit have open, and who they run as. It needs root. A process may end at any moment. */
-import { execFileSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { existsSync, lstatSync, opendirSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { quietly } from '../../base/files.ts';
 import { type ListeningSocket, listeningSockets } from '../sockets.ts';
-import { type UnitSettings, wordsOf } from './unit-settings.ts';
+import { type Account, type UnitSettings, wordsOf } from './unit-settings.ts';
 
 /** A server opens its ports and files before its connections, of which it may have many thousands. */
 const descriptorsMax = 2_000;
@@ -58,29 +58,29 @@ export function socketsAround(controlGroup: string): (ListeningSocket & { own: b
     .map((socket) => ({ ...socket, own: held.has(`socket:[${socket.inode}]`) }));
 }
 
-function idsOf(...args: string[]): number[] {
-  try {
-    return wordsOf(execFileSync('id', args, { encoding: 'utf8', timeout: 5_000, stdio: 'pipe' })).map(Number);
-  } catch {
-    return [];
-  }
+/** Returns '' if the name is unknown. */
+function lookUp(program: string, ...args: string[]): string {
+  const env = { PATH: '/usr/bin:/bin' };
+  const { stdout, error } = spawnSync(program, args, { env, encoding: 'utf8', timeout: 10_000 });
+  if (error !== undefined) throw error;
+  return stdout;
 }
 
-/** Returns null for a user that systemd allocates, or that does not exist. */
-export function uidOf({ User, DynamicUser }: UnitSettings): number | null {
-  if (User === '') return DynamicUser === 'yes' ? null : 0;
-  if (User === 'root') return 0;
-  return /^\d+$/.test(User) ? Number(User) : (idsOf('-u', '--', User)[0] ?? null);
-}
-
-/** The groups of the unit's user, and those that the unit adds. */
-export function gidsOf({ User, Group, SupplementaryGroups }: UnitSettings): number[] {
-  const gids = User === '' ? [] : idsOf('-G', '--', User);
-  for (const group of wordsOf(`${Group} ${SupplementaryGroups}`))
-    quietly(() =>
-      gids.push(Number(String(execFileSync('getent', ['group', group], { timeout: 5_000 })).split(':')[2])),
-    );
-  return gids;
+/** Throws errno errors if the user database does not answer. */
+export function accountOf({ User, DynamicUser, Group, SupplementaryGroups }: UnitSettings): Account {
+  if (['root', '0'].includes(User) || (User === '' && DynamicUser !== 'yes')) return { uid: 0, groups: [] };
+  const added = wordsOf(`${Group} ${SupplementaryGroups}`);
+  const ofUser = User === '' ? '' : lookUp('id', '--', User);
+  const ofUnit = added.length === 0 ? '' : lookUp('getent', 'group', '--', ...added);
+  const groups = [
+    ...[...ofUser.matchAll(/(?:groups=|,)(\d+)(?:\((.*?)\))?/g)].map(([, gid, name = '']) => ({
+      gid: Number(gid),
+      name,
+    })),
+    ...[...ofUnit.matchAll(/^(.*?):.*?:(\d+):/gm)].map(([, name = '', gid]) => ({ gid: Number(gid), name })),
+  ];
+  const uid = /^uid=(\d+)/.exec(ofUser)?.[1] ?? /^\d+$/.exec(User)?.[0];
+  return { uid: uid === undefined ? null : Number(uid), groups };
 }
 
 /** Returns the program of a process that got capabilities from that file, as with setcap, or ''. */

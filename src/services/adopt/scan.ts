@@ -8,13 +8,11 @@ import { findPrivateKey } from '../pack/secrets.ts';
 import { sourceFile } from './find-code.ts';
 import { kindOf } from './host-files.ts';
 import { isPlainPath, isWithin, type Kept } from './record.ts';
+import type { Account } from './unit-settings.ts';
 
-export interface ScanRequest {
+export interface ScanRequest extends Account {
   /** A real path. All other paths are relative to it. */
   code: string;
-  /** The unit's user. */
-  uid: number | null;
-  gids: number[];
   /** The files that the unit has open for writing, and its PID file. */
   written: string[];
   /** From ReadWritePaths=. */
@@ -47,8 +45,8 @@ const leftOut = ['.git', '__pycache__', metadataDir];
 const keptMax = 200;
 
 /** `bit` is 4 to read and 2 to write. */
-function may({ uid, gids }: ScanRequest, stats: Stats, bit: number): boolean {
-  const shift = stats.uid === uid ? 6 : gids.includes(stats.gid) ? 3 : 0;
+function may({ uid, groups }: ScanRequest, stats: Stats, bit: number): boolean {
+  const shift = stats.uid === uid ? 6 : groups.some(({ gid }) => gid === stats.gid) ? 3 : 0;
   return uid === 0 || ((stats.mode >> shift) & bit) !== 0;
 }
 

@@ -115,16 +115,22 @@ export function parseSpanMs(text: string): number {
   return parts.reduce((sum, part) => sum + part, 0) || Number.POSITIVE_INFINITY;
 }
 
+export interface Account {
+  /** null for a user that systemd allocates, or that does not exist. */
+  uid: number | null;
+  /** The user's own groups, and those that the unit adds. */
+  groups: { gid: number; name: string }[];
+}
+
 /** None of them leads to root. */
 const harmlessCapabilities = /^cap_(net_\w+|ipc_lock|sys_nice|sys_resource|wake_alarm|block_suspend)$/;
-const privilegedGroups = /^(0|root|sudo|disk|shadow|docker|lxd|incus-admin|claudecluster)$/;
+const privilegedGroups = /^(root|sudo|disk|shadow|docker|lxd|incus-admin|claudecluster)$/;
 
 /**
  * Returns why a release would have root's rights in this unit, or ''. Every command counts, because each one gets the
  * release's files and variables.
- * @param uid of the unit's user, or null if systemd allocates it
  */
-export function whyRoot(unit: UnitSettings, uid: number | null): string {
+export function whyRoot(unit: UnitSettings, { uid, groups }: Account): string {
   if (uid === 0) return unit.User === '' ? 'it has no User=' : `it has User=${unit.User}`;
   if (unit.User.startsWith('claudecluster')) return `User=${unit.User} can read the keys of this node`;
   const command = unit.commands.find(({ flags }) => flags.includes('privileged') || flags.includes('no-setuid'));
@@ -135,8 +141,8 @@ export function whyRoot(unit: UnitSettings, uid: number | null): string {
     return `with PermissionsStartOnly=, ${other.setting}=${other.path} runs as root`;
   const capability = wordsOf(unit.AmbientCapabilities).find((one) => !harmlessCapabilities.test(one));
   if (capability !== undefined) return `it has the capability ${capability.toUpperCase()}`;
-  const group = wordsOf(`${unit.Group} ${unit.SupplementaryGroups}`).find((one) => privilegedGroups.test(one));
-  return group === undefined ? '' : `it runs in the group ${group}`;
+  const group = groups.find(({ name }) => privilegedGroups.test(name));
+  return group === undefined ? '' : `its user is in the group ${group.name}`;
 }
 
 /** systemd obeys this deprecated setting, but does not show it. */
