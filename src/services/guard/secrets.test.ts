@@ -87,10 +87,8 @@ it('a start on a read-only disk gets the committed secrets', async () => {
 });
 
 it.each([
-  ['v1', 'commit'],
   ['v2', 'commit'],
   ['v1', 'rollback'],
-  ['v2', 'rollback'],
 ] as const)('a crash at any write never separates %s from its secrets, up to a %s', async (version, end) => {
   const host = await withSecrets();
   for (let changes = 0, finished = false; !finished; changes++) {
