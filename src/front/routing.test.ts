@@ -8,6 +8,7 @@ import { createFixture, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { jumpingClock } from '../../test/support/jumping-clock.ts';
 import { ClusterError } from '../errors.ts';
 import type { Role } from '../grpc/identity.ts';
+import type { SessionOwner } from '../members/client-requests.ts';
 import type { Transfer } from '../ports/transfer.ts';
 import { connectSession } from './connect.ts';
 import { fakeStatus } from './testing/documents.ts';
@@ -24,7 +25,10 @@ async function world() {
   onTestFinished(fixture.close);
   const advertised = await forwardPort();
   const leader = { nodeId: 'n1', address: advertised.address };
-  const control = { status: async () => fakeStatus() };
+  const control = {
+    status: async () => fakeStatus(),
+    openSession: async (_: unknown, { services }: SessionOwner) => ({ certificate: `for ${services}` }),
+  };
   const n1 = await fixture.serve({
     control,
     services: fakeServices({ start: async ({ by }) => fakeDeployment({ startedBy: by }) }),
@@ -101,4 +105,11 @@ it('neither a proxy nor a relay can substitute another node', async () => {
   await expect((await expecting('n1')).endpoints()).rejects.toThrow('the server is n2, not n1');
   const logs = (await expecting('n2')).serviceLogs({ ...leader, nodeId: 'n3' }, query);
   await expect(logs).rejects.toThrow('the server is n1, not n3');
+});
+
+it('an app-deployer renews its certificate without the right to read the status', async () => {
+  const { connect, voter } = await world();
+  const { control } = await connect({ addresses: [voter] });
+  const claimed = { role: 'operator', name: 'ci', fingerprint: '', services: ['blog'] };
+  expect(await control.openSession({ csr: 'x', renews: true }, claimed)).toEqual({ certificate: 'for shop' });
 });

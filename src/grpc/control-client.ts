@@ -106,7 +106,7 @@ export function createControlClient(options: ControlClientOptions): ControlClien
     method: MethodDefinition<{ json: string }, DocumentMessage>,
     request: object,
   ): Promise<Answer> => {
-    await status();
+    await endpoints();
     const question = { request: { json: JSON.stringify(request) }, timeoutMs: 3 * callTimeoutMs };
     return failover.askLeader({ method, ...question, read: (json) => JSON.parse(json) as Answer });
   };
