@@ -268,7 +268,11 @@ function afterFailure(before: Definition, record: UpdateRecord): Definition {
     else if (direction === 'back' && phase === 'rolled-back') attempts.set(nodeId, 1);
     if (before.stopped) missed.add(nodeId);
   }
-  return { ...before, attempts: [...attempts], missed: [...missed] };
+  const next = { ...before, attempts: [...attempts], missed: [...missed] };
+  // Without a revision, hosts keep the secrets that they have. That is right only for those that a recovery has lost.
+  if (deploymentOf(record).action === 'secrets' && !record.tasks.some(({ secretsBefore }) => secretsBefore))
+    next.secrets ??= { revision: '', generation: before.generation };
+  return next;
 }
 
 /** A failure of the release on a host is final. Other failures get a few more attempts. */

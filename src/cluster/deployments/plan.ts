@@ -17,6 +17,10 @@ const isOpen = ({ phase }: NodeTask): boolean => phase === 'pending' || phase ==
 
 /** Plans a further host while others are in flight (`atOnce`). */
 function planAnother(observation: Observation, record: UpdateRecord, task: NodeTask): Step {
+  const { jobs, jobsDue } = deploymentOf(record);
+  // A host also counts as in flight while its staging step returns, which is before the migration.
+  if (jobsDue?.includes('releaseCommand') && jobs?.releaseCommand?.state !== 'succeeded')
+    return waitForAnswer(observation);
   const comesFirst = (other: NodeTask): boolean =>
     other.phase === 'pending' ||
     (retires(task) && !retires(other) && (isOpen(other) || inFlightPhases.includes(other.phase)));
