@@ -60,3 +60,20 @@ describe('an aborted first change of secrets', () => {
     expect(secretsOn(world, 'h3').committed).toBe(revision);
   });
 });
+
+describe('a host that is left behind', () => {
+  it('completes the drain of its catch-up when the daemon of the other host goes away', async () => {
+    const spec = { drainMs: 4_000, hosts: { names: ['h2', 'h3'], roles: [] } };
+    const world = await runningShop(spec);
+    const late = world.host('h3');
+    late.online = false;
+    await world.deploy('2', spec);
+    late.online = true;
+    for (let step = 0; step < 200; step += 1) {
+      await world.clock.pass(100);
+      if (late.report('shop').rotation?.state === 'draining') world.host('h2').online = false;
+    }
+    expect(world.host('h2').online).toBe(false);
+    expect(late.stops.at(-1)?.forMs).toBeGreaterThanOrEqual(spec.drainMs);
+  });
+});

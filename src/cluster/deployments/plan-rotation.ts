@@ -28,7 +28,7 @@ function othersOf(observation: Observation, record: UpdateRecord, task: NodeTask
 
 /** Whether another host of the service does not respond. Its instance may well serve, because it needs no daemon. */
 function hasSilentHost(record: UpdateRecord, others: NodeObservation[]): boolean {
-  const hosts = new Set(record.tasks.map(({ nodeId }) => nodeId));
+  const hosts = new Set([...record.tasks.map(({ nodeId }) => nodeId), ...(deploymentOf(record).serving ?? [])]);
   return others.some((node) => !isResponding(node) && hosts.has(node.nodeId));
 }
 

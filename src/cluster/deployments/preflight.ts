@@ -19,7 +19,7 @@ import {
 import { refusal } from '../update/refusals.ts';
 import { manageable } from './adopted.ts';
 import { findRelease, refOf } from './definition.ts';
-import { hasInstance, isOnline } from './deps.ts';
+import { hasInstance, isOnline, summaryOf } from './deps.ts';
 import { type DeployInput, jobsOf, lacksSecrets, migratedByOf, releaseFor, scopeOfInput } from './input.ts';
 import { notesOf } from './notes.ts';
 import { refuseDeployment } from './refusals.ts';
@@ -30,6 +30,8 @@ import { allowsRevert, defaultTiming, limitsOf } from './tasks.ts';
 const typicalRestartMs = 2_000;
 /** The defaults if a load balancer asks for readiness. */
 const balanced: RotationTiming = { drainMs: 5_000, settleMs: 10_000 };
+/** Bounds `Deployment.serving`. */
+const maxServing = 8;
 
 export function preflight(input: DeployInput): DeployPlan {
   const { request, target, definition, stragglers } = input;
@@ -224,6 +226,7 @@ function optionalPartsOf(input: DeployInput, { action, jobs, rotation, order }: 
   const migratedBy = migratedByOf(input);
   if (migratedBy !== undefined) parts.migratedBy = migratedBy;
   if (rotation !== undefined) parts.rotation = rotation;
+  if (rotation !== undefined && input.stragglers !== null) parts.serving = servingBeside(input);
   if (jobs !== undefined) parts.jobsDue = jobs;
   if (jobs?.includes('afterCommand'))
     parts.behind = order.filter(({ does }) => does === 'later').map(({ nodeId }) => nodeId);
@@ -233,6 +236,13 @@ function optionalPartsOf(input: DeployInput, { action, jobs, rotation, order }: 
   if (input.target.isOriginal === true) parts.isOriginal = true;
   if (action === 'remove' && input.request.options?.keepData === true) parts.keepData = true;
   return parts;
+}
+
+function servingBeside({ members, stragglers, request }: DeployInput): string[] {
+  return members
+    .filter((node) => !stragglers?.has(node.nodeId) && summaryOf(node, request.service)?.state === 'healthy')
+    .slice(0, maxServing)
+    .map(({ nodeId }) => nodeId);
 }
 
 function optionsOf(

@@ -93,6 +93,8 @@ export interface Deployment {
   behind?: string[];
   /** Present behind a load balancer. */
   rotation?: RotationTiming;
+  /** In a catch-up behind a load balancer: a few hosts without a task that were healthy at the start. */
+  serving?: string[];
   /** The revision that the hosts get, and the one that a revert restores. Absent if the service never had secrets. */
   secrets?: { revision: string; before: string };
   /** For 'remove': the `data` directories stay on the hosts. */
