@@ -11,6 +11,8 @@ const mutant = (name: string, promise: string, ...changes: Change[]): Mutant => 
 });
 
 const planHost = 'cluster/deployments/plan-host.ts';
+const planRotation = 'cluster/deployments/plan-rotation.ts';
+const jobs = 'services/guard/jobs.ts';
 const commands = 'services/agent/commands.ts';
 
 export const serviceMutants: Mutant[] = [
@@ -46,6 +48,54 @@ export const serviceMutants: Mutant[] = [
   mutant('stragglers are not brought up to date', 'convergence', [
     'cluster/deployments/drift.ts',
     "catchUp('deploy', isBehind) ??",
+    '',
+  ]),
+  mutant('an instance stops before its drain has ended', 'drain', [planRotation, ' && rotation.forMs >= drainMs', '']),
+  mutant('the next host does not wait for the previous one to settle', 'settle', [
+    planRotation,
+    'fresh === undefined ||',
+    'true ||',
+  ]),
+  mutant(
+    'atOnce takes out the last host in rotation',
+    'minimum in rotation',
+    ['cluster/deployments/preflight.ts', 'Math.min(wanted, placed - 1)', 'wanted'],
+    ['cluster/deployments/plan.ts', ' || isLastInRotation(observation, record, task)', ''],
+  ),
+  mutant('the leader names no last resort', 'convergence', [
+    'cluster/deployments/last-resort.ts',
+    'await set(chosen, true);',
+    ';',
+  ]),
+  mutant('a repeated command starts a job again', 'job once', [
+    jobs,
+    'if (readNumbered(dirOf(deps.base), id) !== null) return;',
+    '',
+  ]),
+  mutant('an unknown result needs no answer', 'job once', [
+    'cluster/deployments/refusals.ts',
+    ', ...refuseUnanswered(input)',
+    '',
+  ]),
+  mutant('a job that a shutdown ends with code 0 has succeeded', 'job order', [
+    jobs,
+    "'by-hand') return { state: 'unknown'",
+    "'by-hand') return { state: 'succeeded'",
+  ]),
+  mutant('atOnce begins a host before the releaseCommand', 'job order', [
+    'cluster/deployments/plan.ts',
+    "jobsDue?.includes('releaseCommand') &&",
+    'false &&',
+  ]),
+  mutant('a change of labels retires the last host', 'last host', [
+    'cluster/deployments/drift.ts',
+    'othersServe && has(node)',
+    'has(node)',
+  ]),
+  mutant('the output of a job is not masked', 'no plain text', [jobs, 'maskedTail(deps, lines, keptLines)', 'lines']),
+  mutant('hosts with old secrets are not brought up to date', 'convergence', [
+    'cluster/deployments/drift.ts',
+    ' || lacksSecrets(node)',
     '',
   ]),
 ];

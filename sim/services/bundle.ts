@@ -39,15 +39,29 @@ ${head(`${name}Uncached`)}`,
   };
 }
 
+/** Evaluates an expression of src/services/secrets/ once for each key. X25519 would cost more than the rest of a seed. */
+function once(file: string, old: string, key: string): Replacement {
+  return { file: `src/services/secrets/${file}`, old, new: `((globalThis.simKeys ??= {})[${key}] ??= ${old})` };
+}
+
 /** A test compares the traces with and without these. */
 const shortcuts: Replacement[] = [
   ...quicker,
+  once('host-key.ts', "createKeyPair().privateKey.export({ format: 'pem', type: 'pkcs8' })", 'keyFile'),
+  once('host-key.ts', "keyPairOf(createPrivateKey(readTextOrNull(keyFile) ?? ''))", 'readTextOrNull(keyFile)'),
+  once('seal.ts', 'deriveKey(ephemeral, publicKey, context)', "'seal' + context"),
+  once('seal.ts', 'deriveKey(host, ephemeral, context)', "'open' + context"),
+  {
+    file: 'src/services/secrets/seal.ts',
+    old: 'ephemeral = createKeyPair()',
+    new: 'ephemeral = (wrapKey.pair ??= createKeyPair())',
+  },
   ofText('src/release/committed.ts', 'parseCommitted', 'text: string | null', 'Committed[]'),
   ofText('src/base/build-hash.ts', 'isBuildHash', 'value: unknown', 'value is string'),
   {
     file: 'src/services/agent/monitor.ts',
     old: 'JSON.stringify(before) !== JSON.stringify(summary)',
-    new: ['release', 'version', 'state', 'reason', 'port', 'onTrial']
+    new: ['release', 'version', 'state', 'reason', 'port', 'onTrial', 'secrets', 'lastResort']
       .map((field) => `before?.${field} !== summary.${field}`)
       .join(' || '),
   },

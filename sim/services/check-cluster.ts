@@ -3,17 +3,22 @@ import { keys } from '../../src/base/store-keys.ts';
 import type { UpdateEvent, UpdateRecord } from '../../src/cluster/update/record.ts';
 import { asClusterError } from '../../src/errors.ts';
 import type { InstanceCommand } from '../../src/ports/services.ts';
+import { emptyRelease } from '../../src/services/base.ts';
 import type { Trial } from '../../src/trial/trial-file.ts';
 import { readBack } from '../world/texts.ts';
-import type { ClusterChecker, Instance, World } from './types.ts';
+import { isWrongPassword } from './check-secrets.ts';
+import type { ClusterChecker, Instance, UserRequest, World } from './types.ts';
 
 const prefix = `${keys.root}/services/`;
+/** These commands only read or undo. */
+const allowedLate: InstanceCommand[] = ['hold', 'rollback', 'job', 'stopJob'];
 
 export class SimClusterChecker implements ClusterChecker {
   readonly suspects = new Set<string>();
   readonly forgiven = new Set<string>();
   readonly ended: UpdateRecord[] = [];
   readonly running = new Map<string, Omit<UpdateRecord, 'tasks'>>();
+  readonly requests = new Map<string, UserRequest>();
   private readonly world: World;
   /** The deployment that blocked each release. */
   private readonly blocked = new Map<string, string>();
@@ -24,6 +29,7 @@ export class SimClusterChecker implements ClusterChecker {
   constructor(world: World) {
     this.world = world;
     world.store.onPut = (key, value) => {
+      if (world.features.secrets) world.secrets.scan(key, readBack(value));
       if (!key.startsWith(prefix)) return;
       const end = key.indexOf('/', prefix.length);
       const service = key.slice(prefix.length, end);
@@ -34,12 +40,17 @@ export class SimClusterChecker implements ClusterChecker {
     };
   }
 
+  requestOf(id: string): UserRequest | undefined {
+    const record = [...this.running.values(), ...this.ended].find((one) => one.id === id);
+    return this.requests.get(record?.startedBy ?? '');
+  }
+
   isRunning(service: string, id: string): boolean {
     return this.running.get(service)?.id === id;
   }
 
   acceptedLate({ name }: Instance, command: InstanceCommand): void {
-    if (command !== 'hold' && command !== 'rollback')
+    if (!allowedLate.includes(command))
       this.world.violate('one deployment', `${name} accepts ${command} of a deployment that has ended`);
   }
 
@@ -49,11 +60,15 @@ export class SimClusterChecker implements ClusterChecker {
     if (code === 'internal' || code === 'usage') this.world.violate('internal', `${what}: ${message}`);
   }
 
-  trialBegins(instance: Instance, { id, release, updateId }: Trial): void {
+  trialBegins(instance: Instance, trial: Trial): void {
+    const { id, release, updateId } = trial;
     const { world } = this;
     const { name, service, app } = instance;
     const record = this.running.get(service);
     world.trace.line(`${name} puts ${world.label(release)} on trial`);
+    world.jobs.trialBegins(instance, trial);
+    if (release === emptyRelease && record?.kind === 'straggler' && record.deployment?.action === 'deploy')
+      this.requireOtherHost(instance);
     // A revert restores what the host ran before, even if another host has rejected that release.
     if ((this.blocked.get(release) ?? updateId) !== updateId && !this.forgiven.has(release) && !record?.revertBegun) {
       world.violate('P10', `${name} puts the blocked ${world.label(release)} on trial`);
@@ -73,6 +88,14 @@ export class SimClusterChecker implements ClusterChecker {
     if (isNew && this.interruptions.has(id)) this.mustBlock.add(updateId);
   }
 
+  private requireOtherHost({ world, name, service }: Instance): void {
+    world.count('scaled in');
+    if (
+      world.instancesOf(service).every(({ checker }) => (checker.trial?.release ?? checker.committed) === emptyRelease)
+    )
+      world.violate('last host', `the leader retires ${name}, although no other host has the service`);
+  }
+
   private write(record: UpdateRecord): void {
     const { service, id, epoch } = record;
     const before = this.running.get(service);
@@ -80,6 +103,9 @@ export class SimClusterChecker implements ClusterChecker {
       this.world.violate('one deployment', `${id} is written while ${before?.id ?? 'nothing'} runs`);
     if (epoch < (before?.epoch ?? 0)) this.world.violate('P6', `${id} returns to epoch ${epoch}`);
     this.running.set(service, record);
+    if (before !== undefined) return;
+    this.world.jobs.begins(record);
+    this.world.secrets.begins(record);
   }
 
   private block(service: string, release: string): void {
@@ -96,10 +122,15 @@ export class SimClusterChecker implements ClusterChecker {
     this.write(record);
     this.running.delete(service);
     this.ended.push(record);
+    world.jobs.ends(record);
+    world.secrets.ends(record);
     world.count(`${kind === 'straggler' ? kind : deployment?.action} ${outcome}`);
     if (tasks.some(({ failure }) => failure?.excused)) world.count('excused');
-    for (const { nodeId, phase, to } of new Map(tasks.map((task) => [task.nodeId, task])).values()) {
+    for (const { nodeId, phase, to, direction } of new Map(tasks.map((task) => [task.nodeId, task])).values()) {
       const { checker, name } = world.host(nodeId).instance(service);
+      const revision = deployment?.secrets?.[direction === 'forward' ? 'revision' : 'before'] ?? checker.revision;
+      if (phase === 'committed' && to !== emptyRelease && checker.revision !== revision)
+        world.violate('record', `${name} is recorded with secrets that it has not committed`);
       if (phase === 'committed' && checker.committed !== to)
         world.violate(
           'record',
@@ -114,13 +145,18 @@ export class SimClusterChecker implements ClusterChecker {
   }
 
   /** Without faults, a good release is committed even during an outage of the old one, and a bad one is blocked. */
-  private checkCalmOutcome({ id, outcome, target, tasks, failure }: UpdateRecord): void {
+  private checkCalmOutcome({ id, service, outcome, target, tasks, failure }: UpdateRecord): void {
     const { world } = this;
     const isGood = [
       target.buildHash,
       ...tasks.filter(({ direction }) => direction === 'forward').map(({ to }) => to),
     ].every((hash) => !world.releases.get(hash)?.flaw);
-    if (isGood && outcome !== 'committed')
+    const hasCause =
+      isWrongPassword(this.requestOf(id)?.password ?? world.secrets.committed(service)) ||
+      world.jobs.runs.some(
+        ({ updateId, kind, result }) => updateId === id && kind === 'releaseCommand' && result === 'failed',
+      );
+    if (isGood && !hasCause && outcome !== 'committed')
       world.violate('progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
     if (this.mustBlock.has(id) && (outcome === 'committed' || !this.blocked.has(target.buildHash))) {
       world.violate('P10', `${id} failed on a healthy host, but its release is not blocked`);

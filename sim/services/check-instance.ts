@@ -13,13 +13,14 @@ const hashingMs = 400;
 
 export class SimInstanceChecker implements InstanceChecker {
   committed = emptyRelease;
+  revision = '';
   trial: Trial | null = null;
   request: HostRequest | null = null;
   private readonly instance: Instance;
   private installed: string | null = null;
   private switchedAtMs = 0;
-  /** The committed release before a commit that a power cut may still undo. */
-  private beforeCommit: string | null = null;
+  /** The committed state before a commit that a power cut may still undo. */
+  private beforeCommit: { committed: string; revision: string } | null = null;
   private limits = { sinceMs: 0, starts: 0, wasHealthy: false };
   private checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };
   /** The daemon that ordered the restart in progress. Only a trial holds the host beyond the life of a daemon. */
@@ -32,13 +33,14 @@ export class SimInstanceChecker implements InstanceChecker {
   diskChanged(change: string, path: string): void {
     if (change === 'fsync') this.beforeCommit = null;
     if (change !== 'rename' && change !== 'unlink' && change !== 'rmdir') return;
-    if (change === 'unlink' && path.endsWith('/trial.json') && this.trial !== null) this.commit(this.trial);
+    const commits = path.endsWith(change === 'unlink' ? '/trial.json' : '/trial.committed.json');
+    if (commits && this.trial !== null) this.commit(this.trial);
     if (change === 'rmdir' || path.endsWith('/dist') || path.endsWith('trial.json') || path.endsWith('ending.json'))
       this.readDisk(false);
   }
 
   booted(): void {
-    if (this.beforeCommit !== null && this.trialOnDisk() !== null) this.committed = this.beforeCommit;
+    if (this.beforeCommit !== null && this.trialOnDisk() !== null) Object.assign(this, this.beforeCommit);
     this.request = null;
     this.limits.sinceMs = this.nowMs;
     this.readDisk(true);
@@ -52,6 +54,8 @@ export class SimInstanceChecker implements InstanceChecker {
 
   restartAsked(): void {
     const verb = this.request?.verb;
+    if (verb === 'activate' || verb === 'rollback' || verb === 'restart' || verb === 'stop')
+      this.instance.world.rotation.plannedStop(this.instance);
     if (verb !== 'restart' && verb !== 'stop' && verb !== 'start') return;
     this.requireFreeHost();
     this.restart = { by: this.instance.host.daemon, untilMs: this.instance.app === null ? 0 : Infinity };
@@ -62,10 +66,12 @@ export class SimInstanceChecker implements InstanceChecker {
     this.checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };
     if (this.restart?.untilMs === Infinity)
       this.restart.untilMs = app === null || app.listensAtMs === Infinity ? 0 : app.listensAtMs;
+    if (app !== null && !this.hasSecrets(this.trial?.secrets ?? this.revision))
+      this.violate('secrets', 'starts with secrets that are not installed');
     if (release === this.trial?.release) {
       if (++this.limits.starts > this.trial.bootsMax)
         this.violate('P3', `started ${this.limits.starts} times on trial`);
-      if (app?.flaw) world.checker.suspects.add(release);
+      if (app?.flaw && release !== this.committed) world.checker.suspects.add(release);
     } else if (release !== this.committed) {
       this.violate('P2', `starts ${world.label(release)}, which is neither committed nor on trial`);
     }
@@ -75,6 +81,8 @@ export class SimInstanceChecker implements InstanceChecker {
     const { checks, nowMs } = this;
     const { app, world, service } = this.instance;
     if (app === null || app.release.hash !== this.trial?.release) return;
+    // In a trial of secrets alone, the old process has the same release.
+    if (this.limits.starts === 0 && app.stopping === 'requested') return;
     if (!passed) {
       // A host cannot tell a database outage from a bad release.
       if (world.outages.has(service)) world.checker.suspects.add(app.release.hash);
@@ -111,6 +119,11 @@ export class SimInstanceChecker implements InstanceChecker {
     return this.instance.world.sched.now();
   }
 
+  private hasSecrets(revision: string): boolean {
+    const { app, world } = this.instance;
+    return app?.password === world.secrets.passwordOf(revision);
+  }
+
   private violate(promise: string, text: string): void {
     this.instance.world.violate(promise, `${this.instance.name} ${text}`);
   }
@@ -122,12 +135,14 @@ export class SimInstanceChecker implements InstanceChecker {
       this.violate('one disruption', `is disrupted together with ${other?.service ?? 'claudecluster'}`);
   }
 
-  private commit({ release }: Trial): void {
+  private commit({ release, secrets = this.revision }: Trial): void {
     const { app, world, name } = this.instance;
     world.trace.line(`${name} commits ${world.label(release)}`);
     if ((app?.release.hash ?? emptyRelease) !== release) this.violate('P4', 'commits a release that is not running');
     if (app !== null && this.nowMs > this.checks.provedUntilMs) this.violate('P4', 'commits without a whole soak');
-    this.beforeCommit = this.committed;
+    if (app !== null && !this.hasSecrets(secrets)) this.violate('P4', 'commits secrets that are not in use');
+    this.beforeCommit = { committed: this.committed, revision: this.revision };
+    this.revision = secrets;
     this.committed = release;
     this.trial = null;
   }
@@ -144,6 +159,7 @@ export class SimInstanceChecker implements InstanceChecker {
     const installed = globalThis.simReadLink(`${instance.base}/dist`)?.slice('releases/'.length) ?? null;
     if (installed !== this.installed) this.switchedAtMs = this.nowMs;
     this.installed = installed;
+    if (installed === null) this.revision = '';
     if (installed === null ? this.committed !== emptyRelease : !instance.has(installed))
       this.violate('P2', 'has no complete release at dist');
     const onDisk = this.trialOnDisk();
@@ -155,6 +171,7 @@ export class SimInstanceChecker implements InstanceChecker {
     if (before !== null) world.checker.rolledBack(instance, before);
     if (this.trial === null) return;
     this.limits = { sinceMs: this.nowMs, starts: 0, wasHealthy: false };
+    this.checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };
     this.requireFreeHost();
     world.checker.trialBegins(instance, this.trial);
   }

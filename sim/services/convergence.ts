@@ -2,6 +2,7 @@
 import { type Definition, maxAttempts } from '../../src/cluster/deployments/definition.ts';
 import { emptyRelease } from '../../src/services/base.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
+import { isWrongPassword } from './check-secrets.ts';
 import type { Instance, World } from './types.ts';
 
 /** Returns the first thing that is not at rest, or ''. */
@@ -15,13 +16,15 @@ export function findUnsettled(world: World): string {
     }
     if (host.daemon?.node.heldBy() !== null) return `${host.id} is still held`;
   }
-  return '';
+  return world.services.map((service) => world.rotation.findUnsettled(service)).find(Boolean) ?? '';
 }
 
 function findDrift(instance: Instance, definition: Definition | null): string {
   const { world, host, service, app, checker } = instance;
   if (checker.trial !== null) return 'is on trial';
   if (app !== null && app.release.hash !== checker.committed) return 'runs a release that is not installed';
+  if (app !== null && app.password !== world.secrets.passwordOf(checker.revision))
+    return 'runs with secrets that are not installed';
   if (definition === null) return checker.committed === emptyRelease ? '' : 'runs without a definition';
   const records = world.checker.ended.filter((one) => one.service === service);
   const decided = records.findLast(({ kind, outcome }) => kind === 'update' && outcome === 'committed');
@@ -38,11 +41,14 @@ function findDrift(instance: Instance, definition: Definition | null): string {
   // A `stop` that did not complete is never undone.
   if (app === null && failed.some(({ deployment }) => deployment?.action === 'stop')) return '';
 
-  const isFlawed = Boolean(world.releases.get(current)?.flaw);
-  const isPlaced = matchesPlacement(definition.hosts, { nodeId: host.id, role: host.role });
+  const password = world.secrets.committed(service);
+  const isFlawed = Boolean(world.releases.get(current)?.flaw) || isWrongPassword(password);
+  const isPlaced = matchesPlacement(definition.hosts, host.asMember());
+  const hasNoHost = !world.hosts.some((one) => matchesPlacement(definition.hosts, one.asMember()));
   // A host retires only when the others serve.
-  if (!isPlaced && current !== emptyRelease && (isFlawed || leftAlone.length > 0)) return '';
+  if (!isPlaced && current !== emptyRelease && (isFlawed || hasNoHost || leftAlone.length > 0)) return '';
   const wanted = isPlaced ? current : emptyRelease;
   if (checker.committed !== wanted) return `has ${world.label(checker.committed)} instead of ${world.label(wanted)}`;
+  if (app !== null && app.password !== password) return 'does not have the committed secrets';
   return wanted === emptyRelease || isFlawed || instance.illness() === '' ? '' : 'does not serve';
 }

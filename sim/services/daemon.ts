@@ -10,13 +10,14 @@ import type { NodeInfo } from '../../src/ports/membership.ts';
 import type { InstanceSummary, ServiceAgent } from '../../src/ports/services.ts';
 import type { ProbeRequest } from '../../src/services/agent/checks.ts';
 import { createServiceNode, type ServiceNode, type ServiceNodeDeps } from '../../src/services/agent/node.ts';
-import { readProcess } from '../../src/services/guard/files.ts';
-import type { ServiceHost } from '../../src/services/service-host.ts';
+import { createRotationFiles } from '../../src/services/readiness/files.ts';
 import { unavailable } from '../world/network.ts';
 import { clockOf } from '../world/ports.ts';
 import { isInternalErrorLog } from '../world/product-messages.ts';
 import type { Proc } from '../world/scheduler.ts';
-import { type Daemon, type Host, required, type World } from './types.ts';
+import { rotationPathsOf } from './balancer.ts';
+import { instanceAt, serviceHostOf } from './service-host.ts';
+import type { Daemon, Host, World } from './types.ts';
 
 const leaseMs = 3_000;
 
@@ -63,7 +64,8 @@ export class SimDaemon implements Daemon {
       base: `/${id}`,
       own: `/${id}`,
       bootId: host.bootId,
-      host: this.serviceHost(),
+      host: serviceHostOf(host, this.proc),
+      rotationFiles: world.features.balancer === null ? undefined : createRotationFiles(rotationPathsOf(host)),
       releases: this.transfers(),
       probe: (request) => this.probe(request),
       draining: () => host.ownUpdate === 'drain',
@@ -164,7 +166,7 @@ export class SimDaemon implements Daemon {
   }
 
   private async probe({ port, timeoutMs }: ProbeRequest): Promise<string> {
-    const instance = required(this.host.instances[port - 3_000], 'such port');
+    const instance = instanceAt(this.host, port);
     const illness = instance.illness();
     instance.checker.probed(illness === '');
     if (illness !== 'no response') return illness;
@@ -172,31 +174,6 @@ export class SimDaemon implements Daemon {
     const { app } = instance;
     for (let ms = 0; ms < timeoutMs && instance.app === app; ms += 250) await this.clock.sleep(250);
     return illness;
-  }
-
-  private serviceHost(): ServiceHost {
-    const { host, proc } = this;
-    const baseOf = (name: string): string => host.instance(name).base;
-    const runDirOf = (name: string): string => host.instance(name).runDir;
-    const notSimulated = (): Promise<never> => Promise.reject(new Error('not simulated'));
-    return {
-      baseOf,
-      runDirOf,
-      inboxOf: baseOf,
-      names: () => host.instances.filter((one) => one.exists()).map(({ service }) => service),
-      request: (name, request) => host.instance(name).request(proc, request),
-      process: (name) => readProcess({ base: baseOf(name), runDir: runDirOf(name), bootId: host.bootId }),
-      note(name, note) {
-        host.instance(name).note = note;
-      },
-      listener: async (name) => ({ owner: host.instance(name).portOwner(), ownPorts: [] }),
-      async facts(name) {
-        const { missing, envFile, envProblem, diskFull } = host.instance(name).facts();
-        return { missing, envFile, envProblem, assignsPorts: false, diskAvailableBytes: diskFull ? 0 : 1e10 };
-      },
-      execCheck: notSimulated,
-      logs: notSimulated,
-    };
   }
 
   private transfers(): ServiceNodeDeps['releases'] {
@@ -221,13 +198,15 @@ export class SimDaemon implements Daemon {
 }
 
 function loggerOf(world: World, proc: Proc): Logger {
+  const info = (fields: object, message: string): void => world.secrets.scan('the log', [fields, message]);
   const warn = (fields: object, message: string): void => {
     if (proc.dead) return;
     const { err, refusals } = fields as { err?: { code: string; message: string }; refusals?: { seen: string }[] };
     const text = `${proc.name}: ${message} ${err?.message ?? refusals?.[0]?.seen ?? ''}`;
     world.trace.line(text);
+    info(fields, message);
     if (isInternalErrorLog(message) || err?.code === 'internal') world.violate('internal', text);
   };
-  const logger: Logger = { debug() {}, info() {}, warn, error: warn, child: () => logger };
+  const logger: Logger = { debug() {}, info, warn, error: warn, child: () => logger };
   return logger;
 }

@@ -1,6 +1,6 @@
 /** Up to two faults for each seed, each aimed at a moment of a deployment. Every fault ends. */
 import { existsSync, unlinkSync, writeFileSync } from '../world/fs-shim.ts';
-import type { Host, Instance, Moment, World } from './types.ts';
+import { type Host, type Instance, type Moment, required, type World } from './types.ts';
 
 /** Begins a fault of `ms`, and returns what ends it, if anything must. */
 type Fault = (instance: Instance, ms: number) => (() => void) | undefined;
@@ -92,7 +92,7 @@ const faults: Record<string, Fault> = {
 };
 
 const frequent = ['power cut between writes', 'late call'];
-const choices = Object.entries(faults).flatMap((one) => (frequent.includes(one[0]) ? [one, one] : [one]));
+const choices = Object.keys(faults).flatMap((one) => (frequent.includes(one) ? [one, one] : [one]));
 const aims: Moment[][] = [
   ['inspect', 'stage', 'hold'],
   ['hold'],
@@ -103,16 +103,48 @@ const aims: Moment[][] = [
   ['commit', 'rollback', 'remove'],
 ];
 
+/** The moments that only a feature has, each with the faults that matter most there. */
+function featureAims({ features }: World): [Moment[], string[]][] {
+  const found: [Moment[], string[]][] = [];
+  if (features.balancer !== null)
+    found.push([
+      ['draining', 'lastResort'],
+      ['leader killed', 'daemon stopped', 'outage'],
+    ]);
+  if (features.jobs)
+    found.push(
+      [['startJob'], ['late call', 'leader killed', 'power cut between writes']],
+      [['job runs'], ['power cut', 'reboot']],
+    );
+  if (features.secrets)
+    found.push([
+      ['storeSecrets', 'shareSecrets', 'commit'],
+      ['power cut between writes', 'partition'],
+    ]);
+  return found;
+}
+
+function pickFault(world: World): { name: string; aim: Moment[]; skips: number } {
+  const { random, hosts } = world;
+  const special = featureAims(world);
+  const name = random.pick(choices);
+  if (special.length === 0 || random.chance(0.5))
+    return { name, aim: random.pick(aims), skips: random.chance(0.5) ? 0 : random.int(0, hosts.length - 1) };
+  const [aim, names] = random.pick(special);
+  return { name: random.chance(0.6) ? random.pick(names) : name, aim, skips: Number(random.chance(0.25)) };
+}
+
 export function planFaults(world: World): void {
   const { random, hosts } = world;
   for (let left = random.pick([0, 1, 1, 1, 2, 2, 2]); left > 0; left -= 1) {
-    const [name, begin] = random.pick(choices);
-    const aim = random.pick(aims);
-    let skipped = random.chance(0.5) ? 0 : random.int(0, hosts.length - 1);
+    const { name, aim, skips } = pickFault(world);
+    const begin = required(faults[name], name);
+    let skipped = skips;
     // A few faults outlast the deadlines of the trial and of the leader.
     const ms = random.chance(0.04) ? random.int(20_000, 75_000) : random.int(100, 5_000);
     const hit = (instance: Instance): void => {
       world.isCalm = false;
+      world.hadFault = true;
       world.count(`fault: ${name}`);
       world.trace.line(`fault: ${name} at ${instance.name} for ${ms} ms`);
       const end = begin(instance, ms);

@@ -1,7 +1,10 @@
 /** One machine: its boots, its disks and its processes. */
+
+import { keys } from '../../src/base/store-keys.ts';
 import type { NodeRole } from '../../src/ports/membership.ts';
 import type { SimDisk } from '../world/disk.ts';
 import { endProc, newProc, type Proc } from '../world/scheduler.ts';
+import { startAsking } from './balancer.ts';
 import { SimDaemon } from './daemon.ts';
 import { SimInstance } from './instance.ts';
 import { type Daemon, type Host, type Instance, required, type World } from './types.ts';
@@ -28,6 +31,7 @@ export class SimHost implements Host {
     this.role = role;
     this.instances = world.services.map((service) => new SimInstance(this, service));
     this.disks = [world.mount(id, this), ...this.instances.map(({ disk }) => disk)];
+    world.mount(`${id}.run`, this);
   }
 
   instance(service: string): Instance {
@@ -35,6 +39,11 @@ export class SimHost implements Host {
       this.instances.find((one) => one.service === service),
       service,
     );
+  }
+
+  asMember(): ReturnType<Host['asMember']> {
+    const { id, role, world } = this;
+    return { nodeId: id, role, labels: JSON.parse(world.store.get(keys.labelsOf(id))?.value ?? '{}') };
   }
 
   spawn(name: string): Proc {
@@ -49,6 +58,7 @@ export class SimHost implements Host {
     this.bootId = `boot-${this.bootedAtMs}`;
     this.procs.clear();
     for (const instance of this.instances) instance.boot();
+    if (this.world.features.balancer !== null) startAsking(this);
   }
 
   startDaemon(): void {

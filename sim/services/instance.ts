@@ -4,6 +4,7 @@ import { ClusterError } from '../../src/errors.ts';
 import { noteCommitted } from '../../src/release/committed.ts';
 import { createServiceBase } from '../../src/services/base.ts';
 import type { ServiceGuardDeps, UnitFacts } from '../../src/services/guard/deps.ts';
+import { afterJob } from '../../src/services/guard/jobs.ts';
 import { applyRequest } from '../../src/services/guard/requests.ts';
 import { afterExit, beforeStart, type ServiceExit } from '../../src/services/guard/start.ts';
 import { watchTrial } from '../../src/services/guard/watch.ts';
@@ -13,6 +14,8 @@ import { removeDir } from '../world/fs-shim.ts';
 import { clockOf } from '../world/ports.ts';
 import { type Event, nobody, type Proc } from '../world/scheduler.ts';
 import { SimInstanceChecker } from './check-instance.ts';
+import { isWrongPassword } from './check-secrets.ts';
+import { SimJobRunner } from './jobs.ts';
 import type { Release } from './releases.ts';
 import { type App, type Host, type Instance, type InstanceChecker, required, type World } from './types.ts';
 
@@ -35,6 +38,7 @@ export class SimInstance implements Instance {
   private readonly tmpfs: SimDisk;
   private proc: Proc = nobody;
   private deps: ServiceGuardDeps | undefined;
+  private jobs: SimJobRunner | undefined;
   /** The next start or exit. */
   private next: Event | null = null;
   private backoffMs = 250;
@@ -72,7 +76,8 @@ export class SimInstance implements Instance {
 
   boot(): void {
     this.proc = this.host.spawn(this.name);
-    this.deps = this.guardDeps(this.proc);
+    this.jobs = new SimJobRunner(this, this.proc, (id, exit) => afterJob(this.guard, id, exit));
+    this.deps = this.guardDeps(this.proc, this.jobs);
     this.tmpfs.root.entries.clear();
     this.tmpfs.version += 1;
     this.queue = this.watching = Promise.resolve();
@@ -88,17 +93,23 @@ export class SimInstance implements Instance {
   shutDown(isOrderly: boolean): void {
     if (isOrderly) this.checker.touchedByHand();
     if (isOrderly && this.app !== null) this.world.sched.as(this.proc, () => this.exit('by-hand'));
+    if (isOrderly) this.world.sched.as(this.proc, () => this.jobs?.shutDown());
     this.app = null;
+    if (this.world.features.balancer !== null) this.world.rotation.heard(this, 'out');
   }
 
   request(caller: Proc, request: HostRequest): Promise<void> {
+    return this.enqueue(caller, () => this.apply(request));
+  }
+
+  enqueue<T>(caller: Proc, work: (guard: ServiceGuardDeps) => Promise<T>): Promise<T> {
     const { sched } = this.world;
     return new Promise((resolve, reject) => {
       sched.after(this.proc, 1, () => {
         this.queue = this.queue
-          .then(() => this.apply(request))
+          .then(() => work(this.guard))
           .then(
-            () => sched.after(caller, 1, resolve),
+            (result) => sched.after(caller, 1, () => resolve(result)),
             (thrown) => sched.after(caller, 1, () => reject(thrown)),
           );
       });
@@ -183,20 +194,22 @@ export class SimInstance implements Instance {
     const plan = beforeStart(this.guard);
     if (this.proc.dead) return;
     world.trace.line(`${this.name} starts ${plan.run === null ? 'nothing' : world.label(plan.release)} ${plan.notes}`);
-    if (plan.run !== null) this.launch(world.release(plan.release));
+    if (plan.run !== null) this.launch(world.release(plan.release), plan.run.secrets.PASSWORD);
     this.checker.started(plan.release);
     if (this.checker.trial !== null) world.reach('start', this);
   }
 
-  private launch(release: Release): void {
+  private launch(release: Release, password: string | undefined): void {
     const { random, sched } = this.world;
-    const flaw = (release.onlyOn ?? this.host.id) === this.host.id ? release.flaw : null;
+    const ownFlaw = (release.onlyOn ?? this.host.id) === this.host.id ? release.flaw : null;
+    const flaw = isWrongPassword(password) ? random.pick(['crashes', 'never listens'] as const) : ownFlaw;
     const crashes = flaw === 'crashes' || this.portWanted;
     const startMs = sched.now() === 0 ? 0 : random.pick([5, 20, 50, 100, 100, 700]);
     const lifeMs = startMs + random.int(100, release.spec.soakMs + 700);
     const listensAtMs = crashes || flaw === 'never listens' ? Infinity : sched.now() + startMs;
     const failsAtMs = flaw === 'healthy, then failing' ? sched.now() + lifeMs : Infinity;
-    this.app = { release, flaw, listensAtMs, failsAtMs, stopping: null };
+    this.app = { release, flaw, password, listensAtMs, failsAtMs, stopping: null };
+    if (password !== undefined) this.output.set(release.hash, [`connecting with ${password}`]);
     if (this.portWanted && flaw !== 'crashes') this.output.set(release.hash, ['address already in use']);
     if (!crashes && flaw !== 'healthy, then dead') return;
     this.schedule(crashes ? startMs : lifeMs, () => {
@@ -213,7 +226,7 @@ export class SimInstance implements Instance {
     );
   }
 
-  private guardDeps(proc: Proc): ServiceGuardDeps {
+  private guardDeps(proc: Proc, jobs: SimJobRunner): ServiceGuardDeps {
     const { world, host, service, base, runDir } = this;
     return {
       service,
@@ -222,7 +235,9 @@ export class SimInstance implements Instance {
       disk,
       bootId: host.bootId,
       clock: clockOf(world, host, proc),
+      keyFile: `/${host.id}/secrets/host.key`,
       unit: {
+        jobs,
         restart: async () => {
           if (proc.dead) return;
           this.stoppedByHand = false;

@@ -1,6 +1,6 @@
 /** The releases of simulated applications. Their files are real enough for the guard, but nothing hashes them. */
 import { createHash } from 'node:crypto';
-import type { ServiceRelease, ServiceSpec } from '../../src/ports/services.ts';
+import type { JobKind, ServiceRelease, ServiceSpec } from '../../src/ports/services.ts';
 import { metadataDir, serviceStamp, specFile } from '../../src/release/service-tree.ts';
 import { serviceStampFile } from '../../src/release/tree-hash.js';
 import { type DirNode, type DiskNode, newDir } from '../world/disk.ts';
@@ -39,7 +39,7 @@ function metadata(path: string, value: object): [string, DiskNode] {
 const known = new Map<string, ReleaseFiles>();
 
 export function releaseFiles(
-  fields: Pick<ServiceSpec, 'name' | 'version' | 'hosts' | 'atOnce' | 'soakMs'>,
+  fields: Pick<ServiceSpec, 'name' | 'version' | 'hosts' | 'atOnce' | 'soakMs' | 'drainMs' | 'settleMs' | JobKind>,
 ): ReleaseFiles {
   const key = JSON.stringify(fields);
   const found = known.get(key);

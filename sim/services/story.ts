@@ -3,19 +3,23 @@ import { keys } from '../../src/base/store-keys.ts';
 import { generationOfEpoch } from '../../src/cluster/complete-recovery.ts';
 import type { Control, ControlAction } from '../../src/cluster/control/control-api.ts';
 import { asKnownRelease, type Definition, newDefinition } from '../../src/cluster/deployments/definition.ts';
-import type { DeployRequest } from '../../src/cluster/deployments/service-api.ts';
+import type { DeployRequest, SecretsChange } from '../../src/cluster/deployments/service-api.ts';
 import type { Placement } from '../../src/ports/services.ts';
+import { sealSecret } from '../../src/services/secrets/seal.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { nobody } from '../world/scheduler.ts';
 import { textOf } from '../world/texts.ts';
+import { newPassword } from './check-secrets.ts';
 import { type Flaw, type Release, releaseFiles, timing } from './releases.ts';
-import type { Daemon, World } from './types.ts';
+import type { Daemon, UserRequest, World } from './types.ts';
 
 const flaws: Flaw[] = ['crashes', 'hangs', 'never listens', 'healthy, then dead', 'healthy, then failing'];
 const everywhere: Placement = { names: [], roles: [] };
+const inZone = (zone: string): Placement => ({ ...everywhere, labels: [{ zone }] });
 
 export function startStory(world: World): void {
-  const { random, hosts, services } = world;
+  const { random, hosts, services, features } = world;
+  if (features.labels) planLabels(world);
   for (const service of services) if (random.chance(0.85)) provision(world, service);
   for (const host of hosts) {
     host.boot();
@@ -23,36 +27,73 @@ export function startStory(world: World): void {
   }
   world.after(10, () => world.elect());
   for (const service of services) {
-    world.finishAfter(random.int(20, 200), () => void actAsUser(world, service, random.chance(0.3 / services.length)));
+    world.finishAfter(
+      random.int(20, 200),
+      () => void actAsUser(world, service, random.chance((features.secrets ? 0.6 : 0.3) / services.length)),
+    );
+  }
+}
+
+/** An operator moves a host or two between zones, during a deployment or after it. */
+function planLabels(world: World): void {
+  const { random, hosts, store } = world;
+  const zones = new Map(hosts.map(({ id }, at) => [id, at === 0 ? 'a' : random.pick(['a', 'b'])]));
+  for (const [id, zone] of zones) {
+    store.put(keys.member(id), '{}');
+    store.put(keys.labelsOf(id), JSON.stringify({ zone }));
+  }
+  for (let left = random.int(1, 2); left > 0; left -= 1) {
+    const { id } = random.pick(hosts);
+    const zone = zones.get(id) === 'a' ? random.pick(['b', null]) : 'a';
+    zones.set(id, zone ?? '');
+    world.unfinished += 1;
+    world.after(random.int(20, 2_500), async () => {
+      await atLeader(world, `label ${id} zone=${zone}`, ({ deployments }) => deployments.control.label(id, { zone }));
+      world.unfinished -= 1;
+    });
   }
 }
 
 function newRelease(world: World, name: string, version: string, hosts: Placement, flaw: Flaw | null): Release {
-  const { random } = world;
+  const { random, features } = world;
+  const jobs = features.jobs && {
+    ...(random.chance(0.9) && { releaseCommand: ['migrate'] }),
+    ...(random.chance(0.4) && { afterCommand: ['clean'] }),
+  };
   const soakMs = random.chance(0.1) ? 1_200 : timing.soakMs;
-  const files = releaseFiles({ name, version, hosts, soakMs, atOnce: random.pick([1, 1, 2]) });
+  const files = releaseFiles({
+    name,
+    version,
+    hosts,
+    soakMs,
+    atOnce: random.pick([1, 1, 2]),
+    ...features.balancer,
+    ...jobs,
+  });
   const onlyOn = random.chance(0.4) ? random.pick(world.hosts).id : null;
   const release = { ...files, flaw, onlyOn, slowToStop: random.chance(0.06) };
   world.releases.set(release.hash, release);
-  world.trace.line(`${name} ${version} for [${hosts.names}${hosts.roles}]: ${flaw ?? 'good'} on ${onlyOn ?? 'all'}`);
+  const where = hosts.labels?.[0]?.zone ?? `${hosts.names}${hosts.roles}`;
+  world.trace.line(`${name} ${version} for [${where}]: ${flaw ?? 'good'} on ${onlyOn ?? 'all'}`);
   return release;
 }
 
-function pickPlacement({ random, hosts }: World): Placement {
+function pickPlacement({ random, hosts, features }: World): Placement {
+  if (features.labels) return inZone(random.pick(['a', 'b']));
   if (random.chance(0.2)) return { names: [], roles: [random.pick(hosts).role] };
   return { names: hosts.filter(() => random.chance(0.5)).map(({ id }) => id), roles: [] };
 }
 
 function provision(world: World, service: string): void {
   const { random } = world;
-  const hosts = random.chance(0.25) ? pickPlacement(world) : everywhere;
+  const hosts = world.features.labels ? inZone('a') : random.chance(0.25) ? pickPlacement(world) : everywhere;
   const previous = newRelease(world, service, 'v1', hosts, null);
   const current = newRelease(world, service, 'v2', hosts, random.chance(0.1) ? random.pick(flaws) : null);
   for (const host of world.hosts) {
     const hasJustJoined = host.id === 'n4' && hosts === everywhere && random.chance(0.5);
-    if (!hasJustJoined && matchesPlacement(hosts, { nodeId: host.id, role: host.role }))
-      host.instance(service).provision(previous, current);
+    if (!hasJustJoined && matchesPlacement(hosts, host.asMember())) host.instance(service).provision(previous, current);
   }
+  world.jobs.migrated.add(previous.hash).add(current.hash);
   const definition: Definition = {
     ...newDefinition(service, 'user', null),
     current: current.hash,
@@ -84,13 +125,31 @@ async function actAsUser(world: World, service: string, asksTwice: boolean): Pro
     await Promise.all([sent, send(world, second)]);
     await steer(world, second);
   }
+  if (world.features.jobs) await answerQuestion(world, service);
   world.unfinished -= 1;
 }
 
-function pickRequest(world: World, service: string, before: DeployRequest | null): DeployRequest {
-  const { random } = world;
+/** After a `releaseCommand` with an unknown result, a pipeline may retry before the operator answers. */
+async function answerQuestion(world: World, service: string): Promise<void> {
+  const { random, checker } = world;
+  while (checker.running.has(service)) await pause(world, 300);
+  const stopped = checker.ended.findLast(
+    (one) => one.service === service && one.deployment?.jobs?.releaseCommand?.state === 'unknown',
+  );
+  if (stopped === undefined) return;
+  const request = { service, by: 'user', isOperator: true, action: 'deploy' } as const;
+  if (random.chance(0.5)) await send(world, { ...request, release: stopped.target.buildHash });
+  await send(world, { ...request, options: { answer: random.pick(['done', 'again'] as const) } });
+}
+
+function pickRequest(world: World, service: string, before: UserRequest | null): UserRequest {
+  const { random, features } = world;
   const definition = world.definition(service);
   const request = { service, by: 'user', isOperator: true };
+  if (features.secrets && random.chance(before === null ? 0.8 : 0.35)) {
+    if (before?.action === 'secrets' && random.chance(0.2)) return { ...request, action: 'secrets' };
+    return { ...request, action: 'secrets', password: newPassword(world.checker.requests.size, random.chance(0.25)) };
+  }
   if (before?.action === 'stop' && random.chance(0.5)) return { ...request, action: 'start' };
   if (before?.action === 'deploy' && random.chance(0.35)) return { ...before, options: { again: random.chance(0.5) } };
   if (definition !== null && random.chance(0.3))
@@ -125,15 +184,29 @@ async function atLeader(world: World, what: string, work: (leader: Daemon) => Pr
   while (!isDone && !leader.proc.dead) await pause(world, 150);
 }
 
-function send(world: World, request: DeployRequest): Promise<void> {
+async function sealChange(
+  { deployments }: Daemon,
+  service: string,
+  password: string | undefined,
+): Promise<SecretsChange> {
+  if (password === undefined) return { set: [], remove: ['PASSWORD'] };
+  const publicKeys = (await deployments.control.recipients(service)).map(({ publicKey }) => publicKey);
+  // In a large cluster most hosts are no recipients. Here the third and fourth are not.
+  return { set: [sealSecret(service, 'PASSWORD', password, publicKeys.slice(0, 2))], remove: [] };
+}
+
+function send(world: World, asked: UserRequest): Promise<void> {
+  const { password, ...request } = { ...asked, by: `user ${world.checker.requests.size}` };
+  world.checker.requests.set(request.by, asked);
   const { service, action, release, options } = request;
   if (options?.again && release !== undefined) world.checker.forgiven.add(release);
-  return atLeader(world, `${action} ${service} ${JSON.stringify(options ?? {})}`, async (leader) => {
+  return atLeader(world, `${action} ${service} ${password ?? JSON.stringify(options ?? {})}`, async (leader) => {
     if (release !== undefined) {
       leader.uploads.add(service);
       await leader.host.instance(service).request(leader.proc, { verb: 'import', release });
       leader.node.rescan();
     }
+    if (action === 'secrets') request.secrets = await sealChange(leader, service, password);
     await leader.deployments.control.start(request);
   });
 }
@@ -149,7 +222,7 @@ async function steer(world: World, { service }: DeployRequest): Promise<void> {
     );
   const action = random.chance(0.2) ? random.pick(['pause', 'abort', 'revert'] as const) : null;
   if (action !== null) {
-    await pause(world, random.int(0, 600 * world.hosts.length));
+    await pause(world, random.int(0, (world.features.balancer === null ? 600 : 1_500) * world.hosts.length));
     if (action !== 'pause') world.isCalm = false;
     await ask(action);
   }

@@ -1,11 +1,12 @@
 /** The parts of the simulation of services, as they see each other. */
 import type { Definition } from '../../src/cluster/deployments/definition.ts';
 import type { Deployments } from '../../src/cluster/deployments/deployments.ts';
+import type { DeployRequest } from '../../src/cluster/deployments/service-api.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { NodeRole } from '../../src/ports/membership.ts';
-import type { InstanceCommand, InstanceSummary } from '../../src/ports/services.ts';
+import type { InstanceCommand, InstanceSummary, JobKind, Labels, Rotation } from '../../src/ports/services.ts';
 import type { ServiceNode } from '../../src/services/agent/node.ts';
-import type { UnitFacts } from '../../src/services/guard/deps.ts';
+import type { JobPlan, ServiceGuardDeps, UnitFacts } from '../../src/services/guard/deps.ts';
 import type { ServiceExit } from '../../src/services/guard/start.ts';
 import type { CheckNote, HostRequest } from '../../src/services/service-host.ts';
 import type { Trial } from '../../src/trial/trial-file.ts';
@@ -16,10 +17,14 @@ import type { Proc, Scheduler } from '../world/scheduler.ts';
 import type { SimStore } from '../world/store.ts';
 import type { Trace } from '../world/trace.ts';
 import type { Violation } from '../world/types.ts';
+import type { Features } from './features.ts';
 import type { Flaw, Release } from './releases.ts';
 
-/** The leader sends a command, or a process on trial starts or passes its first check. */
-export type Moment = InstanceCommand | 'start' | 'healthy';
+/** The leader sends a command, a process on trial starts or passes its first check, or a job or a drain begins. */
+export type Moment = InstanceCommand | 'start' | 'healthy' | 'job runs' | 'draining';
+
+/** For the action 'secrets', `password` is the new plain text. Without it, the user removes the secret. */
+export type UserRequest = DeployRequest & { password?: string };
 
 export interface World {
   readonly random: Random;
@@ -27,7 +32,11 @@ export interface World {
   readonly sched: Scheduler;
   readonly net: Network;
   readonly store: SimStore;
+  readonly features: Features;
   readonly checker: ClusterChecker;
+  readonly rotation: RotationChecker;
+  readonly jobs: JobChecker;
+  readonly secrets: SecretChecker;
   readonly services: string[];
   readonly hosts: Host[];
   readonly releases: Map<string, Release>;
@@ -42,9 +51,11 @@ export interface World {
   unfinished: number;
   /** No fault has begun, and no user has aborted or reverted. */
   isCalm: boolean;
+  hadFault: boolean;
   /** Creates the file system `/NAME`. */
   mount(name: string, host: Host, onChange?: (change: string, path: string) => void): SimDisk;
   host(id: string): Host;
+  instancesOf(service: string): Instance[];
   release(hash: string): Release;
   /** Names a release in the trace. */
   label(hash: string | null): string;
@@ -79,6 +90,8 @@ export interface Host {
   /** The power fails before the Nth disk write from now; 0 for never. */
   cutInWrites: number;
   instance(service: string): Instance;
+  /** What `hosts` in a manifest can select. */
+  asMember(): { nodeId: string; role: NodeRole; labels: Labels };
   spawn(name: string): Proc;
   boot(): void;
   startDaemon(): void;
@@ -109,6 +122,7 @@ export interface Daemon {
 export interface App {
   release: Release;
   flaw: Flaw | null;
+  password: string | undefined;
   listensAtMs: number;
   failsAtMs: number;
   /** Why it is stopping, or null. */
@@ -138,6 +152,8 @@ export interface Instance {
   shutDown(isOrderly: boolean): void;
   /** Carries out a request even if its caller dies. */
   request(caller: Proc, request: HostRequest): Promise<void>;
+  /** Runs `work` in the same queue. */
+  enqueue<T>(caller: Proc, work: (guard: ServiceGuardDeps) => Promise<T>): Promise<T>;
   /** `systemctl stop`, `start` or `restart`. */
   byHand(action: 'stop' | 'start' | 'restart'): void;
   portOwner(): 'service' | 'other' | 'nobody';
@@ -148,6 +164,8 @@ export interface Instance {
 
 export interface InstanceChecker {
   committed: string;
+  /** The committed revision of the secrets. */
+  revision: string;
   /** The trial whose release `dist` points to. */
   trial: Trial | null;
   /** The request that the guard is carrying out. */
@@ -169,12 +187,52 @@ export interface ClusterChecker {
   readonly forgiven: Set<string>;
   readonly ended: UpdateRecord[];
   readonly running: Map<string, Omit<UpdateRecord, 'tasks'>>;
+  /** By `by`, which is unique. */
+  readonly requests: Map<string, UserRequest>;
+  /** Returns undefined for a deployment that the leader began on its own. */
+  requestOf(id: string): UserRequest | undefined;
   isRunning(service: string, id: string): boolean;
   /** A node has accepted a command that arrived after the end of its deployment. */
   acceptedLate(instance: Instance, command: InstanceCommand): void;
   failed(what: string, thrown: unknown): void;
   trialBegins(instance: Instance, trial: Trial): void;
   rolledBack(instance: Instance, trial: Trial): void;
+}
+
+export interface RotationChecker {
+  heard(instance: Instance, state: Rotation['state']): void;
+  /** The leader has the process stopped. */
+  plannedStop(instance: Instance): void;
+  /** Returns how the rotation differs from the health of the instances, or ''. */
+  findUnsettled(service: string): string;
+}
+
+export interface JobRun {
+  updateId: string;
+  kind: JobKind;
+  release: string;
+  /** 'unknown' while it runs, and after its host went down. */
+  result: 'succeeded' | 'failed' | 'unknown';
+}
+
+interface DeploymentListener {
+  begins(record: UpdateRecord): void;
+  ends(record: UpdateRecord): void;
+}
+
+export interface JobChecker extends DeploymentListener {
+  readonly runs: JobRun[];
+  /** The releases that the database is ready for. */
+  readonly migrated: Set<string>;
+  started(instance: Instance, plan: JobPlan): JobRun;
+  trialBegins(instance: Instance, trial: Trial): void;
+}
+
+export interface SecretChecker extends DeploymentListener {
+  passwordOf(revision: string): string | undefined;
+  /** The password of the last change that a user saw committed. */
+  committed(service: string): string | undefined;
+  scan(where: string, value: unknown): void;
 }
 
 export function required<T>(value: T | undefined, what: string): T {

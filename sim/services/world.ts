@@ -12,6 +12,10 @@ import { readBack } from '../world/texts.ts';
 import { createTrace, type Trace } from '../world/trace.ts';
 import type { Violation } from '../world/types.ts';
 import { SimClusterChecker } from './check-cluster.ts';
+import { SimJobChecker } from './check-jobs.ts';
+import { SimRotationChecker } from './check-rotation.ts';
+import { SimSecretChecker } from './check-secrets.ts';
+import { type Features, pickFeatures } from './features.ts';
 import { SimHost } from './host.ts';
 import { type Release, serviceNames } from './releases.ts';
 import {
@@ -19,8 +23,11 @@ import {
   type Daemon,
   type Host,
   type Instance,
+  type JobChecker,
   type Moment,
+  type RotationChecker,
   required,
+  type SecretChecker,
   type World,
 } from './types.ts';
 
@@ -36,7 +43,11 @@ export class SimWorld implements World {
   readonly sched: Scheduler;
   readonly net: Network;
   readonly store: SimStore;
+  readonly features: Features;
   readonly checker: ClusterChecker;
+  readonly rotation: RotationChecker = new SimRotationChecker(this);
+  readonly jobs: JobChecker = new SimJobChecker(this);
+  readonly secrets: SecretChecker = new SimSecretChecker(this);
   readonly services: string[];
   readonly hosts: Host[];
   readonly releases = new Map<string, Release>();
@@ -48,6 +59,7 @@ export class SimWorld implements World {
   epoch = 0;
   unfinished = 0;
   isCalm = true;
+  hadFault = false;
   private readonly mounts = new Map<string, Mount>();
 
   constructor(seed: number, keepLines: boolean) {
@@ -60,6 +72,7 @@ export class SimWorld implements World {
     group.leader = 'store';
     group.start('store');
     this.random = random;
+    this.features = pickFeatures(random.fork('features'));
     this.trace = trace;
     this.sched = sched;
     this.net = net;
@@ -68,7 +81,8 @@ export class SimWorld implements World {
     this.install();
     // Most stories are small, because the cost grows with hosts times services.
     this.services = serviceNames.slice(0, random.chance(0.15) ? random.pick([2, 2, 2, 3]) : 1);
-    const length = random.pick(random.chance(0.18) ? [3, 3, 4] : [1, 2]);
+    const fewest = this.features.balancer !== null || this.features.labels ? 2 : 1;
+    const length = random.pick(random.chance(0.18) ? [3, 3, 4] : [fewest, 2]);
     const voters = random.pick([1, 3, 3]);
     this.hosts = Array.from({ length }, (_, at) => new SimHost(this, `n${at + 1}`, at < voters ? 'voter' : 'worker'));
   }
@@ -84,6 +98,10 @@ export class SimWorld implements World {
       this.hosts.find((one) => one.id === id),
       id,
     );
+  }
+
+  instancesOf(service: string): Instance[] {
+    return this.hosts.map((host) => host.instance(service));
   }
 
   release(hash: string): Release {
@@ -155,7 +173,11 @@ export class SimWorld implements World {
           if (actor !== nobody && !actor.dead) mounts.get(name)?.host.beforeWrite(change, path);
           if (actor.dead) throw new Error(`${actor.name} has ended`);
         },
-        afterChange: (name, change, path) => mounts.get(name)?.onChange?.(change, path),
+        afterChange: (name, change, path) => {
+          if (this.features.secrets && change === 'write')
+            this.secrets.scan(`/${name}${path}`, mounts.get(name)?.disk.find(path));
+          mounts.get(name)?.onChange?.(change, path);
+        },
       },
       () => mounts.get(sched.actor().hostId)?.host,
     );

@@ -331,13 +331,27 @@ export function readSync(
 
 // ---------------------------------------------------------------------------------------------- whole files
 
-export function writeFileSync(path: string, text: string): void {
+export function writeFileSync(path: string, text: string, options?: { flag?: string }): void {
+  if (options?.flag === 'r+') {
+    overwrite(resolved(path), text);
+    return;
+  }
   const fd = openSync(path, 'w');
   try {
     globalThis.simWriteText(fd, text);
   } finally {
     closeSync(fd);
   }
+}
+
+/** It needs no free space unless the file grows. */
+function overwrite(at: ResolvedPath, text: string): void {
+  const node = follow(at);
+  if (node.kind !== 'file') throw errnoError('EISDIR', at.path);
+  change(at, 'write', text.length > node.text.length, () => {
+    at.disk.version += 1;
+    node.text = text + node.text.slice(text.length);
+  });
 }
 
 export const copyFileSync = (from: string, to: string): void => writeFileSync(to, readFileSync(from));

@@ -1,0 +1,36 @@
+/** The services of a host, as its daemon and its readiness server reach them. */
+import { readProcess } from '../../src/services/guard/files.ts';
+import { jobStatus } from '../../src/services/guard/jobs.ts';
+import { applySecretCommand } from '../../src/services/guard/secret-commands.ts';
+import type { ServiceHost } from '../../src/services/service-host.ts';
+import type { Proc } from '../world/scheduler.ts';
+import { type Host, type Instance, required } from './types.ts';
+
+export const instanceAt = (host: Host, port: number): Instance => required(host.instances[port - 3_000], 'such port');
+
+export function serviceHostOf(host: Host, proc: Proc): ServiceHost {
+  const baseOf = (name: string): string => host.instance(name).base;
+  const runDirOf = (name: string): string => host.instance(name).runDir;
+  const notSimulated = (): Promise<never> => Promise.reject(new Error('not simulated'));
+  return {
+    baseOf,
+    runDirOf,
+    inboxOf: baseOf,
+    names: () => host.instances.filter((one) => one.exists()).map(({ service }) => service),
+    request: (name, request) => host.instance(name).request(proc, request),
+    process: (name) => readProcess({ base: baseOf(name), runDir: runDirOf(name), bootId: host.bootId }),
+    note(name, note) {
+      host.instance(name).note = note;
+    },
+    listener: async (name) => ({ owner: host.instance(name).portOwner(), ownPorts: [] }),
+    async facts(name) {
+      const { missing, envFile, envProblem, diskFull } = host.instance(name).facts();
+      return { missing, envFile, envProblem, assignsPorts: false, diskAvailableBytes: diskFull ? 0 : 1e10 };
+    },
+    job: (name, updateId, kind) => host.instance(name).enqueue(proc, (guard) => jobStatus(guard, updateId, kind)),
+    secrets: (name, command, request) =>
+      host.instance(name).enqueue(proc, async (guard) => applySecretCommand(guard, command, request)),
+    execCheck: notSimulated,
+    logs: notSimulated,
+  };
+}
