@@ -28,6 +28,12 @@ const pages = [
   'CONTRIBUTING.md',
   'docs/install.md',
   'docs/services.md',
+  'docs/adoption.md',
+  'docs/load-balancers.md',
+  'docs/migrations.md',
+  'docs/secrets.md',
+  'docs/placement.md',
+  'docs/ci.md',
   'docs/operating.md',
   'docs/troubleshooting.md',
 ];
@@ -42,7 +48,7 @@ describe('the documentation', () => {
     const unknown = [...code.matchAll(/npm run ([\w:]+)/g)]
       .map(([, name = '']) => name)
       .filter((name) => !(name in scripts));
-    for (const [, line = ''] of code.matchAll(/^claudecluster ([^#|>&;\n]+)/gm)) {
+    for (const [, line = ''] of code.matchAll(/^ *claudecluster ([^#|>&;\n]+)/gm)) {
       unknown.push(...(await unknownWords(line)).map((word) => `${word} in: ${line}`));
     }
     expect(unknown).toEqual([]);
