@@ -203,7 +203,7 @@ describe('the commands of a release', () => {
   longer('leave the release committed if afterCommand fails, and do not run in a rollback', async () => {
     const manifest = { hosts: ['w1'], releaseCommand: job('migrate') };
     await client.deploy(release('after', 1, manifest));
-    const second = release('after', 2, { ...manifest, afterCommand: ['./missing'] });
+    const second = release('after', 2, { ...manifest, afterCommand: ['false'] });
     expect(await client.deploy(second, 4)).toMatchObject({
       outcome: 'committed',
       jobs: { afterCommand: { state: 'failed' } },
