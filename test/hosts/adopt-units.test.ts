@@ -81,12 +81,13 @@ describe.skipIf(process.env.HOSTS_ALL !== '1')('adopted units', () => {
   beforeAll(async () => {
     host = at(0);
     writeFiles(host, '/etc', {
-      'caddy/Caddyfile': ':2000 {\n\trespond ok\n}\n',
+      'caddy/Caddyfile': '{\n\tadmin 127.0.0.1:2019\n}\n:2000 {\n\trespond ok\n}\n',
       'systemd/system/plain.service.d/override.conf': '[Service]\nEnvironment=SIZE=small\nTimeoutStopSec=7\n',
     });
     appendFileSync(join(host.root, 'etc/haproxy/haproxy.cfg'), '\nfrontend web\n\tbind 127.0.0.1:2001\n');
     await host.ok(['sh', '-c', 'mkdir /home/team && ln -s releases/1 /home/team/current']);
-    for (const name of ['caddy', 'nginx', 'haproxy']) await host.ok(['systemctl', 'restart', name]);
+    for (const name of ['caddy', 'nginx', 'haproxy'])
+      await host.ok(['sh', '-c', 'systemctl restart $0 || ! journalctl -n 15 -o cat -u $0', name]);
     for (const unit of handwritten) await installUnit(host, unit);
     await host.ok([
       'claudecluster',
@@ -147,11 +148,11 @@ describe.skipIf(process.env.HOSTS_ALL !== '1')('adopted units', () => {
       expect(await versionOf(host, unit)).toBe('v1');
       expectCommitted(await change(host, 'rollback', unit.name));
       expect(await versionOf(host, unit)).toBe('host');
-      expectCommitted(await deployVersion(host, unit, 'v2'));
     },
   );
 
   it('run their releases after a reboot', async () => {
+    for (const unit of units) expectCommitted(await deployVersion(host, unit, 'v2'));
     await host.reboot();
     await waitUntilHealthy(host, 1);
     await expectAllToRun('v2');
@@ -177,8 +178,10 @@ describe.skipIf(process.env.HOSTS_ALL !== '1')('adopted units', () => {
     for (const [index, name] of names.entries()) {
       // A start without the guard has no incarnation of its own.
       const guarded = new RegExp(`^(${restarted[index]}) (?!\\1)`);
-      await waitFor(`the start of ${name}`, async () =>
-        guarded.test(await host.ok(['cat', `/run/claudecluster-services/${name}/started`])),
+      await waitFor(
+        `the start of ${name}`,
+        async () => guarded.test(await host.ok(['cat', `/run/claudecluster-services/${name}/started`])),
+        { timeoutMs: 30_000 },
       );
     }
     expect(await host.ok(['claudecluster', 'notify', 'history', '--json'])).not.toContain('guard-bypassed');

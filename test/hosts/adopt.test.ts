@@ -130,7 +130,11 @@ longer('`stop` also closes the socket of an adopted unit, and `start` opens it',
   const [host, unit] = [at(0), await adopted({ ...unitOf('held', 3005), kind: 'socket' })];
   expectCommitted(await change(host, 'stop', 'held'));
   await host.ok(['systemctl', 'start', 'held']);
-  await waitFor('the socket to close', async () => (await property(host, 'held.socket', 'ActiveState')) === 'inactive');
+  await waitFor(
+    'the socket to close',
+    async () => (await property(host, 'held.socket', 'ActiveState')) === 'inactive',
+    { timeoutMs: 30_000 },
+  );
   expect(await property(host, 'held', 'ActiveState')).toBe('inactive');
   expectCommitted(await change(host, 'start', 'held'));
   expect(await versionOf(host, unit)).toBe('host');

@@ -14,12 +14,12 @@ import { eventFile } from '../systemd/events.ts';
 import { ownerOfPort } from '../systemd/listeners.ts';
 import { servicePaths, servicesOf } from '../systemd/paths.ts';
 import { createSystemdGuard, noReleaseWork } from '../systemd/unit.ts';
-import { checkProcess, checkSettings, createHostCopyCheck } from './bypass.ts';
+import { type Bypass, checkProcess, checkSettings, createHostCopyCheck } from './bypass.ts';
 import { followUnit } from './follow.ts';
 import { withAdoption } from './guard.ts';
 import { socketsAround } from './processes.ts';
-import { type AdoptionRecord, adoptedFiles, isAdopted, monitorBeat, readAdoption } from './record.ts';
-import { readUnit, type UnitSettings } from './unit-settings.ts';
+import { type AdoptionRecord, adoptedFiles, isAdopted, monitorBeat, monitorUnit, readAdoption } from './record.ts';
+import { readUnit } from './unit-settings.ts';
 import { noteVariables } from './variables.ts';
 
 /** With a port, it asks who listens there. Without one, it has the monitor read the unit's variables again. */
@@ -27,6 +27,9 @@ export interface MonitorRequest {
   service: string;
   port?: number;
 }
+
+/** A finding about a process must last for the same invocation. */
+type Finding = Bypass & { invocation?: string };
 
 /** How long a finding must last before it is reported. A new process has no mounts yet, and a command takes its time. */
 const confirmMs = { process: 5_000, command: 120_000 };
@@ -83,21 +86,36 @@ function monitorOne(host: HostPaths, name: string, record: AdoptionRecord, log: 
   const { systemctl, clock, disk } = guard;
   const checkHostCopy = createHostCopyCheck(paths, record);
   let controlGroup = '';
-  let suspected = { text: '', sinceMs: 0 };
+  let suspected = { key: '', sinceMs: 0 };
   // A socket unit waits for a connection, but the cluster expects a running service.
   let startDue = record.sockets.length > 0 && record.phase === 'adopted' && readProcess(guard) === null;
   writeTextAtomic(eventFile(paths.events, 'unit'), `${record.unit}\n`, disk);
 
-  const report = (unit: UnitSettings): void => {
-    const found = checkSettings(paths, record, unit) ?? checkProcess(paths, record, unit) ?? checkHostCopy();
+  const inspect = async (): Promise<Finding | null> => {
+    // The adoption itself records the process that it finds.
+    const unit = await (record.phase === 'adopting' ? readUnit(systemctl, record.unit) : followUnit(guard));
+    const ofProcess = checkProcess(paths, record, unit);
+    return (
+      checkSettings(paths, record, unit) ??
+      (ofProcess === null ? checkHostCopy() : { ...ofProcess, invocation: unit.InvocationID })
+    );
+  };
+
+  const unchecked = (thrown: unknown): Finding => {
+    log(`cannot check ${name}: ${String(thrown)}`);
+    return {
+      seen: `cannot check that ${record.unit} runs its release`,
+      next: `see journalctl -u ${monitorUnit} on that host`,
+    };
+  };
+
+  const report = (found: Finding | null): void => {
+    const key = JSON.stringify(found);
+    if (key !== suspected.key) suspected = { key, sinceMs: clock.nowMs() };
+    const waitMs = record.phase === 'adopted' ? confirmMs.process : confirmMs.command;
+    if (found !== null && clock.nowMs() - suspected.sinceMs < waitMs) return;
     const text =
       found === null ? '' : `${found.seen}. Next: ${found.next}`.replace(/\p{C}/gu, '?').slice(0, findingLengthMax);
-    if (text !== suspected.text) suspected = { text, sinceMs: clock.nowMs() };
-    if (
-      text !== '' &&
-      clock.nowMs() - suspected.sinceMs < confirmMs[record.phase === 'adopted' ? 'process' : 'command']
-    )
-      return;
     const file = adoptedFiles(paths).bypassed;
     if (text === (readTextOrNull(file) ?? '')) return;
     writeTextAtomic(file, text, disk);
@@ -107,8 +125,7 @@ function monitorOne(host: HostPaths, name: string, record: AdoptionRecord, log: 
   return {
     record,
     async check(): Promise<void> {
-      // The adoption itself records the process that it finds.
-      report(await (record.phase === 'adopting' ? readUnit(systemctl, record.unit) : followUnit(guard)));
+      report(await inspect().catch(unchecked));
       if (!startDue) return;
       startDue = false;
       await systemctl(['start', '--no-block', record.unit]);

@@ -72,7 +72,8 @@ it('an adoption keeps data, secrets and outward links on the host, but not modul
   const data = ['.env', 'db/shop.sqlite', 'out.log', 'public/uploads/a.js', 'spool/queue', 'var/a'];
   const { code, kept } = codeWith(
     ...data,
-    'log/index.js',
+    'log/format.js',
+    'app/uploads/__init__.py',
     'node_modules/tmp/a',
     'src/data/a.json',
     'images/a',

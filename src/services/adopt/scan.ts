@@ -34,9 +34,10 @@ export interface Scan {
   kept: Kept[];
 }
 
-/** The first names hold data even if it looks like code. The others are also common names of modules. */
+/** The first names hold data unless they are a module. The others do only if they have no source file at all. */
 const certainNames = /^(uploads?|var|tmp|temp|\.cache|\.npm)$/;
 const likelyNames = /^(logs?|cache|storage|data|media|sessions|pids|sockets|backups?)$/;
+const moduleFile = /^(__init__\.py|(index|route|page)\.[cm]?[jt]sx?)$/;
 const inSources = /(^|\/)(node_modules|site-packages|vendor|src|lib|tests?|dist|build|static|templates|views)\//;
 const privateNames = /^\.(env(\.(?!example|sample|template).*)?|ssh|aws|netrc|npmrc|pypirc|git-credentials)$/;
 const database = /\.(sqlite3?|db)$/;
@@ -126,6 +127,7 @@ function whyDirectoryIsKept(request: ScanRequest, path: string, stats: Stats, pa
   const hasCode = (): boolean => content().some(({ name }) => sourceFile.test(name));
   if (request.written.some((file) => dirname(file) === path) && !hasCode()) return written('the unit writes to it now');
   if (inSources.test(`${path}/`) || path.split('/').length > 3) return null;
+  if (content().some(({ name }) => moduleFile.test(name))) return null;
   if (certainNames.test(basename(path)) || (likelyNames.test(basename(path)) && !hasCode()))
     return written('a usual name for data');
   if (hasCode() || /^\.?venv$/.test(basename(path))) return null;
