@@ -71,7 +71,8 @@ describe.skipIf(process.env.HOSTS_ALL !== '1')('adopted units', () => {
   let host: Host;
   let before: Set<string>;
   const invocations = (): Promise<string[]> => Promise.all(units.map((unit) => invocationOf(host, unit)));
-  const realCode = ({ code }: Unit): string => realpathSync(join(host.root, code)).slice(host.root.length);
+  const realCode = ({ code }: Pick<Unit, 'code'>): string =>
+    realpathSync(join(host.root, code)).slice(host.root.length);
   const allWith = (pattern: RegExp) => Object.fromEntries(names.map((name) => [name, pattern]));
   const expectAllToRun = async (version: string): Promise<void> => {
     await waitForWarnings(host, allWith(/^$/));
@@ -89,6 +90,12 @@ describe.skipIf(process.env.HOSTS_ALL !== '1')('adopted units', () => {
     for (const name of ['caddy', 'nginx', 'haproxy'])
       await host.ok(['sh', '-c', 'systemctl restart $0 || ! journalctl -n 15 -o cat -u $0', name]);
     for (const unit of handwritten) await installUnit(host, unit);
+    // This one reaches its data through links, as with Capistrano.
+    await host.ok([
+      'sh',
+      '-ec',
+      'cd /srv/jail/app; for name in .env log uploads var; do mv $name ..; ln -s ../$name; done',
+    ]);
     await host.ok([
       'claudecluster',
       'notify',
@@ -231,7 +238,7 @@ describe.skipIf(process.env.HOSTS_ALL !== '1')('adopted units', () => {
     for (const unit of units) await waitForVersion(host, unit, 'v2');
     const changed = [
       ...packaged.map(realCode),
-      ...handwritten.flatMap((unit) => [...deployedPaths(unit), `${unit.code}/uploads/second`]),
+      ...handwritten.flatMap((unit) => [...deployedPaths(unit), realCode({ code: `${unit.code}/uploads/second` })]),
     ];
     expect(await changedSince(host, before)).toEqual(changed.sort());
     expect(await property(host, 'claudecluster-adopted', 'ActiveState')).toBe('inactive');

@@ -233,6 +233,14 @@ it.each<[Record<string, string>, Partial<AdoptOptions>, string]>([
   expect(await plan(options).then(() => '', JSON.stringify)).toContain(text);
 });
 
+it('an adoption of a unit with RootDirectory= refuses data inside its code', async () => {
+  const { unit, plan, root } = createHost();
+  Object.assign(unit, { RootDirectory: root, WorkingDirectory: '/shop' });
+  await expect(plan()).rejects.toMatchObject({
+    detail: { seen: expect.stringContaining('public/uploads cannot stay') },
+  });
+});
+
 it('root activates only a release that fits its own record and the unit as it is now', async () => {
   const { admit, add, unit, paths, code } = await adopted();
   const release = add();

@@ -73,6 +73,14 @@ export async function planAdoption(
   const place = locateCode(host, unit, options.code);
   const { entries, kept } =
     place.program === '' ? scanDirectory(unit, place.code, options) : scanProgram(place, options);
+  // systemd mounts the release inside the root directory itself, which hides the sources of later mounts.
+  const hidden = place.root === '' ? undefined : kept.find(({ kind }) => kind !== 'link');
+  if (hidden !== undefined)
+    throw refusal(
+      unit.Id,
+      `with RootDirectory=, ${hidden.path} cannot stay in the code directory`,
+      'move it out, and leave a link in its place',
+    );
   const sockets = wordsOf(unit.TriggeredBy).filter((one) => one.endsWith('.socket'));
   const socketPorts = await portsOfSockets(systemctl, sockets);
   const manifest = proposeManifest(name, unit, options.port ?? findPort(unit, socketPorts));

@@ -109,10 +109,8 @@ export const codeInUnit = ({ code, root }: Layout): string => code.slice(root.le
 
 /** The settings that mount a view over the code, and the kept entries over the view. */
 export function formatMounts(layout: Layout, view: string): string[] {
-  const keep = ({ path, writable }: Kept): string => {
-    const target = layout.root === '' ? '' : `:${join(codeInUnit(layout), path)}`;
-    return `${writable ? 'BindPaths' : 'BindReadOnlyPaths'}=-${join(layout.code, path)}${target}`;
-  };
+  const keep = ({ path, writable }: Kept): string =>
+    `${writable ? 'BindPaths' : 'BindReadOnlyPaths'}=-${join(layout.code, path)}`;
   const mounted = layout.kept.filter(({ kind }) => kind !== 'link');
   return [`BindReadOnlyPaths=${join(view, 'code')}:${codeInUnit(layout)}`, ...mounted.map(keep)];
 }
