@@ -71,7 +71,7 @@ describe('behind a load balancer', () => {
     expect(drained(world)).toEqual([true, true, true]);
   });
 
-  it.each([0, 1, 2])('one host stays in rotation with atOnce 100%% and %i hosts down', async (down) => {
+  it.each([0, 1, 2])('one host stays in rotation with the largest atOnce and %i hosts down', async (down) => {
     const world = await balancedShop();
     for (const nodeId of all.slice(0, down)) world.host(nodeId).broken.add('1').add('2');
     const request = world.upload('2', { ...short, atOncePercent: 100 });
