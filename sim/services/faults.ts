@@ -121,6 +121,8 @@ function featureAims({ features }: World): [Moment[], string[]][] {
       ['storeSecrets', 'shareSecrets', 'commit'],
       ['power cut between writes', 'partition'],
     ]);
+  // The host misses the change, and has to catch up.
+  if (features.secrets) found.push([['hostKey'], ['daemon stopped', 'reboot']]);
   return found;
 }
 
