@@ -29,6 +29,9 @@ export async function startBalancer(host: Host, { file, port, service }: Balance
     await host.ok(['systemd-run', `--unit=haproxy-${port}`, '--service-type=notify', ...argv]);
   } else if (file.startsWith('nginx')) {
     install(`/etc/nginx/sites-enabled/${file}`);
+    // As nginx.conf advises: Debian's limit lasts for a restart of only 20 s under this traffic.
+    const raise = 's/worker_connections .*/worker_connections 4096;/; s/^events/worker_rlimit_nofile 4096; &/';
+    await host.ok(['sed', '-i', raise, '/etc/nginx/nginx.conf']);
     await host.ok(['systemctl', 'restart', 'nginx']);
   } else {
     install('/etc/caddy/Caddyfile');
