@@ -37,6 +37,12 @@ describe('an adopted service', () => {
     expect(changes(world)).toEqual([]);
   });
 
+  it('has its secrets encrypted only for the hosts that adopted it', async () => {
+    const world = adoptedShop();
+    await world.clock.pass(5_000);
+    expect((await world.control.recipients('shop')).map(({ nodeId }) => nodeId)).toEqual(['h2', 'h3']);
+  });
+
   it('returns each host to its own code in a revert and a rollback, also one that was offline', async () => {
     const world = adoptedShop();
     world.host('h3').broken.add('1');

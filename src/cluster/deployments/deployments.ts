@@ -24,6 +24,7 @@ import type { Journal } from '../journal/journal.ts';
 import { findRecipients } from '../secrets/hosts.ts';
 import { readSecrets, viewSecrets } from '../secrets/sets.ts';
 import { createStallLogger } from '../updater.ts';
+import { manageable, scopeOf } from './adopted.ts';
 import {
   createDefinitionReader,
   type Definition,
@@ -189,11 +190,8 @@ function createServiceControl(
       asLeader(async () => {
         const { definition } = await readDefinition(store, checkServiceName(name));
         const placement = definition?.current == null ? hosts : definition.hosts;
-        return findRecipients(
-          deps,
-          name,
-          (await readMembers(deps)).filter((node) => matchesPlacement(placement, node)),
-        );
+        const placed = (await readMembers(deps)).filter((node) => matchesPlacement(placement, node));
+        return findRecipients(deps, name, definition === null ? placed : manageable(scopeOf(definition), placed));
       }),
     labels: async () => Object.fromEntries(await deps.labels()),
     label: (nodeId, changes) => changeLabels(store, nodeId, changes).finally(wake),
