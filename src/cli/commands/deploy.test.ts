@@ -348,6 +348,20 @@ describe('the commands of a release', () => {
     expect(world.out().match(/no table/g)).toHaveLength(1);
   });
 
+  it('show the migration above the hosts to somebody who watches late', async () => {
+    const done = { ...job, state: 'succeeded' } as const;
+    const world = cluster({
+      ...committed,
+      lastEvent: 2,
+      deployment: { ...deployment, jobs: { releaseCommand: done } },
+    });
+    world.session.watch = async function* () {
+      yield fakeEvent(1, { nodeId: 'n1', job: { ...done, kind: 'releaseCommand', omitted: 0 } });
+      yield fakeEvent(2, { kind: 'ended' });
+    };
+    expect((await run(['updates', 'watch', id], world)).out()).toMatch(/releaseCommand succeeded.*n1 +✓ healthy/s);
+  });
+
   it('are answered with done or again, and nothing else', async () => {
     const world = cluster();
     expect((await run(['services', 'answer', 'shop', 'yes', '--yes'], world)).code).toBe(2);

@@ -95,6 +95,9 @@ async function showHosts(
   };
   const printResults = async (): Promise<void> => {
     const shown = record;
+    // While earlier events are replayed, the migration belongs above the hosts.
+    const isReplaying = Math.max(lastEvent, request.after) < request.record.lastEvent;
+    if (isReplaying && shown.deployment?.jobs?.releaseCommand && !printed.has('releaseCommand')) return;
     const width = labelWidth(shown);
     const rows = shown.tasks.flatMap((task) => {
       const lines = printed.has(keyOf(task)) ? [] : taskLines(shown, task, width);
