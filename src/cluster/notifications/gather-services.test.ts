@@ -137,7 +137,7 @@ it('a bypassed guard is notified once for each reason, across leaders and an abs
     await leadFor(1);
   }
   expect((await sent()).map(({ text }) => text)).toEqual(
-    ['apt', 'edit', 'edit'].map((why) => `the guard of shop is bypassed on w0, w1 (w0: ${why})`),
+    ['apt', 'edit', 'edit'].map((why) => `shop was changed outside claudecluster on w0, w1 (w0: ${why})`),
   );
 });
 

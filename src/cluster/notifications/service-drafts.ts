@@ -98,7 +98,7 @@ export function guardBypassed(service: string, changed: readonly InstanceView[])
   const [first] = changed;
   if (first === undefined) return [];
   const { hosts, nodeIds } = nameHosts(changed);
-  const text = `the guard of ${service} is bypassed on ${hosts} (${first.nodeId}: ${first.adopted?.bypassed})`;
+  const text = `${service} was changed outside claudecluster on ${hosts} (${first.nodeId}: ${first.adopted?.bypassed})`;
   return [
     { type: 'service.guard-bypassed', subject: service, text, data: { service, nodeIds, count: changed.length } },
   ];

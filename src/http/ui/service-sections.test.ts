@@ -70,6 +70,8 @@ it('the page shows an adopted service before its first deployment, with a bypass
     nodes: fakeServiceView().nodes.map((node) => ({ ...node, adopted })),
     notes: ['users differ'],
   });
-  expect(await load({ list: async () => [view] })).toContain('The guard of shop is bypassed on n1, n2 and n3.');
+  expect(await load({ list: async () => [view] })).toContain(
+    'shop was changed outside claudecluster on n1, n2 and n3.',
+  );
   expect(await load({ show: async () => view }, '/services/shop')).toMatch(/users differ.*old.service.*bypassed/s);
 });

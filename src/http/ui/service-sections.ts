@@ -39,7 +39,7 @@ export function serviceProblems({ list }: ServicesSnapshot): string[] {
     const bypassed = listText(service.nodes.filter(({ adopted }) => adopted?.bypassed).map(({ nodeId }) => nodeId));
     return [
       ...(isDegraded(service) ? [`${service.name} is ${healthText(service)}.`] : []),
-      ...(bypassed ? [`The guard of ${service.name} is bypassed on ${bypassed}.`] : []),
+      ...(bypassed ? [`${service.name} was changed outside claudecluster on ${bypassed}.`] : []),
     ];
   });
 }
