@@ -35,7 +35,7 @@ export function writeShop(dir: string, { version, soakMs, name = 'shop', host, c
 /** Connects as the operator. A query through the session starts no process, unlike one through the CLI. */
 export function openSession({ config }: DevCluster): Promise<Session> {
   const program = [process.execPath, join(dist, 'index.js')];
-  return connectSession(config, { program, clock: systemClock, transfer: rsync, warn: console.error });
+  return connectSession(config, { program, env: {}, clock: systemClock, transfer: rsync, warn: console.error });
 }
 
 /** Waits until the shop is healthy on three hosts with that version, and returns their addresses. */

@@ -16,7 +16,7 @@ export const systemClock: Clock = {
         signal?.removeEventListener('abort', finish);
         done();
       };
-      const timer = setTimeout(finish, Math.min(ms, longestMs));
+      const timer = setTimeout(finish, Math.max(0, Math.min(ms, longestMs)));
       signal?.addEventListener('abort', finish, { once: true });
     }),
   randomId: (bytes) => randomBytes(bytes).toString('hex'),

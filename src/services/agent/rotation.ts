@@ -2,16 +2,22 @@
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { Rotation } from '../../ports/services.ts';
+import type { InstanceState, Rotation } from '../../ports/services.ts';
 import { askedPrecisionMs, type RotationFiles, type Verdict } from '../readiness/files.ts';
 import { unusedMs } from './hold.ts';
-import type { InstanceStatus } from './monitor.ts';
 
 export interface RotationDeps {
   clock: Clock;
   logger: Logger;
   /** Absent without `services.listen`. */
   rotationFiles?: RotationFiles | undefined;
+}
+
+/** The part of the monitor's status that decides the rotation. */
+interface Observed {
+  state: InstanceState;
+  process: { incarnation: string } | null;
+  isUnchecked: boolean;
 }
 
 interface Drain {
@@ -69,7 +75,7 @@ export class InstanceRotation {
     if (this.drain !== null && matches(this.drain)) this.drain = null;
   }
 
-  observe({ state: health, process, isUnchecked }: InstanceStatus): void {
+  observe({ state: health, process, isUnchecked }: Observed): void {
     const nowMs = this.deps.clock.nowMs();
     const incarnation = process?.incarnation ?? '';
     const { drain, recorded } = this;
