@@ -158,8 +158,11 @@ describe.skipIf(process.env.HOSTS_ALL !== '1')('adopted units', () => {
     },
   );
 
+  it.each(units)('$name takes another version before the reboot', async (unit) => {
+    expectCommitted(await deployVersion(host, unit, 'v2'));
+  });
+
   it('run their releases after a reboot', async () => {
-    for (const unit of units) expectCommitted(await deployVersion(host, unit, 'v2'));
     await host.reboot();
     await waitUntilHealthy(host, 1);
     await expectAllToRun('v2');
@@ -207,19 +210,20 @@ describe.skipIf(process.env.HOSTS_ALL !== '1')('adopted units', () => {
     });
     await host.ok(['sh', '-c', 'dpkg-deb --build /root/apps && dpkg -i /root/apps.deb /packages/this.deb']);
 
-    // nginx's package starts its new program inside the running unit. The others restart, and so pass the guard.
+    // Two packages start their new program inside the running unit. The others restart, and so pass the guard.
+    const replaced = { nginx: /uses the host's copy/, haproxy: /uses the host's copy/ };
     await waitForWarnings(host, {
       ...allWith(/package upgrade.*starts from its release/),
-      nginx: /uses the host's copy/,
+      ...replaced,
     });
-    for (const unit of units) await waitForVersion(host, unit, unit.name === 'nginx' ? 'upgraded' : 'v2');
+    for (const unit of units) await waitForVersion(host, unit, unit.name in replaced ? 'upgraded' : 'v2');
     expect((await services(host, 'show', 'nginx')).text).toContain('replaced /usr/sbin/nginx');
     const notified = async (): Promise<boolean> => {
       const history = await host.ok(['claudecluster', 'notify', 'history', '--limit', '100', '--json']);
       return names.every((name) => history.includes(`${name}.service`));
     };
     await waitFor('a notification for each unit', notified, { timeoutMs: 90_000, everyMs: 3_000 });
-    expectCommitted(await change(host, 'restart', 'nginx'));
+    for (const name of Object.keys(replaced)) expectCommitted(await change(host, 'restart', name));
   });
 
   it('return to the host without a restart, and only their code has changed', async () => {

@@ -116,7 +116,8 @@ export const invocationOf = (host: Host, { name }: Pick<Unit, 'name'>): Promise<
 /** Lists the host's configuration, programs and applications: kind, mode, owner, and size or content. */
 export async function snapshot(host: Host): Promise<Set<string>> {
   const script = `
-    find /etc /usr /srv /opt /home /var/lib/claudecluster/services -type d -printf '%p %M %u:%g\\n' -o -printf '%p %M %u:%g %s %l\\n'
+    find /etc /usr /srv /opt /home /var/lib/claudecluster/services -path /usr/lib/claudecluster -prune \
+      -o -type d -printf '%p %M %u:%g\\n' -o -printf '%p %M %u:%g %s %l\\n'
     find /var/lib -maxdepth 1
     find /etc /srv /home -type f -exec md5sum {} + | awk '{ print $2, $1 }'`;
   return new Set((await host.ok(['sh', '-ec', script])).split('\n').filter((line) => !line.includes('/server.pid ')));
