@@ -194,7 +194,7 @@ describe.skipIf(process.env.HOSTS_ALL !== '1')('adopted units', () => {
         { timeoutMs: 30_000 },
       );
     }
-    expect(await host.ok(['claudecluster', 'notify', 'history', '--json'])).not.toContain('guard-bypassed');
+    expect(await host.ok(['claudecluster', 'notify', 'history', '--json'])).not.toMatch(/bypassed|outside/);
   });
 
   it('are reported when a package upgrade replaces their code', async () => {
