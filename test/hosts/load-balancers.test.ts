@@ -153,11 +153,13 @@ describe.for(variants)('behind load balancers, an application $title', ({ title,
   situation('a deployment whose leader is killed while a node drains', async () => {
     const { leads, victim, other } = await roles();
     const { epoch } = (await statusOf(other)).cluster;
-    const deploying = deployBoth({ by: other });
+    const deploying = deployBoth({ by: other }).then((results) => results.forEach(expectCommitted));
     // One variant kills the daemon of the draining host, the other that of another host.
-    await waitForDrain(exitsAtOnce ? leads : victim);
+    const draining = waitForDrain(exitsAtOnce ? leads : victim);
+    // The race reports a deployment that fails to start.
+    await Promise.race([draining, deploying.then(() => draining)]);
     await leads.ok(['systemctl', 'kill', '--signal=KILL', 'claudecluster']);
-    (await deploying).forEach(expectCommitted);
+    await deploying;
     await waitUntilHealthy(other, 3);
     expect((await statusOf(other)).cluster.epoch).toBeGreaterThan(epoch);
   });
