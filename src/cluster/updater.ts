@@ -26,6 +26,7 @@
  *   journal/quarantine.ts, journal/committed-release.ts, journal/agreed-protocol.ts, leadership/leader-state.ts
  *
  * Other subsystems are only consulted (voter-hold.ts, backups.ts, voters/) or run between updates (reconcilers/).
+ * Only deployments use update/change-job.ts.
  */
 import { asClusterError, ClusterError, errorMeanings } from '../errors.ts';
 import type { ClientPool, LiveWait } from '../ports/agent.ts';
