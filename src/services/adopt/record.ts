@@ -1,6 +1,6 @@
 /**
  * Root's record of an adopted unit, and the files and units that belong to it. Root trusts only this record, never a
- * release. No program of ours runs inside the unit, because it would get the unit's environment.
+ * release. No claudecluster program runs inside the unit, because it would get its environment.
  * - plan.ts, adopt.ts: `services adopt`, with find-code.ts and scan.ts
  * - release-to-host.ts: `services release-to-host`, with restore-code.ts
  * - view.ts: what the unit sees in place of its code
