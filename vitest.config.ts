@@ -6,6 +6,20 @@ const isShort = process.env.CLUSTER_SHORT === '1';
 /** CI runs these with an external etcd only: signatures do not depend on etcd, and other suites cover the nodes' own. */
 const externalEtcd = isShort ? ['test/cluster/signed-releases.test.ts'] : [];
 
+/** Files that `CLUSTER_SHORT=1` leaves out. */
+const longerFiles = [
+  'certificates',
+  'damaged-release',
+  'deploy-failures',
+  'notifications',
+  'supervised-cluster',
+  'supervisor-handover',
+  'update-failures',
+  'voter-hold',
+  'wait-loops',
+  'write-probe',
+].map((name) => `test/cluster/${name}.test.ts`);
+
 /** `npm test` has its own selection, in test/vitest.config.ts. No test is retried: one failure is a finding. */
 export default defineConfig({
   test: {
@@ -20,7 +34,7 @@ export default defineConfig({
           name: 'cluster',
           include: ['test/cluster/**/*.test.ts'],
           // CI has run the quick files with `npm test`.
-          exclude: isShort ? [...externalEtcd, ...quickClusterFiles] : [],
+          exclude: isShort ? [...externalEtcd, ...quickClusterFiles, ...longerFiles] : [],
         },
       },
       { test: { ...clusterOptions, name: 'external-etcd', include: externalEtcd, env: { CLUSTER_ETCD: 'external' } } },

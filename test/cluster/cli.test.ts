@@ -15,6 +15,7 @@ import { hasOwnEtcd } from '../support/own-etcd.ts';
 import { processesUsing } from '../support/processes.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
+import { isShortRun, longer } from './support/longer.ts';
 
 const work = tempDir('cli');
 let cluster: DevCluster;
@@ -197,7 +198,7 @@ describe('update --dry-run', () => {
   });
 });
 
-describe('update', () => {
+describe.skipIf(isShortRun)('update', () => {
   it('with --json prints every event, then the report', async () => {
     const result = await cluster.cli(['update', second.dir, '--yes', '--json'], { timeoutMs: 180_000 });
     expect(result.code).toBe(0);
@@ -303,7 +304,7 @@ describe('update', () => {
 });
 
 describe('dev', () => {
-  it('down stops it, up starts the same cluster again, on the release that it ran', async () => {
+  longer('down stops it, up starts the same cluster again, on the release that it ran', async () => {
     const before = await cluster.status();
     const down = await cli(['dev', 'down', '--dir', cluster.dir, '--json'], { timeoutMs: 60_000 });
     expect(last(down)).toMatchObject({ nodes: 3, ended: [], purged: false });

@@ -208,7 +208,7 @@ describe('a worker runs', () => {
     return { ...app, path };
   }
 
-  it('an archive with links in node_modules and an empty directory, without its .env', async () => {
+  longer('an archive with links in node_modules and an empty directory, without its .env', async () => {
     const manifest = { name: 'linked', hosts: ['w1'], run: 'node_modules/.bin/serve' };
     const app = application('node', '1.0.0', { manifest });
     const modules = join(app.path, 'node_modules');

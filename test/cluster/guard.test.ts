@@ -426,7 +426,7 @@ describe('a power cut at every change of the disk', () => {
     expect(atEvery('start', damaged, expectRollback('damaged'))).toBeGreaterThan(9);
   });
 
-  it('of a probation rollback, with another cut during recovery', () => {
+  longer('of a probation rollback, with another cut during recovery', () => {
     let cases = 0;
     for (let first = 1, off = true; off; first += 1) {
       for (let second = 1, again = true; again; second += 1) {

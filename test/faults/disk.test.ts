@@ -65,7 +65,7 @@ variant('rsync killed at 50 %, every time', 'P2', async (c) => {
   expect(record.failure).toMatchObject({ nodeId: c.follower, kind: 'fetch' });
 });
 
-fault('a staged tree changed on the disk before its switch', 'P7', async (c) => {
+variant('a staged tree changed on the disk before its switch', 'P7', async (c) => {
   const update = await c.update({ only: [c.follower, c.other] });
   await update.reaches('trial', c.follower);
   const notes = join(nodePaths(c.base(c.other)).releases, update.to, 'NOTES.txt');

@@ -58,7 +58,7 @@ variant('leader killed between two nodes', 'P1 P5', async (c) => {
   await update.ends('committed');
 });
 
-fault('leader killed while it hands over', 'P5 P6', async (c) => {
+variant('leader killed while it hands over', 'P5 P6', async (c) => {
   const update = await c.update({ only: [c.leader] });
   await update.reaches('handOver');
   c.kill(c.leader);

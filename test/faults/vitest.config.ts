@@ -10,6 +10,7 @@ export default defineConfig({
   test: {
     name: 'faults',
     include: ['test/faults/**/*.test.ts'],
+    exclude: process.env.FAULTS_SHORT === '1' ? ['test/faults/network.test.ts'] : [],
     globalSetup: ['test/faults/support/table-setup.ts'],
     fileParallelism: false,
     testTimeout: 300_000 * patience,

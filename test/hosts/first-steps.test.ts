@@ -137,7 +137,7 @@ describe('a cluster of hosts', () => {
     await waitUntilHealthy(leads, 3);
   });
 
-  it.each([
+  longer.each([
     ['knows-no-hosts', 'cannot run on an installed host'],
     ['needs-newer-package', 'needs a newer package on this host'],
     ['wants-to-be-root', 'sets User, which is not allowed'],
@@ -174,7 +174,7 @@ describe('a cluster of hosts', () => {
     await waitUntilHealthy(leads, 3);
   });
 
-  it('resolves a trial automatically after a power loss', async () => {
+  longer('resolves a trial automatically after a power loss', async () => {
     const { leads, victim } = await roles();
     const before = installedOn(victim);
     const running = update(leads, 'good-2', '--only', victim.name);

@@ -88,7 +88,7 @@ describe('a remote command', () => {
     expect(all.map(({ code, stderr }) => `${code} ${stderr}`)).toEqual(all.map(() => '0 '));
   });
 
-  it('is killed when it times out or its caller dies', async () => {
+  longer('is killed when it times out or its caller dies', async () => {
     const argv = ['sh', '-c', 'trap "" TERM; setsid sleep 424241 & while :; do sleep 424241; done'];
     expect((await exec(argv, '--timeout', '1s')).code).toBe(124);
     expect(await left('sleep 42424[1]')).toBe('');

@@ -15,25 +15,31 @@ import { buildOf } from './support/build.ts';
 import { chosenReleases } from './support/releases.ts';
 import { type VersionCase, type VersionTest, versionSuite } from './support/suite.ts';
 
+const isShortRun = process.env.VERSIONS_SHORT === '1';
+
 for (const release of chosenReleases()) {
   describe(release.name, () => {
     const version = versionSuite(release);
     /** Declares a case that short runs, such as CI, skip. */
-    const longer: VersionTest =
-      process.env.VERSIONS_SHORT === '1'
-        ? (title) => void it(title, (context) => context.skip('left out by VERSIONS_SHORT'))
-        : version;
+    const longer: VersionTest = isShortRun
+      ? (title) => void it(title, (context) => context.skip('left out by VERSIONS_SHORT'))
+      : version;
 
-    it('the old release starts with the files that dev up of this build writes, and rejects a CI file', async () => {
-      const { dir, version: old } = await buildOf(release);
-      const made = await startDevCluster({ nodes: 1, release: dir });
-      try {
-        expect((await made.status()).nodes).toMatchObject([{ healthy: true, release: { buildHash: old.buildHash } }]);
-        await expectAppDeployerRejected(made);
-      } finally {
-        await made.stop();
-      }
-    });
+    const newestInShortRun = it.skipIf(isShortRun && release.name !== chosenReleases().at(-1)?.name);
+
+    newestInShortRun(
+      'the old release starts with the files that dev up of this build writes, and rejects a CI file',
+      async () => {
+        const { dir, version: old } = await buildOf(release);
+        const made = await startDevCluster({ nodes: 1, release: dir });
+        try {
+          expect((await made.status()).nodes).toMatchObject([{ healthy: true, release: { buildHash: old.buildHash } }]);
+          await expectAppDeployerRejected(made);
+        } finally {
+          await made.stop();
+        }
+      },
+    );
 
     longer('a crashing build rolls back on a node of each version in a mixed cluster', 'old', async (c) => {
       const mixed = await c.update('old', await c.build(), ['--only', c.follower]);
@@ -63,7 +69,7 @@ for (const release of chosenReleases()) {
       await expectShownByBoth(c, await update.id());
     });
 
-    version('each MCP server updates a cluster whose leader runs the other version', 'new', async (c) => {
+    longer('each MCP server updates a cluster whose leader runs the other version', 'new', async (c) => {
       const back = await (await c.agent('old')).update(c.old.dir);
       expect(new Set(Object.values(await c.runs()))).toEqual(new Set([c.old.version.buildHash]));
       await expectShownByBoth(c, back);

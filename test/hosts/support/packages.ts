@@ -111,12 +111,13 @@ export async function setup({ provide }: TestProject): Promise<() => void> {
   });
   pack('knows-no-hosts', await variant('knows-no-hosts', needing(undefined)));
   pack('needs-newer-package', await variant('needs-newer-package', needing(3)));
-  // The release of a newer package.
-  const next = await variant('next', (manifest) => ({ ...manifest, version: nextVersion }));
-  const [, nextDeb = ''] = await makePackages({ out: join(scratch, 'out'), archs: [arch], release: next });
-  renameSync(nextDeb, join(out, 'next.deb'));
-  // This compresses Node.js once more, and only a test that CI skips needs it.
-  if (process.env.HOSTS_SHORT !== '1') packBrokenGuard(out, scratch);
+  // The newer packages compress Node.js four more times, and only tests that CI skips need them.
+  if (process.env.HOSTS_SHORT !== '1') {
+    const next = await variant('next', (manifest) => ({ ...manifest, version: nextVersion }));
+    const [, nextDeb = ''] = await makePackages({ out: join(scratch, 'out'), archs: [arch], release: next });
+    renameSync(nextDeb, join(out, 'next.deb'));
+    packBrokenGuard(out, scratch);
+  }
   // Create the tree during setup, because it takes a minute and two test files may start at once.
   await hostTree();
   provide('packages', out);

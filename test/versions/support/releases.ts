@@ -1,4 +1,4 @@
-/** Selects the releases to test: all of `releases.json`, the newest one in CI, or one by name. */
+/** Selects the releases to test: all of `releases.json`, or some by name. */
 import { readFileSync } from 'node:fs';
 import { z } from 'zod';
 import type { Release } from './build.ts';
@@ -18,7 +18,7 @@ export function allReleases(): Release[] {
   return schema.parse(JSON.parse(readFileSync(new URL('../releases.json', import.meta.url), 'utf8'))) as Release[];
 }
 
-/** `VERSIONS=0.1.0-0a60ba1` picks by name, `VERSIONS_SHORT=1` the newest. */
+/** `VERSIONS=0.1.0-0a60ba1` picks by name. */
 export function chosenReleases(env: NodeJS.ProcessEnv = process.env): Release[] {
   const all = allReleases();
   const names = env.VERSIONS?.split(',') ?? [];
@@ -27,5 +27,5 @@ export function chosenReleases(env: NodeJS.ProcessEnv = process.env): Release[] 
     throw new Error(`VERSIONS: no release ${unknown.join(', ')}; there are ${all.map(({ name }) => name).join(', ')}`);
   }
   if (names.length > 0) return all.filter(({ name }) => names.includes(name));
-  return env.VERSIONS_SHORT === '1' ? all.slice(-1) : all;
+  return all;
 }
