@@ -182,6 +182,10 @@ export function definitionAtBegin(stored: Definition | null, record: UpdateRecor
     running: { id: record.id, port: settings?.port ?? null, hosts },
     last: summariseDeployment(record),
   };
+  // Without a revision, hosts keep the secrets that they have. That is right only for those that a recovery has lost.
+  // This cannot wait for the end, because a revert replaces the tasks.
+  if (action === 'secrets' && !record.tasks.some(({ secretsBefore }) => secretsBefore))
+    next.secrets ??= { revision: '', generation: before.generation };
   const bringsRelease = record.kind === 'update' && (action === 'deploy' || action === 'rollback');
   if (!bringsRelease || settings === undefined) return next;
   // Only an upload vouches for a release that was found on workers.
@@ -268,11 +272,7 @@ function afterFailure(before: Definition, record: UpdateRecord): Definition {
     else if (direction === 'back' && phase === 'rolled-back') attempts.set(nodeId, 1);
     if (before.stopped) missed.add(nodeId);
   }
-  const next = { ...before, attempts: [...attempts], missed: [...missed] };
-  // Without a revision, hosts keep the secrets that they have. That is right only for those that a recovery has lost.
-  if (deploymentOf(record).action === 'secrets' && !record.tasks.some(({ secretsBefore }) => secretsBefore))
-    next.secrets ??= { revision: '', generation: before.generation };
-  return next;
+  return { ...before, attempts: [...attempts], missed: [...missed] };
 }
 
 /** A failure of the release on a host is final. Other failures get a few more attempts. */

@@ -50,6 +50,28 @@ describe('a change of secrets', () => {
     expect(await world.deployments.journalOf('shop').quarantined()).toEqual([]);
   });
 
+  it('that is the first one is undone later on a host where its revert failed', async () => {
+    const world = await runningShop();
+    const record = await world.control.start(await setting(world, 'A'));
+    world.host('h2').broken.add(record.deployment?.secrets?.revision ?? '');
+    let calls = 0;
+    intercept(world, 'h1', 'activate', () => ++calls === 2 && Promise.reject(new ClusterError('disk', 'ENOSPC')));
+    expect((await world.until(record)).outcome).toBe('failed');
+    await world.clock.pass(15_000);
+    expect(revisionsOn(world)).toEqual(['']);
+  });
+
+  it('that is reverted keeps secrets that the store does not know on an untouched host', async () => {
+    const world = await runningShop();
+    const revision = 'a'.repeat(32);
+    Object.assign(world.host('h3').instance('shop').secrets, { installed: revision, committed: revision });
+    const record = await world.control.start(await setting(world, 'A'));
+    world.host('h2').broken.add(record.deployment?.secrets?.revision ?? '');
+    await world.until(record);
+    await world.clock.pass(15_000);
+    expect(revisionsOn(world, ['h3'])).toEqual([revision]);
+  });
+
   it.each(['storeSecrets', 'activate'] as const)('on a single host repeats a lost %s soon', async (command) => {
     const world = await runningShop({ hosts: { names: ['h1'], roles: [] } });
     const errors = [new ClusterError('unavailable', 'lost')];
