@@ -155,11 +155,15 @@ async function failIfRefused(
 }
 
 /** An ended deployment of this service may still hold the host. Its trial is rolled back, so that a fix need not wait. */
-async function takeHold({ agent, record: { service }, fenced, limits }: Host, drainMs?: number): Promise<void> {
+async function takeHold({ agent, record: { service }, task, fenced, limits }: Host, drainMs?: number): Promise<void> {
   // A last resort would stay in rotation.
   if (drainMs !== undefined) await agent.call(service, 'lastResort', { epoch: fenced.epoch, on: false }, quick);
+  const hold = { ...fenced, held: true };
+  // After an activation, the host ignores a drain as delayed unless a new hold precedes it.
+  const wasActivated = task.direction === 'back' || task.phase !== 'draining';
   try {
-    await agent.call(service, 'hold', { ...fenced, held: true, ...(drainMs === undefined ? {} : { drainMs }) }, quick);
+    if (drainMs === undefined || wasActivated) await agent.call(service, 'hold', hold, quick);
+    if (drainMs !== undefined) await agent.call(service, 'hold', { ...hold, drainMs }, quick);
   } catch (thrown) {
     if (asClusterError(thrown).code !== 'unavailable') throw thrown;
     const { heldBy, trial } = await agent.call(service, 'report', {}, quick);

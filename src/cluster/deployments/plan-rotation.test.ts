@@ -47,6 +47,8 @@ describe('behind a load balancer', () => {
     expect((await world.deploy('2', short)).outcome).toBe('reverted');
     expect(drained(world)).toEqual([true, true, false, true]);
     expect(gapsOf(world).at(-1)).toBeGreaterThan(5_000);
+    // The host accepts the second drain only after a new hold.
+    expect(world.calls.filter((call) => call === 'hold h1')).toHaveLength(3);
   });
 
   it.each([
@@ -70,6 +72,21 @@ describe('behind a load balancer', () => {
     await world.until(record);
     expect(drained(world)).toEqual([true, true, true]);
   });
+
+  it.each(['in', 'draining'])(
+    'an instance that is %s and has no check result yet gets its whole drain',
+    async (when) => {
+      const world = await balancedShop();
+      const host = world.host('h1');
+      const report = host.report.bind(host);
+      host.report = (service) => {
+        const now = report(service);
+        return host.stops.length === 0 && now.rotation?.state === when ? { ...now, state: 'starting' } : now;
+      };
+      await world.deploy('2', short);
+      expect(drained(world)).toEqual([true, true, true]);
+    },
+  );
 
   it.each([0, 1, 2])('one host stays in rotation with the largest atOnce and %i hosts down', async (down) => {
     const world = await balancedShop();

@@ -32,6 +32,12 @@ function hasSilentHost(record: UpdateRecord, others: NodeObservation[]): boolean
   return others.some((node) => !isResponding(node) && hosts.has(node.nodeId));
 }
 
+/** After a restart of the daemon or of the instance, requests can arrive before the first check has passed. */
+function mayHaveRequests(node: NodeObservation | undefined): boolean {
+  if (node?.instanceState !== 'starting') return node?.instanceState === 'healthy';
+  return (node.instance?.rotation?.state ?? 'out') !== 'out';
+}
+
 /** Whether the task stops an instance to which a load balancer sends requests. */
 function interrupts(observation: Observation, record: UpdateRecord, task: NodeTask): boolean {
   return (
@@ -55,11 +61,13 @@ export function needsLastResort(observation: Observation, record: UpdateRecord, 
 
 /** Returns how long the instance must be out of rotation before it stops, in ms. With 0 it is not drained. */
 export function drainMsOf(observation: Observation, record: UpdateRecord, task: NodeTask): number {
-  if (!interrupts(observation, record, task)) return 0;
+  const node = findNode(observation, task.nodeId);
+  const { rotation } = deploymentOf(record);
+  if (rotation === undefined || !mayHaveRequests(node) || operationOf(record, task) === 'start') return 0;
   const others = othersOf(observation, record, task);
-  const hasBegun = findNode(observation, task.nodeId)?.instance?.rotation?.state === 'draining';
+  const hasBegun = node?.instance?.rotation?.state === 'draining';
   const mayLeave = others.some(serves) || (hasBegun && hasSilentHost(record, others));
-  return mayLeave ? (deploymentOf(record).rotation?.drainMs ?? 0) : 0;
+  return mayLeave ? rotation.drainMs : 0;
 }
 
 /** Returns the step that takes the host hold, and begins the drain if there is one. */

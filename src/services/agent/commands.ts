@@ -97,6 +97,8 @@ export function createChangeCommands(
   const { admit, fence } = createFences(deps);
   /** The number of unanswered requests that need the hold. */
   let pending = 0;
+  /** By service: the deployment that has used its hold. It must take the hold again before another drain. */
+  const usedBy = new Map<string, string>();
 
   const rotate = (service: string, change: (rotation: InstanceRotation, now: InstanceStatus) => void): void => {
     const monitor = monitorOf(service);
@@ -121,6 +123,7 @@ export function createChangeCommands(
       const isReplaced = failed || replaces === undefined || now.process?.incarnation !== replaces;
       return isReplaced && now.state !== 'starting';
     });
+    usedBy.set(service, change.updateId);
     pending += 1;
     try {
       await whileDrained(monitorOf(service), change, () => request(service, change));
@@ -140,7 +143,10 @@ export function createChangeCommands(
     async hold(service, { updateId, epoch, held, drainMs }) {
       if (held) {
         await fence({ updateId, epoch });
+        // A delayed drain would take the new process out while the leader stops the next host.
+        if (drainMs !== undefined && usedBy.get(service) === updateId) return null;
         hold.take({ service, updateId }, drainMs);
+        usedBy.delete(service);
         monitorOf(service)?.rotation.endDrain((drain) => drain.updateId !== updateId && !drain.used);
         if (drainMs !== undefined)
           rotate(service, (rotation, now) => rotation.beginDrain(updateId, drainMs, now.onTrial));
@@ -168,8 +174,10 @@ export function createChangeCommands(
       if (monitor?.status().onTrial) await monitor.check(0);
       await fence({ updateId, epoch });
       const now = monitor?.status();
-      if (now?.onTrial) requireSoaked(nodeId, service, now, incarnation);
-      monitor?.rotation.endDrain((drain) => drain.updateId === updateId);
+      if (now?.onTrial) {
+        requireSoaked(nodeId, service, now, incarnation);
+        monitor?.rotation.endDrain((drain) => drain.updateId === updateId);
+      }
       await request(service, { verb: 'commit', updateId, epoch, incarnation });
       return null;
     },
@@ -201,6 +209,7 @@ export function createChangeCommands(
       if (holder?.service === service) throw heldError(nodeId, holder);
       if (monitorOf(service) !== undefined) await request(service, { verb: 'remove', ...(keepData && { keepData }) });
       operations.delete(service);
+      usedBy.delete(service);
       return null;
     },
   };

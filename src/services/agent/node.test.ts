@@ -124,7 +124,10 @@ function setUp() {
     await commit();
   };
   const crash = () => afterExit(guard('shop'), { how: 'itself', exitCode: 1, signal: null });
-  const drain = (drainMs = 5_000) => node.call('shop', 'hold', { ...fenced('shop'), held: true, drainMs });
+  const drain = async (drainMs = 5_000) => {
+    await hold('shop');
+    await node.call('shop', 'hold', { ...fenced('shop'), held: true, drainMs });
+  };
   /** What a load balancer hears from a readiness server that has just started. */
   const ask = (changes = {}) => createAnswer({ ...deps, ...files, ...changes })('shop');
   const stopDaemon = () => end.abort();
@@ -318,6 +321,26 @@ describe('a drain', () => {
     await node.call('shop', 'rollback', fenced('shop'));
     await clock.pass(1_000);
     expect(await ask()).toBe('in');
+  });
+
+  it.each(['activation', 'commit'])('is ignored if it arrives after the %s', async (step) => {
+    const { activate, commit, ask, clock, node } = setUp();
+    const drainFor = (id: string) => node.call('shop', 'hold', { ...fenced(id), held: true, drainMs: 5_000 });
+    await activate();
+    await clock.pass(3_000);
+    if (step === 'commit') await commit();
+    await drainFor('shop');
+    expect(await ask()).toBe('in');
+    await commit();
+    await drainFor('next');
+    expect(await ask()).toBe('draining');
+  });
+
+  it('before a revert outlasts a repeated commit', async () => {
+    const { drain, commit, ask } = await deployed();
+    await drain();
+    await commit();
+    expect(await ask()).toBe('draining');
   });
 
   it('is recorded when no new file can be written', async () => {
