@@ -13,6 +13,7 @@ import { checkFence } from './p6-fence.ts';
 import { checkVerified } from './p7-verified.ts';
 import { checkQuarantine } from './p10-quarantine.ts';
 import { checkRecord } from './record.ts';
+import { checkStaging } from './staging.ts';
 import { createTruth } from './truth.ts';
 import { checkWaves } from './waves.ts';
 
@@ -33,6 +34,7 @@ export function createCheckers(world: World): Required<Checker> {
     checkQuarantine(world),
     checkRecord(world),
     checkWaves(world),
+    checkStaging(world),
     countMixedLeaders(world),
   ];
   return {

@@ -318,6 +318,13 @@ export const mutants: Mutant[] = [
     ') return null;',
   ),
   one(
+    'the first voter switches before all voters are staged',
+    'staging',
+    'src/cluster/update/plan.ts',
+    "role === 'worker' && nodeId !== self;",
+    "role === 'worker' || nodeId !== first.nodeId;",
+  ),
+  one(
     'the update goes on however many workers fail',
     'waves',
     'src/cluster/update/change.ts',

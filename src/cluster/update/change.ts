@@ -171,7 +171,8 @@ function recordRetry(record: UpdateRecord, step: Step, seen: string): Change {
 function recordStaged(record: UpdateRecord, results: StageResult[]): Change {
   const all: Change = withoutEvents(record);
   for (const result of results) {
-    if (phaseOf(all.record, result.nodeId) !== 'pending') continue;
+    // A revert drops the task of a node that is still being staged.
+    if (all.record.tasks.findLast(({ nodeId }) => nodeId === result.nodeId)?.phase !== 'pending') continue;
     let change: Change;
     if (result.failure === null) {
       const withBytes = changeTask(all.record, result.nodeId, (task) => ({

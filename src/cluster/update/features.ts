@@ -28,7 +28,8 @@ type FeatureName =
   | `requested ${NonNullable<UpdateRecord['requested']>}`
   | 'record in parts'
   | 'option maxFailedWorkers'
-  | 'workers without a store';
+  | 'workers without a store'
+  | 'staging during a trial';
 
 /** The first protocol that supports each feature. Existing numbers never change, because those builds are in use. */
 export const features = {
@@ -101,6 +102,8 @@ export const features = {
   'workers without a store': 2,
   'step job': 3,
   'failure job': 3,
+  // An older leader cannot record a transfer that ends after a revert has begun.
+  'staging during a trial': 3,
 } as const satisfies Record<FeatureName, number>;
 
 export type Feature = keyof typeof features;

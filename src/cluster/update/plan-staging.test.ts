@@ -1,9 +1,11 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
+import { openScenario, runLine } from '../../../test/scenarios/runner.ts';
 import { record as aRecord, observation } from '../../../test/scenarios/sample-record.ts';
+import { observe } from '../../../test/scenarios/world.ts';
 import { recordOutcome } from './change.ts';
 import type { Observation } from './observation.ts';
 import { plan } from './plan.ts';
-import type { Step, UpdateRecord } from './record.ts';
+import type { Step, TaskPhase, UpdateRecord } from './record.ts';
 import { noteStep, waitsAt } from './waits.ts';
 
 type Stage = Extract<Step, { kind: 'stage' }>;
@@ -95,4 +97,67 @@ it('stageConcurrency limits the number of concurrent transfers', () => {
   const { seen, record } = cluster(20);
   const options = { ...record.options, stageConcurrency: 2 };
   expect(sideBySide(seen, { ...record, options })).toHaveLength(2);
+});
+
+describe('staging workers during the first trial', () => {
+  /** Runs scenario commands in an update of three voters and two workers. n1 is the leader. */
+  function after(options: string, ...commands: string[]): { seen: Observation; record: UpdateRecord } {
+    const scenario = openScenario();
+    runLine(scenario, 'cluster voters=n1,n2,n3 workers=w1,w2');
+    for (const node of scenario.world.nodes) node.protocol = { min: 1, max: 3 };
+    for (const line of [`update to=B protocol=1-3 ${options}`, ...commands]) runLine(scenario, line);
+    return { seen: observe(scenario.world), record: scenario.record as UpdateRecord };
+  }
+  const onTrial = ['advance until=n2:trial', 'step'];
+  const nodes = [{ nodeId: 'w1', address: 'w1' }];
+  const transfer: Stage = { kind: 'stage', nodes, release: 'B', from: 'n3', attempt: 1, patient: true };
+  const planDuringTransfer = ({ seen, record }: ReturnType<typeof after>): Step =>
+    plan({ ...seen, underWay: [transfer] }, record);
+
+  it.each<[string, TaskPhase]>([
+    ['heartbeats=3', 'pending'],
+    ['rehearse=yes', 'staged'],
+    ['canary=yes', 'staged'],
+    ['protocol=1-2', 'staged'],
+  ])('with %s, workers are %s when the first voter drains', (options, worker) => {
+    const { record } = after(options, 'advance until=n2:draining');
+    expect(record.tasks.map(({ phase }) => phase)).toEqual(['draining', 'staged', worker, worker, 'staged']);
+  });
+
+  it.each(['request pause', 'request abort', 'request revert', 'node n2 has raft=down'])(
+    'begins no transfer after "%s"',
+    (command) => {
+      const { seen, record } = after('', ...onTrial, command);
+      expect(sideBySide(seen, record)).toEqual([]);
+    },
+  );
+
+  it('does not apply while a worker is offline', () => {
+    const { seen, record } = after('', 'step');
+    Object.assign(seen.nodes.at(-1) ?? {}, { asked: false, status: 'offline' });
+    expect(plan(seen, record).kind).toBe('stage');
+  });
+
+  it('does not delay the commit', () => {
+    expect(planDuringTransfer(after('', ...onTrial, 'wait 3s')).kind).toBe('commit');
+  });
+
+  it('drains no voter during a transfer', () => {
+    for (const commands of [['advance until=n1:staged'], [...onTrial, 'wait 3s', 'step']]) {
+      expect(planDuringTransfer(after('stage-concurrency=1', ...commands))).toMatchObject({ key: 'staging' });
+    }
+  });
+
+  it('begins no wave before the rehearsal while a staging step is still returning', () => {
+    const staged = after('only=w1,w2 workers-at-once=2 rehearse=yes', 'step');
+    expect(planDuringTransfer(staged)).toMatchObject({ key: 'answer' });
+  });
+
+  it('does not delay a revert, which ignores a late result', () => {
+    const reverting = after('stage-concurrency=1', ...onTrial, 'wait 3s', 'step', 'request revert', 'step');
+    expect(planDuringTransfer(reverting)).toMatchObject({ kind: 'stage', release: 'A' });
+    const results = [{ nodeId: 'w1', ms: 1, bytesTransferred: 1, failure: null }];
+    const { record } = reverting;
+    expect(recordOutcome(record, transfer, { kind: 'staged', ms: 1, results }).record).toEqual(record);
+  });
 });

@@ -3,6 +3,7 @@
  * Crash recovery needs no code of its own, because the next leader calls `plan` with the same record (P5).
  * This file plans the update as a whole: staging, the order of nodes, pauses and the end. plan-node.ts plans one node.
  */
+import { speaks } from './features.ts';
 import {
   busyNodes,
   findNode,
@@ -41,7 +42,7 @@ export function plan(observation: Observation, record: UpdateRecord, rules = upd
   // Plan each worker's wait once, so that all timers start now and not one after another.
   const unstartedWait = steps.find((one) => one.kind === 'await' && waited(observation, one.key) === 0);
   const actionStep = steps.find((one) => one.kind !== 'await') ?? planMoreWorkers(observation, record, active, rules);
-  const step = actionStep ?? unstartedWait ?? steps[0];
+  const step = actionStep ?? unstartedWait ?? planStagingDuringTrial(observation, record, active) ?? steps[0];
   if (step !== undefined) return step;
   if (active.length > 0) return waitForAnswer(observation);
   return rules.planBetweenNodes(observation, record);
@@ -114,7 +115,7 @@ function planForward(observation: Observation, record: UpdateRecord): Step {
   const unstaged = record.tasks.filter((task) => task.phase === 'pending');
   const answers = (task: NodeTask): boolean => isResponding(findNode(observation, task.nodeId));
   // A revert needs no transfer, so a node that does not respond does not delay the others.
-  const due = record.revertBegun ? unstaged.filter(answers) : unstaged;
+  const due = record.revertBegun ? unstaged.filter(answers) : dueBeforeNextNode(observation, record, unstaged);
   if (due.length > 0) return planStaging(observation, record, due);
   if (record.options.rehearse && !record.rehearsed && !record.revertBegun) return planRehearsal(observation, record);
 
@@ -164,6 +165,9 @@ function planMoreWorkers(
   const mayContinue = record.failure === null && record.requested === null && (!canary || record.canaryPassed);
   if (!mayContinue || active.length === 0 || active.length >= maxUnavailableWorkers) return null;
   if (active.some((task) => task.role !== 'worker')) return null;
+  // A worker whose staging step is still returning begins no wave: other transfers or the rehearsal may be due first.
+  const isStaging = observation.underWay?.some(({ kind }) => kind === 'stage') === true;
+  if (isStaging && record.deployment === undefined) return null;
   const next = record.tasks.find((task) => task.phase === 'staged' && !active.includes(task));
   if (next === undefined || next.role !== 'worker') return null;
   const step = rules.planNext(observation, record, next);
@@ -218,6 +222,40 @@ function stopHere(observation: Observation, record: UpdateRecord, why: string): 
   };
 }
 
+/** Whether workers may be staged during the first voter's trial. A rehearsal or a canary stages all nodes first. */
+function overlapsStaging(record: UpdateRecord): boolean {
+  const { deployment, state, requested, options } = record;
+  if (deployment !== undefined || options.rehearse || options.canary) return false;
+  return state === 'running' && requested === null && speaks(record, 'staging during a trial');
+}
+
+/**
+ * Returns the tasks to stage before the next node is drained. Only the first voter does not wait for the workers. So no
+ * node switches during a transfer, and a worker that cannot be staged stops the update after one voter.
+ */
+function dueBeforeNextNode(observation: Observation, record: UpdateRecord, unstaged: NodeTask[]): NodeTask[] {
+  const { self } = observation;
+  const first = record.tasks.find(({ nodeId, phase }) => nodeId !== self && phase !== 'skipped');
+  const hasUpdatedNodes = record.tasks.some(({ phase }) => phase === 'committed');
+  if (!overlapsStaging(record) || first?.role !== 'voter' || hasUpdatedNodes) return unstaged;
+  const mayWait = ({ nodeId, role }: NodeTask): boolean => role === 'worker' && nodeId !== self;
+  // Transfers may have begun during a pause. An offline worker must stop the update before any node has changed.
+  const busy = busyNodes(observation);
+  const isIdle = ({ nodeId }: NodeTask): boolean => !busy.has(nodeId) && isResponding(findNode(observation, nodeId));
+  return unstaged.filter(mayWait).every(isIdle) ? unstaged.filter((task) => !mayWait(task)) : unstaged;
+}
+
+/** Stages another worker while a healthy voter is on trial. That voter is no source, because it may roll back. */
+function planStagingDuringTrial(observation: Observation, record: UpdateRecord, active: NodeTask[]): Step | null {
+  const voter = active.find(({ role, phase }) => role === 'voter' && phase === 'trial');
+  if (voter === undefined || !overlapsStaging(record) || !isNodeHealthy(observation, voter.nodeId)) return null;
+  const due = record.tasks.filter(({ phase }) => phase === 'pending');
+  const nodes = observation.nodes.filter(({ nodeId }) => nodeId !== voter.nodeId);
+  const step = planStaging({ ...observation, nodes }, record, due);
+  // Without any source, `planStaging` finally tries the leader, which may be that voter.
+  return step.kind === 'stage' && step.from !== voter.nodeId ? step : null;
+}
+
 /** Transfers that one node serves at a time. */
 const servedAtOnce = 2;
 /** Delay between two attempts to stage a node, ms. */
@@ -232,7 +270,11 @@ export const stageAttempts = 3;
  */
 export function planStaging(observation: Observation, record: UpdateRecord, due: NodeTask[]): Step {
   const busy = busyNodes(observation);
-  const transfers = (observation.underWay ?? []).filter((step) => step.kind === 'stage');
+  // The revert of an update does not wait for the remaining transfers of its target.
+  const abandoned = record.revertBegun && record.deployment === undefined ? record.target.buildHash : null;
+  const transfers = (observation.underWay ?? [])
+    .filter((step) => step.kind === 'stage')
+    .filter(({ release }) => release !== abandoned);
   const { stageConcurrency, gateTimeoutMs } = record.options;
   const full = stageConcurrency > 0 && transfers.length >= stageConcurrency;
   const free = full ? [] : due.filter((task) => !busy.has(task.nodeId));
