@@ -2,7 +2,7 @@
 import type { Rotation } from '../../src/ports/services.ts';
 import { emptyRelease } from '../../src/services/base.ts';
 import { askEveryMs } from './balancer.ts';
-import type { Instance, RotationChecker, World } from './types.ts';
+import type { App, Instance, RotationChecker, World } from './types.ts';
 
 /** The documented defaults, and the longest wait of the last host in rotation for another one. */
 const defaults = { drainMs: 5_000, settleMs: 10_000 };
@@ -12,8 +12,9 @@ const staleMs = 6_000;
 
 interface Backend {
   state: Rotation['state'];
-  /** When the balancer last heard 'in'. */
+  /** When the balancer last heard 'in', and which process ran then. */
   inAtMs: number;
+  inApp: App | null;
   /** Since when it has been in rotation and has served. */
   servesSinceMs: number;
   /** When a deployment took it out, unless it has returned or something else keeps it down. */
@@ -42,7 +43,10 @@ export class SimRotationChecker implements RotationChecker {
     }
     const served = backend.servesSinceMs <= nowMs;
     backend.state = state;
-    if (state === 'in') backend.inAtMs = nowMs;
+    if (state === 'in') {
+      backend.inAtMs = nowMs;
+      backend.inApp = instance.app;
+    }
     if (!isVisible(instance)) backend.hiddenAtMs = nowMs;
     if (this.serves(instance)) {
       backend.servesSinceMs = Math.min(backend.servesSinceMs, nowMs);
@@ -64,7 +68,8 @@ export class SimRotationChecker implements RotationChecker {
     if (world.features.balancer === null || app?.flaw !== null || app.stopping || instance.illness() !== '') return;
     const backend = this.backendOf(instance);
     const { drainMs = defaults.drainMs } = world.features.balancer;
-    const outMs = nowMs - backend.inAtMs;
+    // An instance that is down is not drained, and its next process has never been in rotation.
+    const outMs = backend.inApp === app ? nowMs - backend.inAtMs : Infinity;
     if (backend.state === 'draining') world.count('drained');
     // Without faults the leader's view is current.
     const sinceMs = world.hadFault ? nowMs - staleMs : nowMs - askEveryMs;
@@ -150,6 +155,7 @@ export class SimRotationChecker implements RotationChecker {
     const backend = this.backends.get(instance) ?? {
       state: 'out',
       inAtMs: -Infinity,
+      inApp: null,
       servesSinceMs: Infinity,
       takenOutAtMs: -Infinity,
       takenOutBy: '',

@@ -39,12 +39,15 @@ function findDrift(instance: Instance, definition: Definition | null): string {
   if (leftAlone.some(([nodeId]) => nodeId === host.id)) return '';
   if (definition.stopped) return app === null ? '' : 'runs although the service is stopped';
   // A `stop` that did not complete is never undone.
-  if (app === null && failed.some(({ deployment }) => deployment?.action === 'stop')) return '';
+  const staysStopped = (one: Instance): boolean =>
+    one.app === null && failed.some(({ deployment }) => deployment?.action === 'stop');
+  if (staysStopped(instance)) return '';
 
   const password = world.secrets.committed(service);
   const isFlawed = Boolean(world.releases.get(current)?.flaw) || isWrongPassword(password);
   const isPlaced = matchesPlacement(definition.hosts, host.asMember());
-  const hasNoHost = !world.hosts.some((one) => matchesPlacement(definition.hosts, one.asMember()));
+  const placed = world.instancesOf(service).filter((one) => matchesPlacement(definition.hosts, one.host.asMember()));
+  const hasNoHost = placed.every((one) => staysStopped(one) && one.checker.committed !== emptyRelease);
   // A host retires only when the others serve.
   if (!isPlaced && current !== emptyRelease && (isFlawed || hasNoHost || leftAlone.length > 0)) return '';
   const wanted = isPlaced ? current : emptyRelease;
