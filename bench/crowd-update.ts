@@ -18,12 +18,12 @@ export const crowdUpdate: Benchmark = {
   runs: 1,
   figures: {
     ratio: {
-      what: `update of 3 voters and ${workers} workers, ${atOnce} at once: its time without staging, as a multiple of the minimum`,
+      what: `update of 3 voters and ${workers} workers, ${atOnce} at once: its time with staging, as a multiple of the minimum`,
       unit: 'x',
-      target: { atMost: 1.5 },
+      target: { atMost: 1.15 },
     },
-    took: { what: 'the time of that update without staging', unit: 's' },
-    staging: { what: 'staging on all of these nodes', unit: 's' },
+    took: { what: 'the time of that update', unit: 's' },
+    staging: { what: 'staging before the first node is drained', unit: 's' },
   },
   async open(bench) {
     const cluster = await benchCluster(bench, heartbeatMs, { workers });
@@ -37,7 +37,7 @@ export const crowdUpdate: Benchmark = {
       for (const trace of traces) trace.close();
       const floorMs = floors.reduce((sum, ms, i) => sum + ms / (atOnceOf[i] ?? 1), 0);
       const { walkMs, stagingMs } = await timesOf(cluster, record);
-      return { ratio: walkMs / floorMs, took: walkMs / 1000, staging: stagingMs / 1000 };
+      return { ratio: (walkMs + stagingMs) / floorMs, took: (walkMs + stagingMs) / 1000, staging: stagingMs / 1000 };
     };
   },
 };

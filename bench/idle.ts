@@ -13,8 +13,8 @@ export const idle: Benchmark = {
   title: 'a node daemon that is idle for a minute, and one that starts with a member that has data',
   runs: 3,
   figures: {
-    resident: { what: 'daemon idle for a minute: resident memory', unit: 'MB', target: { atMost: 120 } },
-    cpu: { what: 'daemon idle for a minute: CPU', unit: '% of one core', target: { atMost: 2 } },
+    resident: { what: 'daemon idle for a minute: resident memory', unit: 'MB', target: { atMost: 80 } },
+    cpu: { what: 'daemon idle for a minute: CPU', unit: '% of one core', target: { atMost: 1 } },
     ready: { what: 'daemon ready, from exec, with a member that has data', unit: 's', target: { atMost: 2 } },
   },
   async open(bench) {

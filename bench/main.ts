@@ -20,14 +20,16 @@ import { overhead } from './overhead.ts';
 import { page } from './page.ts';
 import { asMarkdown, asText, hasOwnTable, withOwnTable } from './report.ts';
 import { siege } from './siege.ts';
+import { speed } from './speed.ts';
 import { spread } from './spread.ts';
+import { start } from './start.ts';
 import { streams } from './streams.ts';
 import { writeGap, writeGapOnDisk } from './write-gap.ts';
 
 const benchmarks: Benchmark[] = [
   ...[writeGap, writeGapOnDisk, overhead, delta, crash, idle, leaderKilled, hang, guard],
   ...[growth, crowdIdle, crowdUpdate, streams, spread], // large clusters
-  ...[siege, page, deploy],
+  ...[siege, page, deploy, speed, start],
 ];
 
 const help = `Usage: npm run bench -- [--only NAME]… [--runs N] [--json] [--write]

@@ -73,7 +73,8 @@ async function stageOn(bench: BenchContext, cluster: DevCluster, nodes: number, 
   const build = await buildWithPayload(join(bench.dir, `build-${n}-${nodes}`), size);
   const others = cluster.nodes.map(({ nodeId }) => nodeId).filter((nodeId) => nodeId !== leader);
   const only = [leader, ...others.slice(0, nodes - 1)];
-  const child = spawnCli(['update', build.dir, '--yes', '--json', '--only', ...only], {
+  // With a rehearsal, every node is staged before the first one switches.
+  const child = spawnCli(['update', build.dir, '--yes', '--json', '--rehearse', '--only', ...only], {
     config: cluster.config,
     signal: bench.signal,
   });

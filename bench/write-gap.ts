@@ -5,22 +5,22 @@ import { waitFor } from '../test/support/wait.ts';
 import { startWriteProbe } from '../test/support/write-probe.ts';
 import { rollMembers } from './bare-roll.ts';
 import { type Benchmark, benchCluster } from './harness.ts';
-import { mustUpdate } from './updates.ts';
+import { mustUpdate, timesOf } from './updates.ts';
 
-const calmMs = 10_000;
+const calmMs = 5_000;
 
 interface Variant {
   name: string;
   what: string;
-  /** Targets for the gap in ms, and for its ratio to the gap of a bare rolling restart in the same run. */
-  atMost?: { gap: number; ratio: number };
+  /** Targets for the gap in ms, for its ratio to the gap of a bare rolling restart, and for staging in s. */
+  atMost?: { gap: number; ratio: number; staging: number };
   inMemory: boolean;
   runs: number;
 }
 
 /** Measures a client's write gaps during a bare rolling restart of etcd and during an update. */
 function benchmark(variant: Variant): Benchmark {
-  const target = (which: 'gap' | 'ratio') =>
+  const target = (which: 'gap' | 'ratio' | 'staging') =>
     variant.atMost === undefined ? {} : { target: { atMost: variant.atMost[which] } };
   return {
     name: variant.name,
@@ -37,7 +37,8 @@ function benchmark(variant: Variant): Benchmark {
         unit: 'x',
         ...target('ratio'),
       },
-      calm: { what: 'longest gap in ten seconds without an update', unit: 'ms' },
+      calm: { what: 'longest gap in five seconds without an update', unit: 'ms' },
+      staging: { what: 'staging a small change on three nodes under that client', unit: 's', ...target('staging') },
       lost: { what: 'acknowledged writes lost', unit: 'writes', target: { atMost: 0 } },
     },
     async open(bench) {
@@ -55,9 +56,9 @@ function benchmark(variant: Variant): Benchmark {
           timeoutMs: 60_000,
         });
         probe.resetGap();
-        await mustUpdate(cluster, build, bench.signal);
+        const record = await mustUpdate(cluster, build, bench.signal);
         const { longestGapMs: gap, lost } = await probe.stop();
-        return { gap, bare, ratio: gap / bare, calm, lost };
+        return { gap, bare, ratio: gap / bare, calm, lost, staging: (await timesOf(cluster, record)).stagingMs / 1000 };
       };
     },
   };
@@ -67,9 +68,9 @@ function benchmark(variant: Variant): Benchmark {
 export const writeGap = benchmark({
   name: 'write-gap',
   what: 'data in memory',
-  atMost: { gap: 50, ratio: 1.5 },
+  atMost: { gap: 50, ratio: 1.2, staging: 2 },
   inMemory: true,
-  runs: 5,
+  runs: 30,
 });
 
 /** The same on the shared disk, for comparison. */
