@@ -100,6 +100,8 @@ export class Drive {
   private notedMs = Number.NEGATIVE_INFINITY;
   /** The wait as of the last poll, or null if there is none. */
   private waits: LiveWait | null = null;
+  /** Counts the heartbeats that the watch has reported. */
+  private heard = 0;
   private wakeUp = new AbortController();
   private busy: Promise<unknown> = Promise.resolve();
 
@@ -137,6 +139,12 @@ export class Drive {
   wake(): void {
     this.wakeUp.abort();
     this.wakeUp = new AbortController();
+  }
+
+  /** Reports a heartbeat of any node. Waits for health and stability then rely on these reports, and poll slowly. */
+  hear(): void {
+    this.heard += 1;
+    this.wake();
   }
 
   /** Sleeps for `ms`, or until `wake` is called. */
@@ -212,6 +220,7 @@ export class Drive {
       // List the running steps before reading the record. A step that has finished is then in the record, and one that
       // finishes later still counts as running, which matches the record and the observation.
       const underWay = this.concurrent.steps();
+      const heardBefore = this.heard;
       record = await this.reread(record);
       if (isEnded(record) || done(record)) break;
       const observation = await this.observe(record, underWay);
@@ -227,6 +236,8 @@ export class Drive {
         const changed = await this.wait(record, step, epoch);
         const minPollMs = Math.max(pollFirstMs, pollPerNodeMs * observation.nodes.filter(({ asked }) => asked).length);
         pollMs = changed ? minPollMs : Math.max(minPollMs, Math.min(pollMaxMs, Math.ceil(pollMs * 1.3)));
+        // A heartbeat that arrived during this round has woken nothing.
+        if (this.heard > 0 && endsWithHeartbeat(step)) pollMs = this.heard === heardBefore ? pollMaxMs : minPollMs;
         const nextMs = Math.max(minPollMs, Math.min(pollMs, dueInMs(observation, record)));
         await this.sleep(answerKeys.includes(step.key) ? pollMaxMs : nextMs);
         continue;
@@ -293,6 +304,8 @@ export class Drive {
     return ended;
   }
 }
+
+const endsWithHeartbeat = ({ key }: Extract<Step, { kind: 'await' }>): boolean => /^(health|stable):/.test(key);
 
 /** Returns the time until the next heartbeat of a node on trial is due, in ms. That heartbeat may end the wait. */
 function untilHeartbeatMs({ nodes, heartbeatMs }: Observation): number {

@@ -33,3 +33,17 @@ it.each([
   const step = { kind: 'stage' as const, nodes: [node], release: 'b'.repeat(64), from, attempt: 1, patient: false };
   expect(await stageNode(step, aRecord(), { clientPool, clock: jumpingClock() })).toMatchObject({ kind });
 });
+
+it('staging names its source by address, and by name when it tries again', async () => {
+  const sources: unknown[] = [];
+  const executeTask = async ({ argv }: Task) => {
+    sources.push(argv[argv.indexOf('--from') + 1]);
+    return { exitCode: 0, stdout: '{}' };
+  };
+  const clientPool = { getConnection: () => ({ executeTask }) } as unknown as ClientPool;
+  const record = aRecord();
+  const { nodeId: from = '', address } = record.tasks[0] ?? {};
+  const step = { kind: 'stage' as const, nodes: [], release: 'b'.repeat(64), from, patient: false };
+  for (const attempt of [1, 2]) await stageNode({ ...step, attempt }, record, { clientPool, clock: jumpingClock() });
+  expect(sources).toEqual([address, from]);
+});

@@ -160,7 +160,9 @@ export async function stageNode(
   const timeoutMs = record.options.stageTimeoutMs;
   // Without this flag the command times out after ten minutes. Every build supports the flag.
   const limit = ['--timeout', `${timeoutMs}ms`];
-  const argv = ['claudecluster', 'node', 'stage', step.release, '--from', step.from, ...limit, '--json'];
+  // To look up a name, the node would request the status of the whole cluster. A retry does, in case the source has moved.
+  const address = step.attempt === 1 ? record.tasks.find(({ nodeId }) => nodeId === step.from)?.address : undefined;
+  const argv = ['claudecluster', 'node', 'stage', step.release, '--from', address || step.from, ...limit, '--json'];
   return outcomeOfStaging(step, deps, async () => {
     const answer = await executeNodeCommand(deps, node, argv, timeoutMs, deps.signal);
     return Number(answer.bytesTransferred ?? 0);

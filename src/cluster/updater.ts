@@ -256,7 +256,7 @@ export class RollingUpdater {
 
   /** Reports a heartbeat, which a running update may be waiting for. */
   hear(): void {
-    if (!this.isIdle) this.drive.wake();
+    if (!this.isIdle) this.drive.hear();
   }
 
   /** Drives this update until `done`. Returns its record, even if another call has ended it in the meantime. */

@@ -83,6 +83,7 @@ export function createHeartbeat(options: HeartbeatOptions): Heartbeat {
     lease: lease.live,
     onLease: lease.onChange,
     written: heartbeatLoop.written,
+    firstWritten: heartbeatLoop.firstWritten,
     async stop({ revoke = true } = {}) {
       stopping.abort();
       await heartbeatLoop.stop();
@@ -121,6 +122,8 @@ export interface HeartbeatLoop {
   touch(): Promise<void>;
   /** Returns the number of recorded heartbeats of this incarnation, and the ms since the last one (null: none yet). */
   written(): { seq: number; lastMsAgo: number | null };
+  /** Aborts when the first heartbeat is recorded. */
+  firstWritten: AbortSignal;
   stop(): Promise<void>;
 }
 
@@ -130,6 +133,7 @@ const retryMs = 250;
 export function createHeartbeatLoop(options: HeartbeatLoopOptions): HeartbeatLoop {
   const { clock } = options;
   const stopping = new AbortController();
+  const first = new AbortController();
   const asked = createHeartbeatRequests();
   let wake = new AbortController();
   let written: { seq: number; atMs: number | null } = { seq: 0, atMs: null };
@@ -142,6 +146,7 @@ export function createHeartbeatLoop(options: HeartbeatLoopOptions): HeartbeatLoo
     await options.beat(seq);
     written = { seq, atMs: clock.nowMs() };
     asked.answer(asks);
+    if (seq === 1) first.abort();
   };
 
   const newWake = (): AbortSignal => {
@@ -159,6 +164,7 @@ export function createHeartbeatLoop(options: HeartbeatLoopOptions): HeartbeatLoo
       wake.abort();
       return answered;
     },
+    firstWritten: first.signal,
     written: () => ({ seq: written.seq, lastMsAgo: written.atMs === null ? null : clock.nowMs() - written.atMs }),
     async stop() {
       stopping.abort();

@@ -80,6 +80,7 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
     clock,
     logger,
     nodeId,
+    pollMs: Math.max(2_000, heartbeatMs),
     lease: presence.heartbeat.lease,
     onLease: presence.heartbeat.onLease,
     mayCampaign: () => !presence.isDraining() && presence.isHealthy(),

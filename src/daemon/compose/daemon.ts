@@ -42,6 +42,8 @@ export async function runDaemon({ config, bundle }: DaemonRequest): Promise<numb
   }
   const etcdUsable = createEtcdCheck(config);
   if (exitsWithoutEtcd(config.base)) await etcdUsable();
+  // The check runs while the node is assembled. The start of the member reports its failure.
+  else etcdUsable().catch(() => undefined);
   const node = await composeNode({ config, bundle, logger, etcdUsable, restart: () => stop.abort() });
   logger.info({ incarnation: node.incarnation, release: node.release }, 'started');
   let gone: string | null = null;

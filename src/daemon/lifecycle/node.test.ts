@@ -93,6 +93,7 @@ function setup(
       role: 'voter',
       advertise: 'n1:1',
       probationMs: 1,
+      heartbeatMs: 1_000,
       etcd: { endpoints: ['e:1'] },
       diskReserveBytes: 0,
     },
@@ -112,6 +113,7 @@ function setup(
         beats = 0;
       },
       touch: recordCall('heartbeat: draining'),
+      firstWritten: AbortSignal.abort(),
       written: () => ({ seq: 0, lastMsAgo: beats }),
       stop: recordCall('lease revoked'),
     },

@@ -3,6 +3,7 @@
  * steps are in voter.ts and worker.ts. cleanup.ts removes incomplete releases, and shutdown.ts stops the node.
  * ../compose/ assembles the parts that parts.ts describes.
  */
+import { whenAborted, withSignals } from '../../base/signals.ts';
 import { asClusterError } from '../../errors.ts';
 import type { GrpcServer } from '../../grpc/server.ts';
 import { endProbationViaHelper } from '../../host/managers/systemd/host-commands.ts';
@@ -34,7 +35,8 @@ function createLifecycle(parts: LifecycleParts, role: RoleLifecycle): NodeLifecy
       server = await parts.listen();
       parts.notifier.ready();
       void parts.certificates.run(signal);
-      const self = monitorOwnHealth(parts, server, signal);
+      const ready = new AbortController();
+      const self = monitorOwnHealth(parts, server, signal, ready.signal);
       const end = isInstalled(parts.config) ? { end: endProbationViaHelper({ own, run: hostPaths().run, clock }) } : {};
       const { isHealthy: healthy } = parts;
       void watchProbation({ base, clock, logger, probationMs, updateEnded, healthy, ...end }, signal);
@@ -42,21 +44,16 @@ function createLifecycle(parts: LifecycleParts, role: RoleLifecycle): NodeLifecy
       void cleanup.run(signal);
       void parts.verifier.run(signal, role.stepDown);
       const started = role.start(signal, cleanup.hint);
-      await aborted(signal);
+      // The node is healthy now, and must not wait for its next check.
+      void Promise.all([started, whenAborted(parts.heartbeat.firstWritten)]).then(() => ready.abort());
+      await whenAborted(signal);
       await within(clock, shutdownStepMs, Promise.all([self, started]));
     },
     shutDown: () => shutDownNode(parts, role, server),
   };
 }
 
-function aborted(signal: AbortSignal): Promise<void> {
-  return new Promise((done) => {
-    if (signal.aborted) done();
-    signal.addEventListener('abort', () => done(), { once: true });
-  });
-}
-
-/** Interval between checks of the node's own health, in ms. */
+/** The shortest interval between checks of the node's own health, in ms. */
 const selfCheckMs = 250;
 
 interface Seen {
@@ -65,9 +62,15 @@ interface Seen {
 }
 
 /** Reports health changes to the cluster, and writes the healthy marker for the guard, until `signal` aborts. */
-export async function monitorOwnHealth(parts: LifecycleParts, server: GrpcServer, signal: AbortSignal): Promise<void> {
+export async function monitorOwnHealth(
+  parts: LifecycleParts,
+  server: GrpcServer,
+  signal: AbortSignal,
+  ready: AbortSignal,
+): Promise<void> {
   const { logger, clock } = parts;
   const seen: Seen = { healthy: null, trial: null };
+  const calmMs = Math.max(selfCheckMs, parts.config.heartbeatMs / 5);
   let lastError = '';
   while (!signal.aborted) {
     try {
@@ -79,7 +82,9 @@ export async function monitorOwnHealth(parts: LifecycleParts, server: GrpcServer
       if (message !== lastError) logger.warn({ error: message }, "cannot record this node's health");
       lastError = message;
     }
-    await clock.sleep(selfCheckMs, signal);
+    const isCalm = seen.healthy === true && seen.trial === null;
+    if (ready.aborted) await clock.sleep(isCalm ? calmMs : selfCheckMs, signal);
+    else await withSignals([signal, ready], (wake) => clock.sleep(selfCheckMs, wake));
   }
 }
 

@@ -45,7 +45,7 @@ export interface LifecycleParts {
   state: NodeState;
   clock: Clock;
   logger: Logger;
-  heartbeat: Pick<HeartbeatLoop, 'touch' | 'written'>;
+  heartbeat: Pick<HeartbeatLoop, 'touch' | 'written' | 'firstWritten'>;
   notifier: SystemdNotifier;
   tasks: TaskRegistry;
   hooks: Hooks;
