@@ -48,12 +48,38 @@ const lookUps = [
   })),
 ];
 
-/** An esbuild plugin that adds the directories that the bundle needs to `copies` (path in the release → source). */
-function redirectLookUps(copies) {
+/** proto-loader computes descriptors that only gRPC reflection reads, which is most of its work. They become getters. */
+const lazyDescriptors = {
+  file: /[\\/]@grpc[\\/]proto-loader[\\/]build[\\/]src[\\/]index\.js$/,
+  replace: [
+    [
+      'const descriptor = require("protobufjs/ext/descriptor");',
+      'const descriptor = () => require("protobufjs/ext/descriptor");',
+    ],
+    ['descriptor.FileDescriptor', 'descriptor().FileDescriptor'],
+    ["const descriptorList = root.toDescriptor('proto3').file;", 'let encoded;'],
+    [
+      'bufferList = descriptorList.map(',
+      "bufferList = () => encoded ??= (descriptor(), root).toDescriptor('proto3').file.map(",
+    ],
+    ['fileDescriptorProtos: fileDescriptors,', 'get fileDescriptorProtos() { return fileDescriptors(); },'],
+    ...Object.entries({ messageDescriptor: 'message', enumDescriptor: 'enumType' }).flatMap(([name, of]) => {
+      const declaration = `const ${name} = ${of}.toDescriptor('proto3');`;
+      const value = `${name}.$type.toObject(${name}, descriptorOptions)`;
+      return [
+        [declaration, ''],
+        [`type: ${value}`, `get type() { descriptor(); ${declaration} return ${value}; }`],
+      ];
+    }),
+  ],
+};
+
+/** An esbuild plugin that patches these libraries, and adds their directories to `copies` (path in the release → source). */
+function patchLibraries(copies) {
   return {
-    name: 'redirect-look-ups',
+    name: 'patch-libraries',
     setup(build) {
-      for (const { file, replace, from, to } of lookUps) {
+      for (const { file, replace, from, to } of [...lookUps, lazyDescriptors]) {
         build.onLoad({ filter: file }, async ({ path }) => {
           let contents = await readFile(path, 'utf8');
           for (const [seen, wanted] of replace) {
@@ -61,7 +87,7 @@ function redirectLookUps(copies) {
               return { errors: [{ text: `${path} no longer contains ${seen}: adapt scripts/build.js` }] };
             contents = contents.replaceAll(seen, wanted);
           }
-          copies.set(`proto/${to}`, resolve(dirname(path), from));
+          if (from !== undefined) copies.set(`proto/${to}`, resolve(dirname(path), from));
           return { contents, loader: 'js' };
         });
       }
@@ -89,7 +115,7 @@ const forNode = ({ packageInfo, copies }) => ({
     'import.meta.url': '"file:///bundled"',
     CLAUDECLUSTER_PACKAGE: JSON.stringify(JSON.stringify(packageInfo)),
   },
-  plugins: [redirectLookUps(copies), withoutLocales],
+  plugins: [patchLibraries(copies), withoutLocales],
 });
 
 /** Browser assets are fully minified. */

@@ -1,35 +1,16 @@
 /**
  * Packs a program that esbuild has split at its dynamic imports, so that a command compiles only the code it runs.
- * All chunks share one file, which is read at the start: hundreds of files would be slow to sync and to verify, and a
- * running program must not depend on a release that is removed or damaged later.
+ * All chunks share one file, because hundreds of files would be slow to sync and to verify. loader.cjs runs them.
  */
+import { readFile } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { transform } from 'esbuild';
 
 export const chunksFile = 'chunks.txt';
 
-/** `_compile` is how Node.js loads any CommonJS file, so the chunks get its compile cache and its stack traces. */
-const loader = (entry) => `#!/usr/bin/env node
-const Module = require('node:module');
-const packed = require('node:fs').readFileSync(__dirname + '/${chunksFile}');
-let offset = packed.indexOf(10) + 1;
-const chunks = new Map();
-for (const [name, length] of JSON.parse(packed.toString('utf8', 0, offset)))
-  chunks.set(name, { from: offset, to: (offset += length) });
-if (offset !== packed.length) throw new Error(__dirname + '/${chunksFile} is damaged');
-function load(name) {
-  const chunk = chunks.get(name);
-  if (chunk === undefined) return require(name);
-  if (chunk.loaded === undefined) {
-    const loading = new Module(__dirname + '/' + name);
-    loading.require = load;
-    loading._compile(packed.toString('utf8', chunk.from, chunk.to), loading.id);
-    chunk.loaded = loading.exports;
-  }
-  return chunk.loaded;
-}
-load(${JSON.stringify(entry)});
-`;
+/** Costly builtins that most commands never use. Our imports and commander's read their exports only at a call. */
+const lazyBuiltins =
+  /\b((?:import_\w+=require|childProcess=\(0,[\w$.]+__require\))\(")(node:(?:child_process|crypto|https?|net|readline|stream|tls|v8|zlib|fs\/promises)[\w/]*"\))/g;
 
 /** esbuild gives a dynamically imported CommonJS library only a default export. Node.js also gives its properties. */
 const namedExports = 'module.exports={...module.exports.default,default:module.exports.default,__esModule:true};\n';
@@ -59,9 +40,14 @@ export async function packChunks({ outputFiles, metafile: { inputs, outputs } })
       minifyWhitespace: true,
       banner: '"use strict";',
     });
-    return { name: names.get(basename(path)), code: code + (inputs[entryPoint]?.format === 'cjs' ? namedExports : '') };
+    return {
+      name: names.get(basename(path)),
+      code: code.replace(lazyBuiltins, '$1lazy:$2') + (inputs[entryPoint]?.format === 'cjs' ? namedExports : ''),
+    };
   };
   const chunks = (await Promise.all(Object.entries(outputs).map(convert))).sort((a, b) => (a.name < b.name ? -1 : 1));
-  const table = JSON.stringify(chunks.map(({ name, code }) => [name, Buffer.byteLength(code)]));
-  return { loader: loader(names.get('index.js')), chunks: `${table}\n${chunks.map(({ code }) => code).join('')}` };
+  const parts = chunks.map(({ name, code }) => [name, Buffer.byteLength(code)]);
+  const table = JSON.stringify({ entry: names.get('index.js'), parts });
+  const loader = await readFile(new URL('loader.cjs', import.meta.url), 'utf8');
+  return { loader, chunks: `${table}\n${chunks.map(({ code }) => code).join('')}` };
 }

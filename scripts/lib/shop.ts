@@ -5,7 +5,7 @@ import { rsync } from '../../src/adapters/rsync/index.ts';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { connectSession } from '../../src/front/connect.ts';
 import type { Session } from '../../src/front/session.ts';
-import { dist, repoRoot } from '../../test/support/cli.ts';
+import { repoRoot } from '../../test/support/cli.ts';
 import type { DevCluster } from '../../test/support/dev-cluster.ts';
 import { waitFor } from '../../test/support/wait.ts';
 import type { WebHost } from './web-client.ts';
@@ -34,8 +34,7 @@ export function writeShop(dir: string, { version, soakMs, name = 'shop', host, c
 
 /** Connects as the operator. A query through the session starts no process, unlike one through the CLI. */
 export function openSession({ config }: DevCluster): Promise<Session> {
-  const program = [process.execPath, join(dist, 'index.js')];
-  return connectSession(config, { program, env: {}, clock: systemClock, transfer: rsync, warn: console.error });
+  return connectSession(config, { env: {}, clock: systemClock, transfer: rsync, warn: console.error });
 }
 
 /** Waits until the shop is healthy on three hosts with that version, and returns their addresses. */

@@ -1,6 +1,6 @@
 /**
  * A client's configuration inside the variable CLAUDECLUSTER_CONFIG, for CI systems that pass secrets as variables. Its
- * key is never written to a file or passed as an argument: `claudecluster rsh` inherits the variable.
+ * key is never written to a file or passed as an argument.
  */
 
 /** Stands for that configuration wherever the path of a file is expected. */

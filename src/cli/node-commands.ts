@@ -4,7 +4,6 @@
  */
 import { join } from 'node:path';
 import { checkHashPrefix, isBuildHash, resolveHashPrefix } from '../base/build-hash.ts';
-import { rshCommand } from '../base/rsh-command.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { type Context, configFile, type GlobalOptions, jsonLine } from '../front/context.ts';
 import { parseCount, parseDuration } from '../front/duration.ts';
@@ -12,6 +11,7 @@ import { type ExitCode, exit, exitOfError } from '../front/exit-codes.ts';
 import { errorLines } from '../front/render/error.ts';
 import { paintAll } from '../front/render/text.ts';
 import { hostPaths } from '../host/managers/systemd/host-paths.ts';
+import type { OpenPipe } from '../ports/transfer.ts';
 import { loadNodeCommandDeps } from './compose/node-command-deps.ts';
 
 export interface NodeCommandOptions extends GlobalOptions {
@@ -47,7 +47,10 @@ export async function stage(ctx: Context, options: NodeCommandOptions, given: st
   const admit = admitReleases(config);
   const fetch = async (hash: string, from: string) => {
     const address = await addressOf(ctx, config.file, from);
-    const channel = { rshCommand: rshCommand(ctx.program, config.file, address), timeoutMs, signal, admit };
+    // A node that has the release never loads gRPC.
+    const openPipe: OpenPipe = async (request) =>
+      (await import('./compose/rsh.ts')).openPipeTo(address, config.tls, request);
+    const channel = { openPipe, timeoutMs, signal, admit };
     const { host } = isInstalled(config) ? await loadNodeCommandDeps(config.file, ctx) : { host: null };
     if (host === null) return stageHere({ base, hash, reserveBytes, ...channel });
     return stageForRoot({ base: own, store: base, hash, reserveBytes, ...channel }, host);

@@ -3,7 +3,6 @@
  * unhealthy and does not lead (P7). The leader stages the release again (cluster/reconcilers/damaged-releases.ts) and
  * requests a verification at once.
  */
-import type { VerificationReport } from '../host/background-verify.ts';
 import {
   damageOf,
   knownGoodOf,
@@ -32,10 +31,10 @@ export interface ReleaseVerifierDeps {
   logger: Logger;
   /** Damage that the guard found before this start and may not have recorded on disk, or null. */
   told: string | null;
-  /** Verifies in a separate process at idle priority. Returns null if that gives no result. */
-  look(signal: AbortSignal): Promise<VerificationReport | null>;
-  /** Verifies in this process, whose code is intact in memory, if the code on disk is too damaged to run. */
-  lookHere(): Promise<VerificationReport>;
+  /** Has the root helper verify. Returns null if there is none, or if it gives no result. */
+  look(signal: AbortSignal): Promise<UnrecordedDamage | null>;
+  /** Verifies in this process. Hashing yields to the event loop, so heartbeats continue. */
+  lookHere(): Promise<UnrecordedDamage>;
 }
 
 export interface ReleaseVerifier {

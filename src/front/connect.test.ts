@@ -65,7 +65,7 @@ async function sessionBy(known: { addresses: string[]; nodes?: string[] | undefi
   const tls = { ca: String(client.ca), cert: String(client.cert), key: String(client.key) };
   writeFileSync(file, stringify({ ...known, tls }));
   const warn = (text: string): void => void warnings.push(text);
-  const deps = { program: [], env: {}, clock: jumpingClock(), transfer: {} as Transfer, warn };
+  const deps = { env: {}, clock: jumpingClock(), transfer: {} as Transfer, warn };
   const session = await connectSession(file, deps, via);
   sessions.push(session);
   return session;

@@ -1,10 +1,10 @@
 /** Implements a session over gRPC: control, services, watch, push and exec, with the configured certificate. */
 
-import { rshCommand } from '../base/rsh-command.ts';
 import { loadClientConfig } from '../daemon/config.ts';
 import { GrpcClientPool } from '../grpc/client-pool.ts';
 import { loadProto } from '../grpc/proto.ts';
 import { loadTls } from '../grpc/tls.ts';
+import { transfersWith } from '../grpc/transfer-client.ts';
 import { watchResilient } from '../grpc/watch-resilient.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Transfer } from '../ports/transfer.ts';
@@ -19,8 +19,6 @@ const maxLogTunnels = 8;
 
 /** The local dependencies of a session. */
 export interface SessionDeps {
-  /** The argv prefix that starts this program again. */
-  program: string[];
   clock: Clock;
   /** For the proxy variables. */
   env: NodeJS.ProcessEnv;
@@ -37,7 +35,7 @@ export interface SessionDeps {
 export async function connectSession(file: string, deps: SessionDeps, via?: string): Promise<Session> {
   const config = loadClientConfig(file);
   config.warnings.forEach(deps.warn);
-  const { program, clock, transfer, env, warn } = deps;
+  const { clock, transfer, env, warn } = deps;
   const tls = loadTls(config.tls);
   const proto = loadProto();
   const reach = await createRouting({ config, tls, proto, env, warn }, via);
@@ -65,7 +63,7 @@ export async function connectSession(file: string, deps: SessionDeps, via?: stri
         transfer,
         dir,
         hash,
-        rshCommand: rshCommand(program, config.file, `${node.nodeId}@${await reach.to(node)}`, service),
+        openPipe: transfersWith({ ...node, address: await reach.to(node) }, tls, { service, proto }),
         timeoutMs: pushTimeoutMs,
       }),
     exec: async (node, task, sinks, signal) =>

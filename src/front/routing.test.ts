@@ -44,7 +44,7 @@ async function world() {
     const { ca, cert, key } = await tlsFor(fixture.ca, role, 'ci');
     const file = join(fixture.base, 'ci.yaml');
     writeFileSync(file, stringify({ ...settings, tls: { ca: String(ca), cert: String(cert), key: String(key) } }));
-    const deps = { program: [], env, clock: jumpingClock(), transfer: {} as Transfer, warn: () => {} };
+    const deps = { env, clock: jumpingClock(), transfer: {} as Transfer, warn: () => {} };
     const session = await connectSession(file, deps);
     onTestFinished(session.close);
     return session;

@@ -5,7 +5,7 @@
  */
 import type { Server, ServerDuplexStream, ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc-js';
 import { fromJSON, type PackageDefinition } from '@grpc/proto-loader';
-import { ReflectionV1Implementation } from '@grpc/reflection/build/src/implementations/reflection-v1.js';
+import type { ReflectionV1Implementation } from '@grpc/reflection/build/src/implementations/reflection-v1.js';
 import { withSignals } from '../base/signals.ts';
 import { ClusterError } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
@@ -109,8 +109,13 @@ function answer(answerer: Answerer, call: Call): void {
   call.on('end', () => call.end());
 }
 
-function handlers(answerer: Answerer): UntypedServiceImplementation {
-  return { ServerReflectionInfo: (call: Call) => answer(answerer, call) } as unknown as UntypedServiceImplementation;
+function handlers(load: () => Promise<Answerer>): UntypedServiceImplementation {
+  const serve = (call: Call): void =>
+    void load().then(
+      (answerer) => answer(answerer, call),
+      (error: unknown) => fail(call, error),
+    );
+  return { ServerReflectionInfo: serve } as unknown as UntypedServiceImplementation;
 }
 
 /** Adds reflection over `served` to the server. @param versions definitions of the reflection service itself */
@@ -118,10 +123,17 @@ export function addReflection(server: Server, versions: readonly PackageDefiniti
   const all: PackageDefinition = Object.assign({}, served, ...versions);
   // By default the library lists every service in the files, even those that are not served.
   const services = Object.keys(all).filter((name) => !('format' in (all[name] ?? {})));
-  const answerer = new ReflectionV1Implementation(all, { services });
+  // Most daemons are never asked.
+  let answerer: Promise<Answerer> | undefined;
+  const load = (): Promise<Answerer> => {
+    answerer ??= import('@grpc/reflection/build/src/implementations/reflection-v1.js').then(
+      (library) => new library.ReflectionV1Implementation(all, { services }),
+    );
+    return answerer;
+  };
   for (const version of versions) {
     const service = Object.entries(version).find(([name]) => name.endsWith('.ServerReflection'))?.[1];
-    if (service !== undefined) server.addService(service as ServiceDefinition, handlers(answerer));
+    if (service !== undefined) server.addService(service as ServiceDefinition, handlers(load));
   }
 }
 

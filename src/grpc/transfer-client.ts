@@ -1,7 +1,8 @@
-/** The calling end of AgentService.Transfer: two byte streams for rsync's remote shell (`claudecluster rsh`). */
+/** The calling end of AgentService.Transfer: two byte streams for rsync's remote shell. */
 import { Readable, Writable } from 'node:stream';
 import { type ClientDuplexStream, type StatusObject, status as statusCodes } from '@grpc/grpc-js';
 import { ClusterError } from '../errors.ts';
+import type { OpenPipe } from '../ports/transfer.ts';
 import { type ChannelSettings, createChannel } from './channel.ts';
 import { fromStatus, isUnknownCall, olderNodesError } from './errors.ts';
 import { loadProto, type Proto, type TransferChunkMessage, type TransferEndMessage } from './proto.ts';
@@ -147,4 +148,13 @@ function pipeOf(
   });
   end.catch(() => {}); // it may be awaited late
   return { input, output, end };
+}
+
+/** Returns the opener of transfers with this node. No other node may answer at its address. */
+export function transfersWith(
+  { nodeId, address }: { nodeId: string; address: string },
+  tls: Tls,
+  options: Pick<TransferRequest, 'service' | 'proto'>,
+): OpenPipe {
+  return (request) => openTransferPipe(address, tls, { ...request, ...options, channel: { nodes: [nodeId] } });
 }

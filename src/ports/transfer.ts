@@ -17,9 +17,26 @@ export interface TransferLimits {
   timeoutMs?: number;
 }
 
-/** The command that opens the channel to the server. */
+/** A channel to the server. */
+export interface BytePipe {
+  /** To the server. End it when the client has no more to send; destroy it to abort the transfer. */
+  input: Writable;
+  /** From the server. */
+  output: Readable;
+  /** The server's result. Rejects if the channel breaks. */
+  end: Promise<{ exitCode: number; stderr: string }>;
+}
+
+/** Opens the channel for one transfer. `signal` closes it. */
+export type OpenPipe = (request: {
+  direction: Direction;
+  hash: string;
+  capabilities: string;
+  signal?: AbortSignal;
+}) => Promise<BytePipe> | BytePipe;
+
 export interface Channel extends TransferLimits {
-  rshCommand: string[];
+  openPipe: OpenPipe;
 }
 
 export interface PullRequest extends Channel {

@@ -5,9 +5,7 @@
  * stage.ts fetches a runtime, and root imports it in host/managers/systemd/import-release.ts. Daemons of `dev up` run
  * on the Node.js that started them.
  */
-import { createHash } from 'node:crypto';
-import { constants } from 'node:fs';
-import { lstat, open, readdir, readFile } from 'node:fs/promises';
+import { lstat, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { checkBuildHash, isBuildHash } from '../base/build-hash.ts';
 import { readTextOrNull } from '../base/files.ts';
@@ -16,6 +14,7 @@ import { ClusterError } from '../errors.ts';
 import { fileSystemNowMs } from './cleanup.ts';
 import { isDirectory, releaseHashes, releasePath } from './store.ts';
 import { removeTree } from './tree.ts';
+import { digestFile } from './tree-hash.js';
 
 const file = 'runtime.json';
 /** The platform name as Node.js and npm spell it. */
@@ -71,10 +70,7 @@ export async function verifyProgram(program: string, hash: string): Promise<void
 }
 
 async function sha256(program: string): Promise<string> {
-  const handle = await open(program, constants.O_RDONLY | constants.O_NOFOLLOW);
-  const hash = createHash('sha256');
-  for await (const chunk of handle.createReadStream({ highWaterMark: 1 << 20 })) hash.update(chunk as Buffer);
-  return hash.digest('hex');
+  return (await digestFile(program, Buffer.allocUnsafe(2 << 20))).digest.toString('hex');
 }
 
 /** Whether the runtime is on this host and intact. Never rejects. */

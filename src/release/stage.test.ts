@@ -21,7 +21,13 @@ it('only root verifies an imported Node.js runtime, and a damaged one is fetched
     calls.push('pulled');
     return { bytesTransferred: 1, durationMs: 1 };
   };
-  const options = { base, store, transfer: { pull } as unknown as Transfer, rshCommand: [], reserveBytes: 0 };
+  const options = {
+    base,
+    store,
+    transfer: { pull } as unknown as Transfer,
+    openPipe: () => expect.unreachable(),
+    reserveBytes: 0,
+  };
   const bring = (isThere?: typeof isRuntimeImported): Promise<void> =>
     stageRuntime(options, release, async () => void calls.push('taken in'), isThere);
   await bring(isRuntimeImported);

@@ -42,3 +42,6 @@ export function sum(
   treeKind?: TreeKind,
 ): TreeHash;
 export function hashTreeSync(dir: string): TreeHash;
+
+/** Hashes one file through `buffer`, without following a link. Throws errno errors. */
+export function digestFile(full: string | Buffer, buffer: Buffer): Promise<{ digest: Buffer; size: number }>;

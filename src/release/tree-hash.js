@@ -6,7 +6,7 @@
  */
 import { createHash } from 'node:crypto';
 import { closeSync, constants, lstatSync, openSync, readdirSync, readlinkSync, readSync, statSync } from 'node:fs';
-import { lstat, open, readdir, readlink, stat } from 'node:fs/promises';
+import { open } from 'node:fs/promises';
 
 /** The directories of a host that a service's release may link to. */
 export const hostDirectories = ['/usr', '/etc/ssl'];
@@ -28,7 +28,6 @@ const rulesOf = {
 };
 const slash = Buffer.from('/');
 const sliceMs = 5;
-const filesAtOnce = 8;
 const chunkBytes = 256 * 1024;
 /** The kernel's limit of symbolic links in one path lookup. */
 const linksAtMost = 40;
@@ -111,27 +110,7 @@ function collect(found, entries, pending, { stamp }) {
 
 const bytes = { encoding: 'buffer' };
 
-/** Every entry below `root`, unsorted. `entry.full` is where it is on this disk. */
-async function walk(root) {
-  const entries = [];
-  const pending = [Buffer.alloc(0)];
-  for (let dir = pending.pop(); dir !== undefined; dir = pending.pop()) {
-    const names = await readdir(dir.length === 0 ? root : join(root, dir), bytes);
-    const found = await Promise.all(
-      names.map(async (name) => {
-        const path = join(dir, name);
-        const full = join(root, path);
-        const entry = entryOf(path, full, await lstat(full));
-        if (entry.kind === 'link') entry.target = await readlink(full, bytes);
-        return entry;
-      }),
-    );
-    collect(found, entries, pending, rulesOf.daemon);
-  }
-  return entries;
-}
-
-/** `walk` with synchronous calls. It yields after each entry. */
+/** Lists every entry below `root`, unsorted, and yields after each. `entry.full` is where it is on this disk. */
 function* walkInSteps(root, rules) {
   const entries = [];
   const pending = [Buffer.alloc(0)];
@@ -219,7 +198,7 @@ function refuseLinksThatLeave(entries, rules) {
 const toRead = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
 /** SHA-256 of one file's content, and how many bytes that was. */
-async function digestFile(full, buffer) {
+export async function digestFile(full, buffer) {
   const file = await open(full, toRead);
   try {
     const hash = createHash('sha256');
@@ -250,18 +229,6 @@ function digestFileSync(full, buffer) {
   } finally {
     closeSync(fd);
   }
-}
-
-/** Fills in `digest` and `size` of every file, a few at a time. */
-async function digestFiles(files) {
-  let next = 0;
-  const worker = async () => {
-    const buffer = Buffer.allocUnsafe(chunkBytes);
-    for (let file = files[next++]; file !== undefined; file = files[next++]) {
-      Object.assign(file, await digestFile(file.full, buffer));
-    }
-  };
-  await Promise.all(Array.from({ length: Math.min(filesAtOnce, files.length) }, worker));
 }
 
 /** Contents are prefixed with their lengths, so different trees never feed the same bytes to the hash. */
@@ -328,15 +295,8 @@ export function sum(entries, treeKind = 'daemon') {
  * version.json is left out, and so are owners, times and the modes of directories.
  * @param {string} dir
  */
-export async function hashTree(dir) {
-  const stats = await stat(dir).catch((cause) => {
-    if (isMissing(cause)) return null;
-    throw cause;
-  });
-  refuseNoDirectory(dir, stats);
-  const entries = inOrder(await walk(Buffer.from(dir)));
-  await digestFiles(entries.filter((entry) => entry.kind === 'file'));
-  return sum(entries);
+export function hashTree(dir) {
+  return hashInSlices(dir, 'daemon');
 }
 
 /**
@@ -352,18 +312,23 @@ export function hashServiceTreeSync(dir) {
   return hashAtOnce(dir, 'service');
 }
 
+/** Hashes the release of a service. */
+export function hashServiceTree(dir) {
+  return hashInSlices(dir, 'service');
+}
+
 /**
- * Hashes the release of a service. For many small files the thread pool costs several times more than the reading, so
- * they are read synchronously, with a turn of the event loop every few milliseconds.
- * @param {string} dir
+ * For small files the thread pool costs several times more than the reading, so they are read synchronously, with a
+ * turn of the event loop every few milliseconds.
  */
-export async function hashServiceTree(dir) {
-  const steps = hashInSteps(dir, 'service');
+async function hashInSlices(dir, treeKind) {
+  const steps = hashInSteps(dir, treeKind);
+  const buffer = Buffer.allocUnsafe(4 * chunkBytes);
   let sinceMs = performance.now();
   for (;;) {
     const { done, value } = steps.next();
     if (done) return value;
-    if (value?.size > chunkBytes) await digestFiles([value]);
+    if (value?.size > chunkBytes) Object.assign(value, await digestFile(value.full, buffer));
     if (performance.now() - sinceMs < sliceMs) continue;
     await new Promise((resume) => setImmediate(resume));
     sinceMs = performance.now();

@@ -1,52 +1,63 @@
-/** Reads and validates version.json. Other code can trust a VersionInfo. */
-import { readFile } from 'node:fs/promises';
+/**
+ * Reads and validates version.json. Other code can trust a VersionInfo. It uses no schema, because loading zod takes
+ * as long as starting Node.js.
+ */
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import satisfies from 'semver/functions/satisfies.js';
-import valid from 'semver/functions/valid.js';
-import validRange from 'semver/ranges/valid.js';
-import { z } from 'zod';
+import { isBuildHash } from '../base/build-hash.ts';
 import { ClusterError } from '../errors.ts';
-import type { ReleaseNeeds, ReleaseRef, VersionInfo } from '../ports/releases.ts';
+import type { ReleaseRef, VersionInfo } from '../ports/releases.ts';
 
-const protocolNumber = z.int().min(0).max(1_000_000);
+type Fields = Record<string, unknown>;
+/** The name of a field, whether it is valid, and what is expected of it. */
+type Check = [field: string, isValid: boolean, expected: string];
 
-/** Unknown fields of `needs` are kept, so that preflight can refuse a release with requirements it cannot check. */
-const needsSchema = z
-  .looseObject({
-    protocol: protocolNumber.optional(),
-    from: z
-      .string()
-      .refine((range) => validRange(range) !== null, 'a semver range')
-      .optional(),
-    through: z
-      .string()
-      .refine((version) => valid(version) !== null, 'a semver version')
-      .optional(),
-  })
-  .refine(
-    ({ from, through }) => from === undefined || through === undefined || satisfies(through, from),
-    '`through` must be a version in the range `from`',
-  );
+const isFields = (value: unknown): value is Fields =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+const isText = (value: unknown): value is string => typeof value === 'string' && value.length <= 200;
+const shortText = 'a text of at most 200 characters';
+const checkNumber = (field: string, value: unknown): Check => [
+  field,
+  Number.isInteger(value) && Number(value) >= 0 && Number(value) <= 1_000_000,
+  'an integer from 0 to 1,000,000',
+];
 
-/** Unknown fields are dropped without an error, because a newer build may add fields. */
-const versionSchema = z.object({
-  buildHash: z.string().regex(/^[0-9a-f]{64}$/, '64 lower-case hexadecimal digits'),
-  builtAt: z.string().refine((value) => !Number.isNaN(Date.parse(value)), 'an ISO 8601 time'),
-  gitCommit: z.string().max(200),
-  version: z.string().min(1).max(200),
-  protocol: z
-    .object({ min: protocolNumber, max: protocolNumber })
-    .refine(({ min, max }) => min <= max, 'min must not be above max'),
-  node: z.string().max(200),
-  host: protocolNumber.optional(),
-  needs: needsSchema.optional(),
-});
+function checkStamp({ buildHash, builtAt, gitCommit, version, protocol, node, host = 0 }: Fields): Check[] {
+  const { min, max } = isFields(protocol) ? protocol : ({} as Fields);
+  return [
+    ['buildHash', isBuildHash(buildHash), '64 lower-case hexadecimal digits'],
+    ['builtAt', typeof builtAt === 'string' && !Number.isNaN(Date.parse(builtAt)), 'an ISO 8601 time'],
+    ['gitCommit', isText(gitCommit), shortText],
+    ['version', isText(version) && version !== '', 'a text of 1 to 200 characters'],
+    ['protocol', isFields(protocol), 'an object'],
+    checkNumber('protocol.min', min),
+    checkNumber('protocol.max', max),
+    ['protocol', typeof min === 'number' && typeof max === 'number' && min <= max, 'min not to be above max'],
+    ['node', isText(node), shortText],
+    checkNumber('host', host),
+  ];
+}
+
+async function checkNeeds(needs: unknown): Promise<Check[]> {
+  if (needs === undefined) return [];
+  if (!isFields(needs)) return [['needs', false, 'an object']];
+  const { default: semver } = await import('semver');
+  const { protocol = 0, from, through } = needs;
+  const isRange = typeof from === 'string' && semver.validRange(from) !== null;
+  const isVersion = typeof through === 'string' && semver.valid(through) !== null;
+  return [
+    checkNumber('needs.protocol', protocol),
+    ['needs.from', from === undefined || isRange, 'a semver range'],
+    ['needs.through', through === undefined || isVersion, 'a semver version'],
+    ['needs', !isRange || !isVersion || semver.satisfies(through, from), '`through` to be in the range `from`'],
+  ];
+}
 
 const stampAgain = 'stamp the build: node scripts/write-version.js DIR';
 
-async function readStamp(file: string): Promise<string> {
+function readStamp(file: string): string {
   try {
-    return await readFile(file, 'utf8');
+    return readFileSync(file, 'utf8');
   } catch (cause) {
     const code = (cause as NodeJS.ErrnoException).code;
     if (code === 'ENOENT' || code === 'ENOTDIR') {
@@ -86,22 +97,41 @@ function parseJson(text: string, file: string): unknown {
  */
 export async function readVersion(dir: string): Promise<VersionInfo> {
   const file = join(dir, 'version.json');
-  const parsed = versionSchema.safeParse(parseJson(await readStamp(file), file));
-  if (parsed.success) {
-    const { needs, host, ...rest } = parsed.data;
-    return {
-      ...rest,
-      ...(host === undefined ? {} : { host }),
-      ...(needs === undefined ? {} : { needs: needs as ReleaseNeeds }),
-    };
-  }
-  const issue = parsed.error.issues[0];
-  const field = issue?.path.join('.') || 'top level';
+  const stamp = parseJson(readStamp(file), file);
+  const checks: Check[] = isFields(stamp)
+    ? [...checkStamp(stamp), ...(await checkNeeds(stamp.needs))]
+    : [['top level', false, 'an object']];
+  const failed = checks.find(([, isValid]) => !isValid);
+  if (failed === undefined) return knownFields(stamp as VersionInfo);
+  const [field, , expected] = failed;
   throw new ClusterError('release-invalid', `${file} is malformed: ${field}`, {
-    seen: issue?.message ?? 'not as expected',
+    seen: `expected ${expected}`,
     wanted: 'buildHash, builtAt, gitCommit, version, protocol {min, max} and node',
     next: stampAgain,
   });
+}
+
+/** Drops the fields of newer builds. Unknown `needs` stay, so that preflight can refuse what it cannot check. */
+function knownFields({
+  buildHash,
+  builtAt,
+  gitCommit,
+  version,
+  protocol,
+  node,
+  host,
+  needs,
+}: VersionInfo): VersionInfo {
+  return {
+    buildHash,
+    builtAt,
+    gitCommit,
+    version,
+    protocol: { min: protocol.min, max: protocol.max },
+    node,
+    ...(host === undefined ? {} : { host }),
+    ...(needs === undefined ? {} : { needs }),
+  };
 }
 
 /** The short form that records and statuses carry. */

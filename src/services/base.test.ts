@@ -80,7 +80,13 @@ it('a service release with links is staged without a self-test, imported, and re
     cpSync(dir, into, { recursive: true, verbatimSymlinks: true });
     return { bytesTransferred: 1 };
   };
-  await stageRelease({ base: inbox, hash, transfer: { pull } as unknown as Transfer, rshCommand: [], reserveBytes: 0 });
+  await stageRelease({
+    base: inbox,
+    hash,
+    transfer: { pull } as unknown as Transfer,
+    openPipe: () => expect.unreachable(),
+    reserveBytes: 0,
+  });
   const options = { base, from: releasePath(inbox, hash), hash, owner: userInfo(), bytesMax: 1e6, reserveBytes: 0 };
   const { path } = (await importHostRelease(options)).release;
   switchLink(join(base, 'dist'), `releases/${hash}`);

@@ -15,6 +15,7 @@ import {
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { compileVariables, saveCompileCache } from '../../src/release/compile-cache.ts';
 import { readVersion } from '../../src/release/version.ts';
 import { repoRoot } from '../support/cli.ts';
 import { makeRelease } from '../support/releases.ts';
@@ -145,6 +146,42 @@ describe('a build', () => {
     expect(await exitOf([index])).toMatchObject({ code: 0, stdout: 'started\nloaded\n✓ 2 1\n' });
     writeFileSync(join(lazy, 'dist/chunks.txt'), chunks.subarray(0, -1));
     expect(await exitOf([index])).toMatchObject({ code: 1, stdout: '', stderr: expect.stringContaining('is damaged') });
+  });
+
+  it('uses its compile cache only if the cache is intact, fits the code, and is not writable by others', async () => {
+    const cached = scratchRepo(join(scratch, 'cached'));
+    writeFileSync(
+      join(cached, 'src/cli/main.ts'),
+      "const word = 'one'; process.stdout.write(globalThis.claudeclusterCompileCache?.() ?? word);",
+    );
+    const [base, hash] = [join(scratch, 'cached base'), 'a'.repeat(64)];
+    const [release, file] = [join(base, 'releases', hash), join(base, 'compiled', hash)];
+    await run(process.execPath, [script('build.js'), '--repo', cached, '--out', release]);
+    const index = join(release, 'index.js');
+    const { stdout: cache } = await run(process.execPath, [index], { env: compileVariables, encoding: 'buffer' });
+    const spy = join(base, 'spy.cjs');
+    writeFileSync(
+      spy,
+      `const vm = require('node:vm');
+      vm.Script = class extends vm.Script {
+        constructor(...args) { super(...args); if (this.cachedDataRejected === false) process.stdout.write('cached '); }
+      };`,
+    );
+    const output = async (bytes: Buffer, mode = 0o644): Promise<string> => {
+      saveCompileCache(base, hash, bytes);
+      chmodSync(file, mode);
+      return (await run(process.execPath, ['--require', spy, index], { env: {} })).stdout;
+    };
+    const edit = (bytes: Buffer, from: string, to: string) =>
+      Buffer.from(bytes.toString('latin1').replaceAll(from, to), 'latin1');
+    expect(await output(cache)).toBe('cached one');
+    expect(await output(cache, 0o666)).toBe('one');
+    for (const bad of [edit(cache, 'one', 'bad'), edit(cache, '"v', '"w'), cache.subarray(0, -1), Buffer.alloc(0)])
+      expect(await output(bad)).toBe('one');
+    const chunks = join(release, 'chunks.txt');
+    chmodSync(chunks, 0o644);
+    writeFileSync(chunks, edit(readFileSync(chunks), '"one"', '"two"'));
+    expect(await output(cache)).toBe('two');
   });
 
   it('that fails leaves the previous build unchanged', async () => {

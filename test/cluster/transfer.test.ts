@@ -5,7 +5,6 @@ import {
   lstatSync,
   mkdirSync,
   readdirSync,
-  readFileSync,
   symlinkSync,
   truncateSync,
   writeFileSync,
@@ -14,14 +13,16 @@ import { join } from 'node:path';
 import { PassThrough, Writable } from 'node:stream';
 import { build } from 'esbuild';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { pullArgv } from '../../src/adapters/rsync/argv.ts';
 import { rsync } from '../../src/adapters/rsync/index.ts';
-import { startRsync } from '../../src/adapters/rsync/process.ts';
+import { statFields } from '../../src/base/boot.ts';
+import type { OpenPipe } from '../../src/ports/transfer.ts';
 import { hashRelease } from '../../src/release/hash.ts';
 import { importDirectory, stageRelease } from '../../src/release/stage.ts';
 import { partialPath, releaseHashes, releasePath, verifyRelease } from '../../src/release/store.ts';
 import { finishPush, preparePartial, pullRelease, pushRelease, serveRelease } from '../../src/release/transfer.ts';
-import { alive } from '../support/processes.ts';
+import { cli } from '../support/cli.ts';
+import { localPipe, type PipeOptions } from '../support/local-pipe.ts';
+import { killHard, processesUsing } from '../support/processes.ts';
 import {
   awkward,
   makeRelease,
@@ -35,24 +36,12 @@ import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 
 let scratch: string;
-let front: string;
 let source: string;
 let target: string;
 let runs = 0;
 
 beforeAll(async () => {
   scratch = tempDir('transfer');
-  // rsync must be able to start the remote shell from a path with a space and a quote.
-  front = join(scratch, "it's here", 'front.cjs');
-  await build({
-    entryPoints: ['test/support/transfer-rsh.ts'],
-    outfile: front,
-    bundle: true,
-    platform: 'node',
-    format: 'cjs',
-    target: 'node20',
-    logLevel: 'error',
-  });
 });
 afterAll(() => removeDir(scratch));
 
@@ -64,9 +53,15 @@ beforeEach(() => {
   mkdirSync(target);
 });
 
-const rsh = (base: string, ...words: string[]): string[] => [process.execPath, front, base, ...words];
-const stage = (hash: string, ...words: string[]) =>
-  stageRelease({ transfer: rsync, base: target, hash, rshCommand: rsh(source, ...words), timeoutMs: 30_000 });
+/** Records the signal of each channel, which aborts when the channel is closed. */
+const observed =
+  (open: OpenPipe, signals: unknown[]): OpenPipe =>
+  (request) => {
+    signals.push(request.signal);
+    return open(request);
+  };
+const stage = (hash: string, options?: PipeOptions) =>
+  stageRelease({ transfer: rsync, base: target, hash, openPipe: localPipe(source, options), timeoutMs: 30_000 });
 
 describe('staging from another node', () => {
   it('copies a release, verified and read-only, and does nothing the second time', async () => {
@@ -127,7 +122,7 @@ describe('staging from another node', () => {
   it('resumes an interrupted transfer, and creates no release until it completes', async () => {
     const files = manyFiles(60, 50_000);
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), files);
-    await expect(stage(hash, '--cut', '1500000')).rejects.toMatchObject({ code: 'transfer-failed' });
+    await expect(stage(hash, { cut: 1_500_000 })).rejects.toMatchObject({ code: 'transfer-failed' });
     expect(existsSync(releasePath(target, hash))).toBe(false);
     expect(existsSync(partialPath(target, hash))).toBe(true);
     const { bytesTransferred } = await stage(hash);
@@ -140,7 +135,7 @@ describe('staging from another node', () => {
     const old = await storeRelease(source, dir, { 'shared.txt': 'the same' });
     await stage(old);
     const hash = await storeRelease(source, dir, { 'shared.txt': 'the same', 'new.bin': Buffer.alloc(100_000, 1) });
-    await pullRelease({ transfer: rsync, base: target, hash, rshCommand: rsh(source) });
+    await pullRelease({ transfer: rsync, base: target, hash, openPipe: localPipe(source) });
     expect(sharedInodes(partialPath(target, hash), releasePath(target, old))).toEqual([]);
     chmodSync(join(releasePath(source, hash), 'shared.txt'), 0o600); // The source goes bad between the two attempts.
     await expect(stage(hash)).rejects.toMatchObject({ code: 'verify-failed' });
@@ -195,22 +190,23 @@ describe('staging from another node', () => {
   it('stops when it is cancelled, and keeps the received files', async () => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), manyFiles(10, 10_000));
     const gone = new AbortController();
-    const pidFile = join(scratch, `pid ${runs}`);
+    const channels: AbortSignal[] = [];
     const waiting = stageRelease({
       transfer: rsync,
       base: target,
       hash,
-      rshCommand: rsh(source, '--pid', pidFile, '--stall', '0'),
+      openPipe: observed(localPipe(source, { stall: 0 }), channels),
       signal: gone.signal,
     });
-    await waitFor('the front to start', () => existsSync(pidFile), { timeoutMs: 20_000 });
+    await waitFor('the channel to open', () => channels.length > 0, { timeoutMs: 20_000 });
     gone.abort();
     await expect(waiting).rejects.toMatchObject({
       code: 'transfer-failed',
       message: expect.stringContaining('it was cancelled'),
     });
     expect(existsSync(partialPath(target, hash))).toBe(true);
-    await waitFor('the front to end', () => !alive(Number(readFileSync(pidFile, 'utf8'))), { timeoutMs: 10_000 });
+    expect(channels.map(({ aborted }) => aborted)).toEqual([true]);
+    await waitFor('its processes to end', () => processesUsing(target).length === 0, { timeoutMs: 10_000 });
   });
 
   it('serves two stagings of the same release one after the other', async () => {
@@ -241,7 +237,7 @@ describe('a disk that becomes full', () => {
       ).rejects.toMatchObject({ code: 'disk' });
       expect(readdirSync(join(target, 'releases'))).toEqual([]);
       const dir = join(scratch, `build ${runs}`);
-      await expect(pushRelease({ transfer: rsync, dir, hash, rshCommand: rsh(target) })).rejects.toMatchObject({
+      await expect(pushRelease({ transfer: rsync, dir, hash, openPipe: localPipe(target) })).rejects.toMatchObject({
         code: 'disk',
       });
       expect(readdirSync(join(target, 'releases'))).toEqual([]);
@@ -263,7 +259,7 @@ describe('the reserve of a disk', () => {
         next: expect.stringContaining('free up disk space'),
       },
     };
-    const staging = stageRelease({ transfer: rsync, base: target, hash, rshCommand: rsh(source), reserveBytes });
+    const staging = stageRelease({ transfer: rsync, base: target, hash, openPipe: localPipe(source), reserveBytes });
     await expect(staging).rejects.toMatchObject(refused);
     await expect(importDirectory({ transfer: rsync, base: target, dir, reserveBytes })).rejects.toMatchObject(refused);
     expect(existsSync(partialPath(target, hash))).toBe(false);
@@ -273,7 +269,7 @@ describe('the reserve of a disk', () => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), manyFiles(10, 100_000));
     if (!smallDisk(target)) return skip('no file system may be mounted here');
     try {
-      const channel = { rshCommand: rsh(source, '--stall', '600000'), timeoutMs: 30_000 };
+      const channel = { openPipe: localPipe(source, { stall: 600_000 }), timeoutMs: 30_000 };
       const staging = stageRelease({ transfer: rsync, base: target, hash, ...channel, reserveBytes: 1_700_000 });
       await expect(staging).rejects.toMatchObject({
         code: 'disk',
@@ -325,12 +321,12 @@ describe('pushing a build', () => {
   it('creates a verified release, and a second push transfers almost nothing', async () => {
     const dir = join(scratch, `build ${runs}`);
     const hash = await makeRelease(dir, { ...awkward, ...manyFiles(20, 10_000) });
-    const first = await pushRelease({ transfer: rsync, dir, hash, rshCommand: rsh(target) });
+    const first = await pushRelease({ transfer: rsync, dir, hash, openPipe: localPipe(target) });
     expect(first.bytesTransferred).toBeGreaterThan(200_000);
     await verifyRelease(target, hash);
     writeFiles(dir, { 'note.txt': 'another build' });
     const next = await stampTree(dir);
-    const second = await pushRelease({ transfer: rsync, dir, hash: next, rshCommand: rsh(target) });
+    const second = await pushRelease({ transfer: rsync, dir, hash: next, openPipe: localPipe(target) });
     expect(second.bytesTransferred).toBeLessThan(20_000);
     expect(sharedInodes(releasePath(target, next), releasePath(target, hash))).toEqual([]);
     await verifyRelease(target, hash);
@@ -344,9 +340,9 @@ describe('pushing a build', () => {
     async (_, count, bytes) => {
       const dir = join(scratch, `build ${runs}`);
       const hash = await makeRelease(dir, manyFiles(count, bytes));
-      const push = (...words: string[]) =>
-        pushRelease({ transfer: rsync, dir, hash, rshCommand: rsh(target, ...words) });
-      await expect(push('--push-max', '50000')).rejects.toMatchObject({
+      const push = (options?: PipeOptions) =>
+        pushRelease({ transfer: rsync, dir, hash, openPipe: localPipe(target, options) });
+      await expect(push({ pushBytesMax: 50_000 })).rejects.toMatchObject({
         code: 'refused',
         detail: {
           seen: expect.stringMatching(/^\d+ bytes so far$/),
@@ -355,7 +351,7 @@ describe('pushing a build', () => {
         },
       });
       expect(readdirSync(join(target, 'releases'))).toEqual([]);
-      await push('--push-max', '100000000');
+      await push({ pushBytesMax: 100_000_000 });
       await verifyRelease(target, hash);
     },
   );
@@ -363,15 +359,15 @@ describe('pushing a build', () => {
   it('is refused by a disk that has no more than its reserve', async () => {
     const dir = join(scratch, `build ${runs}`);
     const hash = await makeRelease(dir);
-    const rshCommand = rsh(target, '--reserve', String(Number.MAX_SAFE_INTEGER));
-    await expect(pushRelease({ transfer: rsync, dir, hash, rshCommand })).rejects.toMatchObject({ code: 'disk' });
+    const openPipe = localPipe(target, { reserveBytes: Number.MAX_SAFE_INTEGER });
+    await expect(pushRelease({ transfer: rsync, dir, hash, openPipe })).rejects.toMatchObject({ code: 'disk' });
   });
 
   it("returns the receiver's error if the tree does not match its stamp", async () => {
     const dir = join(scratch, `build ${runs}`);
     const hash = await makeRelease(dir);
     writeFiles(dir, { 'late.txt': 'added after the stamp' });
-    await expect(pushRelease({ transfer: rsync, dir, hash, rshCommand: rsh(target) })).rejects.toMatchObject({
+    await expect(pushRelease({ transfer: rsync, dir, hash, openPipe: localPipe(target) })).rejects.toMatchObject({
       code: 'verify-failed',
       detail: { wanted: hash },
     });
@@ -452,32 +448,18 @@ describe('the serving end', () => {
 
 describe('the remote shell for rsync', () => {
   it('refuses arguments other than an rsync command for one release', async () => {
-    const child = spawn(process.execPath, [
-      front,
-      source,
-      'release',
-      'rsync',
-      '--server',
-      '--sender',
-      '-lprce.i',
-      '.',
-      '/etc/',
-    ]);
-    let printed = '';
-    child.stderr.on('data', (chunk) => {
-      printed += chunk;
-    });
-    const code = await new Promise((done) => child.once('close', done));
+    const argv = ['release', 'rsync', '--server', '--sender', '-lprce.i', '.', '/etc/'];
+    const { code, stderr } = await cli(['rsh', 'config.yaml', '127.0.0.1:1', ...argv]);
     expect(code).toBe(4);
-    expect(JSON.parse(printed)).toMatchObject({ code: 'usage' });
+    expect(JSON.parse(stderr)).toMatchObject({ code: 'usage' });
   });
 
   it('exits when its rsync is killed during a transfer', async () => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), manyFiles(60, 50_000));
     const { into, have } = await preparePartial(target, hash);
-    const pidFile = join(scratch, `pid ${runs}`);
-    const rshCommand = rsh(source, '--pid', pidFile, '--stall', '1500000');
-    const rsync = startRsync(pullArgv({ rshCommand, hash, into, have }), target);
+    const channels: AbortSignal[] = [];
+    const openPipe = observed(localPipe(source, { stall: 1_500_000 }), channels);
+    const pulling = rsync.pull({ openPipe, hash, into, have });
     await waitFor(
       'half of it to arrive',
       () => existsSync(join(into, 'lib/d0')) && readdirSync(join(into, 'lib/d0')).length > 5,
@@ -485,8 +467,10 @@ describe('the remote shell for rsync', () => {
         timeoutMs: 20_000,
       },
     );
-    rsync.kill('SIGKILL');
-    await waitFor('the front to end', () => !alive(Number(readFileSync(pidFile, 'utf8'))), { timeoutMs: 10_000 });
+    killHard(processesUsing(into).find(({ pid }) => Number(statFields(pid)?.[1]) === process.pid)?.pid);
+    await expect(pulling).rejects.toMatchObject({ code: 'transfer-failed' });
+    expect(channels.map(({ aborted }) => aborted)).toEqual([true]);
+    await waitFor('its processes to end', () => processesUsing(target).length === 0, { timeoutMs: 10_000 });
     await stage(hash);
     expect(
       readdirSync(releasePath(target, hash), { recursive: true }).filter((name) => String(name).includes('.bin.')),

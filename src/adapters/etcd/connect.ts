@@ -39,6 +39,7 @@ const channelOptions = {
   'grpc.max_send_message_length': 16 * 1024 * 1024,
   // Traffic to the store stays inside the cluster and ignores http_proxy.
   'grpc.enable_http_proxy': 0,
+  'grpc.enable_channelz': 0,
 };
 
 /** Creates the client for one endpoint (host:port). It connects on the first call. */

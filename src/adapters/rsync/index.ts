@@ -1,14 +1,22 @@
 /**
  * Implements the `Transfer` port with rsync, as client and as server. argv.ts builds its arguments, process.ts runs it,
- * and outcome.ts interprets its result. rsh.ts is its remote shell. sandboxed.ts runs both ends without privileges on
- * an installed host.
+ * and outcome.ts interprets its result. rsh.ts and relay.ts are its remote shell. sandboxed.ts runs both ends without
+ * privileges on an installed host.
  */
 import { withSignals } from '../../base/signals.ts';
 import { ClusterError } from '../../errors.ts';
-import type { PullRequest, ServeRequest, Transfer, TransferLimits, TransferStats } from '../../ports/transfer.ts';
+import type {
+  Channel,
+  PullRequest,
+  ServeRequest,
+  Transfer,
+  TransferLimits,
+  TransferStats,
+} from '../../ports/transfer.ts';
 import { copyArgv, pullArgv, pushArgv, serverArgv } from './argv.ts';
 import { bytesMoved, changedNames, type Ended, failureOf, isDiskFailure, tail } from './outcome.ts';
 import { endProcess, keepTail, runRsync, startRsync, waitForEnd } from './process.ts';
+import { runRelayed } from './relay.ts';
 import { pullSandboxed, type RsyncSandboxes, serveSandboxed } from './sandboxed.ts';
 
 const defaultTimeoutMs = 600_000;
@@ -40,6 +48,11 @@ const localClient =
   (signal) =>
     runRsync(argv, cwd, signal);
 
+const remoteClient =
+  ({ openPipe }: Channel, argvOf: (rshCommand: string[]) => string[], cwd: string): Client =>
+  (signal) =>
+    runRelayed(openPipe, argvOf, cwd, signal);
+
 /** Implements both kinds of pull with the given client. */
 const pulls = (clientOf: (request: PullRequest & { itemize?: boolean }) => Client): Pulls => ({
   async pull(request) {
@@ -54,9 +67,10 @@ type Pulls = Pick<Transfer, 'pull' | 'pullItemized'>;
 
 /** Uses rsync and nice from PATH. Stateless. */
 export const rsync: Transfer = {
-  ...pulls((request) => localClient(pullArgv(request), request.into)),
+  ...pulls((request) => remoteClient(request, (rshCommand) => pullArgv({ ...request, rshCommand }), request.into)),
   async push(request) {
-    return (await run(localClient(pushArgv(request), request.dir), request)).moved;
+    const client = remoteClient(request, (rshCommand) => pushArgv({ ...request, rshCommand }), request.dir);
+    return (await run(client, request)).moved;
   },
   async copy(request) {
     return (await run(localClient(copyArgv(request), request.into), request)).moved;

@@ -16,8 +16,8 @@ function cleanEnvironment(): NodeJS.ProcessEnv {
 }
 
 /** Starts `argv` with nice in `cwd`. It shares our process group, so killing the group kills it too. */
-export function startRsync(argv: string[], cwd: string): ChildProcess {
-  return spawn('nice', ['-n', '10', ...argv], { cwd, env: cleanEnvironment(), stdio: ['pipe', 'pipe', 'pipe'] });
+export function startRsync(argv: string[], cwd: string, pipes = 3): ChildProcess {
+  return spawn('nice', ['-n', '10', ...argv], { cwd, env: cleanEnvironment(), stdio: Array(pipes).fill('pipe') });
 }
 
 /** Sends SIGTERM, then SIGKILL after the grace period. Returns a function that cancels the SIGKILL. */
@@ -58,9 +58,18 @@ export function waitForEnd(child: ChildProcess): Promise<Omit<Ended, 'stdout' | 
   });
 }
 
-/** Runs a client until it exits. An aborted signal terminates it, which shows in the result. */
-export async function runRsync(argv: string[], cwd: string, signal?: AbortSignal): Promise<Ended> {
-  const child = startRsync(argv, cwd);
+/**
+ * Runs a client until it exits. An aborted signal terminates it, which shows in the result.
+ * @param attach gets the started process, with two more pipes
+ */
+export async function runRsync(
+  argv: string[],
+  cwd: string,
+  signal?: AbortSignal,
+  attach?: (child: ChildProcess) => void,
+): Promise<Ended> {
+  const child = startRsync(argv, cwd, attach === undefined ? 3 : 5);
+  if (child.pid !== undefined) attach?.(child);
   const stdout = keepTail(child.stdout);
   const stderr = keepTail(child.stderr);
   child.stdin?.on('error', () => {});

@@ -2,7 +2,8 @@ import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { errorIn } from '../../base/process-output.ts';
-import { type BytePipe, runRsh } from './rsh.ts';
+import type { BytePipe } from '../../ports/transfer.ts';
+import { runRsh } from './rsh.ts';
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] }));
 afterEach(() => void vi.useRealTimers());

@@ -1,22 +1,11 @@
 /** The remote shell of rsync: connects its stdin and stdout to the cluster's TLS channel. */
+import type { EventEmitter } from 'node:events';
 import type { Readable, Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { errorLine } from '../../base/process-output.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { Direction } from '../../ports/transfer.ts';
+import type { BytePipe, Direction, OpenPipe } from '../../ports/transfer.ts';
 import { parseRshArgv } from './argv.ts';
-
-/** A channel to the server. */
-export interface BytePipe {
-  /** To the server. End it when the client has no more to send; destroy it to abort the transfer. */
-  input: Writable;
-  /** From the server. */
-  output: Readable;
-  /** The server's result. Rejects if the channel breaks. */
-  end: Promise<{ exitCode: number; stderr: string }>;
-}
-
-export type OpenPipe = (direction: Direction, hash: string, capabilities: string) => Promise<BytePipe> | BytePipe;
 
 export interface RshOptions {
   /** The arguments that rsync appended to our command. A leading `--` is skipped. */
@@ -26,12 +15,14 @@ export interface RshOptions {
   stdin?: Readable;
   stdout?: Writable;
   stderr?: Writable;
+  signals?: EventEmitter;
 }
 
 interface Streams {
   stdin: Readable;
   stdout: Writable;
   stderr: Writable;
+  signals: EventEmitter;
 }
 
 const failed = 4;
@@ -41,7 +32,7 @@ const graceMs: Record<Direction, number> = { pull: 3_000, push: 60_000 };
  * A failing rsync sends SIGUSR1 to its children, on which Node.js opens its debugger unless there is a listener.
  * Usually the server has aborted and is about to report why, so the remote shell waits `rsyncFailedGraceMs` for that.
  */
-const rsyncFailedSignal = 'SIGUSR1';
+export const rsyncFailedSignal = 'SIGUSR1';
 const rsyncFailedGraceMs = 3_000;
 const stopSignals = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
 
@@ -51,7 +42,7 @@ async function drained(output: Readable, stdout: Writable): Promise<void> {
   if (stdout.writableLength > 0 && !stdout.destroyed) await new Promise<void>((done) => stdout.write('', () => done()));
 }
 
-async function bridge(pipe: BytePipe, { stdin, stdout, stderr }: Streams, endMs: number): Promise<number> {
+async function bridge(pipe: BytePipe, { stdin, stdout, stderr, signals }: Streams, endMs: number): Promise<number> {
   let timer: NodeJS.Timeout | undefined;
   let rsyncFailedTimer: NodeJS.Timeout | undefined;
   let giveUp = (): void => {};
@@ -79,8 +70,8 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr }: Streams, endMs:
   pipe.output.on('error', () => {});
   stdin.on('error', closing).on('end', closing);
   stdout.on('error', unread);
-  process.on(rsyncFailedSignal, awaitReason);
-  for (const signal of stopSignals) process.on(signal, giveUp);
+  signals.on(rsyncFailedSignal, awaitReason);
+  for (const signal of stopSignals) signals.on(signal, giveUp);
   stdin.pipe(pipe.input);
   // stdout stays open; its buffer is flushed before the process exits.
   pipe.output.pipe(stdout, { end: false });
@@ -92,10 +83,10 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr }: Streams, endMs:
   } finally {
     clearTimeout(timer);
     clearTimeout(rsyncFailedTimer);
-    process.off(rsyncFailedSignal, awaitReason);
+    signals.off(rsyncFailedSignal, awaitReason);
     stdin.unpipe(pipe.input);
     stdin.off('error', closing).off('end', closing);
-    for (const signal of stopSignals) process.off(signal, giveUp);
+    for (const signal of stopSignals) signals.off(signal, giveUp);
   }
 }
 
@@ -108,10 +99,11 @@ export async function runRsh(options: RshOptions): Promise<number> {
     stdin: options.stdin ?? process.stdin,
     stdout: options.stdout ?? process.stdout,
     stderr: options.stderr ?? process.stderr,
+    signals: options.signals ?? process,
   };
   try {
-    const { direction, hash, capabilities } = parseRshArgv(options.argv);
-    return await bridge(await options.openPipe(direction, hash, capabilities), streams, graceMs[direction]);
+    const request = parseRshArgv(options.argv);
+    return await bridge(await options.openPipe(request), streams, graceMs[request.direction]);
   } catch (thrown) {
     streams.stderr.write(errorLine(asClusterError(thrown, 'unavailable')));
     return failed;

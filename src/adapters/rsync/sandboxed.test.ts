@@ -3,9 +3,11 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { RunSandboxed } from '../../ports/sandbox.ts';
+import type { OpenPipe } from '../../ports/transfer.ts';
 import { pullSandboxed } from './sandboxed.ts';
 
 const hash = 'a'.repeat(64);
@@ -28,8 +30,12 @@ async function relayResponseTo(line: string): Promise<string> {
     received = await text(socket).catch(() => 'broken off');
     return { exitCode: 0, signal: null, spawnError: '' };
   };
-  const rshCommand = ['sh', '-c', 'echo "$@"; cat; echo why >&2', 'sh'];
-  const request = { rshCommand, hash, into: join(dir, 'into'), have: [] };
+  const openPipe: OpenPipe = (asked) => {
+    const echo = new PassThrough();
+    echo.write(`${asked.direction} ${asked.capabilities} ${asked.hash}\n`);
+    return { input: echo, output: echo, end: once(echo, 'end').then(() => ({ exitCode: 0, stderr: 'why' })) };
+  };
+  const request = { openPipe, hash, into: join(dir, 'into'), have: [] };
   const ended = await pullSandboxed(
     { receive, send: receive, front: ['front'] },
     request,
@@ -43,7 +49,7 @@ const words = (...args: string[]): string => JSON.stringify(['release', 'rsync',
 
 it('a sandboxed rsync reaches its peer for the requested release', async () => {
   const relayReply = await relayResponseTo(words('--sender', '-lprce.LsfxCIvu', '--evil', '.', `${hash}/`));
-  expect(relayReply).toBe(`release rsync --server --sender -lprce.LsfxCIvu . ${hash}/\nbytes|why\n`);
+  expect(relayReply).toBe(`pull LsfxCIvu ${hash}\nbytes|why\n`);
 });
 
 it.each([

@@ -2,14 +2,12 @@
  * Runs rsync in a sandbox on an installed host, because it parses data from a peer. The remote shell of a sandboxed
  * client reaches only one socket. The channel that uses this node's keys is opened outside the sandbox.
  */
-import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, unlinkSync } from 'node:fs';
 import { chmod } from 'node:fs/promises';
-import { createServer, type Socket } from 'node:net';
+import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
 import { Readable, type Writable } from 'node:stream';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { quietly, tmpName } from '../../base/files.ts';
 import { createTail } from '../../base/process-output.ts';
 import { withSignals } from '../../base/signals.ts';
@@ -17,26 +15,8 @@ import type { RunSandboxed } from '../../ports/sandbox.ts';
 import type { PullRequest, ServeRequest, Transfer } from '../../ports/transfer.ts';
 import { parseRshArgv, pullArgv, serverArgv } from './argv.ts';
 import { type Ended, isDiskFailure } from './outcome.ts';
-import { endProcess, keepTail, keptBytes, startRsync } from './process.ts';
-
-/** Limit for the arguments that rsync appends to its `-e` command. */
-const lineBytesMax = 4096;
-/** Time for the channel to report the peer's result, in ms. */
-const resultWaitMs = 5_000;
-
-/** Reads the first line of a connection and leaves the rest unread. Returns null if there is none. */
-async function firstLine(socket: Socket): Promise<string | null> {
-  let text = Buffer.alloc(0);
-  for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
-    text = Buffer.concat([text, chunk as Buffer]);
-    const end = text.indexOf('\n');
-    if (end < 0 && text.length <= lineBytesMax) continue;
-    if (end < 0) return null;
-    socket.unshift(text.subarray(end + 1));
-    return text.subarray(0, end).toString('utf8');
-  }
-  return null;
-}
+import { keptBytes } from './process.ts';
+import { firstLine, type Relay, startRelay } from './relay.ts';
 
 /** Rebuilds the remote shell's arguments, so that even a compromised rsync can fetch only this release. */
 function rshArgsFor(hash: string, line: string | null): string[] {
@@ -52,22 +32,15 @@ interface RelayListener {
 }
 
 /** Relays one connection to the peer, for one release. */
-async function openRelay(dir: string, { rshCommand, hash }: PullRequest): Promise<RelayListener> {
+async function openRelay(dir: string, { openPipe, hash }: PullRequest): Promise<RelayListener> {
   const path = tmpName(join(dir, 'rsh'));
-  let channel: ChildProcess | null = null;
-  let errorOutput = (): string => '';
+  let relay: Relay | null = null;
   const server = createServer({ allowHalfOpen: true }, (socket) => {
     server.close();
     socket.on('error', () => socket.destroy());
     const connect = async (): Promise<void> => {
       const words = rshArgsFor(hash, await firstLine(socket));
-      const child = startRsync([...rshCommand, ...words], dir);
-      channel = child;
-      errorOutput = keepTail(child.stderr);
-      child.on('error', () => socket.destroy());
-      child.stdin?.on('error', () => undefined);
-      if (child.stdin !== null) socket.pipe(child.stdin);
-      child.stdout?.pipe(socket);
+      relay = startRelay(openPipe, words, socket, socket);
     };
     connect().catch(() => socket.destroy());
   });
@@ -80,11 +53,7 @@ async function openRelay(dir: string, { rshCommand, hash }: PullRequest): Promis
     async close() {
       server.close();
       quietly(() => unlinkSync(path));
-      if (channel !== null && channel.exitCode === null && channel.signalCode === null) {
-        await Promise.race([once(channel, 'close'), sleep(resultWaitMs, undefined, { ref: false })]);
-        endProcess(channel);
-      }
-      return errorOutput();
+      return (await relay?.close())?.stderr ?? '';
     },
   };
 }

@@ -19,6 +19,7 @@ export const register: Register = ({ program, ctx, run }) => {
 function keepHeapSmall(): void {
   setFlagsFromString('--semi-space-growth-factor=1');
   setFlagsFromString('--heap-growing-percent=30');
+  setFlagsFromString('--optimize-for-size');
 }
 
 export async function daemon(ctx: Context, options: GlobalOptions): Promise<ExitCode> {

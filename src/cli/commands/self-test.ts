@@ -4,6 +4,7 @@ import { type Context, type GlobalOptions, jsonLine } from '../../front/context.
 import { type ExitCode, exit } from '../../front/exit-codes.ts';
 import { errorLines } from '../../front/render/error.ts';
 import { paintAll } from '../../front/render/text.ts';
+import { ownCompileCache } from '../../release/compile-cache.ts';
 import { selfTest } from '../compose/self-test.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
@@ -22,7 +23,9 @@ export const register: Register = ({ program, ctx, run }) => {
 export async function runSelfTest(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   try {
     const worked = await selfTest(ctx.bundle, process.versions.node);
-    if (options.json) await jsonLine(ctx, { ok: true, worked });
+    const cache = ownCompileCache();
+    if (cache !== undefined) await ctx.stdout.write(cache);
+    else if (options.json) await jsonLine(ctx, { ok: true, worked });
     else await ctx.stdout.write(`ok: ${worked.join(', ')}\n`);
     return exit.done;
   } catch (thrown) {

@@ -1,25 +1,30 @@
 /**
- * `claudecluster rsh` (hidden): the remote shell for rsync. It uses the cluster's own channel, so no SSH or extra keys
- * are needed (P9).
+ * `claudecluster rsh` (hidden): a remote shell for rsync. It uses the cluster's own channel, so no SSH or extra keys
+ * are needed (P9). Our own transfers use the same channel without a separate process (adapters/rsync/relay.ts).
  */
-
-import { parseRshArguments } from '../../base/rsh-command.ts';
+import { runRsh } from '../../adapters/rsync/rsh.ts';
+import { type ClientConfig, loadClientConfig } from '../../daemon/config.ts';
+import { ClusterError } from '../../errors.ts';
 import type { ExitCode } from '../../front/exit-codes.ts';
+import { loadTls } from '../../grpc/tls.ts';
+import { openTransferPipe, type TransferPipe, type TransferRequest } from '../../grpc/transfer-client.ts';
 
-export async function rsh(argv: string[]): Promise<ExitCode> {
-  const { configFile, nodeId, address, service, rsyncArgv } = parseRshArguments(argv);
-  const [{ runRsh }, { loadClientConfig }, { openTransferPipe }, { loadTls }] = await Promise.all([
-    import('../../adapters/rsync/rsh.ts'),
-    import('../../daemon/config.ts'),
-    import('../../grpc/transfer-client.ts'),
-    import('../../grpc/tls.ts'),
-  ]);
-  return runRsh({
-    argv: rsyncArgv,
-    openPipe: (direction, hash, capabilities) => {
-      const tls = loadTls(loadClientConfig(configFile).tls);
-      const channel = nodeId === null ? {} : { nodes: [nodeId] };
-      return openTransferPipe(address, tls, { direction, hash, service, capabilities, channel });
-    },
-  });
+/** @param endpoint HOST:PORT, or NODE@HOST:PORT to accept only that node */
+export function openPipeTo(
+  endpoint: string,
+  tls: ClientConfig['tls'],
+  request: TransferRequest,
+): Promise<TransferPipe> {
+  const at = endpoint.indexOf('@');
+  const channel = at > 0 ? { nodes: [endpoint.slice(0, at)] } : {};
+  return openTransferPipe(endpoint.slice(at + 1), loadTls(tls), { ...request, channel });
+}
+
+export async function rsh([configFile, endpoint, ...argv]: string[]): Promise<ExitCode> {
+  if (!configFile || !endpoint) {
+    throw new ClusterError('usage', 'claudecluster rsh is an internal command for rsync', {
+      wanted: 'rsh CONFIG [NODE@]HOST:PORT, followed by the arguments of rsync',
+    });
+  }
+  return runRsh({ argv, openPipe: (request) => openPipeTo(endpoint, loadClientConfig(configFile).tls, request) });
 }

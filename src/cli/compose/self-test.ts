@@ -29,7 +29,13 @@ export async function selfTest(bundle: string, nodeVersion: string): Promise<str
     import('../../daemon/compose/daemon.ts'),
     import('../../adapters/etcd/store.ts'),
     import('../../daemon/config.ts'),
+    import('../commands/node.ts'),
+    import('./audit-manual-command.ts'),
+    import('./releases.ts'),
+    import('../../host/commands/node-commands.ts'),
   ]);
+  // Every command parses its configuration, so the compile cache should have the parser.
+  (await import('../../base/yaml-file.ts')).parseSettings('a:\n  - b: "c" # d\n    e: { f: 1 }\n', 'a sample');
   return [
     `version.json of ${own.version}`,
     `Node ${nodeVersion} in ${own.node}`,

@@ -8,8 +8,6 @@ import { errno } from '../../base/files.ts';
 import { nodeCommandNice } from '../../base/priority.ts';
 import type { Context, Output, OutputFailure } from '../../front/context.ts';
 import { cleanOutput } from '../../front/render/text.ts';
-import { readPasted } from '../read-pasted.ts';
-import { readInput } from '../secret-input.ts';
 
 /** `exitProcess` exits the process on a second signal, for a user who does not want to wait for a graceful stop. */
 export function systemContext(process: NodeJS.Process, exitProcess: (code: number) => void): Context {
@@ -28,10 +26,15 @@ export function systemContext(process: NodeJS.Process, exitProcess: (code: numbe
     user: whoAmI(process),
     bundle,
     program: [process.execPath, ...process.execArgv, bundle],
-    canAsk: Boolean(process.stdin.isTTY && process.stdout.isTTY),
+    canAsk: Boolean(process.stdout.isTTY && process.stdin.isTTY),
     ask: (question) => ask(process, question),
-    readInput: (prompt, verbatim = false) =>
-      (verbatim && process.stdin.isTTY ? readPasted : readInput)(process.stdin, stderr, prompt),
+    async readInput(prompt, verbatim = false) {
+      const read =
+        verbatim && process.stdin.isTTY
+          ? (await import('../read-pasted.ts')).readPasted
+          : (await import('../secret-input.ts')).readInput;
+      return read(process.stdin, stderr, prompt);
+    },
     yieldToServices: () => setPriority(Math.max(nodeCommandNice, getPriority())),
     interrupts(second = 'leave') {
       ignoreSecond ||= second === 'ignore';
@@ -55,8 +58,8 @@ export function systemContext(process: NodeJS.Process, exitProcess: (code: numbe
         import('../../adapters/rsync/index.ts'),
       ]);
       const warn = (text: string): void => void this.stderr.write(`${text}\n`);
-      const { program, env } = this;
-      return connectSession(file, { program, env, clock: systemClock, transfer: rsync, warn }, via);
+      const { env } = this;
+      return connectSession(file, { env, clock: systemClock, transfer: rsync, warn }, via);
     },
     async serveMcp(file, http) {
       if (http !== undefined) return (await import('./serve-mcp.ts')).serveMcpHere(this, file, http);

@@ -5,12 +5,12 @@
 import { nodePaths } from '../../base/paths.ts';
 import { createAgentService } from '../../grpc/agent-service.ts';
 import { lastChanges } from '../../host/audit/files.ts';
-import { verifyInBackground } from '../../host/background-verify.ts';
 import type { ClusterQueries } from '../../host/cluster-queries.ts';
-import { verifyNodeReleases } from '../../host/commands/verify.ts';
+import { type VerificationResult, verifyNodeReleases } from '../../host/commands/verify.ts';
 import { readEpoch } from '../../host/epoch.ts';
 import { createHooks, type Hooks } from '../../host/hooks.ts';
 import { createSupervisorClient } from '../../host/managers/supervisor/control-socket.ts';
+import { callRootHelper } from '../../host/managers/systemd/helper-client.ts';
 import { hostPaths, sandboxOf } from '../../host/managers/systemd/host-paths.ts';
 import { probeSystemd } from '../../host/managers/systemd/systemctl.ts';
 import { runSandboxed } from '../../host/sandbox/client.ts';
@@ -132,19 +132,17 @@ export function composeLocalWork(context: NodeContext): LocalWork {
   };
 }
 
-/** Deadline of a verification, in ms. A large release takes long at idle priority. */
-const verifyTimeoutMs = 600_000;
-
-export function composeVerifier({ config, bundle, clock, logger, release }: NodeContext): ReleaseVerifier {
-  const { base, nodeId, file } = config;
-  const argv = [process.execPath, bundle, 'node', 'verify', '--json', '--config', file];
+export function composeVerifier({ config, clock, logger, release }: NodeContext): ReleaseVerifier {
+  const { base, own, nodeId } = config;
+  const root = { own, run: hostPaths().run, clock };
   return createReleaseVerifier({
     base,
     clock,
     logger,
     running: release.buildHash,
     told: process.env.CLAUDECLUSTER_DAMAGED ?? null,
-    look: (signal) => verifyInBackground(argv, verifyTimeoutMs, signal),
+    look: async () =>
+      isInstalled(config) ? callRootHelper<VerificationResult>(root, { verb: 'verify' }).catch(() => null) : null,
     lookHere: () => verifyNodeReleases({ base, nodeId, clock, verifyRelease }),
   });
 }

@@ -2,9 +2,9 @@
 import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { rshCommand } from '../../base/rsh-command.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { NodeServices } from '../../grpc/instance-service.ts';
+import { transfersWith } from '../../grpc/transfer-client.ts';
 import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
@@ -50,7 +50,7 @@ const rescanMs = 2_000;
 const servicesContract = 2;
 
 export function composeServices(
-  { config, bundle, clock, logger }: NodeContext,
+  { config, bundle, clock, logger, tls }: NodeContext,
   { questions, draining, touch, exists }: LocalServicesDeps,
 ): LocalServices {
   const { nodeId, base, own, keepReleases, diskReserveBytes: reserveBytes, pushBytesMax } = config;
@@ -66,7 +66,7 @@ export function composeServices(
     transfer: transferOf(config),
     reserveBytes,
     pushBytesMax,
-    rshCommand: (service, from) => rshCommand(program, config.file, `${from.nodeId}@${from.address}`, service),
+    transfersWith: (service, from) => transfersWith(from, tls, { service }),
   });
   const { storeEpoch, updateEnded } = questions;
   const cluster = { storeEpoch, updateEnded, draining, touch };

@@ -76,7 +76,11 @@ describe('a node that requires signatures', () => {
       cpSync(from, into, { recursive: true });
       return { bytesTransferred: 1 };
     };
-    const channel = { rshCommand: [], transfer: { pull } as unknown as Transfer, reserveBytes: 0 };
+    const channel = {
+      openPipe: () => expect.unreachable(),
+      transfer: { pull } as unknown as Transfer,
+      reserveBytes: 0,
+    };
     const stage = () => stageRelease({ base, hash, admit: admit(), ...channel });
     await expect(stage()).rejects.toMatchObject(refused('is not signed'));
     expect([existsSync(ran), readdirSync(join(base, 'releases'))]).toEqual([false, []]);

@@ -83,7 +83,7 @@ function setUp() {
     logger,
     reserveBytes: 0,
     pushBytesMax: undefined,
-    rshCommand: () => [],
+    transfersWith: () => () => expect.unreachable(),
     requireSupport() {},
   });
   const files = { dir: base, askedFile: join(base, 'asked'), bootId };

@@ -10,7 +10,7 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
-import type { Transfer } from '../../ports/transfer.ts';
+import type { OpenPipe, Transfer } from '../../ports/transfer.ts';
 import { purgeStale } from '../../release/cleanup.ts';
 import { removeManifest } from '../../release/hash.ts';
 import { findIntactRelease } from '../../release/install.ts';
@@ -35,7 +35,7 @@ export interface ServiceTransfersDeps {
   logger: Logger;
   reserveBytes: number | undefined;
   pushBytesMax: number | undefined;
-  rshCommand(service: string, from: { nodeId: string; address: string }): string[];
+  transfersWith(service: string, from: { nodeId: string; address: string }): OpenPipe;
   /** Throws ClusterError 'refused' if this host cannot run services. */
   requireSupport(): void;
 }
@@ -114,7 +114,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
         // Only an import clears the guard's mark on a damaged release.
         const isMarked = readDamage(where.store).some((one) => one.release === hash);
         if (!isMarked && (await findIntactRelease(where.store, hash)) !== null) return { bytesTransferred: 0 };
-        const channel = { transfer, rshCommand: deps.rshCommand(service, from), timeoutMs, ...(signal && { signal }) };
+        const channel = { transfer, openPipe: deps.transfersWith(service, from), timeoutMs, ...(signal && { signal }) };
         const { bytesTransferred } = await stageRelease({ ...where, ...channel, hash, reserveBytes });
         await importFromInbox(service, hash);
         return { bytesTransferred };

@@ -5,6 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { closeSync, constants, fstatSync, openSync, readdirSync, readSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { readTextOrNull } from '../../../base/files.ts';
 import { ClusterError } from '../../../errors.ts';
 
 export interface Owner {
@@ -91,7 +92,11 @@ export function removeAsOwner(dir: string, name: string, owner: Owner): void {
 /** Looks up a user in the host's user database. Throws ClusterError 'operator-needed' if there is no such user. */
 export function lookUpUser(user: string): Owner {
   try {
-    const row = execFileSync('getent', ['passwd', user], { encoding: 'utf8', timeout: 5_000 });
+    // The package's users are normally local, which saves a process.
+    const local = readTextOrNull('/etc/passwd')
+      ?.split('\n')
+      .find((line) => line.startsWith(`${user}:`));
+    const row = local ?? execFileSync('getent', ['passwd', user], { encoding: 'utf8', timeout: 5_000 });
     const [, , uid, gid] = row.split(':');
     return { uid: Number(uid), gid: Number(gid) };
   } catch (cause) {

@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import { createTail } from '../../../base/process-output.ts';
 import type { RunSandboxed } from '../../../ports/sandbox.ts';
+import { compileVariables, createCacheCollector } from '../../../release/compile-cache.ts';
 import { defaultSelfTestMs, hostFailed, requireSelfTestPassed } from '../../../release/self-test.ts';
 import { runSandboxed } from '../../sandbox/client.ts';
 import { type HostPaths, type Sandbox, sandboxOf } from './host-paths.ts';
@@ -12,6 +13,7 @@ const keptBytes = 4 * 1024;
 /**
  * Runs `DIR/index.js self-test` on `node` for the root helper, without privileges, keys or access to the running node.
  * It has its own unit, so operators' commands cannot use up its slots. `run` is the host's runtime directory.
+ * Returns the release's compile cache, if it prints one.
  * Throws ClusterError 'self-test-failed', or 'service-manager' if the host could not run the test.
  */
 export async function runSandboxedSelfTest(
@@ -19,17 +21,19 @@ export async function runSandboxedSelfTest(
   run: string,
   node: string,
   runSystemctl: Systemctl = systemctl,
-): Promise<void> {
+): Promise<Buffer | null> {
   const kept = createTail(keptBytes);
+  const cache = createCacheCollector(kept.add);
   const argv = [node, join(dir, 'index.js'), 'self-test'];
-  const request = { argv, cwd: '/', timeoutMs: defaultSelfTestMs };
+  const request = { argv, cwd: '/', env: compileVariables, timeoutMs: defaultSelfTestMs };
   try {
     const { spawnError, ...ended } = await runSandboxed(sandboxOf(run, 'self-test'), request, {
-      onStdout: kept.add,
+      onStdout: cache.add,
       onStderr: kept.add,
     });
     if (spawnError !== '') throw hostFailed(`it could not be started: ${spawnError}`);
     requireSelfTestPassed({ ...ended, output: kept.text() }, defaultSelfTestMs);
+    return cache.result();
   } finally {
     // The units that this process connected to have its pid in their names. A unit remains if the build suspended its
     // sandbox server. If this stop fails, the unit's time limit stops it.

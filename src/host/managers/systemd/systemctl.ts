@@ -47,8 +47,10 @@ export function createSystemdManager(run: Systemctl = systemctl): ServiceManager
 
 /** Throws ClusterError 'service-manager' unless each of these path units is active. */
 async function requireActiveUnits(run: Systemctl, units: readonly string[]): Promise<void> {
-  for (const unit of units) {
-    const { ActiveState: state } = await showUnit(run, unit, ['ActiveState']);
+  const output = await run(['show', ...units, '--property=ActiveState']);
+  const states = output.match(/(?<=^ActiveState=).*/gm) ?? [];
+  for (const [at, unit] of units.entries()) {
+    const state = states[at];
     if (state === 'active') continue;
     throw new ClusterError('service-manager', `${unit} is not active`, {
       seen: state || 'no such unit',

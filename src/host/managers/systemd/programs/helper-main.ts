@@ -2,6 +2,7 @@
  * The root helper. Exit codes: 0 success, 1 failure (the reason is printed), 2 usage, 3 refused.
  * - `helper` serves the pending requests and exits.
  * - `helper seed DIR` imports the package's release, and activates it if the host has none.
+ * - `helper compile DIR` writes the compile cache of that imported release.
  * - `helper rehearse` tests the guard on a copy of this host's state.
  * - `helper may-purge` reads the output of "claudecluster status --json" and refuses to purge a voter's data.
  */
@@ -13,6 +14,7 @@ import { takeCommandLock } from '../../../../base/lock.ts';
 import { nodePaths } from '../../../../base/paths.ts';
 import { removeStale } from '../../../../release/cleanup.ts';
 import { noteCommitted } from '../../../../release/committed.ts';
+import { pruneCompileCaches, saveCompileCache } from '../../../../release/compile-cache.ts';
 import { defaultPushBytesMax } from '../../../../release/disk-space.ts';
 import type { Installed } from '../../../../release/install.ts';
 import { prune } from '../../../../release/prune.ts';
@@ -25,7 +27,7 @@ import {
 } from '../../../../release/runtime.ts';
 import { selfTestWithControl } from '../../../../release/self-test.ts';
 import { createAdmit } from '../../../../release/signed/admit.ts';
-import { releasePath, verifyRelease } from '../../../../release/store.ts';
+import { releaseHashes, releasePath, verifyRelease } from '../../../../release/store.ts';
 import { readVersion } from '../../../../release/version.ts';
 import { readInstalled } from '../../../../trial/trial-view.ts';
 import { rehearseRollback } from '../../../commands/rehearse.ts';
@@ -46,6 +48,22 @@ const lockWaitMs = 60_000;
 const { base, own, run, nodeConfig } = hostPaths();
 const disk = createHostDisk();
 
+const testInSandbox = (dir: string): Promise<Buffer | null> =>
+  runSandboxedSelfTest(dir, run, selectRuntime(base, dir) || process.execPath);
+
+/** `dir` is a verified tree that belongs to root. */
+async function testAndCompile(dir: string): Promise<void> {
+  const { buildHash } = await readVersion(dir);
+  const cache = await testInSandbox(dir);
+  if (cache !== null) saveCompileCache(base, buildHash, cache);
+}
+
+async function compile(dir: string): Promise<number> {
+  const { buildHash } = await readVersion(dir);
+  await testAndCompile((await verifyRelease(base, buildHash)).path);
+  return 0;
+}
+
 async function serve(): Promise<number> {
   const { releases, keepReleases, diskReserveBytes: reserveBytes, pushBytesMax } = readReleaseRules(nodeConfig);
   const commands = {
@@ -65,16 +83,15 @@ async function serve(): Promise<number> {
     admit: createAdmit({ base, required: releases.require === 'signed', keeps: true }),
     prune: async () => {
       await prune(base, keepReleases);
+      pruneCompileCaches(base, await releaseHashes(base));
       await pruneRuntimes(base, runtimeGraceMs);
       await removeStale(base);
     },
   };
   const log = createRootLog(nodeConfig, rootClock.wallIso);
-  const test = (dir: string): Promise<void> =>
-    runSandboxedSelfTest(dir, run, selectRuntime(base, dir) || process.execPath);
   const runs = readInstalled(base);
-  const known = runs === null ? null : () => test(releasePath(base, runs));
-  const selfTest = (dir: string): Promise<void> => selfTestWithControl(() => test(dir), known);
+  const known = runs === null ? null : async () => void (await testInSandbox(releasePath(base, runs)));
+  const selfTest = (dir: string): Promise<void> => selfTestWithControl(() => testAndCompile(dir), known);
   const owner = lookUpUser(daemonUser);
   const receiver = lookUpUser(receivingUser).uid;
   // A lower limit was already enforced at the push, by this node or by the node that the release comes from.
@@ -147,8 +164,9 @@ async function main([command, dir, ...rest]: string[]): Promise<number> {
   if (command === undefined) return serve();
   if (command === 'rehearse' && dir === undefined) return rehearse(join(hostPaths().package, 'host-guard.js'));
   if (command === 'seed' && dir !== undefined && rest.length === 0) return seed(dir);
+  if (command === 'compile' && dir !== undefined && rest.length === 0) return compile(dir);
   if (command === 'may-purge' && dir === undefined) return mayPurge();
-  process.stderr.write('usage: helper [seed DIR | rehearse | may-purge]\n');
+  process.stderr.write('usage: helper [seed DIR | compile DIR | rehearse | may-purge]\n');
   return 2;
 }
 

@@ -1,0 +1,117 @@
+#!/usr/bin/env node
+// Runs the chunks of chunks.txt on demand. The first line of that file names the entry and each chunk's length.
+const { closeSync, existsSync, fstatSync, openSync, readSync } = require('node:fs');
+const Module = require('node:module');
+const { basename, dirname, join } = require('node:path');
+
+const tableBytesMax = 65_536;
+/** A process that lives longer than this keeps its remaining code in memory, in case the release is damaged later. */
+const keepAfterMs = 2_000;
+
+/** Opens a file of named parts. Each part can be taken once. Throws if the file is incomplete. */
+function openParts(path) {
+  const fd = openSync(path, 'r');
+  const read = ({ from, length }) => {
+    const bytes = Buffer.allocUnsafe(length);
+    return bytes.subarray(0, readSync(fd, bytes, 0, length, from));
+  };
+  const head = read({ from: 0, length: tableBytesMax });
+  let offset = head.indexOf(10) + 1;
+  const table = JSON.parse(head.toString('utf8', 0, offset));
+  const parts = new Map();
+  for (const [name, length, checksum] of table.parts) {
+    parts.set(name, { from: offset, length, checksum });
+    offset += length;
+  }
+  if (offset !== fstatSync(fd).size) throw new Error(`${path} is damaged`);
+  return {
+    table,
+    has: (name) => parts.has(name),
+    take(name) {
+      const part = parts.get(name);
+      const bytes = part.bytes ?? read(part);
+      if (bytes.length !== part.length) throw new Error(`${path} is damaged`);
+      parts.delete(name);
+      return { bytes, checksum: part.checksum };
+    },
+    keepInMemory() {
+      for (const part of parts.values()) part.bytes = read(part);
+      closeSync(fd);
+    },
+  };
+}
+
+function orNull(work) {
+  try {
+    return work();
+  } catch {
+    return null;
+  }
+}
+
+const chunks = openParts(join(__dirname, 'chunks.txt'));
+setTimeout(() => orNull(chunks.keepInMemory), keepAfterMs).unref();
+
+// The compile cache (src/release/compile-cache.ts). V8 checks its own version and flags, but not the bytes.
+const checksumOf = (source, compiled) => require('node:zlib').crc32(compiled, require('node:zlib').crc32(source));
+const runtime = `${process.version} ${process.arch}`;
+const recorded = process.env.CLAUDECLUSTER_COMPILE === undefined ? null : [];
+const cache = recorded === null && basename(dirname(__dirname)) === 'releases' ? orNull(openCache) : null;
+
+function openCache() {
+  const dir = join(__dirname, '../../compiled');
+  const path = join(dir, basename(__dirname));
+  if (!existsSync(path)) return null;
+  // Only the owner of the release may supply its code.
+  const { lstatSync } = require('node:fs');
+  const { uid } = lstatSync(__dirname);
+  if ([dir, path].map((one) => lstatSync(one)).some((one) => one.uid !== uid || one.mode & 0o022)) return null;
+  const opened = openParts(path);
+  return opened.table.runtime === runtime ? opened : null;
+}
+
+function cachedFor(name, source) {
+  const part = cache?.has(name) ? orNull(() => cache.take(name)) : null;
+  return part !== null && part.checksum === checksumOf(source, part.bytes) ? part.bytes : undefined;
+}
+
+if (recorded !== null) {
+  globalThis.claudeclusterCompileCache = () => {
+    const data = recorded.map(({ script }) => script.createCachedData());
+    const parts = recorded.map(({ name, source }, at) => [name, data[at].length, checksumOf(source, data[at])]);
+    return Buffer.concat([Buffer.from(`${JSON.stringify({ runtime, parts })}\n`), ...data]);
+  };
+}
+
+function run(name) {
+  const { bytes: source } = chunks.take(name);
+  const filename = `${__dirname}/${name}`;
+  const chunk = new Module(filename);
+  const cachedData = cachedFor(name, source);
+  if (cachedData === undefined && recorded === null) {
+    // This is how Node.js loads any CommonJS file, so NODE_COMPILE_CACHE applies.
+    chunk.require = load;
+    chunk._compile(source.toString(), filename);
+  } else {
+    const { Script } = require('node:vm');
+    const text = `(function(exports,require,module,__filename,__dirname){${source}\n})`;
+    const script = new Script(text, { filename: name, cachedData });
+    recorded?.push({ name, source, script });
+    script.runInThisContext()(chunk.exports, load, chunk, filename, __dirname);
+  }
+  return chunk.exports;
+}
+
+/** `lazy:node:NAME` is a builtin that loads when one of its exports is first used. */
+function loadBuiltin(name) {
+  if (!name.startsWith('lazy:')) return require(name);
+  return new Proxy({}, { get: (_, key) => load(name.slice('lazy:'.length))[key] });
+}
+
+const loaded = new Map();
+function load(name) {
+  if (!loaded.has(name)) loaded.set(name, chunks.has(name) ? run(name) : loadBuiltin(name));
+  return loaded.get(name);
+}
+
+load(chunks.table.entry);

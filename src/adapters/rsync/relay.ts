@@ -1,0 +1,91 @@
+/** Runs the remote shell of rsync inside this process, which saves a start of Node.js for each transfer. */
+import { EventEmitter } from 'node:events';
+import { PassThrough, type Readable, type Writable } from 'node:stream';
+import type { OpenPipe } from '../../ports/transfer.ts';
+import type { Ended } from './outcome.ts';
+import { runRsync } from './process.ts';
+import { rsyncFailedSignal, runRsh } from './rsh.ts';
+
+/** Limit for the arguments that rsync appends to its `-e` command. */
+const lineBytesMax = 4096;
+
+/** Reads the first line of a stream and leaves the rest unread. Returns null if there is none. */
+export async function firstLine(stream: Readable): Promise<string | null> {
+  let text = Buffer.alloc(0);
+  for await (const chunk of stream.iterator({ destroyOnReturn: false })) {
+    text = Buffer.concat([text, chunk as Buffer]);
+    const end = text.indexOf('\n');
+    if (end < 0 && text.length <= lineBytesMax) continue;
+    if (end < 0) return null;
+    stream.unshift(text.subarray(end + 1));
+    return text.subarray(0, end).toString('utf8');
+  }
+  return null;
+}
+
+export interface Relay {
+  /** Call this when rsync has exited. Gives the peer a moment to report a failure. Never rejects. */
+  close(): Promise<{ exitCode: number; stderr: string }>;
+}
+
+/** Connects rsync's streams to the peer, and ends `toRsync` after the peer's result. `argv` comes from rsync. */
+export function startRelay(openPipe: OpenPipe, argv: string[], fromRsync: Readable, toRsync: Writable): Relay {
+  const signals = new EventEmitter();
+  const over = new AbortController();
+  const stderr = new PassThrough({ encoding: 'utf8' });
+  let hasExited = false;
+  const result = runRsh({
+    argv,
+    openPipe: async (request) => {
+      const pipe = await openPipe({ ...request, signal: over.signal });
+      if (hasExited) over.abort();
+      return pipe;
+    },
+    // The remote shell destroys its input at the end, and that may be the same socket as its output.
+    stdin: fromRsync.pipe(new PassThrough()),
+    stdout: toRsync,
+    stderr,
+    signals,
+  }).then((exitCode) => {
+    over.abort();
+    fromRsync.unpipe().resume();
+    toRsync.end();
+    return { exitCode, stderr: String(stderr.read() ?? '') };
+  });
+  return {
+    close() {
+      hasExited = true;
+      signals.emit(rsyncFailedSignal);
+      return result;
+    },
+  };
+}
+
+/** rsync needs a program as its remote shell. This one passes its arguments and input to descriptor 3, and prints 4. */
+const front = ['sh', '-c', 'exec 2>/dev/null 5<&0; echo "$@" >&3; cat <&5 >&3 & exec cat <&4 5<&-', 'rsh'];
+
+/** Runs a client over a channel of this process. `argvOf` gets the remote shell's command. */
+export async function runRelayed(
+  openPipe: OpenPipe,
+  argvOf: (rshCommand: string[]) => string[],
+  cwd: string,
+  signal: AbortSignal,
+): Promise<Ended> {
+  let closed: ReturnType<Relay['close']> | undefined;
+  // `cat` fails on a descriptor that does not block.
+  const argv = argvOf(front).toSpliced(1, 0, '--blocking-io');
+  const ended = await runRsync(argv, cwd, signal, (child) => {
+    const [fromRsync, toRsync] = child.stdio.slice(3) as [Readable, Writable];
+    for (const stream of [fromRsync, toRsync]) stream.on('error', () => {});
+    const relay = firstLine(fromRsync).then(
+      (line) => (line === null ? null : startRelay(openPipe, line.split(' '), fromRsync, toRsync)),
+      () => null,
+    );
+    child.once('exit', () => {
+      closed = relay.then((started) => started?.close() ?? { exitCode: 0, stderr: '' });
+    });
+  });
+  const peer = await closed;
+  const exitCode = ended.exitCode === 0 ? (peer?.exitCode ?? 0) : ended.exitCode;
+  return { ...ended, exitCode, stderr: `${ended.stderr}${peer?.stderr ?? ''}` };
+}
