@@ -1,6 +1,6 @@
 /** Executes the steps of a deployment as calls to a host's daemon. Like ../execute.ts, it decides nothing. */
 import { asClusterError } from '../../errors.ts';
-import type { Fenced, ServiceAgent } from '../../ports/services.ts';
+import type { Fenced, Rotation, ServiceAgent } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import type { Subject } from '../drive.ts';
@@ -166,7 +166,8 @@ async function takeHold({ agent, record: { service }, task, fenced, limits }: Ho
     if (drainMs !== undefined) await agent.call(service, 'hold', { ...hold, drainMs }, quick);
   } catch (thrown) {
     if (asClusterError(thrown).code !== 'unavailable') throw thrown;
-    const { heldBy, trial } = await agent.call(service, 'report', {}, quick);
+    const { heldBy, trial, rotation } = await agent.call(service, 'report', {}, quick);
+    if (trial !== null && drainMs !== undefined && !isDrained(rotation, drainMs)) throw thrown;
     if (heldBy?.service === service && heldBy.updateId !== fenced.updateId) {
       const former = { ...fenced, updateId: heldBy.updateId };
       if (trial !== null) await bestEffort(() => agent.call(service, 'rollback', former, limits));
@@ -174,6 +175,10 @@ async function takeHold({ agent, record: { service }, task, fenced, limits }: Ho
     }
     throw thrown;
   }
+}
+
+function isDrained(rotation: Rotation | undefined, drainMs: number): boolean {
+  return rotation?.state === 'draining' ? rotation.forMs >= drainMs : rotation?.state !== 'in';
 }
 
 async function releaseHold({ agent, record, fenced }: Host): Promise<StepOutcome> {

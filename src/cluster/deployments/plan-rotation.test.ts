@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { runningShop, type World } from '../../../test/support/fake-services.ts';
+import { intercept, runningShop, type World } from '../../../test/support/fake-services.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { currentTask } from '../update/record.ts';
 
@@ -61,6 +61,21 @@ describe('behind a load balancer', () => {
     await world.updates.controlUpdate(record.id, 'abort', 'ann', '');
     await world.until(record);
     expect([drained(world), inRotation(world), world.runs()]).toEqual([stops, all, '1 1 1']);
+  });
+
+  it('the trial of a replaced catch-up drains before its rollback', async () => {
+    const world = await balancedShop();
+    const late = world.host('h3');
+    late.online = false;
+    await world.deploy('2', { ...short, soakMs: 5_000 });
+    late.online = true;
+    while (late.report('shop').trial === null || !inRotation(world).includes('h3')) await world.clock.pass(100);
+    intercept(world, 'h3', 'hold', () => {
+      if (late.instance('shop').trial !== null) late.instance('shop').drainsSinceMs ??= world.clock.nowMs();
+    });
+    expect((await world.deploy('3', short)).outcome).toBe('committed');
+    expect(late.instance('shop').lastRollback?.cause).toBe('leader');
+    expect(late.stops[1]?.forMs).toBeGreaterThanOrEqual(short.drainMs);
   });
 
   it('a new leader repeats a drain that the host has lost', async () => {

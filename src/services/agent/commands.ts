@@ -145,6 +145,10 @@ export function createChangeCommands(
         await fence({ updateId, epoch });
         // A delayed drain would take the new process out while the leader stops the next host.
         if (drainMs !== undefined && usedBy.get(service) === updateId) return null;
+        // The trial of an ended deployment still holds the host. It drains before the leader rolls it back.
+        const trial = openTrialOf(host.baseOf(service));
+        if (drainMs !== undefined && trial && trial !== updateId)
+          rotate(service, (rotation) => rotation.beginDrain(trial, drainMs, true));
         hold.take({ service, updateId }, drainMs);
         usedBy.delete(service);
         monitorOf(service)?.rotation.endDrain((drain) => drain.updateId !== updateId && !drain.used);

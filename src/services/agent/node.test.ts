@@ -343,6 +343,17 @@ describe('a drain', () => {
     expect(await ask()).toBe('draining');
   });
 
+  it('begins for the trial that an ended deployment of the same service has left', async () => {
+    const { activate, ask, clock, node } = setUp();
+    const request = { ...fenced('next'), held: true, drainMs: 5_000 };
+    await activate();
+    await clock.pass(1_000);
+    await fails(node.call('blog', 'hold', request), 'unavailable');
+    expect(await ask()).toBe('in');
+    await fails(node.call('shop', 'hold', request), 'unavailable');
+    expect(await ask()).toBe('draining');
+  });
+
   it('is recorded when no new file can be written', async () => {
     const { drain, ask, base } = await deployed();
     mkdirSync(join(base, 'shop.json.tmp'));
