@@ -70,7 +70,7 @@ export const faults: Record<string, Fault> = {
       if (command !== nodeCommand) return null;
       hitHost = world.host(to);
       hitHost.crashIn = crashOf(random);
-      return { byMs: 0, againMs: null };
+      return { byMs: 0, againMs: [] };
     };
     return () => {
       world.net.onCommand = null;
@@ -137,7 +137,7 @@ export const faults: Record<string, Fault> = {
         const kv = over ? null : world.store.get(keys.leader);
         if (kv !== null) world.store.revoke(kv.leaseId);
       });
-      return { byMs: 0, againMs: random.int(800, 8_000) };
+      return { byMs: 0, againMs: [random.int(800, 8_000)] };
     };
     return () => {
       over = true;
@@ -155,7 +155,7 @@ export const faults: Record<string, Fault> = {
       world.sched.after(nobody, random.int(1, 100), () => {
         if (!over) for (const id of away) powerCut(world, world.host(id));
       });
-      return { byMs: random.int(600, 3_000), againMs: null };
+      return { byMs: random.int(600, 3_000), againMs: [] };
     };
     return () => {
       over = true;

@@ -14,6 +14,12 @@ const kinds = Object.keys(faults);
 /** These faults wait for a command, and most commands come early. */
 const inWait = ['lateCommand', 'quorumLostOnTheWay', 'crashInVerb'];
 
+/** Delivers it again and again, because a single duplicate rarely meets a node that has just rolled back. */
+function repeatFirstActivation(world: World): void {
+  const againMs = Array.from({ length: 16 }, (_, at) => 250 * (at + 1));
+  world.net.onCommand = (command) => (command === 'activate' ? { byMs: 0, againMs } : null);
+}
+
 /** Returns true if the seed injects an internal error, which excludes all other faults. */
 export function planFaults(world: World): boolean {
   if (planInternalError(world)) return true;
@@ -24,6 +30,7 @@ export function planFaults(world: World): boolean {
   const spanMs = long ? 46_000 : random.int(6_000, 30_000);
   world.faultsEndMs = 3_000 + spanMs;
   if (busy) planEntryPointDamage(world);
+  else if (random.chance(0.15)) repeatFirstActivation(world);
   const ends: (() => void)[] = [];
   for (let at = 0; at < count; at += 1) {
     const kind = long && at === 0 ? 'majorityAway' : random.pick(kinds);

@@ -72,7 +72,7 @@ const faults: Record<string, Fault> = {
   'late call': ({ world }, ms) => {
     world.net.onCommand = () => {
       world.finishAfter(ms + 500);
-      return world.random.chance(0.4) ? { byMs: ms, againMs: null } : { byMs: 0, againMs: ms };
+      return world.random.chance(0.4) ? { byMs: ms, againMs: [] } : { byMs: 0, againMs: [ms] };
     };
     return undefined;
   },

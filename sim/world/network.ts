@@ -3,10 +3,10 @@ import { ClusterError } from '../../src/errors.ts';
 import type { Random } from './random.ts';
 import { heardBy, nobody, type Proc, type Scheduler } from './scheduler.ts';
 
-/** The extra delay of a command, and the time until its duplicate arrives, ms. */
+/** The extra delay of a command, and the times until its duplicates arrive, ms. */
 interface Late {
   byMs: number;
-  againMs: number | null;
+  againMs: number[];
 }
 
 export interface Network {
@@ -113,7 +113,7 @@ export function createNetwork(sched: Scheduler, random: Random): Network {
         send(late?.byMs ?? 0);
         // The duplicate may arrive long after the original's effect was undone.
         if (net.doubling > 0 && random.chance(net.doubling)) send(random.int(0, 3_000));
-        if (late !== null && late.againMs !== null) send(late.againMs);
+        for (const laterMs of late?.againMs ?? []) send(laterMs);
       }),
   };
   return net;
