@@ -9,8 +9,6 @@ import { readStat } from './boot.ts';
 
 /** The highest priority, because a member that waits for CPU delays every write in the cluster. Needs root. */
 export const memberNice = -10;
-/** For background work, such as the verification of releases. */
-export const idleNice = 19;
 /** For node commands, transfers and self-tests, which must not slow down etcd and the daemon. */
 export const nodeCommandNice = 10;
 

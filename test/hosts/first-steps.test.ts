@@ -95,6 +95,14 @@ describe('a cluster of hosts', () => {
     expect([(await build(...as)) === installed, (await build()) === installed]).toEqual([true, false]);
   });
 
+  it("has a compile cache for the package's release and for the new one, which only root can write", () => {
+    const host = at(0);
+    for (const release of readdirSync(state(host, 'releases'))) {
+      const { uid, mode, size } = statSync(state(host, `compiled/${release}`));
+      expect({ uid, mode: mode & 0o777, isFilled: size > 1_000_000 }).toEqual({ uid: 0, mode: 0o644, isFilled: true });
+    }
+  });
+
   const expectRollback = async (what: string): Promise<void> => {
     const before = hosts.map(installedOn);
     const { outcome } = await update(at(0), what);
