@@ -45,3 +45,11 @@ export const claudecluster: UpdateMethod = {
   },
   repair: untilOver,
 };
+
+export async function useDefaultHeartbeat({ hosts }: Testbed): Promise<void> {
+  for (const host of hosts) {
+    await host.ok(['sed', '-i', '/^heartbeatMs:/d', '/etc/claudecluster/config.yaml']);
+    await host.ok(['systemctl', 'restart', 'claudecluster.service']);
+    await allHealthy(hosts);
+  }
+}

@@ -13,11 +13,12 @@ import { makeBuild } from '../../test/support/builds.ts';
 import { repoRoot } from '../../test/support/cli.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { describeMachine } from '../machine.ts';
-import { claudecluster } from './claudecluster.ts';
+import { formatTrace, traceProcesses } from '../process-trace.ts';
+import { claudecluster, useDefaultHeartbeat } from './claudecluster.ts';
 import { compareDeployments, deployMethods } from './deploy/compare.ts';
 import { startSite } from './deploy/site.ts';
 import { prepareTestbed, type Testbed } from './hosts.ts';
-import { faultScenarios, measureFault, measureGoodUpdate, restartSeconds } from './measure.ts';
+import { type FaultScenario, faultScenarios, measureFault, measureGoodUpdate, restartSeconds } from './measure.ts';
 import { ansible, script } from './scripted.ts';
 import { asTable, type Measured, writeInto } from './table.ts';
 import type { Build, UpdateMethod } from './way.ts';
@@ -27,11 +28,13 @@ const methods: UpdateMethod[] = [script, ansible, claudecluster];
 
 const namesOf = (all: { name: string }[]): string => all.map(({ name }) => `"${name}"`).join(', ');
 
-const help = `Usage: npm run bench:hosts -- [--deploy] [--only METHOD]… [--write]
+const help = `Usage: npm run bench:hosts -- [--deploy] [--only METHOD]… [--quick] [--trace] [--write]
 
   --deploy        compare deployments of an application, instead of updates of claudecluster
   --only METHOD   one of: ${namesOf(methods)}
                   with --deploy: ${namesOf(deployMethods)}
+  --quick         measure only good updates and the build that crashes; not with --write
+  --trace         print the processes of each good update, which slows it down; not with --write
   --write         put the table into docs/figures.md
 Takes about half an hour, or ten minutes with --deploy. Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
@@ -53,7 +56,22 @@ async function prepareBuilds(packages: string): Promise<BuildFactory> {
   };
 }
 
-async function measure(method: UpdateMethod, testbed: Testbed, make: BuildFactory): Promise<Measured> {
+interface Options {
+  only?: string[];
+  write?: boolean;
+  deploy?: boolean;
+  quick?: boolean;
+  trace?: boolean;
+}
+
+const scenariosOf = ({ quick }: Options): FaultScenario[] => (quick ? faultScenarios.slice(0, 1) : faultScenarios);
+
+async function measure(
+  method: UpdateMethod,
+  testbed: Testbed,
+  make: BuildFactory,
+  options: Options,
+): Promise<Measured> {
   const tag = method.name.split(' ').at(-1) ?? '';
   console.error(`\n${method.name}`);
   await method.prepare(testbed);
@@ -62,11 +80,13 @@ async function measure(method: UpdateMethod, testbed: Testbed, make: BuildFactor
   const restart = await restartSeconds(testbed);
   console.error(`  a restart takes ${restart.toFixed(1)} s`);
   const good = await make(`${tag}-good`);
+  const endTrace = options.trace ? traceProcesses() : null;
   const peace = await measureGoodUpdate(testbed, method, good, restart);
+  if (endTrace !== null) console.error(formatTrace(endTrace()));
   runs = good;
   console.error(`  ${JSON.stringify(peace)}`);
   const seen: Measured = { way: method, peace, troubles: {} };
-  for (const [at, scenario] of faultScenarios.entries()) {
+  for (const [at, scenario] of scenariosOf(options).entries()) {
     const build = await make(`${tag}-${at}`, scenario.behaviour);
     const aftermath = await measureFault(testbed, method, scenario, build);
     seen.troubles[scenario.name] = aftermath;
@@ -77,11 +97,18 @@ async function measure(method: UpdateMethod, testbed: Testbed, make: BuildFactor
 }
 
 async function main(): Promise<number> {
-  let values: { only?: string[]; write?: boolean; deploy?: boolean };
+  let values: Options;
   try {
     ({ values } = parseArgs({
-      options: { only: { type: 'string', multiple: true }, write: { type: 'boolean' }, deploy: { type: 'boolean' } },
+      options: {
+        only: { type: 'string', multiple: true },
+        write: { type: 'boolean' },
+        deploy: { type: 'boolean' },
+        quick: { type: 'boolean' },
+        trace: { type: 'boolean' },
+      },
     }));
+    if (values.write && (values.quick || values.trace)) throw new Error('--write needs a full run without --trace');
     const known = (values.deploy ? deployMethods : methods).map(({ name }) => name);
     const unknown = values.only?.find((name) => !known.includes(name));
     if (unknown !== undefined) throw new Error(`Unknown method '${unknown}'`);
@@ -103,8 +130,12 @@ async function main(): Promise<number> {
       const testbed = await prepareTestbed(packages);
       stop = testbed.stop;
       const measured: Measured[] = [];
-      for (const method of methods.filter(isChosen)) measured.unshift(await measure(method, testbed, make));
-      return asTable(measured, faultScenarios);
+      for (const method of methods.filter(isChosen)) measured.unshift(await measure(method, testbed, make, values));
+      const rows = asTable(measured, scenariosOf(values));
+      if (!isChosen(claudecluster)) return rows;
+      await useDefaultHeartbeat(testbed);
+      const { total } = await measureGoodUpdate(testbed, claudecluster, await make('defaults'), 0);
+      return `${rows}\n\nWith its default heartbeat of 5 s, claudecluster's good update takes ${total.toFixed(0)} s, of which 45 s are soak.`;
     });
     const table = `${results}\n\nMeasured on ${describeMachine().slice(0, 1).join()}.`;
     console.log(table);
