@@ -75,7 +75,8 @@ export class SimRotationChecker implements RotationChecker {
     const sinceMs = world.hadFault ? nowMs - staleMs : nowMs - askEveryMs;
     const relief = this.othersOf(instance).find((other) => {
       const { servesSinceMs, hiddenAtMs } = this.backendOf(other);
-      const isSteady = servesSinceMs <= Math.max(askEveryMs, sinceMs) && hiddenAtMs < sinceMs;
+      // A daemon may have stopped since the balancer last asked (seed 89686).
+      const isSteady = servesSinceMs <= Math.max(askEveryMs, sinceMs) && hiddenAtMs < sinceMs && isVisible(other);
       return isSteady && this.serves(other) && other.host.daemon?.node.heldBy()?.service !== service;
     });
     const isKnown = backend.lostAtMs < sinceMs && world.checker.running.get(service)?.deployment?.isFirst === false;
