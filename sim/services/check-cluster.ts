@@ -70,7 +70,9 @@ export class SimClusterChecker implements ClusterChecker {
     if (release === emptyRelease && record?.kind === 'straggler' && record.deployment?.action === 'deploy')
       this.requireOtherHost(instance);
     // A revert restores what the host ran before, even if another host has rejected that release.
-    if ((this.blocked.get(release) ?? updateId) !== updateId && !this.forgiven.has(release) && !record?.revertBegun) {
+    // A change of secrets restarts what the host runs, which an abort may have left there.
+    const isOwn = record?.revertBegun === true || release === instance.checker.committed;
+    if ((this.blocked.get(release) ?? updateId) !== updateId && !this.forgiven.has(release) && !isOwn) {
       world.violate('P10', `${name} puts the blocked ${world.label(release)} on trial`);
     }
     if (app?.flaw === null && instance.illness() === '') this.interruptions.add(id);

@@ -1,4 +1,5 @@
 /** Checks drains, settling and the minimum in rotation. It sees the load balancer's answers and the processes. */
+import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { Rotation } from '../../src/ports/services.ts';
 import { emptyRelease } from '../../src/services/base.ts';
 import { askEveryMs } from './balancer.ts';
@@ -104,7 +105,7 @@ export class SimRotationChecker implements RotationChecker {
     const record = world.checker.running.get(instance.service);
     const backend = this.backendOf(instance);
     backend.servesSinceMs = Infinity;
-    if (record === undefined || endsService(record.deployment?.action)) return;
+    if (record === undefined || endsService(record)) return;
     backend.takenOutAtMs = nowMs;
     backend.takenOutBy = record.id;
     // A rollback never waits for other hosts (P3).
@@ -168,7 +169,9 @@ export class SimRotationChecker implements RotationChecker {
   }
 }
 
-const endsService = (action: string | undefined): boolean => action === 'stop' || action === 'remove';
+/** The revert of a first deployment ends the service too. */
+const endsService = ({ deployment, revertBegun }: Omit<UpdateRecord, 'tasks'>): boolean =>
+  deployment?.action === 'stop' || deployment?.action === 'remove' || (revertBegun && deployment?.isFirst === true);
 
 const isVisible = ({ host, world }: Instance): boolean => host.daemon?.isConnected() === true && world.net.loss === 0;
 

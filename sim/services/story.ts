@@ -100,6 +100,7 @@ function provision(world: World, service: string): void {
     previous: previous.hash,
     releases: [current, previous].map(asKnownRelease),
     hosts,
+    installedOn: world.hosts.filter((host) => matchesPlacement(hosts, host.asMember())).map(({ id }) => id),
     generation: generationOfEpoch(1),
   };
   world.store.put(keys.definition(service), textOf(definition));

@@ -231,6 +231,7 @@ function commandDeps(world: World, host: Host, run: CommandRun): NodeCommandDeps
       armTrial: () => sched.later(proc, timing.int(1, 5), () => undefined),
       disarmTrial: () => sched.later(proc, timing.int(1, 5), () => undefined),
       requestRestart: () => {
+        host.acted.rollback = run.verb === 'rollback' ? host.acted.verb : null;
         const taken = sched.later(proc, timing.int(1, 8), () => undefined);
         sched.after(host.supervisor, timing.int(1, 8), () => {
           const runs = host.daemon?.release ?? null;

@@ -30,7 +30,7 @@ export function createHost(id: string, role: NodeRole): Host {
     wallOffsetMs: 0,
     supervisor: newProc(`${id}/none`, id, 1),
     code: '',
-    acted: { verb: null, guard: null, needlessRestart: null },
+    acted: { verb: null, guard: null, needlessRestart: null, rollback: null },
     ran: new Set(),
     furnished: [],
     ranLast: '',
@@ -136,6 +136,7 @@ function guard(world: World, host: Host, reason: 'start' | 'tick'): GuardResult 
       return null;
     }
   });
+  if (linkedBy(host, 'dist') !== before) host.acted.rollback = null;
   const died = proc.dead;
   proc.dead = true;
   const after = linkedBy(host, 'dist');

@@ -139,14 +139,14 @@ const known: KnownDefect[] = [
     by: byDaemon,
     why: 'a node never verified its own release; 0.4.0 does so every hour',
   },
-  {
+  ...[byGuard, (host: Host | null): Side | null | undefined => host?.acted.rollback].map((by) => ({
     name: 'a rollback to a damaged release',
     version: '0.1.0',
     promise: 'P7',
     text: /^(\S+) starts \S+ .*; it rolled back, and /,
-    by: byGuard,
-    why: 'the guard did not verify the rollback target; 0.4.0 does',
-  },
+    by,
+    why: 'neither the guard nor `node rollback` verified the rollback target; 0.4.0 does',
+  })),
   {
     name: 'the leader does not repair damage',
     version: '0.1.0',

@@ -148,7 +148,7 @@ export interface Host {
    * The versions of the last node command, of the last guard run, and of the command behind the last restart if that
    * restart was needless.
    */
-  acted: { verb: Side | null; guard: Side | null; needlessRestart: Side | null };
+  acted: Record<'verb' | 'guard' | 'needlessRestart' | 'rollback', Side | null>;
   /** The versions whose daemons have run on it. */
   ran: Set<string>;
   /** The releases committed before the run. The host runs the last one. */

@@ -50,6 +50,8 @@ export interface Definition {
   removedAt: string | null;
   /** The nodes that the latest stop, start or removal has not reached. */
   missed: string[];
+  /** The nodes that may have an instance. An offline node does not report its instances, and may no longer match. */
+  installedOn?: string[];
   /** Failed attempts to bring a node up to date, as pairs of nodeId and count. */
   attempts: [string, number][];
   /** The cluster generation in which a deployment confirmed this definition. In any other one, the hosts know better. */
@@ -105,6 +107,7 @@ const schema = z.looseObject({
   stopped: z.boolean(),
   removedAt: z.string().nullable(),
   missed: z.array(z.string()),
+  installedOn: z.array(z.string()).optional(),
   attempts: z.array(z.tuple([z.string(), z.number()])),
   generation: z.number().nullable(),
   running: z.looseObject({ id: z.string(), hosts: placement }).nullable(),
@@ -135,6 +138,7 @@ export function newDefinition(name: string, createdBy: string, tombstone: Defini
     generation: tombstone?.generation ?? null,
     running: null,
     last: null,
+    installedOn: tombstone?.installedOn ?? [],
     ...(tombstone?.secrets === undefined ? {} : { secrets: tombstone.secrets }),
   };
 }
@@ -199,9 +203,12 @@ export function definitionAtBegin(stored: Definition | null, record: UpdateRecor
 
 export function definitionAtEnd(before: Definition, record: UpdateRecord): Definition {
   const next: Definition = { ...afterJobs(before, record), running: null, last: summariseDeployment(record) };
+  next.installedOn = installedAfter(before, record);
   const { action, hosts, later = [], keepData, secrets, isOriginal } = deploymentOf(record);
   if (action === 'restart') return next;
-  const done = new Set(record.tasks.filter(isDone).map(({ nodeId }) => nodeId));
+  // A rollback skips a host without starting or stopping it.
+  const reached = record.tasks.filter((task) => (action === 'rollback' ? task.phase === 'committed' : isDone(task)));
+  const done = new Set(reached.map(({ nodeId }) => nodeId));
   const stillMissed = before.missed.filter((nodeId) => !done.has(nodeId));
   if (record.kind === 'straggler')
     return { ...next, missed: stillMissed, attempts: countAttempts(before.attempts, record) };
@@ -231,6 +238,19 @@ export function definitionAtEnd(before: Definition, record: UpdateRecord): Defin
     attempts: countAttempts([], record),
     generation,
   };
+}
+
+/** A node leaves the list when it has retired the service, or when a whole deployment finds that it has no instance. */
+function installedAfter({ installedOn = [] }: Definition, record: UpdateRecord): string[] {
+  const { action, later = [] } = deploymentOf(record);
+  const sawAll = record.kind === 'update' && action === 'deploy' && record.outcome === 'committed';
+  const offline = new Set(later);
+  const nodes = new Set(sawAll ? installedOn.filter((nodeId) => offline.has(nodeId)) : installedOn);
+  for (const task of record.tasks) {
+    if (isDone(task) && task.to === emptyRelease) nodes.delete(task.nodeId);
+    else nodes.add(task.nodeId);
+  }
+  return [...nodes];
 }
 
 /** Keeps what later deployments must know about the jobs, however this one has ended. */

@@ -229,7 +229,12 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
       (action === 'remove' && summaryOf(node, service) !== undefined) ||
       matchesPlacement(hosts, node) ||
       (definition !== null && matchesPlacement(definition.hosts, node)));
-  const holders = online.filter((node) => summaryOf(node, service)?.release === hash).slice(0, maxSources);
+  const running = online.filter((node) => summaryOf(node, service)?.release === hash);
+  // If no host runs the release, one that has moved on may still have it on disk.
+  const holders = (running.length > 0 ? running : online.filter((node) => hasInstance(node, service))).slice(
+    0,
+    maxSources,
+  );
   const asked = online.filter((node) => isHost(node) || holders.includes(node) || node.nodeId === input.self);
   const { reports } = await pollReports(deps, service, asked);
   const requires = target.settings.requires.filter((name) => !input.secrets?.secrets.some((one) => one.name === name));

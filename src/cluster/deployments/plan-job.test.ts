@@ -138,6 +138,21 @@ describe('an afterCommand', () => {
     expect(jobsOf(world)).toEqual([]);
   });
 
+  it('waits for an offline host that `hosts` no longer names, until it has retired the service', async () => {
+    const world = await runningShop();
+    const fewer = { ...cleans, hosts: { names: ['h1', 'h2'], roles: [] } };
+    world.host('h3').online = false;
+    const failure = { seen: 'afterCommand did not run: not committed on h3' };
+    expect(await world.deploy('2', fewer)).toMatchObject({ outcome: 'committed', failure });
+    expect(await world.deploy('3', fewer)).toMatchObject({ outcome: 'committed', failure });
+    world.host('h3').online = true;
+    await world.clock.pass(5_000);
+    expect(world.runs()).toBe('3 3 absent');
+    world.host('h3').online = false;
+    expect((await succeed(world, await world.control.start(world.upload('3', fewer)))).failure).toBeNull();
+    expect(jobsOf(world)).toHaveLength(1);
+  });
+
   it('is stopped before a revert', async () => {
     const { world, record } = await untilJob(cleans);
     await world.updates.controlUpdate(record.id, 'revert', 'ann', '');

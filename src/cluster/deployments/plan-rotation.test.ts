@@ -132,6 +132,15 @@ describe('behind a load balancer', () => {
     },
   );
 
+  it('the last host in rotation also waits for one that was offline at the start, for at most 20s', async () => {
+    const world = await balancedShop({ ...short, hosts: { names: ['h1', 'h2'], roles: [] } });
+    world.host('h2').online = false;
+    const record = await world.control.start({ service: 'shop', action: 'restart', by: 'ann' });
+    await world.clock.pass(18_000);
+    expect(stopsOf(world)).toEqual([]);
+    expect((await world.until(record)).outcome).toBe('committed');
+  });
+
   it('a single host is not drained, and is no last resort', async () => {
     const world = await balancedShop({ ...short, hosts: { names: ['h1'], roles: [] } });
     await world.run({ action: 'restart' });

@@ -226,10 +226,9 @@ function optionalPartsOf(input: DeployInput, { action, jobs, rotation, order }: 
   const migratedBy = migratedByOf(input);
   if (migratedBy !== undefined) parts.migratedBy = migratedBy;
   if (rotation !== undefined) parts.rotation = rotation;
-  if (rotation !== undefined && input.stragglers !== null) parts.serving = servingBeside(input);
+  if (rotation !== undefined) parts.serving = servingBeside(input, order);
   if (jobs !== undefined) parts.jobsDue = jobs;
-  if (jobs?.includes('afterCommand'))
-    parts.behind = order.filter(({ does }) => does === 'later').map(({ nodeId }) => nodeId);
+  if (jobs?.includes('afterCommand')) parts.behind = offlineHosts(input, order);
   // A restart has no trial, so it keeps the secrets of the host.
   if (input.secrets !== null && action !== 'restart')
     parts.secrets = { revision: input.secrets.revision, before: input.definition?.secrets?.revision ?? '' };
@@ -238,9 +237,18 @@ function optionalPartsOf(input: DeployInput, { action, jobs, rotation, order }: 
   return parts;
 }
 
-function servingBeside({ members, stragglers, request }: DeployInput): string[] {
+/** Returns the hosts that do not respond and may run the service, also those that `hosts` no longer matches. */
+function offlineHosts({ members, definition }: DeployInput, order: PlannedHost[]): string[] {
+  const installedOn = new Set(definition?.installedOn);
+  const unseen = members.filter((node) => installedOn.has(node.nodeId) && !isOnline(node));
+  return [...new Set([...order.filter(({ does }) => does === 'later'), ...unseen].map(({ nodeId }) => nodeId))];
+}
+
+function servingBeside(input: DeployInput, order: PlannedHost[]): string[] {
+  const { members, stragglers, request } = input;
+  if (stragglers === null) return offlineHosts(input, order).slice(0, maxServing);
   return members
-    .filter((node) => !stragglers?.has(node.nodeId) && summaryOf(node, request.service)?.state === 'healthy')
+    .filter((node) => !stragglers.has(node.nodeId) && summaryOf(node, request.service)?.state === 'healthy')
     .slice(0, maxServing)
     .map(({ nodeId }) => nodeId);
 }

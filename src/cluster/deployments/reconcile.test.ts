@@ -20,6 +20,18 @@ describe('between deployments the leader', () => {
     expect((await world.control.show('shop')).releases).toMatchObject([{ role: 'current', blocked: null }]);
   });
 
+  it('takes the current release from a host that keeps it on disk but runs another one', async () => {
+    const world = await runningShop();
+    world.host('h3').broken.add('2');
+    await world.run({ ...world.upload('2'), options: { onFailure: 'abort' } });
+    const onLeader = world.host('h1').instance('shop');
+    onLeader.staged = new Set([onLeader.installed]);
+    world.host('h3').online = false;
+    world.host('h4');
+    await world.clock.pass(20_000);
+    expect(world.runs()).toBe('2 2 1 1');
+  });
+
   it('gives way to a fix while a straggler is on trial', async () => {
     const world = await runningShop({ soakMs: 10_000 });
     world.host('h4');
@@ -47,6 +59,17 @@ describe('between deployments the leader', () => {
     world.clock.wallIso = () => '2026-01-02T00:00:00.000Z';
     await world.clock.pass(4_000);
     expect(Object.keys(world.memory.held).filter((key) => key.includes('shop'))).toEqual([]);
+  });
+
+  it('still applies a stop that a host has missed, after a rollback that changed no host', async () => {
+    const world = await runningShop();
+    await world.deploy('2');
+    world.host('h3').online = false;
+    await world.run({ action: 'stop' });
+    world.host('h3').online = true;
+    await world.run({ action: 'rollback' });
+    await world.clock.pass(20_000);
+    expect(world.runs()).toBe('stopped stopped stopped');
   });
 
   it('retires a host that returns and no longer matches', async () => {

@@ -187,6 +187,12 @@ async function followHosts(
     stopped: nodes.every((node) => summaryOf(node, name)?.state === 'stopped'),
     removedAt: null,
     missed: [],
+    installedOn: [
+      ...new Set([
+        ...(definition.installedOn ?? []),
+        ...members.filter((node) => hasInstance(node, name)).map(({ nodeId }) => nodeId),
+      ]),
+    ],
     attempts: [],
     generation: null,
     ...(definition.secrets === undefined ? {} : { secrets: { ...definition.secrets, generation: null } }),

@@ -93,7 +93,7 @@ export interface Deployment {
   behind?: string[];
   /** Present behind a load balancer. */
   rotation?: RotationTiming;
-  /** In a catch-up behind a load balancer: a few hosts without a task that were healthy at the start. */
+  /** Behind a load balancer: a few hosts without a task that may serve. They were offline, or healthy in a catch-up. */
   serving?: string[];
   /** The revision that the hosts get, and the one that a revert restores. Absent if the service never had secrets. */
   secrets?: { revision: string; before: string };
