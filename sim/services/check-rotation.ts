@@ -81,7 +81,13 @@ export class SimRotationChecker implements RotationChecker {
       return isSteady && this.serves(other) && other.host.daemon?.node.heldBy()?.service !== service;
     });
     const isKnown = backend.lostAtMs < sinceMs && world.checker.running.get(service)?.deployment?.isFirst === false;
-    if (outMs < drainMs && relief !== undefined && isKnown)
+    // A rollback that was ordered for an instance out of rotation does not wait if it arrives late (P3).
+    const isLate =
+      instance.checker.request?.verb === 'rollback' &&
+      world.hadFault &&
+      backend.servesSinceMs > sinceMs &&
+      this.serves(instance);
+    if (outMs < drainMs && relief !== undefined && isKnown && !isLate)
       world.violate('drain', `${name} is stopped ${outMs} ms after it was in rotation, although ${relief.name} serves`);
     if (this.serves(instance)) this.takeOut(instance);
   }

@@ -1,6 +1,7 @@
 /** Reads the state of a service from its files. It changes nothing, so the daemon can use it on root's directories. */
 import { join } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
+import type { TrialView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { InstanceReport, ServiceRollback } from '../../ports/services.ts';
 import type { RollbackRecord } from '../../trial/evidence.ts';
@@ -36,13 +37,30 @@ export function readInstance(
   const damaged = readDamage(base).map((one) => one.release);
   const secrets = { ...readRevisions(base), running: readProcess(reader)?.secrets ?? '' };
   return {
-    trial: readTrialView(base, trialClock(reader), reader.bootId),
+    trial: readTrialView(base, trialClock(reader), reader.bootId) ?? unfinishedRollback(trial, installed),
     excuse: trial === null ? null : findExcuse(observeTrial(reader, trial, options.note ?? null)),
     lastRollback: readServiceRollback(reader),
     installed,
     staged: [...new Set([...completeReleases(base).filter((hash) => !damaged.includes(hash)), emptyRelease])],
     stopped: isStopped(base, installed),
     ...(Object.values(secrets).some((revision) => revision !== '') ? { secrets } : {}),
+  };
+}
+
+/** Until a rollback has switched `dist`, its trial counts as open. A release without a trial would count as committed. */
+function unfinishedRollback(claimed: Trial | null, installed: string): TrialView | null {
+  if (claimed?.release !== installed || claimed.knownGood === installed) return null;
+  const { updateId, release, knownGood, epoch, bootsMax } = claimed;
+  return {
+    updateId,
+    release,
+    knownGood,
+    epoch,
+    bootsMax,
+    switched: true,
+    bootsUsed: bootsMax,
+    healthyInMs: 0,
+    commitInMs: 0,
   };
 }
 

@@ -163,3 +163,13 @@ it('crashes are not excused because the next process starts while the guard read
   for (let crash = 0; crash < 3; crash++) host.start('itself');
   expect(host.view().lastRollback).toMatchObject({ excuse: null, logTail: host.world.log });
 });
+
+it('a rollback that is interrupted at any point never looks like a commit', async () => {
+  for (let changes = 0; changes < 20; changes += 1) {
+    const host = await onTrial();
+    host.world.changesLeft = changes;
+    await host.ask('rollback').catch(() => undefined);
+    const { installed, trial } = host.view();
+    expect(installed === host.v1 || trial?.updateId === 'd-2', `after ${changes} changes`).toBe(true);
+  }
+});
