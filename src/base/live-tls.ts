@@ -2,6 +2,7 @@
  * gRPC client credentials that use a renewed certificate from the next connection on, without recreating the client.
  */
 import type { Socket } from 'node:net';
+import { createSecureContext, type SecureContext } from 'node:tls';
 import { CallCredentials, ChannelCredentials, type VerifyOptions } from '@grpc/grpc-js';
 
 /** PEM contents. A renewal mutates this object, so every holder sees the new values. */
@@ -9,6 +10,16 @@ export interface LivePem {
   ca: Buffer;
   cert: Buffer;
   key: Buffer;
+  /** The parsed form, which `secureContextOf` keeps here. */
+  parsed?: { ca: Buffer; cert: Buffer; context: SecureContext };
+}
+
+/** Parses `pem` again only after a renewal. Throws the error of Node.js if its parts do not match. */
+export function secureContextOf(pem: LivePem): SecureContext {
+  const { ca, cert, key, parsed } = pem;
+  if (parsed?.ca === ca && parsed.cert === cert) return parsed.context;
+  pem.parsed = { ca, cert, context: createSecureContext({ ca, cert, key }) };
+  return pem.parsed.context;
 }
 
 /** Runs on each new connection, and returns the socket for the TLS handshake. */
@@ -29,19 +40,13 @@ class LiveCredentials extends ChannelCredentials {
   readonly #pem: LivePem;
   readonly #verify: VerifyOptions;
   readonly #before: BeforeHandshake | undefined;
-  #made: { ca: Buffer; cert: Buffer; credentials: ChannelCredentials };
 
   constructor(pem: LivePem, verify: VerifyOptions, before: BeforeHandshake | undefined) {
     super();
     this.#pem = pem;
     this.#verify = verify;
     this.#before = before;
-    this.#made = this.#make();
-  }
-
-  #make(): { ca: Buffer; cert: Buffer; credentials: ChannelCredentials } {
-    const { ca, cert, key } = this.#pem;
-    return { ca, cert, credentials: ChannelCredentials.createSsl(ca, key, cert, this.#verify) };
+    secureContextOf(pem);
   }
 
   override _isSecure(): boolean {
@@ -59,8 +64,8 @@ class LiveCredentials extends ChannelCredentials {
     return {
       connect: async (opened) => {
         const socket = this.#before === undefined ? opened : await this.#before(opened);
-        if (this.#made.cert !== this.#pem.cert || this.#made.ca !== this.#pem.ca) this.#made = this.#make();
-        return this.#made.credentials._createSecureConnector(target, options, calls).connect(socket);
+        const credentials = ChannelCredentials.createFromSecureContext(secureContextOf(this.#pem), this.#verify);
+        return credentials._createSecureConnector(target, options, calls).connect(socket);
       },
       waitForReady: async () => undefined,
       getCallCredentials: () => calls ?? CallCredentials.createEmpty(),

@@ -1,10 +1,10 @@
 /** Mutual TLS for clients and servers: loads certificates and checks a peer's identity (P9). */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { createSecureContext, type PeerCertificate, type Server } from 'node:tls';
+import type { PeerCertificate, Server } from 'node:tls';
 import type { ChannelCredentials } from '@grpc/grpc-js';
 import { readTextOrNull } from '../base/files.ts';
-import { type BeforeHandshake, type LivePem, liveCredentials } from '../base/live-tls.ts';
+import { type BeforeHandshake, type LivePem, liveCredentials, secureContextOf } from '../base/live-tls.ts';
 import { encodingOf, findPasteArtifact, readPemText } from '../base/user-text.ts';
 import { ClusterError } from '../errors.ts';
 import { type Identity, identityOfAltName, identityOfPem } from './identity.ts';
@@ -49,7 +49,7 @@ export function tlsFromPem(
   };
   // Report a mismatch now, while the file is known, instead of at the first connection.
   try {
-    createSecureContext({ ca: tls.ca, cert: tls.cert, key: tls.key });
+    secureContextOf(tls);
   } catch (cause) {
     throw new ClusterError(
       'config',
@@ -76,7 +76,7 @@ export function loadPems(paths: PemPaths): Omit<Tls, 'identity'> {
     throw new ClusterError('config', `etcd cannot read ${file}`, { seen: encodingOf(readFileSync(file)), next });
   }
   try {
-    createSecureContext(pem);
+    secureContextOf(pem);
     return pem;
   } catch (cause) {
     const seen = (cause as Error).message;

@@ -45,15 +45,14 @@ const channelOptions = {
 /** Creates the client for one endpoint (host:port). It connects on the first call. */
 export function connectEndpoint(address: string, tls: EtcdTls | undefined): Endpoint {
   const client = new Etcd3({
-    hosts: tls ? `https://${address}` : address,
-    ...(tls ? { credentials: { rootCertificate: tls.ca, privateKey: tls.key, certChain: tls.cert } } : {}),
+    hosts: address,
     grpcOptions: { ...channelOptions, ...(tls ? renewable(tls) : {}) },
     faultHandling: { host: () => once, global: once },
   });
   return { address, client };
 }
 
-/** etcd3 keeps its initial certificate. Creating the channels here lets them present the renewed one. */
+/** etcd3 would keep its initial certificate, so it gets none. The channels created here present the current one. */
 function renewable(tls: EtcdTls): ChannelOptions {
   const credentials = liveCredentials(tls);
   return {

@@ -7,13 +7,14 @@ import { mkdirSync } from 'node:fs';
 import { request } from 'node:https';
 import { dirname } from 'node:path';
 import { identify } from '../../base/boot.ts';
+import { type LivePem, secureContextOf } from '../../base/live-tls.ts';
 import { prioritizeMember } from '../../base/priority.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { findNextEtcd } from './find.ts';
 import {
   type EtcdProgram,
-  endProcess,
+  endEtcd,
   etcdExitReason,
   type OrphanOptions,
   spawnEtcd,
@@ -132,7 +133,7 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
       stopping.abort();
       setState({ phase: 'stopping', reason: 'etcd is being stopped' });
       const id = pid === null ? null : identify(pid);
-      if (id && !(await endProcess(id, clock, stopGraceMs))) logger.error({ pid }, 'etcd did not stop');
+      if (id && !(await endEtcd(id, options.dataDir, clock, stopGraceMs))) logger.error({ pid }, 'etcd did not stop');
       await running;
     },
   };
@@ -177,7 +178,7 @@ export interface EtcdProbeTarget {
   /** host:port for clients. */
   address: string;
   /** PEM contents. */
-  tls: { ca: Buffer; cert: Buffer; key: Buffer };
+  tls: LivePem;
 }
 
 /** Pause between probes, in ms. It is short because the node's readiness depends on it. */
@@ -207,7 +208,7 @@ function answers(target: EtcdProbeTarget, signal: AbortSignal): Promise<boolean>
       agent: false,
       timeout: probeTimeoutMs,
       signal,
-      ...target.tls,
+      ...{ secureContext: secureContextOf(target.tls) },
     });
     call.on('response', (response) => {
       response.resume();

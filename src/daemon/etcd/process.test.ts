@@ -1,9 +1,13 @@
-import { chmodSync, readFileSync, writeFileSync } from 'node:fs';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import { systemClock } from '../../adapters/system-clock.ts';
+import { identify, type ProcessIdentity } from '../../base/boot.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { etcdExitReason, spawnEtcd } from './process.ts';
+import { endEtcd, etcdExitReason, spawnEtcd } from './process.ts';
 
 const root = tempDir('spawn');
 afterAll(() => removeDir(root));
@@ -51,4 +55,19 @@ it('etcd checks for damaged data only at starts that do not count against a rele
     await etcdExitReason(spawnEtcd(program), logFile);
   }
   expect(readFileSync(logFile, 'utf8')).toBe('compares: \ncompares: true\n');
+});
+
+it('a stopping etcd has time to close its data, and is not awaited after that', async () => {
+  const dataDir = join(root, 'data');
+  mkdirSync(dataDir);
+  const script = `const db = fs.openSync('db', 'w');
+    const close = () => { fs.writeFileSync('flushed', ''); fs.closeSync(db); };
+    process.on('SIGTERM', () => setTimeout(close, 200));
+    setTimeout(() => {}, 60_000);
+    console.log('serving');`;
+  const child = spawn(process.execPath, ['-e', script], { cwd: dataDir });
+  const exited = once(child, 'exit');
+  await once(child.stdout, 'data');
+  expect(await endEtcd(identify(child.pid ?? 0) as ProcessIdentity, dataDir, systemClock, 3_600_000)).toBe(true);
+  expect([await exited, existsSync(join(dataDir, 'flushed'))]).toEqual([[null, 'SIGKILL'], true]);
 });

@@ -9,6 +9,8 @@ import {
   openSync,
   readdirSync,
   readFileSync,
+  readlinkSync,
+  realpathSync,
   statSync,
   truncateSync,
   writeFileSync,
@@ -95,7 +97,7 @@ export async function trimLog(options: EtcdProgram, clock: Clock, life: AbortSig
     } catch (error) {
       options.logger.warn({ error: String(error) }, 'cannot rotate the log of etcd');
     }
-    await clock.sleep(10_000, life);
+    await clock.sleep(10_000, life, 'poll');
   }
 }
 
@@ -111,7 +113,7 @@ export interface OrphanOptions {
 export async function stopOrphanedEtcd(options: OrphanOptions, graceMs: number): Promise<void> {
   for (const id of findEtcdOf(options.dataDir)) {
     options.logger.warn({ pid: id.pid }, 'stopping an orphaned etcd that uses this data directory');
-    if (await endProcess(id, options.clock, graceMs)) continue;
+    if (await endEtcd(id, options.dataDir, options.clock, graceMs)) continue;
     throw new ClusterError('operator-needed', 'cannot stop an orphaned etcd', {
       seen: `process ${id.pid} still runs on ${options.dataDir}`,
       wanted: 'no other etcd on this data directory',
@@ -159,20 +161,35 @@ function send(id: ProcessIdentity, signal: NodeJS.Signals): void {
   }
 }
 
-/** SIGTERM, then SIGKILL after `graceMs`. True when it is gone. */
-export async function endProcess(id: ProcessIdentity, clock: Clock, graceMs: number): Promise<boolean> {
+/** Whether the process has a file open below this directory. Null if that cannot be read. */
+function hasOpenFiles({ pid }: ProcessIdentity, dir: string): boolean | null {
+  try {
+    const prefix = `${realpathSync(dir)}/`;
+    return readdirSync(`/proc/${pid}/fd`).some((fd) => readlinkSync(`/proc/${pid}/fd/${fd}`).startsWith(prefix));
+  } catch {
+    return null;
+  }
+}
+
+/**
+ * SIGTERM, then SIGKILL after `graceMs`. True when it is gone. After etcd has left its Raft group and closed its log
+ * and database, it waits a whole second for the idle connections of its peers. That wait is cut short.
+ */
+export async function endEtcd(id: ProcessIdentity, dataDir: string, clock: Clock, graceMs: number): Promise<boolean> {
+  const usedData = hasOpenFiles(id, dataDir) === true;
   send(id, 'SIGTERM');
   // A stopped process handles SIGTERM only after it continues.
   send(id, 'SIGCONT');
-  if (await goneWithin(id, clock, graceMs)) return true;
+  await untilGone(id, clock, graceMs, () => usedData && hasOpenFiles(id, dataDir) === false);
   send(id, 'SIGKILL');
-  return goneWithin(id, clock, 2_000);
+  return untilGone(id, clock, 2_000);
 }
 
-async function goneWithin(id: ProcessIdentity, clock: Clock, ms: number): Promise<boolean> {
+/** Returns false if the process still runs after `ms`, or when `isDone` returns true. */
+async function untilGone(id: ProcessIdentity, clock: Clock, ms: number, isDone = () => false): Promise<boolean> {
   const endsAtMs = clock.nowMs() + ms;
   while (isSameProcess(id)) {
-    if (clock.nowMs() >= endsAtMs) return false;
+    if (clock.nowMs() >= endsAtMs || isDone()) return false;
     await clock.sleep(20);
   }
   return true;
