@@ -12,7 +12,7 @@ import { decodeText, encodingOf, findPasteArtifact } from '../base/user-text.ts'
 import { lineOf, parseSettings } from '../base/yaml-file.ts';
 import { ClusterError } from '../errors.ts';
 import { isPem } from '../grpc/pem-files.ts';
-import { releaseLimits } from '../release/disk-space.ts';
+import { releaseLimits } from '../release/limits.ts';
 import { releaseRules } from '../release/signed/admit.ts';
 import { dropUnknownKeys } from './unknown-keys.ts';
 

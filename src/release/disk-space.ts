@@ -3,7 +3,6 @@
  * transfer and periodically during it.
  */
 import { lstat, readdir, statfs } from 'node:fs/promises';
-import { z } from 'zod';
 import { ClusterError } from '../errors.ts';
 import { below } from './tree.ts';
 
@@ -151,13 +150,3 @@ export async function withPeriodicCheck<T>(
     signal?.removeEventListener('abort', giveUp);
   }
 }
-
-/** The configuration keys that limit the disk space of releases. The daemon and the root helper both read them. */
-export const releaseLimits = {
-  /** Number of releases kept on disk in addition to those in use. */
-  keepReleases: z.int().min(1).max(100).default(3),
-  /** Bytes of the disk that releases leave free, for the store and the daemon. Default: 2 GiB, or a tenth of a smaller disk. */
-  diskReserveBytes: z.int().nonnegative().optional(),
-  /** Maximum size of a pushed build. */
-  pushBytesMax: z.int().positive().default(defaultPushBytesMax),
-};

@@ -70,7 +70,7 @@ export async function verifyProgram(program: string, hash: string): Promise<void
 }
 
 async function sha256(program: string): Promise<string> {
-  return (await digestFile(program, Buffer.allocUnsafe(2 << 20))).digest.toString('hex');
+  return (await digestFile(program)).digest.toString('hex');
 }
 
 /** Whether the runtime is on this host and intact. Never rejects. */

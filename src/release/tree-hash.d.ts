@@ -43,5 +43,5 @@ export function sum(
 ): TreeHash;
 export function hashTreeSync(dir: string): TreeHash;
 
-/** Hashes one file through `buffer`, without following a link. Throws errno errors. */
-export function digestFile(full: string | Buffer, buffer: Buffer): Promise<{ digest: Buffer; size: number }>;
+/** Hashes one file, without following a link. Throws errno errors. */
+export function digestFile(full: string | Buffer): Promise<{ digest: Buffer; size: number }>;

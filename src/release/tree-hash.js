@@ -6,7 +6,6 @@
  */
 import { createHash } from 'node:crypto';
 import { closeSync, constants, lstatSync, openSync, readdirSync, readlinkSync, readSync, statSync } from 'node:fs';
-import { open } from 'node:fs/promises';
 
 /** The directories of a host that a service's release may link to. */
 export const hostDirectories = ['/usr', '/etc/ssl'];
@@ -28,6 +27,7 @@ const rulesOf = {
 };
 const slash = Buffer.from('/');
 const sliceMs = 5;
+/** A piece of this size stays in the processor's cache between reading and hashing. */
 const chunkBytes = 256 * 1024;
 /** The kernel's limit of symbolic links in one path lookup. */
 const linksAtMost = 40;
@@ -197,25 +197,8 @@ function refuseLinksThatLeave(entries, rules) {
 /** Never follows a link, never waits on a fifo. */
 const toRead = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
-/** SHA-256 of one file's content, and how many bytes that was. */
-export async function digestFile(full, buffer) {
-  const file = await open(full, toRead);
-  try {
-    const hash = createHash('sha256');
-    let size = 0;
-    for (;;) {
-      const { bytesRead } = await file.read(buffer, 0, buffer.length, null);
-      if (bytesRead === 0) return { digest: hash.digest(), size };
-      hash.update(buffer.subarray(0, bytesRead));
-      size += bytesRead;
-    }
-  } finally {
-    await file.close();
-  }
-}
-
-/** Synchronous `digestFile`. */
-function digestFileSync(full, buffer) {
+/** SHA-256 of one file's content, and how many bytes that was. Yields after each piece. */
+function* digestInSteps(full, buffer) {
   const fd = openSync(full, toRead);
   try {
     const hash = createHash('sha256');
@@ -225,10 +208,16 @@ function digestFileSync(full, buffer) {
       if (bytesRead === 0) return { digest: hash.digest(), size };
       hash.update(buffer.subarray(0, bytesRead));
       size += bytesRead;
+      yield;
     }
   } finally {
     closeSync(fd);
   }
+}
+
+/** SHA-256 of one file's content, and how many bytes that was. */
+export function digestFile(full) {
+  return inSlices(digestInSteps(full, Buffer.allocUnsafe(chunkBytes)));
 }
 
 /** Contents are prefixed with their lengths, so different trees never feed the same bytes to the hash. */
@@ -296,7 +285,7 @@ export function sum(entries, treeKind = 'daemon') {
  * @param {string} dir
  */
 export function hashTree(dir) {
-  return hashInSlices(dir, 'daemon');
+  return inSlices(hashInSteps(dir, 'daemon'));
 }
 
 /**
@@ -304,46 +293,41 @@ export function hashTree(dir) {
  * @param {string} dir
  */
 export function hashTreeSync(dir) {
-  return hashAtOnce(dir, 'daemon');
+  return atOnce(hashInSteps(dir, 'daemon'));
 }
 
 /** Synchronous `hashServiceTree`. */
 export function hashServiceTreeSync(dir) {
-  return hashAtOnce(dir, 'service');
+  return atOnce(hashInSteps(dir, 'service'));
 }
 
 /** Hashes the release of a service. */
 export function hashServiceTree(dir) {
-  return hashInSlices(dir, 'service');
+  return inSlices(hashInSteps(dir, 'service'));
 }
 
 /**
- * For small files the thread pool costs several times more than the reading, so they are read synchronously, with a
- * turn of the event loop every few milliseconds.
+ * The thread pool costs more than reading does, so files are read synchronously, with a turn of the event loop every few
+ * milliseconds.
  */
-async function hashInSlices(dir, treeKind) {
-  const steps = hashInSteps(dir, treeKind);
-  const buffer = Buffer.allocUnsafe(4 * chunkBytes);
+async function inSlices(steps) {
   let sinceMs = performance.now();
   for (;;) {
     const { done, value } = steps.next();
     if (done) return value;
-    if (value?.size > chunkBytes) Object.assign(value, await digestFile(value.full, buffer));
     if (performance.now() - sinceMs < sliceMs) continue;
     await new Promise((resume) => setImmediate(resume));
     sinceMs = performance.now();
   }
 }
 
-function hashAtOnce(dir, treeKind) {
-  const steps = hashInSteps(dir, treeKind);
+function atOnce(steps) {
   for (;;) {
     const { done, value } = steps.next();
     if (done) return value;
   }
 }
 
-/** Yields each file before it reads it. The caller may fill in the digest instead. */
 function* hashInSteps(dir, treeKind) {
   const rules = rulesOf[treeKind];
   let stats = null;
@@ -356,9 +340,8 @@ function* hashInSteps(dir, treeKind) {
   const entries = inOrder(yield* walkInSteps(Buffer.from(dir), rules), rules);
   const buffer = Buffer.allocUnsafe(chunkBytes);
   for (const entry of entries) {
-    if (entry.kind !== 'file') continue;
-    yield entry;
-    if (entry.digest === undefined) Object.assign(entry, digestFileSync(entry.full, buffer));
+    if (entry.kind === 'file') Object.assign(entry, yield* digestInSteps(entry.full, buffer));
+    yield;
   }
   return sum(entries, treeKind);
 }

@@ -4,7 +4,7 @@
 import { parse } from 'yaml';
 import { z } from 'zod';
 import { readUserTextOrNull } from '../../../base/user-text.ts';
-import { releaseLimits } from '../../../release/disk-space.ts';
+import { releaseLimits } from '../../../release/limits.ts';
 import { releaseRules } from '../../../release/signed/admit.ts';
 
 const signed = { require: 'signed' } as const;
