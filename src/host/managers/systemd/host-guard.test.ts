@@ -10,7 +10,14 @@ import { createDisk, type DiskHook, switchLink } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import { writeHolders } from '../../../trial/holders-file.ts';
 import type { Trial } from '../../../trial/trial-file.ts';
-import { afterExit, beforeStart, type HostGuardDeps, openUpdate, watchTrial } from './host-guard.ts';
+import {
+  afterExit,
+  beforeStart,
+  type HostGuardDeps,
+  openUpdate,
+  pauseBeforeRestart,
+  watchTrial,
+} from './host-guard.ts';
 import type { RootLog } from './root-ports.ts';
 
 const dirs: string[] = [];
@@ -126,4 +133,13 @@ it('a host with no release to start names a node that has the release', async ()
   mkdirSync(join(base, 'node'));
   writeHolders(join(base, 'node'), [{ nodeId: 'n2', address: 'host-2:7420', release: hash }]);
   expect(beforeStart(deps()).notes.join()).toContain(`copy releases/${hash} here from n2 (host-2:7420)`);
+});
+
+it('a daemon that crashes restarts after a pause, except on trial', async () => {
+  const pauses: number[] = [];
+  const clock = { ...systemClock, sleep: async (ms: number) => void pauses.push(ms) };
+  await pauseBeforeRestart({ base, clock });
+  writeFileSync(nodePaths(base).trial, '{}');
+  await pauseBeforeRestart({ base, clock });
+  expect(pauses).toEqual([450]);
 });

@@ -3,6 +3,7 @@
  * root. `start` runs before each start of the daemon, and `ended` after each exit. `watch` runs during a trial, in its
  * own unit and cgroup.
  */
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { monotonicMs, readBootId } from '../../../base/boot.ts';
 import { type Disk, readLinkHash } from '../../../base/files.ts';
@@ -99,6 +100,14 @@ export function afterExit(deps: HostGuardDeps, env: NodeJS.ProcessEnv, outside =
   const { owner, disk, clock } = deps;
   copyHealthMarker(deps, owner, disk);
   recordDaemonExit(deps, env, { at: clock.wallIso(), outside }, disk);
+}
+
+/** With the unit's RestartSec, the pause between two starts of a daemon that keeps crashing, in ms. */
+const crashPauseMs = 450;
+
+/** A crash loop must not take up the host. A trial has only a few starts, and each pause would delay its rollback. */
+export async function pauseBeforeRestart({ base, clock }: Pick<HostGuardDeps, 'base' | 'clock'>): Promise<void> {
+  if (!existsSync(nodePaths(base).trial)) await clock.sleep(crashPauseMs);
 }
 
 /** Watches the deadlines until the trial has ended and the installed release runs (P3). Failed steps are retried. */

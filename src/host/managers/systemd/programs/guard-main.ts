@@ -4,7 +4,14 @@
  */
 import { guardCommand } from '../../../../trial/guard-command.ts';
 import { lookUpUser } from '../as-owner.ts';
-import { afterExit, beforeStart, type HostGuardDeps, openUpdate, watchTrial } from '../host-guard.ts';
+import {
+  afterExit,
+  beforeStart,
+  type HostGuardDeps,
+  openUpdate,
+  pauseBeforeRestart,
+  watchTrial,
+} from '../host-guard.ts';
 import { daemonUser, hostPaths } from '../host-paths.ts';
 import { createHostDisk, createRootLog, rootClock } from '../root-ports.ts';
 import { createSystemdManager, stopWasRequested, systemctl } from '../systemctl.ts';
@@ -44,6 +51,7 @@ async function main(args: string[]): Promise<number> {
     // Record the exit before querying systemd, which may be busy while this step has little time.
     afterExit(deps, process.env);
     if (await stopWasRequested()) afterExit(deps, process.env, true);
+    else await pauseBeforeRestart(deps);
   } else await watchTrial(deps);
   return 0;
 }
