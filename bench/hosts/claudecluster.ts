@@ -1,5 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Host } from '../../test/hosts/support/host.ts';
 import { waitFor } from '../../test/support/wait.ts';
 import { allHealthy, builds, type Testbed } from './hosts.ts';
@@ -31,6 +32,8 @@ export const claudecluster: UpdateMethod = {
     const file = await (hosts[0] as Host).ok(['claudecluster', 'operator', 'create', 'ann', '--role', 'deployer']);
     writeFileSync(join(desk.root, 'root/ann.yaml'), file, { mode: 0o600 });
   },
+  // A node verifies its release within 15 s of its start.
+  settle: () => sleep(17_000),
   update({ desk }, { name }) {
     const wait = ['--health-timeout', `${methodTimeouts.healthSeconds}s`];
     const argv = ['claudecluster', '--config', '/root/ann.yaml', 'update', `${builds}/${name}`, '--yes', ...wait];

@@ -37,6 +37,7 @@ export async function measureGoodUpdate(
   restart: number,
 ): Promise<GoodUpdateResult> {
   const { hosts } = testbed;
+  await method.settle?.();
   const probe = await testbed.write();
   try {
     await Promise.all(hosts.map(countBytes));
