@@ -74,12 +74,23 @@ const lazyDescriptors = {
   ],
 };
 
+/** etcd's answers are full of 64-bit numbers, which `long` prints by repeated division. */
+const nativeLongs = {
+  file: /[\\/]long[\\/]umd[\\/]index\.js$/,
+  replace: [
+    [
+      'if (this.isZero()) return "0";',
+      'return ((BigInt(this.unsigned ? this.high >>> 0 : this.high) << 32n) | BigInt(this.low >>> 0)).toString(radix);',
+    ],
+  ],
+};
+
 /** An esbuild plugin that patches these libraries, and adds their directories to `copies` (path in the release → source). */
 function patchLibraries(copies) {
   return {
     name: 'patch-libraries',
     setup(build) {
-      for (const { file, replace, from, to } of [...lookUps, lazyDescriptors]) {
+      for (const { file, replace, from, to } of [...lookUps, lazyDescriptors, nativeLongs]) {
         build.onLoad({ filter: file }, async ({ path }) => {
           let contents = await readFile(path, 'utf8');
           for (const [seen, wanted] of replace) {

@@ -27,10 +27,23 @@ function nameChunks(outputs) {
   return names;
 }
 
+/** The code that a daemon or a supervisor may load long after its start, when its release may be damaged. */
+const longLived = /^src\/(cli\/commands\/(daemon|supervise|node)|front\/connect|adapters\/rsync\/index)\.ts$/;
+
+/** Returns the paths of the outputs that `longLived` reaches. */
+function reachedByLongLived(outputs) {
+  const paths = Object.keys(outputs);
+  const reached = new Set(paths.filter((path) => longLived.test(outputs[path].entryPoint ?? '')));
+  for (const path of reached)
+    for (const { path: to, external } of outputs[path].imports) if (!external) reached.add(to);
+  return reached;
+}
+
 /** Returns the texts of the program's two files. The chunks must be named `chunk-[hash]`, and the entry `index`. */
 export async function packChunks({ outputFiles, metafile: { inputs, outputs } }) {
   const names = nameChunks(outputs);
   const texts = new Map(outputFiles.map((file) => [basename(file.path), file.text]));
+  const kept = reachedByLongLived(outputs);
   const convert = async ([path, { entryPoint }]) => {
     const text = texts.get(basename(path)).replace(/"\.\/(chunk-\w{8}\.js)"/g, (_, to) => `"${names.get(to)}"`);
     const { code } = await transform(text, {
@@ -42,12 +55,14 @@ export async function packChunks({ outputFiles, metafile: { inputs, outputs } })
     });
     return {
       name: names.get(basename(path)),
+      isKept: kept.has(path),
       code: code.replace(lazyBuiltins, '$1lazy:$2') + (inputs[entryPoint]?.format === 'cjs' ? namedExports : ''),
     };
   };
   const chunks = (await Promise.all(Object.entries(outputs).map(convert))).sort((a, b) => (a.name < b.name ? -1 : 1));
   const parts = chunks.map(({ name, code }) => [name, Buffer.byteLength(code)]);
-  const table = JSON.stringify({ entry: names.get('index.js'), parts });
+  const keep = chunks.flatMap(({ isKept }, at) => (isKept ? [at] : []));
+  const table = JSON.stringify({ entry: names.get('index.js'), parts, keep });
   const loader = await readFile(new URL('loader.cjs', import.meta.url), 'utf8');
   return { loader, chunks: `${table}\n${chunks.map(({ code }) => code).join('')}` };
 }

@@ -1,11 +1,11 @@
 #!/usr/bin/env node
 // Runs the chunks of chunks.txt on demand. The first line of that file names the entry and each chunk's length.
-const { closeSync, existsSync, fstatSync, openSync, readSync } = require('node:fs');
+const { existsSync, fstatSync, openSync, readSync } = require('node:fs');
 const Module = require('node:module');
 const { basename, dirname, join } = require('node:path');
 
 const tableBytesMax = 65_536;
-/** A process that lives longer than this keeps its remaining code in memory, in case the release is damaged later. */
+/** A process that lives longer than this keeps the daemon's code in memory, in case the release is damaged later. */
 const keepAfterMs = 2_000;
 
 /** Opens a file of named parts. Each part can be taken once. Throws if the file is incomplete. */
@@ -35,8 +35,8 @@ function openParts(path) {
       return { bytes, checksum: part.checksum };
     },
     keepInMemory() {
-      for (const part of parts.values()) part.bytes = read(part);
-      closeSync(fd);
+      const kept = table.keep.flatMap((at) => parts.get(table.parts[at][0]) ?? []);
+      for (const part of kept) part.bytes = read(part);
     },
   };
 }

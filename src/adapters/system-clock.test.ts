@@ -18,3 +18,23 @@ it('a sleep beyond the timer limit of Node.js does not end immediately', async (
   await slept;
   expect(over).toBe(true);
 });
+
+it('polls with one interval coincide, and none pauses for longer than its interval', async () => {
+  vi.useFakeTimers();
+  const pauses: [fromMs: number, toMs: number][] = [];
+  const poll = async (): Promise<void> => {
+    for (let round = 0; round < 3; round += 1) {
+      const fromMs = systemClock.nowMs();
+      await systemClock.sleep(1_000, undefined, 'poll');
+      pauses.push([fromMs, systemClock.nowMs()]);
+    }
+  };
+  void poll();
+  await vi.advanceTimersByTimeAsync(333);
+  void poll();
+  await vi.advanceTimersByTimeAsync(4_000);
+  expect(pauses).toHaveLength(6);
+  expect(pauses.filter(([fromMs, toMs]) => toMs - fromMs > 1_002)).toEqual([]);
+  const phases = pauses.slice(-2).map(([, toMs]) => toMs % 1_000);
+  expect(new Set(phases).size).toBe(1);
+});

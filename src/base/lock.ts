@@ -149,9 +149,11 @@ export async function takeCommandLock(path: string, what: string, clock: Clock, 
         cause,
       );
     }
-    if (attempt.held) return attempt.release;
+    // The daemon takes this lock too, and must not keep it because the disk was read-only for a moment.
+    const taken = attempt;
+    if (taken.held) return () => unlockInBackground(taken);
     if (clock.nowMs() >= until) {
-      const by = attempt.by === null ? 'an unknown process' : `process ${attempt.by.pid} (${attempt.by.what})`;
+      const by = taken.by === null ? 'an unknown process' : `process ${taken.by.pid} (${taken.by.what})`;
       throw new ClusterError('trial-busy', `another node command is running on this node: ${by}`, {
         seen: `${by} holds ${path}`,
         wanted: 'one node command at a time',

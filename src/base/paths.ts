@@ -40,33 +40,35 @@ export interface NodePaths {
 }
 
 export function nodePaths(base: string): NodePaths {
+  // The daemon asks many times a second, so only the first path is normalised.
   const run = join(base, 'run');
-  const data = join(base, 'data');
-  const log = join(base, 'log');
+  const top = run.slice(0, -'run'.length);
+  const data = `${top}data`;
+  const log = `${top}log`;
   return {
     base,
-    dist: join(base, 'dist'),
-    distBak: join(base, 'dist.bak'),
-    releases: join(base, 'releases'),
-    runtimes: join(base, 'runtimes'),
-    trial: join(base, 'trial.json'),
-    trialEnding: join(base, 'trial.ending.json'),
-    probation: join(base, 'probation.json'),
-    probationEnding: join(base, 'probation.ending.json'),
-    trustedKeys: join(base, 'trusted-keys.json'),
-    signedSerials: join(base, 'signed-serials.json'),
+    dist: `${top}dist`,
+    distBak: `${top}dist.bak`,
+    releases: `${top}releases`,
+    runtimes: `${top}runtimes`,
+    trial: `${top}trial.json`,
+    trialEnding: `${top}trial.ending.json`,
+    probation: `${top}probation.json`,
+    probationEnding: `${top}probation.ending.json`,
+    trustedKeys: `${top}trusted-keys.json`,
+    signedSerials: `${top}signed-serials.json`,
     data,
-    epoch: join(data, 'epoch.json'),
-    lastRollback: join(data, 'last-rollback.json'),
-    audit: join(data, 'audit'),
-    auditLock: join(run, 'audit.lock'),
+    epoch: `${data}/epoch.json`,
+    lastRollback: `${data}/last-rollback.json`,
+    audit: `${data}/audit`,
+    auditLock: `${run}/audit.lock`,
     run,
-    healthy: join(run, 'healthy.json'),
-    lastExit: join(run, 'last-exit.json'),
-    supervisorSocket: join(run, 'supervisor.sock'),
-    nodeSocket: join(run, 'node.sock'),
-    commandLock: join(run, 'verb.lock'),
+    healthy: `${run}/healthy.json`,
+    lastExit: `${run}/last-exit.json`,
+    supervisorSocket: `${run}/supervisor.sock`,
+    nodeSocket: `${run}/node.sock`,
+    commandLock: `${run}/verb.lock`,
     log,
-    daemonLog: join(log, 'daemon.log'),
+    daemonLog: `${log}/daemon.log`,
   };
 }

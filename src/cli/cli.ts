@@ -53,7 +53,7 @@ const groups: Record<string, Record<string, Loader>> = {
   },
   'Low-level commands:': {
     node: () => import('./commands/node.ts'),
-    daemon: () => import('./commands/daemon.ts'),
+    daemon: async () => (await import('./commands/daemon.ts')).daemonCommand(runCli),
     supervise: () => import('./commands/supervise.ts'),
     bootstrap: () => import('./commands/bootstrap.ts'),
     'self-test': () => import('./commands/self-test.ts'),

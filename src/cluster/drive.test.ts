@@ -1,7 +1,9 @@
 import { expect, it } from 'vitest';
+import { record as aRecord, observation } from '../../test/scenarios/sample-record.ts';
+import { steppedClock } from '../../test/support/stepped-clock.ts';
 import { ClusterError } from '../errors.ts';
-import { createConcurrentSteps } from './drive.ts';
-import type { Step } from './update/record.ts';
+import { createConcurrentSteps, Drive, type DriveDeps } from './drive.ts';
+import type { Step, UpdateRecord } from './update/record.ts';
 
 const drain = (nodeId: string): Step => ({ kind: 'drain', nodeId, address: `${nodeId}:1` });
 const turn = () => new Promise((resolve) => setImmediate(resolve));
@@ -42,4 +44,39 @@ it('cancelled concurrent steps are aborted and report nothing', async () => {
   await turn();
   expect(woken).toBe(0);
   expect(() => concurrentSteps.rethrow()).not.toThrow();
+});
+
+it('during a trial only the heartbeats of that node wake the loop, which still polls twice a second', async () => {
+  const begun = aRecord();
+  const [first, ...others] = begun.tasks;
+  const record = { ...begun, epoch: 1, tasks: [{ ...first, phase: 'trial' }, ...others] } as UpdateRecord;
+  const wait = { kind: 'await', key: `stable:${first?.nodeId}`, waiting: {} };
+  const clock = steppedClock();
+  let polls = 0;
+  const drive = new Drive({
+    clock,
+    selfNodeId: 'n1',
+    journal: { current: async () => record, change: async () => record },
+    raft: { isLeader: () => true, leadership: async () => ({ leader: 'n1', epoch: 1 }) },
+    subject: {
+      rules: { planActive: () => wait },
+      dueInMs: () => Number.POSITIVE_INFINITY,
+      async observe() {
+        polls += 1;
+        return { ...observation(), epoch: 1, raftLeader: null };
+      },
+    },
+  } as unknown as DriveDeps);
+  const pollsAfter = async (ms: number, nodeIds?: string[]) => {
+    polls = 0;
+    if (nodeIds !== undefined) drive.hear(nodeIds);
+    await clock.pass(ms);
+    return polls;
+  };
+  drive.hear();
+  void drive.until(() => false);
+  await clock.pass(0);
+  expect(await pollsAfter(0, ['another'])).toBe(0);
+  expect(await pollsAfter(0, [first?.nodeId ?? ''])).toBe(1);
+  expect(await pollsAfter(2_000)).toBe(4);
 });

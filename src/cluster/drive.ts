@@ -25,6 +25,7 @@ import { awaited, type PlanRules, plan, updateRules } from './update/plan.ts';
 import {
   currentTask,
   describeStep,
+  inFlightPhases,
   isEnded,
   nodeOf,
   type Step,
@@ -93,15 +94,19 @@ export class Drive {
   /** When each wait began, and when each step ran first and last, by this leader's monotonic clock. */
   private readonly since = new Map<string, number>();
   /** Steps that run concurrently with the loop. */
-  private concurrent: ConcurrentSteps = createConcurrentSteps(() => this.wake());
+  private concurrent: ConcurrentSteps = createConcurrentSteps(() => this.noteEvent());
   /** The update and the epoch that the timers and the concurrent steps belong to. */
   private timersOwner = '';
   /** When the current wait was last recorded, by the monotonic clock. */
   private notedMs = Number.NEGATIVE_INFINITY;
   /** The wait as of the last poll, or null if there is none. */
   private waits: LiveWait | null = null;
-  /** Counts the heartbeats that the watch has reported. */
-  private heard = 0;
+  /** True once the watch has reported a heartbeat. */
+  private hasHeard = false;
+  /** Counts the heartbeats and finished steps that could end a wait. */
+  private events = 0;
+  /** The nodes whose heartbeats can end the current wait. Null stands for all nodes. */
+  private awaitedNodes: ReadonlySet<string> | null = null;
   private wakeUp = new AbortController();
   private busy: Promise<unknown> = Promise.resolve();
 
@@ -141,15 +146,20 @@ export class Drive {
     this.wakeUp = new AbortController();
   }
 
-  /** Reports a heartbeat of any node. Waits for health and stability then rely on these reports, and poll slowly. */
-  hear(): void {
-    this.heard += 1;
-    this.wake();
+  /**
+   * Reports heartbeats of these nodes, or of unknown ones. Once the reports arrive, a wait that ends with a heartbeat or
+   * with a step relies on them, and polls slowly.
+   */
+  hear(nodeIds?: string[]): void {
+    const { awaitedNodes } = this;
+    if (this.hasHeard && awaitedNodes !== null && nodeIds?.some((one) => awaitedNodes.has(one)) === false) return;
+    this.hasHeard = true;
+    this.noteEvent();
   }
 
   /** Sleeps for `ms`, or until `wake` is called. */
-  sleep(ms: number): Promise<void> {
-    return this.deps.clock.sleep(ms, this.wakeUp.signal);
+  sleep(ms: number, kind?: 'poll'): Promise<void> {
+    return this.deps.clock.sleep(ms, this.wakeUp.signal, kind);
   }
 
   private async begin(done: (record: UpdateRecord) => boolean): Promise<UpdateRecord | null> {
@@ -165,10 +175,15 @@ export class Drive {
     return this.runWithRetries(record, epoch, done);
   }
 
+  private noteEvent(): void {
+    this.events += 1;
+    this.wake();
+  }
+
   private reset(): void {
     this.since.clear();
     this.concurrent.end();
-    this.concurrent = createConcurrentSteps(() => this.wake());
+    this.concurrent = createConcurrentSteps(() => this.noteEvent());
   }
 
   /** Retries transient errors while this node is the leader. A repeated internal error ends the update. */
@@ -220,7 +235,7 @@ export class Drive {
       // List the running steps before reading the record. A step that has finished is then in the record, and one that
       // finishes later still counts as running, which matches the record and the observation.
       const underWay = this.concurrent.steps();
-      const heardBefore = this.heard;
+      const eventsBefore = this.events;
       record = await this.reread(record);
       if (isEnded(record) || done(record)) break;
       const observation = await this.observe(record, underWay);
@@ -231,13 +246,14 @@ export class Drive {
       const running = this.concurrent.steps();
       if (step.kind === 'await' && underWay.some((one) => !running.includes(one))) continue;
       this.waits = step.kind === 'await' ? { updateId: record.id, ...step.waiting } : null;
+      this.awaitedNodes = step.kind === 'await' && endsWithEvent(step) ? nodesInFlight(record) : null;
       if (step.kind === 'await') {
         for (const key of awaited(observation, record, rules)) noteAwait(this.since, key, this.deps.clock.nowMs());
         const changed = await this.wait(record, step, epoch);
         const minPollMs = Math.max(pollFirstMs, pollPerNodeMs * observation.nodes.filter(({ asked }) => asked).length);
         pollMs = changed ? minPollMs : Math.max(minPollMs, Math.min(pollMaxMs, Math.ceil(pollMs * 1.3)));
-        // A heartbeat that arrived during this round has woken nothing.
-        if (this.heard > 0 && endsWithHeartbeat(step)) pollMs = this.heard === heardBefore ? pollMaxMs : minPollMs;
+        // An event that arrived during this round has woken nothing.
+        if (this.hasHeard && endsWithEvent(step)) pollMs = this.events === eventsBefore ? pollMaxMs : minPollMs;
         const nextMs = Math.max(minPollMs, Math.min(pollMs, dueInMs(observation, record)));
         await this.sleep(answerKeys.includes(step.key) ? pollMaxMs : nextMs);
         continue;
@@ -246,6 +262,7 @@ export class Drive {
       pollMs = pollFirstMs;
     }
     this.waits = null;
+    this.awaitedNodes = null;
     if (isEnded(record)) this.concurrent.end();
     return record;
   }
@@ -305,7 +322,11 @@ export class Drive {
   }
 }
 
-const endsWithHeartbeat = ({ key }: Extract<Step, { kind: 'await' }>): boolean => /^(health|stable):/.test(key);
+/** Whether the wait ends with a heartbeat of a node in flight or with a concurrent step, both of which wake the loop. */
+const endsWithEvent = ({ key }: Extract<Step, { kind: 'await' }>): boolean => /^(health:|stable:|staging$)/.test(key);
+
+const nodesInFlight = ({ tasks }: UpdateRecord): Set<string> =>
+  new Set(tasks.filter(({ phase }) => inFlightPhases.includes(phase)).map(({ nodeId }) => nodeId));
 
 /** Returns the time until the next heartbeat of a node on trial is due, in ms. That heartbeat may end the wait. */
 function untilHeartbeatMs({ nodes, heartbeatMs }: Observation): number {

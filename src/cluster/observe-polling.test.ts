@@ -35,3 +35,16 @@ it('the leader polls voters, nodes in flight, and a few nodes whose state contra
   expect(ask(odd)).toEqual(['w3', 'w4', 'w5']);
   expect(ask(many.map((one) => ({ ...one, status: 'offline' as const })))).toHaveLength(2 + 8);
 });
+
+it('the leader polls only the voter on trial, unless it still needs sources for staging', () => {
+  const voters = ['n1', 'n2', 'n3'].map((nodeId) => worker(nodeId, { role: 'voter' }));
+  const ask = (...phases: string[]) => {
+    const tasks = voters.map(({ nodeId }, at) => ({ ...begun.tasks[0], nodeId, role: 'voter', phase: phases[at] }));
+    return [...nodesToPoll({ ...begun, tasks } as UpdateRecord, voters, new Set())];
+  };
+  expect(ask('committed', 'activating', 'staged')).toEqual(['n2']);
+  expect(ask('committed', 'trial', 'staged')).toEqual(['n2']);
+  for (const phase of ['staged', 'draining', 'rolling-back', 'committed'])
+    expect(ask('committed', phase, 'staged')).toEqual(['n1', 'n2', 'n3']);
+  expect(ask('trial', 'staged', 'pending')).toEqual(['n1', 'n2', 'n3']);
+});

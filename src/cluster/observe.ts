@@ -129,10 +129,15 @@ const maxSuspects = 8;
 /**
  * Returns the nodeIds to poll during an update (P12): voters, nodes in flight, and nodes whose membership record
  * contradicts the update's. Nodes in `underWay` are running a command and are skipped, because a failed health check
- * would close their connection.
+ * would close their connection. While a voter restarts or is on trial, the next step depends on no other node's health,
+ * unless nodes are still to be staged.
  */
 export function nodesToPoll(record: UpdateRecord, nodes: MembershipView[], underWay: ReadonlySet<string>): Set<string> {
   const tasks = new Map(record.tasks.map((task) => [task.nodeId, task])); // A node's latest task wins.
+  const onTrial = record.tasks.find(
+    ({ role, phase }) => role === 'voter' && (phase === 'activating' || phase === 'trial'),
+  );
+  if (onTrial !== undefined && record.tasks.every(({ phase }) => phase !== 'pending')) return new Set([onTrial.nodeId]);
   const asked = new Set<string>();
   let suspects = 0;
   for (const node of nodes) {

@@ -35,6 +35,16 @@ export function createRaft(options: RaftOptions): RaftView {
     return Promise.all(members.map((member) => askMember(admin, member, timeoutMs)));
   };
 
+  /** A status asks for the peers and the term at once. They share a round that begins after both calls. */
+  let nextRound: Promise<RaftMemberResponse[]> | null = null;
+  const askSoon = (): Promise<RaftMemberResponse[]> => {
+    nextRound ??= Promise.resolve().then(() => {
+      nextRound = null;
+      return askAll();
+    });
+    return nextRound;
+  };
+
   const moveRaftLeader = async (toNodeId: string): Promise<void> => {
     const answers = await askAll();
     const target = answers.find((answer) => answer.member.name === toNodeId);
@@ -76,9 +86,9 @@ export function createRaft(options: RaftOptions): RaftView {
   };
 
   return {
-    getPeers: async () => toPeers(await askAll()),
-    term: async () => Math.max(0, ...(await askAll()).map((answer) => answer.status?.term ?? 0)),
-    raftLeader: async () => toPeers(await askAll()).find((peer) => peer.isRaftLeader)?.nodeId ?? null,
+    getPeers: async () => toPeers(await askSoon()),
+    term: async () => Math.max(0, ...(await askSoon()).map((answer) => answer.status?.term ?? 0)),
+    raftLeader: async () => toPeers(await askSoon()).find((peer) => peer.isRaftLeader)?.nodeId ?? null,
     isLeader: () => leadership.isLeader(),
     leadership: () => leadership.leadership(),
     moveRaftLeader,

@@ -239,7 +239,7 @@ export class RollingUpdater {
         await this.deps.clock.sleep(backOffMs, signal);
       }
       this.isIdle = pauseMs !== idleMs;
-      if (!signal.aborted) await this.drive.sleep(pauseMs);
+      if (!signal.aborted) await this.drive.sleep(pauseMs, 'poll');
       this.isIdle = false;
     }
   }
@@ -254,9 +254,9 @@ export class RollingUpdater {
     this.drive.wake();
   }
 
-  /** Reports a heartbeat, which a running update may be waiting for. */
-  hear(): void {
-    if (!this.isIdle) this.drive.hear();
+  /** Reports heartbeats of these nodes, or of unknown ones. A running update may be waiting for them. */
+  hear(nodeIds?: string[]): void {
+    if (!this.isIdle) this.drive.hear(nodeIds);
   }
 
   /** Drives this update until `done`. Returns its record, even if another call has ended it in the meantime. */

@@ -37,6 +37,6 @@ export async function reportAuditHead(deps: AuditHeadDeps, signal: AbortSignal):
     } catch (thrown) {
       logger.debug({ error: asClusterError(thrown).message }, 'cannot report the last line of the audit log, retrying');
     }
-    await clock.sleep(everyMs, signal);
+    await clock.sleep(everyMs, signal, 'poll');
   }
 }

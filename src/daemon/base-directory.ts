@@ -77,7 +77,7 @@ export async function watchBase(deps: BaseWatchDeps, signal: AbortSignal): Promi
     if (seen !== 'there' && lastReason !== check.why())
       logger.warn({ seen: check.why() }, 'the base directory is not accessible');
     lastReason = check.why();
-    await clock.sleep(deps.pollMs ?? 2_000, signal);
+    await clock.sleep(deps.pollMs ?? 2_000, signal, 'poll');
   }
   return null;
 }

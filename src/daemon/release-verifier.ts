@@ -102,7 +102,7 @@ export function createReleaseVerifier(deps: ReleaseVerifierDeps): ReleaseVerifie
           // The disk is unreadable. The next poll retries.
           logger.warn({ error: String(thrown) }, 'cannot verify the known-good release');
         }
-        await clock.sleep(pollMs, signal);
+        await clock.sleep(pollMs, signal, 'poll');
       }
     },
   };

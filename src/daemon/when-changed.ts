@@ -28,6 +28,6 @@ export async function whenChanged(options: PollOptions, signal: AbortSignal): Pr
     } catch (thrown) {
       onFailure(thrown);
     }
-    if (!signal.aborted) await clock.sleep(everyMs, wake.signal);
+    if (!signal.aborted) await clock.sleep(everyMs, wake.signal, 'poll');
   }
 }

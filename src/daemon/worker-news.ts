@@ -89,7 +89,7 @@ export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
             'cannot read the cluster state for workers, retrying',
           );
         });
-        await clock.sleep(heartbeatMs, signal);
+        await clock.sleep(heartbeatMs, signal, 'poll');
       }
     },
   };

@@ -60,6 +60,8 @@ export interface Context {
    * process, unless the command passes 'ignore' because its cleanup must finish.
    */
   interrupts(second?: 'leave' | 'ignore'): AbortSignal;
+  /** Set if the command runs inside the daemon, where no signal ends it. Aborts when its caller stops waiting. */
+  cancelled?: AbortSignal;
   /** @param via nodeId of a voter through which the others are reached */
   connect(configFile: string, via?: string): Promise<Session>;
   /** Serves the MCP tools until interrupted, over stdio or at the address in `http`. */

@@ -45,7 +45,8 @@ export interface AgentDeps {
   /** The node's base directory. */
   base: string;
   tasks: TaskRegistry;
-  health: () => Promise<NodeHealth> | NodeHealth;
+  /** `forNode` is true if another node asks, as the leader does twice a second during an update. */
+  health: (forNode: boolean) => Promise<NodeHealth> | NodeHealth;
   /** Begins or ends the drain; throws 'stale-epoch' for a former leader (P6). */
   drain: (request: DrainRequestMessage) => Promise<DrainReplyMessage> | DrainReplyMessage;
   /** Returns at most `count` of the latest changes that users made on this node. */
@@ -90,7 +91,7 @@ function executeTask(deps: AgentDeps): unknown {
 
 function healthCheck(deps: AgentDeps): unknown {
   return unary<HealthCheckRequestMessage, HealthCheckReplyMessage>(deps.logger, async (_, caller) => {
-    const health = await deps.health();
+    const health = await deps.health(caller.role === 'node');
     return {
       healthy: health.healthy,
       reasons: health.reasons,

@@ -134,9 +134,11 @@ export function authorisingInterceptor(
     if (role === 'node') await checkNode(name, path, rights);
   };
   return (method: ServerMethodDefinition<unknown, unknown>, call: ServerInterceptingCallInterface) => {
+    // Each query parses the certificate again, so the handlers get this answer.
+    const auth = call.getAuthContext();
     const gate = new ServerListenerBuilder()
       .withOnReceiveMetadata((metadata, next) => {
-        check(call.getAuthContext().sslPeerCertificate, method.path).then(
+        check(auth.sslPeerCertificate, method.path).then(
           () => next(metadata),
           (error: unknown) => {
             logger.warn({ method: method.path, peer: call.getPeer(), error: String(error) }, 'call denied');
@@ -145,6 +147,7 @@ export function authorisingInterceptor(
         );
       })
       .build();
-    return new ServerInterceptingCall(call, new ResponderBuilder().withStart((next) => next(gate)).build());
+    const responder = new ResponderBuilder().withStart((next) => next(gate)).build();
+    return Object.assign(new ServerInterceptingCall(call, responder), { getAuthContext: () => auth });
   };
 }

@@ -4,6 +4,7 @@
  * a new lease, or when the store differs from what it wrote. worker-record.ts writes a single record; news.ts defines
  * what workers receive.
  */
+import { withSignals } from '../base/signals.ts';
 import { keys } from '../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -17,6 +18,8 @@ import { createWorkerRecord, type WorkerRecord } from './worker-record.ts';
 
 /** Interval between checks for workers that have stopped reporting. */
 const sweepMs = 250;
+/** The same without workers. The first one that connects ends this pause. */
+const emptySweepMs = 5_000;
 /** A stream is closed if its first report does not arrive within this time. */
 const firstReportMs = 5_000;
 
@@ -60,6 +63,7 @@ export function createAttached(deps: AttachedDeps): Attached {
   const { nodeId: via, store, clock } = deps;
   const streams = createWorkerStreams(deps);
   let stopping = false;
+  let firstAttached = new AbortController();
   deps.membership.onChange(() => repairRecords(deps, streams));
   deps.onLease(() => void rewriteRecords(deps, streams));
 
@@ -70,6 +74,7 @@ export function createAttached(deps: AttachedDeps): Attached {
       const record = createWorkerRecord({ store, via, nodeId });
       const times = { heardMs: clock.nowMs(), silentMs: firstReportMs, leaseMs: firstReportMs, leftMs: null };
       const one: AttachedWorker = { nodeId, record, ...times, end: new AbortController() };
+      if (streams.isEmpty()) firstAttached.abort();
       streams.add(one);
       let lastSent: News | null = null;
       return {
@@ -96,7 +101,9 @@ export function createAttached(deps: AttachedDeps): Attached {
     async run(signal) {
       while (!signal.aborted) {
         streams.sweep();
-        await clock.sleep(sweepMs, signal);
+        firstAttached = new AbortController();
+        if (!streams.isEmpty()) await clock.sleep(sweepMs, signal, 'poll');
+        else await withSignals([signal, firstAttached.signal], (wake) => clock.sleep(emptySweepMs, wake, 'poll'));
       }
     },
     async sendAway(ms) {
@@ -178,6 +185,7 @@ export interface WorkerStreams {
   remove(one: AttachedWorker): Promise<void>;
   /** Drops workers that stopped reporting or did not reconnect, and all workers if this voter has no lease. */
   sweep(): void;
+  isEmpty(): boolean;
   /** Creates the error that sends a worker to another voter. */
   away(why: string): ClusterError;
 }
@@ -217,6 +225,7 @@ export function createWorkerStreams(deps: StreamsDeps): WorkerStreams {
       workers.set(one.nodeId, one);
     },
     open: () => [...workers.values()].filter((one) => one.leftMs === null && !isTimedOut(one)),
+    isEmpty: () => workers.size === 0,
     sweep() {
       withoutLeaseMs = deps.lease() === null ? (withoutLeaseMs ?? clock.nowMs()) : null;
       const hasNone = withoutLeaseMs !== null && clock.nowMs() - withoutLeaseMs > leaseGraceMs;

@@ -169,7 +169,7 @@ export function watchGenerations({
           );
           return later;
         }
-        await clock.sleep(everyMs, signal);
+        await clock.sleep(everyMs, signal, 'poll');
       }
       resolveFirst(true);
       return null;

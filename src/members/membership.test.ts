@@ -4,7 +4,7 @@ import { keys } from '../base/store-keys.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Changes, Store } from '../ports/store.ts';
-import { createMembership } from './membership.ts';
+import { createMembership, createRecordReader } from './membership.ts';
 import type { MemberRecord, NodeRecord } from './records.ts';
 
 const record = (nodeId: string, change: Partial<NodeRecord> = {}): NodeRecord => ({
@@ -52,6 +52,7 @@ function setup() {
   const membership = createMembership({ store, clock, logger: logger as unknown as Logger, heartbeatMs: 1_000 });
   return {
     membership,
+    reader: createRecordReader({ store, clock, logger: logger as unknown as Logger }),
     warned,
     put: (key: string, value: object | string) => {
       revision += 1;
@@ -223,4 +224,21 @@ it("reports a voter's clock skew from its heartbeat, unless its build sends no t
     undefined,
     undefined,
   ]);
+});
+
+it('a heartbeat that changes nothing else needs no read, and keeps its node online', async () => {
+  const { reader, put, pass } = setup();
+  put(keys.member('n1'), member('n1'));
+  put(keys.node('n1'), record('n1'));
+  const view = await reader.read();
+  const hear = (change: Partial<NodeRecord>) => reader.noteHeartbeat(view, JSON.stringify(record('n1', change)));
+  pass(5_000);
+  expect(hear({ seq: 2 })).toBe(true);
+  pass(5_000);
+  expect(reader.nodesOf(view)).toMatchObject([{ status: 'active', lastSeenMsAgo: 5_000 }]);
+  // A read that began before that heartbeat is no newer sighting.
+  expect(reader.nodesOf(await reader.read())).toMatchObject([{ lastSeenMsAgo: 5_000 }]);
+  const changes = [{ seq: 2 }, { seq: 3, healthy: false }, { seq: 3, incarnation: 'i2' }, { seq: 3, nodeId: 'n2' }];
+  expect(changes.filter(hear)).toEqual([]);
+  expect(reader.noteHeartbeat(view, '')).toBe(false);
 });

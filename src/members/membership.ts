@@ -11,7 +11,7 @@ import type { KnownNode } from '../host/cluster-queries.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Membership, NodeInfo } from '../ports/membership.ts';
-import type { Changes, Store, Watch } from '../ports/store.ts';
+import type { ChangedKey, Changes, Store, Watch } from '../ports/store.ts';
 import { asMember } from './callers.ts';
 import { clockDifference, clockSkews } from './clock-skew.ts';
 import { type MemberRecord, memberRecordSchema, type NodeRecord, nodeRecordSchema } from './records.ts';
@@ -57,16 +57,20 @@ export function createMembership(options: MembershipOptions): LiveMembership {
   const follow = async (): Promise<void> => {
     const watches: Watch[] = [];
     const hint = (): void => wake.abort();
+    // Every voter hears every heartbeat, and a read for each would be most of an idle voter's work.
+    const nodeHint = (changed?: ChangedKey[]): void => {
+      if (changed?.every(({ value }) => view !== null && records.noteHeartbeat(view, value)) !== true) hint();
+    };
     while (!stopping.signal.aborted) {
       wake = new AbortController();
       try {
-        if (watches.length === 0) watches.push(await store.watch(keys.nodes, hint));
+        if (watches.length === 0) watches.push(await store.watch(keys.nodes, nodeHint));
         if (watches.length === 1) watches.push(await store.watch(keys.members, hint));
         await refresh();
       } catch (thrown) {
         logger.debug({ error: asClusterError(thrown).message }, 'cannot read the membership');
       }
-      await withSignals([wake.signal, stopping.signal], (signal) => clock.sleep(heartbeatMs, signal));
+      await withSignals([wake.signal, stopping.signal], (signal) => clock.sleep(heartbeatMs, signal, 'poll'));
     }
     await Promise.all(watches.map((watch) => watch.close()));
   };
@@ -100,6 +104,8 @@ export interface View {
 
 export interface RecordReader {
   read(): Promise<View>;
+  /** Counts the node as seen now, if this record differs from the view's only by a later heartbeat. Otherwise false. */
+  noteHeartbeat(view: View, text: string): boolean;
   /** Returns every node of a view, with its status as of now. */
   nodesOf(view: View): NodeInfo[];
 }
@@ -121,10 +127,13 @@ export function createRecordReader(deps: { store: Store; clock: Clock; logger: L
       (one, two) => +isAttached(one) - +isAttached(two),
     )) {
       const last = sightings.get(nodeId);
-      const isNew = last?.incarnation !== incarnation || last.seq !== seq;
+      const isNew = last?.incarnation !== incarnation || last.seq < seq;
       const heardMs = via !== undefined && live.get(via) ? (sightings.get(via)?.atMs ?? 0) : 0;
-      const clockMs = isNew ? clockDifference(record.wall, wall) : last.clockMs;
-      sightings.set(nodeId, { incarnation, seq, atMs: isNew ? atMs : Math.max(last.atMs, heardMs), clockMs });
+      const clockMs = clockDifference(record.wall, wall);
+      sightings.set(
+        nodeId,
+        isNew ? { incarnation, seq, atMs, clockMs } : { ...last, atMs: Math.max(last.atMs, heardMs) },
+      );
     }
   };
 
@@ -138,6 +147,16 @@ export function createRecordReader(deps: { store: Store; clock: Clock; logger: L
       const readAtMs = clock.nowMs();
       recordSightings(live, readAtMs);
       return { members: all, records: live, readAtMs };
+    },
+    noteHeartbeat(view, text) {
+      const parsed = parseAs(text, nodeRecordSchema);
+      if ('problem' in parsed) return false;
+      const { nodeId, incarnation, seq, wall } = parsed.value;
+      const known = view.records.get(nodeId);
+      if (!known || seq <= (sightings.get(nodeId)?.seq ?? 0)) return false;
+      if (JSON.stringify({ ...parsed.value, seq: known.seq, wall: known.wall }) !== JSON.stringify(known)) return false;
+      sightings.set(nodeId, { incarnation, seq, atMs: clock.nowMs(), clockMs: clockDifference(wall, clock.wallIso()) });
+      return true;
     },
     nodesOf(view) {
       const nowMs = clock.nowMs();

@@ -4,8 +4,11 @@ export interface Clock {
   nowMs(): number;
   /** Wall clock, ISO 8601, for timestamps and certificate validity. Deadlines use `nowMs`. */
   wallIso(): string;
-  /** Resolves after `ms`, or at once when `signal` aborts (it never rejects). */
-  sleep(ms: number, signal?: AbortSignal): Promise<void>;
+  /**
+   * Resolves after `ms`, or at once when `signal` aborts (it never rejects). The pause of a 'poll' may end sooner, so
+   * that the polls of a process coincide: it then wakes less often, and their reads share a request.
+   */
+  sleep(ms: number, signal?: AbortSignal, kind?: 'poll'): Promise<void>;
   /** A random id: `bytes` bytes as lower-case hex. */
   randomId(bytes: number): string;
 }

@@ -44,6 +44,9 @@ export interface Watch {
 }
 
 /** All methods throw ClusterError 'unavailable' when the store does not answer in `requestTimeoutMs` (default 3,000). */
+/** The value of a deleted key is ''. */
+export type ChangedKey = Pick<KeyValue, 'key' | 'value' | 'modRevision'>;
+
 export interface Store {
   get(key: string): Promise<KeyValue | null>;
   /** Every key below the prefix, sorted, of one revision. `limit` 0: all. */
@@ -60,8 +63,11 @@ export interface Store {
   put(key: string, value: string, leaseId?: string): Promise<void>;
   /** Applies `then` and returns the new revision if every comparison holds. Otherwise changes nothing and returns 0. */
   txn(compares: Compare[], then: Op[]): Promise<number>;
-  /** Only a hint: `onChange` may be called too often, late, or after a gap. Read the keys again after each call. */
-  watch(prefix: string, onChange: () => void): Promise<Watch>;
+  /**
+   * Only a hint: `onChange` may be called too often, late, or after a gap. Read the keys again after each call. It gets
+   * the keys that were written or deleted, or nothing if any of them may have been.
+   */
+  watch(prefix: string, onChange: (changed?: ChangedKey[]) => void): Promise<Watch>;
   /** With `kept` (default true), this process keeps renewing the lease. Otherwise it expires after its TTL. */
   grantLease(ttlSeconds: number, kept?: boolean): Promise<Lease>;
   close(): Promise<void>;

@@ -1,6 +1,6 @@
 /**
- * The compile cache of an installed host: V8's bytecode of each release, in `<base>/compiled/<buildHash>`. A release
- * prints it in its sandboxed self-test, and root stores it without interpreting it. Only that release reads it
+ * The compile cache: V8's bytecode of each release, in `<base>/compiled/<buildHash>`. A release prints it in its
+ * self-test, and the owner of `releases/` stores it without interpreting it. Only that release reads it
  * (scripts/lib/loader.cjs), and runs without it if it is missing or damaged.
  */
 import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';

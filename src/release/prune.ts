@@ -4,6 +4,7 @@ import { basename } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
 import { nodePaths } from '../base/paths.ts';
 import { committedHere } from './committed.ts';
+import { pruneCompileCaches } from './compile-cache.ts';
 import { removeManifest } from './hash.ts';
 import { emptyRelease, kindOfBase } from './service-tree.ts';
 import { hashesByInstall, releaseHashes, releasePath } from './store.ts';
@@ -53,5 +54,6 @@ export async function prune(base: string, keep: number, protect: Iterable<string
     await removeManifest(base, hash);
   }
   if (removable.length > 0) await syncDirectory(nodePaths(base).releases);
+  pruneCompileCaches(base, await releaseHashes(base));
   return removable;
 }

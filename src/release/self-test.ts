@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { nodeCommandNice, setNice } from '../base/priority.ts';
 import { createTail } from '../base/process-output.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
+import { compileVariables, createCacheCollector } from './compile-cache.ts';
 
 /** A self-test that takes longer than this has failed. */
 export const defaultSelfTestMs = 30_000;
@@ -27,16 +28,18 @@ export interface SelfTestResult {
   output: string;
 }
 
-function run(dir: string, timeoutMs: number, signal?: AbortSignal): Promise<SelfTestResult> {
+function run(dir: string, timeoutMs: number, signal?: AbortSignal): Promise<SelfTestResult & { cache: Buffer | null }> {
   return new Promise((resolve, reject) => {
     const argv = [join(dir, 'index.js'), 'self-test'];
     // Use a separate process group, so that the build's child processes can be killed with it.
-    const child = spawn(process.execPath, argv, { cwd: '/', detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
+    const env = { PATH: process.env.PATH, ...compileVariables };
+    const child = spawn(process.execPath, argv, { cwd: '/', env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
     if (child.pid !== undefined) setNice(child.pid, nodeCommandNice);
     const kept = createTail(keptBytes);
+    const cache = createCacheCollector(kept.add);
     let timedOut = false;
     // Despite their type, the streams are missing if file descriptors ran out. An 'error' event follows.
-    child.stdout?.on('data', kept.add);
+    child.stdout?.on('data', cache.add);
     child.stderr?.on('data', kept.add);
     const stop = (): void => killGroup(child);
     const timer = setTimeout(() => {
@@ -57,20 +60,22 @@ function run(dir: string, timeoutMs: number, signal?: AbortSignal): Promise<Self
     child.once('exit', (exitCode, how) => {
       done();
       killGroup(child);
-      setImmediate(() => resolve({ exitCode, signal: how, timedOut, output: kept.text() }));
+      setImmediate(() => resolve({ exitCode, signal: how, timedOut, output: kept.text(), cache: cache.result() }));
     });
   });
 }
 
 /**
  * Runs `node DIR/index.js self-test`. The process and its children are killed after `timeoutMs`. Throws ClusterError
- * 'self-test-failed' with the end of its output, or 'service-manager' if the host could not run it.
+ * 'self-test-failed' with the end of its output, or 'service-manager' if the host could not run it. Returns the release's
+ * compile cache, if it prints one.
  */
-export async function runSelfTest(dir: string, timeoutMs: number, signal?: AbortSignal): Promise<void> {
+export async function runSelfTest(dir: string, timeoutMs: number, signal?: AbortSignal): Promise<Buffer | null> {
   const ended = await run(dir, timeoutMs, signal).catch((cause: Error) => {
     throw hostFailed(`it could not be started: ${cause.message}`, cause);
   });
   requireSelfTestPassed(ended, timeoutMs);
+  return ended.cache;
 }
 
 /** A failure of the host says nothing about the release, and must not put it into quarantine (P10). */

@@ -7,6 +7,7 @@ import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import type { VersionInfo } from '../ports/releases.ts';
 import type { Transfer } from '../ports/transfer.ts';
+import { saveCompileCache } from './compile-cache.ts';
 import { findIntactRelease, type Installed, installPartial, removePartialIfBad, withPartialLock } from './install.ts';
 import { hasRuntime, requireRuntime, runtimeOf } from './runtime.ts';
 import { defaultSelfTestMs, runSelfTest, selfTestWithControl } from './self-test.ts';
@@ -82,9 +83,12 @@ async function fetchAndInstall(
   options: StageOptions & { signal: AbortSignal },
 ): Promise<{ installed: Installed; bytesTransferred: number }> {
   const { base, hash, signal, admit, selfTestTimeoutMs = defaultSelfTestMs } = options;
-  const selfTest = (dir: string): Promise<void> => runSelfTest(dir, selfTestTimeoutMs, signal);
+  const selfTest = async (dir: string, of = hash): Promise<void> => {
+    const cache = await runSelfTest(dir, selfTestTimeoutMs, signal);
+    if (cache !== null) saveCompileCache(base, of, cache);
+  };
   const runs = readLinkHash(nodePaths(base).dist);
-  const known = runs === null ? null : () => selfTest(releasePath(base, runs));
+  const known = runs === null ? null : () => selfTest(releasePath(base, runs), runs);
   const { onVerified = (dir) => selfTestWithControl(() => selfTest(dir), known) } = options;
   try {
     // Verify the tree before its code runs (P7), and again afterwards, because that code may have modified it.

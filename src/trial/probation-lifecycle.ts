@@ -87,7 +87,7 @@ export async function watchProbation(deps: ProbationWatchDeps, signal: AbortSign
     } catch (thrown) {
       deps.logger.debug({ seen: String(thrown) }, 'probation check failed, retrying');
     }
-    await deps.clock.sleep(deps.pollMs ?? 2_000, signal);
+    await deps.clock.sleep(deps.pollMs ?? 2_000, signal, 'poll');
   }
 }
 

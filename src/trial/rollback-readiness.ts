@@ -1,4 +1,5 @@
 /** Checks that this node could roll back a failed trial automatically. It is cheap enough for every health check. */
+import { cachedFor } from '../base/cached.ts';
 import { asClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import { completeReleases } from './release-integrity.ts';
@@ -21,12 +22,7 @@ const cacheMs = 5_000;
  * rejects.
  */
 export function createRollbackReadinessCheck(deps: RollbackReadinessDeps): () => Promise<string> {
-  let known: { atMs: number; answer: Promise<string> } | null = null;
-  return () => {
-    const nowMs = deps.clock.nowMs();
-    if (known === null || nowMs - known.atMs >= cacheMs) known = { atMs: nowMs, answer: checkReadiness(deps) };
-    return known.answer;
-  };
+  return cachedFor(deps.clock, cacheMs, () => checkReadiness(deps));
 }
 
 async function checkReadiness(deps: RollbackReadinessDeps): Promise<string> {

@@ -38,6 +38,7 @@ export async function grantLease(
 
   const alive = (): boolean => !lost.signal.aborted && !stop.signal.aborted && clock.nowMs() < validUntilMs;
 
+  const keeper = createKeeper(failover, clock, granted.ID);
   const keep = async (): Promise<void> => {
     let pauseMs = ttlMs / 3;
     while (!stop.signal.aborted) {
@@ -46,14 +47,14 @@ export async function grantLease(
       if (clock.nowMs() >= validUntilMs) break;
       const askedMs = clock.nowMs();
       const timeoutMs = Math.min(ttlMs / 3, validUntilMs - askedMs);
-      const answer = await keepAliveOnce(failover, granted.ID, timeoutMs);
+      const answer = await keeper.keepAlive(timeoutMs);
       if (answer === 'ended') break;
       if (answer === 'kept') validUntilMs = askedMs + validForMs;
       pauseMs = answer === 'kept' ? ttlMs / 3 : retryMs;
     }
     if (!stop.signal.aborted) lost.abort();
   };
-  if (kept) void keep();
+  if (kept) void keep().finally(keeper.close);
 
   return {
     id: leaseToHex(granted.ID),
@@ -73,27 +74,60 @@ export async function grantLease(
 
 type KeepAlive = 'kept' | 'ended' | 'no answer';
 
-async function keepAliveOnce(failover: EtcdFailover, id: string, timeoutMs: number): Promise<KeepAlive> {
-  const endpoint = failover.inOrder()[0];
-  if (!endpoint) return 'no answer';
-  const answer = await oneKeepAlive(endpoint, id, timeoutMs);
-  if (answer === 'no answer') failover.suspect(endpoint);
-  return answer;
+interface KeepAliveStream {
+  endpoint: Endpoint;
+  /** Sends one keepalive. After 'no answer' the stream must be closed, so that a late answer counts for nothing. */
+  ask(): Promise<KeepAlive>;
+  close(): void;
 }
 
-async function oneKeepAlive(endpoint: Endpoint, id: string, timeoutMs: number): Promise<KeepAlive> {
-  try {
-    const stream = await endpoint.client.leaseClient.leaseKeepAlive(callDeadline(timeoutMs));
-    return await new Promise<KeepAlive>((resolve) => {
-      stream.on('error', () => resolve('no answer'));
-      stream.on('end', () => resolve('no answer'));
-      stream.on('data', (answer) => {
-        resolve(answer.TTL === '0' ? 'ended' : 'kept');
-        stream.end();
-      });
-      stream.write({ ID: id });
-    });
-  } catch {
-    return 'no answer';
-  }
+/** Renews a lease over one stream for as long as that answers, because opening a stream costs more than using it. */
+function createKeeper(failover: EtcdFailover, clock: Clock, id: string) {
+  let stream: KeepAliveStream | null = null;
+  const close = (): void => {
+    stream?.close();
+    stream = null;
+  };
+  return {
+    close,
+    async keepAlive(timeoutMs: number): Promise<KeepAlive> {
+      const endpoint = failover.inOrder()[0];
+      if (!endpoint) return 'no answer';
+      if (stream?.endpoint !== endpoint) close();
+      stream ??= openStream(endpoint, id);
+      const answered = new AbortController();
+      const late = clock.sleep(timeoutMs, answered.signal).then((): KeepAlive => 'no answer');
+      const answer = await Promise.race([stream.ask(), late]);
+      answered.abort(answer);
+      if (answer !== 'no answer') return answer;
+      close();
+      failover.suspect(endpoint);
+      return answer;
+    },
+  };
+}
+
+function openStream(endpoint: Endpoint, id: string): KeepAliveStream {
+  let answer: (result: KeepAlive) => void = () => undefined;
+  let isBroken = false;
+  const broken = (): void => {
+    isBroken = true;
+    answer('no answer');
+  };
+  const opening = endpoint.client.leaseClient.leaseKeepAlive().then((call) => {
+    call.on('error', broken);
+    call.on('end', broken);
+    call.on('data', ({ TTL }) => answer(TTL === '0' ? 'ended' : 'kept'));
+    return call;
+  });
+  return {
+    endpoint,
+    ask: () =>
+      new Promise((resolve) => {
+        answer = resolve;
+        if (isBroken) resolve('no answer');
+        else opening.then((call) => call.write({ ID: id })).catch(broken);
+      }),
+    close: () => void opening.then((call) => call.cancel()).catch(() => undefined),
+  };
 }

@@ -1,14 +1,15 @@
 /**
  * Implements the `Store` port on etcd. connect.ts opens one endpoint, and failover.ts chooses among them.
- * txn.ts, lease.ts and watch.ts implement transactions, leases and watches.
+ * reads.ts, txn.ts, lease.ts and watch.ts implement reads, transactions, leases and watches.
  */
-import type { IKeyValue, IRangeRequest, IRangeResponse } from 'etcd3';
+import type { IKeyValue, IRangeRequest } from 'etcd3';
 import type { Clock } from '../../ports/clock.ts';
-import type { Changes, KeyValue, Op, Store, Watch } from '../../ports/store.ts';
+import type { ChangedKey, Changes, KeyValue, Op, Store, Watch } from '../../ports/store.ts';
 import { callDeadline, connectEndpoint, type EtcdTls } from './connect.ts';
 import { createEtcdFailover } from './failover.ts';
 import { grantLease, leaseToDecimal, leaseToHex } from './lease.ts';
 import { endOfPrefix } from './range.ts';
+import { createReads } from './reads.ts';
 import { runTxn } from './txn.ts';
 import { watchPrefix } from './watch.ts';
 
@@ -41,50 +42,32 @@ export function createEtcdStore(options: EtcdStoreOptions): Store {
   const failover = createEtcdFailover(endpoints, clock, requestTimeoutMs);
   const watches = new Set<Watch>();
 
-  const get = async (key: string): Promise<KeyValue | null> => {
-    const answer = await failover.request('read', (endpoint, timeoutMs) =>
-      endpoint.client.kv.range({ key: Buffer.from(key) }, callDeadline(timeoutMs)),
-    );
-    const kv = answer.kvs[0];
-    return kv ? toKeyValue(kv) : null;
+  const read = createReads(failover);
+  const keysIn = async (range: IRangeRequest): Promise<KeyValue[]> =>
+    (await read([range])).answers.flatMap(({ kvs }) => kvs.map(toKeyValue));
+  const get = async (key: string): Promise<KeyValue | null> => (await keysIn({ key: Buffer.from(key) }))[0] ?? null;
+
+  const changesOf: Store['changesOf'] = async (asked) => {
+    const { answers, revision } = await read(asked.map(({ prefix, since }) => rangeSince(prefix, since)));
+    return answers.map(({ kvs, count }) => ({ changed: kvs.map(toKeyValue), count: Number(count), revision }));
   };
 
   const store: Store = {
     get,
 
-    async list(prefix, { limit = 0, descending = false, keysOnly = false, after } = {}) {
-      const first = after !== undefined && !descending ? `${after}\0` : prefix;
-      const end = after !== undefined && descending ? Buffer.from(after) : endOfPrefix(prefix);
-      const answer = await failover.request('read', (endpoint, timeoutMs) =>
-        endpoint.client.kv.range(
-          {
-            key: Buffer.from(first),
-            range_end: end,
-            limit,
-            keys_only: keysOnly,
-            sort_target: 'Key',
-            sort_order: descending ? 'Descend' : 'Ascend',
-          },
-          callDeadline(timeoutMs),
-        ),
-      );
-      return answer.kvs.map(toKeyValue);
+    list(prefix, { limit = 0, descending = false, keysOnly = false, after } = {}) {
+      return keysIn({
+        key: Buffer.from(after !== undefined && !descending ? `${after}\0` : prefix),
+        range_end: after !== undefined && descending ? Buffer.from(after) : endOfPrefix(prefix),
+        limit,
+        keys_only: keysOnly,
+        sort_target: 'Key',
+        sort_order: descending ? 'Descend' : 'Ascend',
+      });
     },
 
-    async changes(prefix, since) {
-      const answer = await failover.request('read', (endpoint, timeoutMs) =>
-        endpoint.client.kv.range(rangeSince(prefix, since), callDeadline(timeoutMs)),
-      );
-      return toChanges(answer, answer.header.revision);
-    },
-
-    async changesOf(asked) {
-      const success = asked.map(({ prefix, since }) => ({ request_range: rangeSince(prefix, since) }));
-      const { responses, header } = await failover.request('read', (endpoint, timeoutMs) =>
-        endpoint.client.kv.txn({ compare: [], success, failure: [] }, callDeadline(timeoutMs)),
-      );
-      return responses.map(({ response_range: answer }) => toChanges(answer, header.revision));
-    },
+    changes: async (prefix, since) => (await changesOf([{ prefix, since }]))[0] as Changes,
+    changesOf,
 
     async put(key, value, leaseId = '') {
       const request = { key: Buffer.from(key), value: Buffer.from(value), lease: leaseToDecimal(leaseId) };
@@ -124,12 +107,6 @@ const rangeSince = (prefix: string, since: number): IRangeRequest => ({
   sort_order: 'Ascend',
 });
 
-const toChanges = ({ kvs, count }: Pick<IRangeResponse, 'kvs' | 'count'>, revision: string): Changes => ({
-  changed: kvs.map(toKeyValue),
-  count: Number(count),
-  revision: Number(revision),
-});
-
 function toKeyValue(kv: IKeyValue): KeyValue {
   return {
     key: kv.key.toString(),
@@ -144,7 +121,7 @@ function toKeyValue(kv: IKeyValue): KeyValue {
  */
 export function withPrefix(store: Store, prefix: string): Store {
   if (prefix === '') return store;
-  const inner = (kv: KeyValue): KeyValue => ({ ...kv, key: kv.key.slice(prefix.length) });
+  const inner = <T extends ChangedKey>(kv: T): T => ({ ...kv, key: kv.key.slice(prefix.length) });
   const within = (changes: Changes): Changes => ({ ...changes, changed: changes.changed.map(inner) });
   const outer = (op: Op): Op => {
     if ('put' in op) return { ...op, put: prefix + op.put };
@@ -173,7 +150,7 @@ export function withPrefix(store: Store, prefix: string): Store {
         compares.map((one) => ({ ...one, key: prefix + one.key })),
         then.map(outer),
       ),
-    watch: (below, onChange) => store.watch(prefix + below, onChange),
+    watch: (below, onChange) => store.watch(prefix + below, (changed) => onChange(changed?.map(inner))),
     grantLease: store.grantLease,
     close: store.close,
   };

@@ -1,7 +1,7 @@
 /** A watch that reconnects whenever it ends. etcd3's own watch can die silently (its issues #31, #72, #110). */
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { Watch } from '../../ports/store.ts';
+import type { ChangedKey, Watch } from '../../ports/store.ts';
 import type { Endpoint } from './connect.ts';
 import type { EtcdFailover } from './failover.ts';
 import { endOfPrefix } from './range.ts';
@@ -14,7 +14,7 @@ export async function watchPrefix(
   failover: EtcdFailover,
   clock: Clock,
   prefix: string,
-  onChange: () => void,
+  onChange: (changed?: ChangedKey[]) => void,
   startTimeoutMs: number,
 ): Promise<Watch> {
   const stop = new AbortController();
@@ -57,7 +57,7 @@ export async function watchPrefix(
 
 interface WatchEvents {
   onCreated(): void;
-  onEvents(): void;
+  onEvents(changed: ChangedKey[]): void;
 }
 
 /** Resolves when the stream has ended, for whatever reason. */
@@ -78,7 +78,12 @@ async function oneWatch(endpoint: Endpoint, prefix: string, stop: AbortSignal, e
       stream.on('end', finish);
       stream.on('data', (answer) => {
         if (answer.created) events.onCreated();
-        if (answer.events.length > 0) events.onEvents();
+        const changed = answer.events.map(({ kv }) => ({
+          key: kv.key.toString(),
+          value: kv.value.toString(),
+          modRevision: Number(kv.mod_revision),
+        }));
+        if (changed.length > 0) events.onEvents(changed);
         if (answer.canceled) {
           stream.cancel();
           finish();

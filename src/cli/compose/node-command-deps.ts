@@ -16,7 +16,7 @@ export interface HostTools {
 
 export async function loadNodeCommandDeps(
   configFile: string,
-  { clock, interrupts }: Pick<Context, 'clock' | 'interrupts'>,
+  { clock, interrupts, cancelled }: Pick<Context, 'clock' | 'interrupts' | 'cancelled'>,
 ): Promise<HostTools> {
   const config = loadNodeConfig(configFile);
   const { base, own, nodeId } = config;
@@ -50,7 +50,7 @@ export async function loadNodeCommandDeps(
       import('../../host/managers/systemd/host-paths.ts'),
       import('../../host/managers/systemd/systemctl.ts'),
     ]);
-    const host = createHostNodeCommands({ ...deps, own, run: hostPaths().run });
+    const host = createHostNodeCommands({ ...deps, own, run: hostPaths().run, cancelled });
     return { config, deps, host, probeServiceManager: () => probeSystemd() };
   }
   const probeServiceManager = async (): Promise<string> => {

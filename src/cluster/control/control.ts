@@ -249,14 +249,17 @@ export async function* watchUpdate(
     while (!signal.aborted) {
       hint = new AbortController();
       // A watch is only a hint, so the events are read from the store.
-      for (const event of await journal.events(id, last)) {
+      const events = await journal.events(id, last);
+      for (const event of events) {
         yield event;
         last = event.number;
         if (event.kind === 'ended') return;
       }
       // The final event may have been pruned or seen earlier. The record shows whether more will come.
-      const record = await journal.get(id);
-      if (record === null || (isEnded(record) && last >= record.lastEvent)) return;
+      if (events.length === 0) {
+        const record = await journal.get(id);
+        if (record === null || (isEnded(record) && last >= record.lastEvent)) return;
+      }
       await clock.sleep(rereadMs, hint.signal);
     }
   } finally {

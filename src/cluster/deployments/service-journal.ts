@@ -58,7 +58,7 @@ export function serviceStore(store: Store, name: string): Store {
       const mapped = mapKeys(compares, ops, real);
       return store.txn(mapped.compares, mapped.ops);
     },
-    watch: (prefix, onChange) => store.watch(real(prefix), onChange),
+    watch: (prefix, onChange) => store.watch(real(prefix), () => onChange()),
     grantLease: (ttlSeconds, kept) => store.grantLease(ttlSeconds, kept),
     close: () => store.close(),
   };

@@ -32,6 +32,17 @@ const failure = (nodeId: string): Failure => ({
 });
 
 describe('the journal', () => {
+  it("tells the leader's own write from an operator's request, also one that arrives on this node", async () => {
+    const { journal, store } = journalOn();
+    const { id } = await journal.create(aRecord(), 'an update');
+    const same = (record: UpdateRecord): Change => ({ record, events: [], quarantine: null });
+    const isOwn = async () => journal.wrote((await store.get(keys.update))?.modRevision ?? 0);
+    await journal.change(id, 1, same);
+    expect(await isOwn()).toBe(true);
+    await journal.request(id, same);
+    expect(await isOwn()).toBe(false);
+  });
+
   it('creates an update even if old updates cannot be pruned', async () => {
     const { journal, fault, warned } = journalOn();
     Object.assign(fault, { of: keys.updates, answer: new ClusterError('unavailable', 'the store does not answer') });

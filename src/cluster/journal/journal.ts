@@ -65,6 +65,8 @@ export interface Journal extends Quarantine {
    * is not running.
    */
   request(id: string, change: (record: UpdateRecord) => Change): Promise<UpdateRecord>;
+  /** Whether the record's write at this revision was the last `change` of this journal. */
+  wrote(modRevision: number): boolean;
   get(id: string): Promise<UpdateRecord | null>;
   list(limit: number): Promise<UpdateSummary[]>;
   events(id: string, after: number): Promise<UpdateEvent[]>;
@@ -100,6 +102,7 @@ export function createJournal(
   const fence = createFence(store, selfNodeId);
   const running = createRunningRecord(deps);
   const enqueue = createWriteQueue(deps, running, fence);
+  let lastWritten: UpdateRecord | null = null;
 
   return {
     current: async () => (await running.read())?.record ?? null,
@@ -140,7 +143,15 @@ export function createJournal(
       throw updateRunningError(other);
     },
 
-    change: (id, epoch, change) => enqueue({ id, epoch, change }),
+    change: async (id, epoch, change) => {
+      lastWritten = await enqueue({ id, epoch, change });
+      return lastWritten;
+    },
+
+    wrote: (modRevision) => {
+      const known = running.known();
+      return known?.modRevision === modRevision && known.record === lastWritten;
+    },
 
     request: async (id, change) => {
       for (;;) {

@@ -97,7 +97,7 @@ export function createLeadership(options: LeadershipOptions): LeadershipHandle {
         logger.debug({ nodeId, error: asClusterError(thrown).message }, 'cannot read the leader key, will retry');
       }
       state.notifyListeners();
-      await withSignals([wake.signal, stopping.signal], (signal) => clock.sleep(pollMs, signal));
+      await withSignals([wake.signal, stopping.signal], (signal) => clock.sleep(pollMs, signal, 'poll'));
     }
     await watch?.close();
   };

@@ -32,7 +32,7 @@ export async function supersedeOlderLeader(deps: SupersedeDeps, signal: AbortSig
   /** The leader and epoch that passed the check. A leader cannot change its release within one epoch. */
   let settled = '';
   while (!signal.aborted) {
-    await clock.sleep(2 * heartbeatMs, signal);
+    await clock.sleep(2 * heartbeatMs, signal, 'poll');
     const { leader: leaderId, epoch } = leadership.view();
     if (signal.aborted || leaderId === null || settled === `${leaderId} ${epoch}`) continue;
     try {

@@ -58,7 +58,7 @@ export async function runNotifications(deps: NotificationsDeps, signal: AbortSig
         logger.warn({ seen: asClusterError(thrown).message }, `notifications failed, retrying in ${everyMs / 1_000}s`);
       failed = true;
     }
-    await clock.sleep(everyMs, signal);
+    await clock.sleep(everyMs, signal, 'poll');
   }
 }
 

@@ -47,7 +47,7 @@ export async function watchDamaged(deps: DamagedWatchDeps, signal: AbortSignal):
     } catch (thrown) {
       logger.debug({ error: asClusterError(thrown).message }, 'cannot check for damaged releases, will retry');
     }
-    await clock.sleep(2 * heartbeatMs, signal);
+    await clock.sleep(2 * heartbeatMs, signal, 'poll');
   }
 }
 

@@ -58,7 +58,7 @@ export async function finishVoterChanges(deps: FinishDeps, signal: AbortSignal):
     } catch (thrown) {
       logger.debug({ error: asClusterError(thrown).message }, 'cannot finish a voter change, will retry');
     }
-    await clock.sleep(pollMs, signal);
+    await clock.sleep(pollMs, signal, 'poll');
   }
 }
 

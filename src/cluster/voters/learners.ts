@@ -52,7 +52,7 @@ export async function watchLearners(deps: LearnerWatchDeps, signal: AbortSignal)
     } catch (thrown) {
       logger.debug({ error: asClusterError(thrown).message }, 'cannot check learners, will retry');
     }
-    await clock.sleep(seen === null ? idleMs : pollMs, signal);
+    await clock.sleep(seen === null ? idleMs : pollMs, signal, 'poll');
   }
 }
 

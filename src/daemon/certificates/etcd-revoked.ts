@@ -103,7 +103,7 @@ export async function recordOwnSerials(own: OwnSerials, signal: AbortSignal): Pr
         "cannot record this node's etcd certificates, retrying",
       );
     }
-    await own.clock.sleep(pollMs, signal);
+    await own.clock.sleep(pollMs, signal, 'poll');
   }
 }
 

@@ -130,7 +130,7 @@ export function createWorkerCaRotation(deps: FollowRotationDeps) {
         } catch (thrown) {
           logger.info({ error: asClusterError(thrown).message }, 'CA rotation step not completed, retrying');
         }
-        if (!signal.aborted) await clock.sleep(pollMs, wake.signal);
+        if (!signal.aborted) await clock.sleep(pollMs, wake.signal, 'poll');
       }
     },
   };

@@ -2,6 +2,7 @@
  * Assembles the agent of every node: its tasks, hooks and release verification, and the AgentService through which the
  * cluster checks its health, drains it, runs tasks and transfers releases.
  */
+import { cachedFor } from '../../base/cached.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { createAgentService } from '../../grpc/agent-service.ts';
 import { lastChanges } from '../../host/audit/files.ts';
@@ -14,7 +15,7 @@ import { callRootHelper } from '../../host/managers/systemd/helper-client.ts';
 import { hostPaths, sandboxOf } from '../../host/managers/systemd/host-paths.ts';
 import { probeSystemd } from '../../host/managers/systemd/systemctl.ts';
 import { runSandboxed } from '../../host/sandbox/client.ts';
-import { createTaskRegistry, type TaskRegistry } from '../../host/tasks/registry.ts';
+import { createTaskRegistry, type RunInDaemon, type TaskRegistry } from '../../host/tasks/registry.ts';
 import { calledByDaemon } from '../../host/tasks/request.ts';
 import { recoveredGeneration } from '../../members/generation.ts';
 import type { LiveWait, NextEtcd } from '../../ports/agent.ts';
@@ -48,6 +49,9 @@ export interface AgentParts {
   nextEtcd?: () => Promise<NextEtcd | undefined>;
 }
 
+/** The maximum age of the applied index that a node gets with a health check, in ms. */
+const appliedIndexMs = 5_000;
+
 type AgentService = ReturnType<typeof createAgentService>;
 
 export function composeAgent(
@@ -63,11 +67,12 @@ export function composeAgent(
     supervised: process.env.CLAUDECLUSTER_SUPERVISOR_PID !== undefined,
     serviceManagerAnswers: () => (isInstalled(config) ? probeSystemd() : createSupervisorClient(base, 1_000).status()),
   });
+  const recentIndex = cachedFor(clock, appliedIndexMs, appliedIndex);
   return createAgentService({
     base,
     tasks,
     logger,
-    health: () =>
+    health: (forNode) =>
       healthReport({
         nodeId,
         service,
@@ -77,7 +82,8 @@ export function composeAgent(
         heartbeatMs,
         clock,
         facts: self.facts,
-        appliedIndex,
+        // Leaders ask the members themselves how far they are.
+        appliedIndex: forNode ? recentIndex : appliedIndex,
         staged: () => releaseHashes(base),
         installed: () => readInstalled(base),
         epoch: () => readEpoch(own),
@@ -113,7 +119,7 @@ export interface LocalWork {
   verifier: ReleaseVerifier;
 }
 
-export function composeLocalWork(context: NodeContext): LocalWork {
+export function composeLocalWork(context: NodeContext, runInDaemon: RunInDaemon): LocalWork {
   const { config, bundle, clock, logger, ending } = context;
   const { nodeId, own: base, file, hooks } = config;
   return {
@@ -121,6 +127,7 @@ export function composeLocalWork(context: NodeContext): LocalWork {
       nodeId,
       base,
       onlyNodeCommands: !(config.exec ?? !isInstalled(config)),
+      runInDaemon,
       ownArgv: [process.execPath, bundle],
       env: { CLAUDECLUSTER_CONFIG: file, [calledByDaemon]: 'yes' },
       ...(isInstalled(config)

@@ -4,6 +4,7 @@ import { realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { systemClock } from '../../adapters/system-clock.ts';
 import { type NodePaths, nodePaths } from '../../base/paths.ts';
+import { loadProto, type Proto } from '../../grpc/proto.ts';
 import { createRevoked, type Revoked } from '../../grpc/revoked.ts';
 import { loadPems, loadTls, type Tls } from '../../grpc/tls.ts';
 import { type Audit, createAudit } from '../../host/audit/audit.ts';
@@ -25,6 +26,7 @@ export interface NodeContext {
   boot: BootstrapPaths;
   /** The node's credentials for other nodes. */
   tls: Tls;
+  proto: Proto;
   /** The running bundle, with symlinks resolved. Node commands run it too. */
   bundle: string;
   version: VersionInfo;
@@ -71,6 +73,7 @@ export async function nodeContext(config: NodeConfig, bundle: string, logger: Lo
     paths,
     boot: bootstrapPaths(paths.data),
     tls: loadTls(config.tls),
+    proto: loadProto(),
     bundle: real,
     version,
     release: releaseRef(version),

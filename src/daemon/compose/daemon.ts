@@ -6,6 +6,7 @@ import { nodePaths } from '../../base/paths.ts';
 import { stderrDestination } from '../../base/stderr.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { dropRequests } from '../../host/managers/systemd/helper-client.ts';
+import type { RunInDaemon } from '../../host/tasks/registry.ts';
 import { acquireDaemonLock, daemonLock, watchBase } from '../base-directory.ts';
 import { isInstalled, type NodeConfig } from '../config.ts';
 import { createLog, isJournal, withPriorities } from '../log.ts';
@@ -20,10 +21,11 @@ export interface DaemonRequest {
   config: NodeConfig;
   /** Path of the bundle that runs: <base>/dist/index.js. */
   bundle: string;
+  runInDaemon: RunInDaemon;
 }
 
 /** Runs the node until SIGTERM or SIGINT and returns the exit code. Throws ClusterError if it cannot start. */
-export async function runDaemon({ config, bundle }: DaemonRequest): Promise<number> {
+export async function runDaemon({ config, bundle, runInDaemon }: DaemonRequest): Promise<number> {
   const paths = nodePaths(config.own);
   for (const dir of [paths.data, paths.run, paths.log, paths.releases]) makeDir(dir, 0o777);
   const stderr = stderrDestination();
@@ -44,7 +46,7 @@ export async function runDaemon({ config, bundle }: DaemonRequest): Promise<numb
   if (exitsWithoutEtcd(config.base)) await etcdUsable();
   // The check runs while the node is assembled. The start of the member reports its failure.
   else etcdUsable().catch(() => undefined);
-  const node = await composeNode({ config, bundle, logger, etcdUsable, restart: () => stop.abort() });
+  const node = await composeNode({ config, bundle, runInDaemon, logger, etcdUsable, restart: () => stop.abort() });
   logger.info({ incarnation: node.incarnation, release: node.release }, 'started');
   let gone: string | null = null;
   const base = config.own;

@@ -10,6 +10,7 @@
 import { systemClock } from '../../adapters/system-clock.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { canIssue } from '../../grpc/trust.ts';
+import type { RunInDaemon } from '../../host/tasks/registry.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ReleaseRef } from '../../ports/releases.ts';
 import { writeEtcdRevoked } from '../certificates/etcd-revoked.ts';
@@ -31,16 +32,23 @@ export interface NodeRequest extends VoterHost {
   config: NodeConfig;
   /** Path of the running bundle. */
   bundle: string;
+  runInDaemon: RunInDaemon;
   logger: Logger;
 }
 
 /** Starts nothing and opens no connection. Throws as `nodeContext` and `storeContext` do. */
-export async function composeNode({ config, bundle, logger, ...host }: NodeRequest): Promise<ComposedNode> {
+export async function composeNode({
+  config,
+  bundle,
+  runInDaemon,
+  logger,
+  ...host
+}: NodeRequest): Promise<ComposedNode> {
   const { data } = nodePaths(config.own);
   await renewAtStart({ config, data, clock: systemClock, logger });
   const context = await nodeContext(config, bundle, logger);
   const { incarnation, release } = context;
-  const work = composeLocalWork(context);
+  const work = composeLocalWork(context, runInDaemon);
   const isWorker = config.role === 'worker';
   // etcd needs the revocation list from its first handshake on.
   if (!isWorker) await writeEtcdRevoked(data, context.revoked.list(), logger);

@@ -50,7 +50,7 @@ const rescanMs = 2_000;
 const servicesContract = 2;
 
 export function composeServices(
-  { config, bundle, clock, logger, tls }: NodeContext,
+  { config, bundle, clock, logger, tls, proto }: NodeContext,
   { questions, draining, touch, exists }: LocalServicesDeps,
 ): LocalServices {
   const { nodeId, base, own, keepReleases, diskReserveBytes: reserveBytes, pushBytesMax } = config;
@@ -66,7 +66,7 @@ export function composeServices(
     transfer: transferOf(config),
     reserveBytes,
     pushBytesMax,
-    transfersWith: (service, from) => transfersWith(from, tls, { service }),
+    transfersWith: (service, from) => transfersWith(from, tls, { service, proto }),
   });
   const { storeEpoch, updateEnded } = questions;
   const cluster = { storeEpoch, updateEnded, draining, touch };

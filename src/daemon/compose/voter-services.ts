@@ -101,6 +101,7 @@ export function composeVoterServices(
       return createGrpcServer({
         listen,
         tls,
+        proto: context.proto,
         agent,
         control,
         services: deployments.control,

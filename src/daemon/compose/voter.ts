@@ -56,7 +56,7 @@ export function composeVoter(
   const member = composeMember(context);
   const instances = () => servicesField(local.summaries(), maxReportBytes);
   const presence = composePresence(context, { stores, member, verifier, instances, draining: tasks.draining });
-  const clientPool = new GrpcClientPool({ tls });
+  const clientPool = new GrpcClientPool({ tls, proto: context.proto });
   const { control: ownControl, ...cluster } = composeCluster(context, { stores, presence, clientPool });
   const exclusion = readExclusion(context.boot.data);
   const redirect = exclusion === null ? null : excludedVoterControl(nodeId, exclusion);

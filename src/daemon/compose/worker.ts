@@ -5,7 +5,6 @@ import { createJournal } from '../../cluster/journal/journal.ts';
 import { createRaftObserver } from '../../cluster/raft.ts';
 import { repairOwnEpoch } from '../../cluster/self-maintenance.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { loadProto } from '../../grpc/proto.ts';
 import { createGrpcServer } from '../../grpc/server.ts';
 import { connectVoter } from '../../grpc/voter-client.ts';
 import { createVoterList } from '../../members/ask-voters.ts';
@@ -114,6 +113,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
         });
       };
       return createGrpcServer({
+        proto: context.proto,
         listen: config.listen,
         tls,
         agent,
@@ -145,9 +145,8 @@ function composeLink(
   voterList: ReturnType<typeof createVoterList>,
   onConnected: () => void,
 ): Link {
-  const { config, clock, logger, tls } = context;
+  const { config, clock, logger, tls, proto } = context;
   const { leaseMs } = config;
-  const proto = loadProto();
   // Detect an unresponsive voter within half a lease, so that another voter takes over before the worker's record
   // expires.
   const settings = { keepaliveMs: leaseMs / 4, connectTimeoutMs: 1_000 };

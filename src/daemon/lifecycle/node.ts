@@ -83,7 +83,7 @@ export async function monitorOwnHealth(
       lastError = message;
     }
     const isCalm = seen.healthy === true && seen.trial === null;
-    if (ready.aborted) await clock.sleep(isCalm ? calmMs : selfCheckMs, signal);
+    if (ready.aborted) await clock.sleep(isCalm ? calmMs : selfCheckMs, signal, 'poll');
     else await withSignals([signal, ready], (wake) => clock.sleep(selfCheckMs, wake));
   }
 }

@@ -13,7 +13,7 @@ import { holdersOf } from '../../members/news.ts';
 import { registerMember } from '../../members/registration.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { Store, Watch } from '../../ports/store.ts';
+import type { ChangedKey, Store, Watch } from '../../ports/store.ts';
 import type { NodeConfig } from '../config.ts';
 import { rememberHolders, rememberOtherVoters } from './known-nodes.ts';
 import type { RoleLifecycle, VoterParts } from './parts.ts';
@@ -80,9 +80,10 @@ function startJobs(parts: VoterParts, onUpdate: () => void): RunningJobs {
   leadership.start();
   parts.state.notReady = '';
   // React to operator requests and heartbeats at once. Polling covers the changes that no watch reports.
-  const hints = followKeys(parts, [keys.update, keys.nodes], (prefix) => {
-    if (prefix !== keys.update) return updater.hear();
-    updater.wake();
+  const hints = followKeys(parts, [keys.update, keys.nodes], (prefix, changed) => {
+    if (prefix !== keys.update) return updater.hear(changed?.map(({ key }) => key.slice(prefix.length)));
+    // The leader's own writes tell it nothing new.
+    if (changed?.every(({ modRevision }) => journal.wrote(modRevision)) !== true) updater.wake();
     onUpdate();
     workerNews.hint();
   });
@@ -228,14 +229,18 @@ export interface Hints {
  * Calls `onHint` when a key below a prefix may have changed. Watches are only hints: a failed one is retried, and never
  * stops or blocks the node.
  */
-export function followKeys(deps: HintDeps, prefixes: readonly string[], onHint: (prefix: string) => void): Hints {
+export function followKeys(
+  deps: HintDeps,
+  prefixes: readonly string[],
+  onHint: (prefix: string, changed?: ChangedKey[]) => void,
+): Hints {
   const stopping = new AbortController();
   const watches: Watch[] = [];
-  const hint = (prefix: string): void => {
-    if (!stopping.signal.aborted) onHint(prefix);
+  const hint = (prefix: string, changed?: ChangedKey[]): void => {
+    if (!stopping.signal.aborted) onHint(prefix, changed);
   };
   const trying = prefixes.map(async (prefix) => {
-    const watch = await watchWithRetry(deps, prefix, () => hint(prefix), stopping.signal);
+    const watch = await watchWithRetry(deps, prefix, (changed) => hint(prefix, changed), stopping.signal);
     if (watch === null) return;
     watches.push(watch);
     if (stopping.signal.aborted) await watch.close(); // It came too late for `end`.
@@ -252,7 +257,7 @@ export function followKeys(deps: HintDeps, prefixes: readonly string[], onHint: 
 async function watchWithRetry(
   { store, clock, logger }: HintDeps,
   prefix: string,
-  hint: () => void,
+  hint: (changed?: ChangedKey[]) => void,
   stopping: AbortSignal,
 ): Promise<Watch | null> {
   for (let failed = false; !stopping.aborted; failed = true) {

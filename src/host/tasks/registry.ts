@@ -18,12 +18,17 @@ export interface TaskRegistry {
   endAll(options?: { nodeCommands?: boolean }): Promise<string[]>;
 }
 
+/** Runs a node command inside the daemon, or returns null if it needs a process of its own. */
+export type RunInDaemon = (request: TaskRequest, io: TaskIo) => Promise<TaskStatus> | null;
+
 export interface RegistryDeps extends TaskDeps {
   nodeId: string;
   /** Allows only node commands. Default: false. */
   onlyNodeCommands?: boolean;
   /** The maximum number of concurrent tasks. Node commands have a separate limit of the same size. Default: 32. */
   maxTasks?: number;
+  /** Default: every node command gets a process. */
+  runInDaemon?: RunInDaemon;
   /** Runs tasks other than node commands without this process's privileges. Default: they run as child processes. */
   sandbox?: (request: TaskRequest, io: TaskIo) => Promise<TaskStatus>;
 }
@@ -35,6 +40,8 @@ export function createTaskRegistry(deps: RegistryDeps): TaskRegistry {
   const tasks = new Map<AbortController, { nodeCommand: boolean; program: string; done: Promise<unknown> }>();
   let draining = false;
   const { sandbox = (request, io) => runTask(deps, request, io) } = deps;
+  const runNodeCommand = (request: TaskRequest, io: TaskIo): Promise<TaskStatus> =>
+    deps.runInDaemon?.(request, io) ?? runTask(deps, request, io);
   const running = (): number => [...tasks.values()].filter((task) => !task.nodeCommand).length;
 
   const run = async (request: TaskRequest, io: TaskIo): Promise<TaskStatus> => {
@@ -65,7 +72,7 @@ export function createTaskRegistry(deps: RegistryDeps): TaskRegistry {
     if (nodeCommand && deps.sandbox !== undefined) requirePlainNodeCommand(request);
     const controller = new AbortController();
     const done = withSignals([io.signal, controller.signal], (signal) =>
-      nodeCommand ? runTask(deps, request, { ...io, signal }) : sandbox(request, { ...io, signal }),
+      (nodeCommand ? runNodeCommand : sandbox)(request, { ...io, signal }),
     );
     tasks.set(controller, { nodeCommand, program: request.argv[0] ?? '', done: done.catch(() => {}) });
     try {

@@ -84,16 +84,21 @@ const updateOptions: Readonly<Record<string, boolean>> = {
   '--why': true,
 };
 
-/**
- * A node's certificate permits only the node commands of an update, as all releases since 0.1.0 send them (P9).
- * Operators use their own certificates for other commands. Throws ClusterError 'denied' for any other task.
- */
-export function requireUpdateCommand({ argv, cwd = '', env = {}, stdin }: TaskRequest): void {
+/** Whether this is a node command of an update, as all releases since 0.1.0 send them. */
+export function isUpdateCommand({ argv, cwd = '', env = {}, stdin }: TaskRequest): boolean {
   const [, , command = '', ...args] = argv;
   const isPlain = cwd === '' && Object.keys(env).length === 0 && (stdin?.length ?? 0) === 0;
-  if (isNodeCommand(argv) && updateCommands.includes(command) && isPlain && areOptions(args)) return;
+  return isNodeCommand(argv) && updateCommands.includes(command) && isPlain && areOptions(args);
+}
+
+/**
+ * A node's certificate permits only the node commands of an update (P9).
+ * Operators use their own certificates for other commands. Throws ClusterError 'denied' for any other task.
+ */
+export function requireUpdateCommand(request: TaskRequest): void {
+  if (isUpdateCommand(request)) return;
   throw new ClusterError('denied', 'a node is not allowed to run this command on another node', {
-    seen: JSON.stringify(argv.join(' ').slice(0, 200)),
+    seen: JSON.stringify(request.argv.join(' ').slice(0, 200)),
     wanted: `claudecluster node ${updateCommands.join('|')}, with the options that an update uses`,
     next: 'use an operator certificate',
   });

@@ -6,6 +6,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { statSync } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { nodeCommandNice, setNice } from '../../base/priority.ts';
+import { whenAborted, withSignals } from '../../base/signals.ts';
 import { checkTaskRequest, defaultTaskTimeoutMs, isNodeCommand, type TaskRequest } from './request.ts';
 
 export interface TaskStatus {
@@ -138,6 +139,28 @@ export async function runTask(deps: TaskDeps, request: TaskRequest, io: TaskIo):
     child.stdout?.destroy();
     child.stderr?.destroy();
     child.stdin?.destroy();
+  }
+}
+
+/**
+ * Like `runTask`, for a command that runs in this process and returns its exit code. A command that is stopped gets an
+ * aborted signal. This function then returns at once, so that a command that hangs cannot hold up a shutdown.
+ */
+export async function runInProcess(
+  request: TaskRequest,
+  io: TaskIo,
+  command: (signal: AbortSignal) => Promise<number>,
+): Promise<TaskStatus> {
+  checkTaskRequest(request);
+  const timeUp = new AbortController();
+  const timer = setTimeout(() => timeUp.abort(), request.timeoutMs || defaultTaskTimeoutMs);
+  try {
+    const exitCode = await withSignals([io.signal, timeUp.signal], async (signal) =>
+      signal.aborted ? null : Promise.race([whenAborted(signal).then(() => null), command(signal)]),
+    );
+    return { exitCode, signal: exitCode === null ? 'SIGTERM' : null, timedOut: timeUp.signal.aborted, spawnError: '' };
+  } finally {
+    clearTimeout(timer);
   }
 }
 

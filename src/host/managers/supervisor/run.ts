@@ -59,6 +59,8 @@ async function begin(state: SupervisorState): Promise<Daemon | null> {
       ...process.env,
       CLAUDECLUSTER_SUPERVISOR_PID: String(process.pid),
       CLAUDECLUSTER_BASE: base,
+      // By default each thread gets a memory arena of its own, and keeps what it once needed.
+      MALLOC_ARENA_MAX: '1',
       ...damageEnv(result),
     },
     clock,

@@ -125,3 +125,17 @@ it('a starting daemon removes old root helper requests and keeps recent ones', (
   expect(waiting()).toEqual(['fresh']);
   dropRequests(join(own, 'none'));
 });
+
+it('a command in the daemon withdraws its request when it is cancelled, and writes none afterwards', async () => {
+  const caller = new AbortController();
+  const seen: number[] = [];
+  const clock = fastClock(() => {
+    seen.push(waiting().length);
+    caller.abort();
+    seen.push(waiting().length);
+  });
+  const ask = () => callRootHelper({ own, run, clock, cancelled: caller.signal }, settle);
+  await expect(ask()).rejects.toMatchObject({ code: 'unavailable' });
+  await expect(ask()).rejects.toMatchObject({ code: 'unavailable' });
+  expect([seen, waiting()]).toEqual([[1, 0], []]);
+});

@@ -14,6 +14,8 @@ export interface RootHelperClientDeps {
   own: string;
   run: string;
   clock: Clock;
+  /** Withdraws the request, or keeps it from being written. Default: only the end of the process does. */
+  cancelled?: AbortSignal | undefined;
 }
 
 /** The time limit once the helper has started a request, in ms. It may have to hash a release on a slow disk. */
@@ -57,13 +59,14 @@ export interface RootQueue {
 
 /** Like `callRootHelper`, for any of root's request queues. */
 export async function callQueue<T extends object>(
-  { run, clock }: Pick<RootHelperClientDeps, 'run' | 'clock'>,
+  { run, clock, cancelled }: Omit<RootHelperClientDeps, 'own'>,
   queue: RootQueue,
   request: object,
 ): Promise<T> {
   const { dir, unit, workMs } = queue;
   const id = clock.randomId(8);
   const path = join(dir, id);
+  if (cancelled?.aborted) throw cancelledError();
   try {
     writeJsonAtomic(path, request);
   } catch (cause) {
@@ -76,9 +79,15 @@ export async function callQueue<T extends object>(
     );
   }
   const forget = queue.withdrawOnSignal?.(path);
+  let isWithdrawn = false;
+  const cancel = (): void => {
+    isWithdrawn = withdraw(path);
+  };
+  cancelled?.addEventListener('abort', cancel, { once: true });
   try {
     const answered = async (ms: number): Promise<string | null> => {
       for (const until = clock.nowMs() + ms; ; await clock.sleep(pollMs)) {
+        if (isWithdrawn) throw cancelledError();
         const response = readTextOrNull(join(answersOf(run), id));
         if (response !== null || clock.nowMs() >= until) return response;
       }
@@ -100,9 +109,13 @@ export async function callQueue<T extends object>(
       next: `see journalctl -u ${basename(unit, '.path')}; \`claudecluster node status\` shows which release this host runs`,
     });
   } finally {
+    cancelled?.removeEventListener('abort', cancel);
     forget?.();
   }
 }
+
+const cancelledError = (): ClusterError =>
+  new ClusterError('unavailable', 'the command was cancelled before the root helper started it', { next: 'try again' });
 
 /** Returns true if the request was still pending. The helper then never starts it. */
 function withdraw(path: string): boolean {

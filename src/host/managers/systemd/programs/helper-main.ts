@@ -14,7 +14,7 @@ import { takeCommandLock } from '../../../../base/lock.ts';
 import { nodePaths } from '../../../../base/paths.ts';
 import { removeStale } from '../../../../release/cleanup.ts';
 import { noteCommitted } from '../../../../release/committed.ts';
-import { pruneCompileCaches, saveCompileCache } from '../../../../release/compile-cache.ts';
+import { saveCompileCache } from '../../../../release/compile-cache.ts';
 import { defaultPushBytesMax } from '../../../../release/disk-space.ts';
 import type { Installed } from '../../../../release/install.ts';
 import { prune } from '../../../../release/prune.ts';
@@ -27,7 +27,7 @@ import {
 } from '../../../../release/runtime.ts';
 import { selfTestWithControl } from '../../../../release/self-test.ts';
 import { createAdmit } from '../../../../release/signed/admit.ts';
-import { releaseHashes, releasePath, verifyRelease } from '../../../../release/store.ts';
+import { releasePath, verifyRelease } from '../../../../release/store.ts';
 import { readVersion } from '../../../../release/version.ts';
 import { readInstalled } from '../../../../trial/trial-view.ts';
 import { rehearseRollback } from '../../../commands/rehearse.ts';
@@ -83,7 +83,6 @@ async function serve(): Promise<number> {
     admit: createAdmit({ base, required: releases.require === 'signed', keeps: true }),
     prune: async () => {
       await prune(base, keepReleases);
-      pruneCompileCaches(base, await releaseHashes(base));
       await pruneRuntimes(base, runtimeGraceMs);
       await removeStale(base);
     },

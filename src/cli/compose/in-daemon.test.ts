@@ -1,0 +1,48 @@
+import { expect, it } from 'vitest';
+import type { Context } from '../../front/context.ts';
+import type { TaskRequest } from '../../host/tasks/request.ts';
+import { nodeCommandsInDaemon, type RunCli } from './in-daemon.ts';
+
+function start(request: TaskRequest, runCli: RunCli, isInstalled = false, signal?: AbortSignal) {
+  const out: string[] = [];
+  const keep = (chunk: Uint8Array) => void out.push(Buffer.from(chunk).toString());
+  const run = nodeCommandsInDaemon({} as Context, { file: '/etc/node.yaml', isInstalled, runCli });
+  return { out, done: run(request, { onStdout: keep, onStderr: keep, ...(signal && { signal }) }) };
+}
+
+const node = (...words: string[]): TaskRequest => ({ argv: ['claudecluster', 'node', ...words] });
+const commands = ['stage', 'verify', 'status', 'rehearse', 'activate', 'commit', 'rollback', 'renew'];
+
+it('a command that switches or commits a release runs in the daemon only if the root helper carries it out', () => {
+  const inDaemon = (isInstalled: boolean) =>
+    commands.filter((name) => start(node(name, '--json'), async () => 0, isInstalled).done !== null);
+  expect(inDaemon(false)).toEqual(['stage', 'verify', 'status']);
+  expect(inDaemon(true)).toEqual(['stage', 'verify', 'status', 'activate', 'commit']);
+});
+
+it.each([
+  node('status', '--config', '/tmp/other.yaml'),
+  { ...node('status'), env: { CLAUDECLUSTER_CONFIG: '/tmp/other.yaml' } },
+  { ...node('status'), cwd: '/tmp' },
+])('a command with settings of its own gets a process: %j', (request) => {
+  expect(start(request, async () => 0).done).toBeNull();
+});
+
+it("a command in the daemon uses the node's configuration, and returns its output and exit code", async () => {
+  const { out, done } = start(node('verify', '--json'), async (argv, { stdout, env }) => {
+    await stdout.write(`${argv.join(' ')} ${env.CLAUDECLUSTER_CONFIG}`);
+    return 4;
+  });
+  expect(await done).toEqual({ exitCode: 4, signal: null, timedOut: false, spawnError: '' });
+  expect(out).toEqual(['node verify --json /etc/node.yaml']);
+});
+
+it.each([true, false])('a command that hangs is cancelled, and not awaited (timeout: %s)', async (timedOut) => {
+  const caller = new AbortController();
+  const signals: (AbortSignal | undefined)[] = [];
+  const hang: RunCli = (_, ctx) => new Promise(() => void signals.push(ctx.cancelled, ctx.interrupts()));
+  const { done } = start({ ...node('stage'), timeoutMs: timedOut ? 1 : 0 }, hang, false, caller.signal);
+  if (!timedOut) caller.abort();
+  expect(await done).toMatchObject({ exitCode: null, signal: 'SIGTERM', timedOut });
+  expect(signals.map((one) => one?.aborted)).toEqual([true, true]);
+});

@@ -1,0 +1,60 @@
+/**
+ * Runs the node commands of an update inside the daemon, which saves a start of Node.js for each (ADR 51). They are the
+ * same commands as on the command line, with the task's output and signal in place of the process's.
+ */
+import type { Context, Output } from '../../front/context.ts';
+import type { RunInDaemon } from '../../host/tasks/registry.ts';
+import { calledByDaemon, isUpdateCommand } from '../../host/tasks/request.ts';
+import { type Consume, runInProcess } from '../../host/tasks/run.ts';
+
+/** These leave the running release alone, and can be repeated after an interruption at any point. */
+const harmless = ['stage', 'verify', 'status'];
+/** On an installed host the root helper carries these out, and it outlives the daemon. */
+const forwarded = ['activate', 'commit'];
+
+export type RunCli = (argv: string[], ctx: Context) => Promise<number>;
+
+export interface InDaemonOptions {
+  /** The node's configuration file. */
+  file: string;
+  /** True if the root helper changes the releases. */
+  isInstalled: boolean;
+  runCli: RunCli;
+}
+
+/** `ctx` is the daemon's own. */
+export function nodeCommandsInDaemon(ctx: Context, { file, isInstalled, runCli }: InDaemonOptions): RunInDaemon {
+  const commands = isInstalled ? [...harmless, ...forwarded] : harmless;
+  return (request, io) => {
+    if (!isUpdateCommand(request) || !commands.includes(request.argv[2] ?? '')) return null;
+    return runInProcess(request, io, (signal) => {
+      return runCli(request.argv.slice(1), {
+        ...ctx,
+        stdout: outputTo(io.onStdout, signal),
+        stderr: outputTo(io.onStderr, signal),
+        env: { CLAUDECLUSTER_CONFIG: file, [calledByDaemon]: 'yes' },
+        canAsk: false,
+        cancelled: signal,
+        interrupts: () => signal,
+        yieldToServices: () => undefined,
+      });
+    });
+  };
+}
+
+function outputTo(consume: Consume, cancelled: AbortSignal): Output {
+  return {
+    isTty: false,
+    columns: () => 80,
+    rows: () => 24,
+    failure: () => null,
+    async write(chunk) {
+      if (chunk.length === 0 || cancelled.aborted) return;
+      try {
+        await consume(Buffer.from(chunk));
+      } catch {
+        // The caller has disconnected, which cancels the command too.
+      }
+    },
+  };
+}
