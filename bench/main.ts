@@ -1,5 +1,5 @@
 /** The command line of `npm run bench`. A missed target is reported but does not fail the command. */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { untilInterrupted } from '../scripts/lib/interrupts.ts';
@@ -18,7 +18,7 @@ import { leaderKilled } from './leader-killed.ts';
 import { describeMachine } from './machine.ts';
 import { overhead } from './overhead.ts';
 import { page } from './page.ts';
-import { asMarkdown, asText, hasOwnTable, withOwnTable } from './report.ts';
+import { asText, withResults } from './report.ts';
 import { siege } from './siege.ts';
 import { speed } from './speed.ts';
 import { spread } from './spread.ts';
@@ -86,14 +86,7 @@ export async function main(args: string[]): Promise<number> {
 
 function writePage(machine: string[], results: Result[]): void {
   const page = join(repoRoot, 'docs/figures.md');
-  const before = existsSync(page) ? readFileSync(page, 'utf8') : '';
-  const shared = benchmarks.map(({ name }) => name).filter((name) => !hasOwnTable(before, name));
-  const inShared = results.filter(({ name }) => shared.includes(name));
-  const after = inShared.length === 0 ? before : asMarkdown(machine, inShared, shared, before);
-  writeFileSync(
-    page,
-    results.reduce((text, result) => withOwnTable(text, machine, result), after),
-  );
+  writeFileSync(page, withResults(readFileSync(page, 'utf8'), machine, results));
 }
 
 interface Options {

@@ -26,37 +26,31 @@ export function asText(result: Result): string {
 
 const command = (name: string): string => `\`npm run bench -- --only ${name}\``;
 
+/** The first marker lists the benchmarks of a table. Each table names its own machine. */
+const markedTable = /(?<=<!-- figures: ([^>]+) -->\n).*?(?=<!-- end of figures -->)/gs;
+
 /**
- * Renders docs/figures.md. Rows of benchmarks that did not run are kept from `before`, the current page. Throws if
- * those rows were measured on another machine.
+ * Returns the page with the rows of these results replaced. Throws if a result has no table, or if a table would mix
+ * rows from two machines.
  */
-export function asMarkdown(machine: string[], results: Result[], all: string[], before: string): string {
-  // Keep the sections after the table. They name their own machines.
-  const [first = ''] = before.split('\n## ');
-  const kept = first.split('\n').filter((line) => line.startsWith('| '));
-  const rows = all.flatMap((name) => {
-    const result = results.find((one) => one.name === name);
-    return result === undefined ? kept.filter((line) => line.includes(command(name))) : rowsOf(result);
+export function withResults(page: string, machine: string[], results: Result[]): string {
+  const unplaced = new Map(results.map((result) => [result.name, result]));
+  const after = page.replace(markedTable, (table, list: string) => {
+    const names = list.split(' ');
+    const kept = names.filter((name) => !unplaced.has(name));
+    if (kept.length === names.length) return table;
+    if (kept.length > 0 && machine.slice(0, 2).some((line) => !table.includes(line)))
+      throw new Error(`This table was measured on another machine. Add --only ${kept.join(' --only ')}`);
+    const rows = names.flatMap((name) => {
+      const result = unplaced.get(name);
+      unplaced.delete(name);
+      return result === undefined ? table.split('\n').filter((line) => line.includes(command(name))) : rowsOf(result);
+    });
+    return `${tableOf(machine, rows)}\n`;
   });
-  const isOther = machine.slice(0, 2).some((line) => !first.includes(line));
-  if (results.length < all.length && isOther) {
-    throw new Error('docs/figures.md was measured on another machine: run all benchmarks to use --write');
-  }
-  return `# Figures
-
-Made by \`npm run bench -- --write\`; do not edit this table by hand. ${tableOf(machine, rows)}
-${before.slice(first.length)}`;
+  if (unplaced.size > 0) throw new Error(`Add ${[...unplaced.keys()].join(' ')} to a "figures:" marker of the page`);
+  return after;
 }
-
-const ownTable = (name: string): RegExp =>
-  new RegExp(`(?<=<!-- figures: ${name} -->\\n).*?(?=<!-- end of figures -->)`, 's');
-
-/** A benchmark with markers in the page has its own table, so it can be measured on another machine than the others. */
-export const hasOwnTable = (page: string, name: string): boolean => ownTable(name).test(page);
-
-/** Replaces the result's own table, if the page has one. */
-export const withOwnTable = (page: string, machine: string[], result: Result): string =>
-  page.replace(ownTable(result.name), () => `${tableOf(machine, rowsOf(result))}\n`);
 
 function tableOf(machine: string[], rows: string[]): string {
   return `Measured on:

@@ -2,7 +2,7 @@
 import { patience } from './patience.ts';
 
 export const unitOptions = {
-  include: ['src/**/*.test.ts', 'scripts/**/*.test.ts', 'sim/*/*.test.ts', 'test/{scenarios,support}/**/*.test.ts'],
+  include: ['{src,scripts,bench}/**/*.test.ts', 'sim/*/*.test.ts', 'test/{scenarios,support}/**/*.test.ts'],
   testTimeout: 60_000 * patience,
   hookTimeout: 60_000 * patience,
   expect: { poll: { timeout: 10_000 * patience } },
