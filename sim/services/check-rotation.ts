@@ -75,9 +75,10 @@ export class SimRotationChecker implements RotationChecker {
     // Without faults the leader's view is current.
     const sinceMs = world.hadFault ? nowMs - staleMs : nowMs - askEveryMs;
     const relief = this.othersOf(instance).find((other) => {
-      const { servesSinceMs, hiddenAtMs } = this.backendOf(other);
-      // A daemon may have stopped since the balancer last asked (seed 89686).
-      const isSteady = servesSinceMs <= Math.max(askEveryMs, sinceMs) && hiddenAtMs < sinceMs && isVisible(other);
+      const { servesSinceMs, hiddenAtMs, inApp } = this.backendOf(other);
+      // Since the balancer last asked, the daemon may have stopped (seed 89686) or the process restarted (seed 6766).
+      const isUnchanged = isVisible(other) && inApp === other.app;
+      const isSteady = servesSinceMs <= Math.max(askEveryMs, sinceMs) && hiddenAtMs < sinceMs && isUnchanged;
       return isSteady && this.serves(other) && other.host.daemon?.node.heldBy()?.service !== service;
     });
     const isKnown = backend.lostAtMs < sinceMs && world.checker.running.get(service)?.deployment?.isFirst === false;
