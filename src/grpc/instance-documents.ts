@@ -104,6 +104,7 @@ const results: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['result']
     rotation: rotation.exactOptional(),
     secrets: z.object({ installed: revision, running: revision, committed: revision }).exactOptional(),
     adopted: adoption.exactOptional(),
+    startsAtBoot: z.literal(true).exactOptional(),
   }),
   facts: z.object({
     missing: z.array(word).max(1000),

@@ -185,6 +185,8 @@ export interface InstanceReport {
   /** The revisions of the secrets that the next start gets, that the latest one got, and that a rollback returns to. */
   secrets?: { installed: string; running: string; committed: string };
   adopted?: Adoption;
+  /** Present if it is stopped, but not by claudecluster, so that the next boot would start it. */
+  startsAtBoot?: true;
 }
 
 /** A verified release on a node's disk. */

@@ -30,6 +30,7 @@ import {
   retires,
   runsTarget,
   shouldServe,
+  staysStopped,
   timingOf,
 } from './tasks.ts';
 
@@ -140,7 +141,8 @@ function planStarting(host: Host): Step {
   const hasChanged = operation === null ? hasStarted(record, task, report) : isNew || operation !== 'restart';
   if (hasChanged && isAsWanted(host)) return beginSoak(host);
   const hasSecrets = isOnTrial(host) || matchesSecrets(record, task, report.secrets?.installed);
-  const isLost = operation === null ? report.installed !== task.to || !hasSecrets : !isNew;
+  const missedStop = operation === 'stop' && report.startsAtBoot === true;
+  const isLost = operation === null ? report.installed !== task.to || !hasSecrets : !isNew || missedStop;
   if (isLost && isDue(timer('last:activate'))) return planActivation(host);
 
   const { readyMs, stopMs } = timingOf(record, task);
@@ -261,7 +263,7 @@ function hasCommitted(host: Host): boolean {
 
 function isAsWanted({ record, task, report }: Host): boolean {
   if (retires(task)) return report.state === 'absent';
-  return report.state === (shouldServe(record, task) ? 'healthy' : 'stopped');
+  return shouldServe(record, task) ? report.state === 'healthy' : staysStopped(report);
 }
 
 function failureFor({ record, task }: Host, kind: FailureKind, seen: string): Failure {

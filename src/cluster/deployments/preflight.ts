@@ -24,7 +24,7 @@ import { type DeployInput, jobsOf, lacksSecrets, migratedByOf, releaseFor, scope
 import { notesOf } from './notes.ts';
 import { refuseDeployment } from './refusals.ts';
 import type { DeployPlan, PlannedHost } from './service-api.ts';
-import { allowsRevert, defaultTiming, limitsOf } from './tasks.ts';
+import { allowsRevert, defaultTiming, limitsOf, staysStopped } from './tasks.ts';
 
 /** The assumed time to stop and start an instance, for the estimate, ms. */
 const typicalRestartMs = 2_000;
@@ -170,7 +170,7 @@ function changeOf(input: DeployInput, report: InstanceReport, isPlaced: boolean)
   if (action === 'remove') return 'retire';
   if (action === 'restart') return 'change';
   // An instance that was stopped by hand would start again at the next boot.
-  if (action === 'stop') return report.state === 'stopped' && definition?.stopped === true ? 'nothing' : 'change';
+  if (action === 'stop') return staysStopped(report) && definition?.stopped === true ? 'nothing' : 'change';
   // A stopped release cannot pass a trial, so the hosts switch at the next start.
   if (action === 'rollback' && definition?.stopped === true) return 'nothing';
   if (!isPlaced) return 'retire';

@@ -72,6 +72,21 @@ describe('between deployments the leader', () => {
     expect(world.runs()).toBe('stopped stopped stopped');
   });
 
+  it('applies a missed stop to an instance that is only stopped by hand', async () => {
+    const world = await runningShop();
+    const host = world.host('h3');
+    host.online = false;
+    await world.run({ action: 'stop' });
+    host.online = true;
+    const report = host.report.bind(host);
+    host.report = (service) => {
+      const now = report(service);
+      return now.state === 'stopped' ? now : { ...now, state: 'stopped', startsAtBoot: true };
+    };
+    await world.run({ action: 'stop' });
+    expect(host.instance('shop').stopped).toBe(true);
+  });
+
   it('retires a host that returns and no longer matches', async () => {
     const world = await runningShop();
     world.host('h3').online = false;

@@ -101,3 +101,7 @@ export function answerAdvice(service: string, nodeId: string): string {
 export function nameSome(nodeIds: string[]): string {
   return nodeIds.slice(0, 10).join(', ') + (nodeIds.length > 10 ? ` and ${nodeIds.length - 10} more` : '');
 }
+
+/** An instance that is only stopped by hand still needs claudecluster's stop, which outlasts a reboot. */
+export const staysStopped = ({ state, startsAtBoot }: InstanceReport): boolean =>
+  state === 'stopped' && startsAtBoot !== true;

@@ -182,7 +182,7 @@ function readReport(
   const base = host.baseOf(service);
   const runDir = host.runDirOf?.(service);
   const options = { clock, bootId, note: monitor?.lastNote() ?? null, ...(runDir === undefined ? {} : { runDir }) };
-  const { stopped: _, ...onDisk } = readInstance(base, options);
+  const { stopped, ...onDisk } = readInstance(base, options);
   const absent = { state: 'absent', reason: 'not deployed on this node', healthyForMs: 0, process: null } as const;
   const { state, reason, healthyForMs, process, adopted } = monitor?.status() ?? { ...absent, adopted: null };
   const release = describeRelease(base, process?.release ?? onDisk.installed);
@@ -196,6 +196,7 @@ function readReport(
     port: process?.port ?? null,
     rotation: monitor?.rotation.report() ?? describeRotation(deps, service),
     ...(adopted !== null && { adopted }),
+    ...(state === 'stopped' && !stopped && { startsAtBoot: true }),
   };
 }
 
