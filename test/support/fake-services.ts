@@ -231,7 +231,7 @@ class FakeHost {
     return this.broken.has(this.releases.get(installed)?.version.version ?? '') ? 'unhealthy' : 'healthy';
   }
 
-  private run(one: Instance, installed: string, stopped = false): void {
+  run(one: Instance, installed: string, stopped = false): void {
     if (one.installed !== emptyRelease) this.stops.push({ ...this.rotationOf(one), atMs: this.clock.nowMs() });
     Object.assign(one, {
       installed,

@@ -87,6 +87,21 @@ describe('between deployments the leader', () => {
     expect(host.instance('shop').stopped).toBe(true);
   });
 
+  it('repeats a lost stop for an instance that is only stopped by hand', async () => {
+    const world = await runningShop();
+    const host = world.host('h3');
+    const [report, run] = [host.report.bind(host), host.run.bind(host)];
+    host.report = (service) => {
+      const now = report(service);
+      return now.state === 'stopped' ? now : { ...now, state: 'stopped', startsAtBoot: true };
+    };
+    host.run = () => {
+      host.run = run;
+    };
+    await world.run({ action: 'stop' });
+    expect(host.instance('shop').stopped).toBe(true);
+  });
+
   it('retires a host that returns and no longer matches', async () => {
     const world = await runningShop();
     world.host('h3').online = false;
