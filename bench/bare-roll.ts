@@ -14,15 +14,15 @@ import { waitFor } from '../test/support/wait.ts';
 
 const settleMs = 60_000;
 
-/** Restarts every member in turn. Returns when all of them serve again. */
-export async function rollMembers(cluster: DevCluster): Promise<void> {
+/** Restarts the members of these nodes in turn. Returns when all members serve again. */
+export async function rollMembers(cluster: DevCluster, nodes = cluster.nodes): Promise<void> {
   const configs = cluster.nodes.map(({ base }) => loadNodeConfig(join(base, 'config.yaml')));
   const [first] = configs;
   if (first === undefined) throw new Error('the cluster has no nodes');
   const endpoints = configs.flatMap(({ etcd }) => (etcd && 'client' in etcd ? [etcd.client] : []));
   const admin = createEtcdMaintenance({ endpoints, tls: loadTls(etcdTlsPaths(first)), clock: systemClock });
   try {
-    for (const { base, nodeId } of cluster.nodes) {
+    for (const { base, nodeId } of nodes) {
       await waitFor(`another Raft leader than ${nodeId}`, () => ensureNotRaftLeader(admin, nodeId), {
         timeoutMs: settleMs,
       });

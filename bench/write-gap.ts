@@ -38,6 +38,7 @@ function benchmark(variant: Variant): Benchmark {
         ...target('ratio'),
       },
       calm: { what: 'longest gap in five seconds without an update', unit: 'ms' },
+      pause: { what: "the client's own longest pause for garbage collection during an update", unit: 'ms' },
       staging: { what: 'staging a small change on three nodes under that client', unit: 's', ...target('staging') },
       lost: { what: 'acknowledged writes lost', unit: 'writes', target: { atMost: 0 } },
     },
@@ -47,6 +48,9 @@ function benchmark(variant: Variant): Benchmark {
         const build = await makeBuild({ to: join(bench.dir, `build-${n}`), note: `${variant.name} run ${n}` });
         const probe = await startWriteProbe(cluster, { prefix: `/probe/${n}/` });
         bench.defer(() => probe.kill());
+        // The client's first failover compiles its error handling, which would lengthen the gap of the bare restart.
+        await rollMembers(cluster, cluster.nodes.slice(0, 1));
+        probe.resetGap();
         await sleep(calmMs, undefined, { signal: bench.signal });
         const calm = (await probe.report()).longestGapMs;
         probe.resetGap();
@@ -57,8 +61,9 @@ function benchmark(variant: Variant): Benchmark {
         });
         probe.resetGap();
         const record = await mustUpdate(cluster, build, bench.signal);
-        const { longestGapMs: gap, lost } = await probe.stop();
-        return { gap, bare, ratio: gap / bare, calm, lost, staging: (await timesOf(cluster, record)).stagingMs / 1000 };
+        const { longestGapMs: gap, longestPauseMs: pause, lost } = await probe.stop();
+        const staging = (await timesOf(cluster, record)).stagingMs / 1000;
+        return { gap, bare, ratio: gap / bare, calm, pause, lost, staging };
       };
     },
   };

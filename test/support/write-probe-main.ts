@@ -7,6 +7,7 @@
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
+import { PerformanceObserver } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import * as grpc from '@grpc/grpc-js';
@@ -162,9 +163,12 @@ async function countLost(clients: KvClient[], options: ProbeOptions, acknowledge
   return acknowledged - found.size;
 }
 
-/** Raises the probe's priority, because it simulates a client on another host. This works only as root. */
+/**
+ * Raises the probe's priority, because it simulates a client on another host. This works only as root. V8's compiler
+ * threads keep theirs, or they would take the cores from etcd.
+ */
 function goFirst(): void {
-  spawnSync('chrt', ['--all-tasks', '--rr', '--pid', '10', String(process.pid)], { stdio: 'ignore' });
+  spawnSync('chrt', ['--rr', '--pid', '10', String(process.pid)], { stdio: 'ignore' });
 }
 
 async function main(options: ProbeOptions): Promise<void> {
@@ -174,13 +178,14 @@ async function main(options: ProbeOptions): Promise<void> {
   process.on('message', (message) => {
     if (message === 'stop') stopping = true;
     if (message === 'report') sendToParent({ kind: 'report', report: state.report });
-    if (message === 'reset-gap') state.report.longestGapMs = 0;
+    if (message === 'reset-gap') Object.assign(state.report, { longestGapMs: 0, longestPauseMs: 0 });
   });
   process.on('disconnect', () => process.exit(0)); // the parent has exited
 
   const report: ProbeReport = {
     acknowledged: 0,
     longestGapMs: 0,
+    longestPauseMs: 0,
     gaps: [],
     errors: [],
     endpoint: 0,
@@ -192,6 +197,10 @@ async function main(options: ProbeOptions): Promise<void> {
   const warm = setInterval(() => {
     for (const client of clients) client.getChannel().getConnectivityState(true);
   }, keepWarmMs);
+  const pauses = new PerformanceObserver((list) => {
+    report.longestPauseMs = Math.max(report.longestPauseMs, ...list.getEntries().map(({ duration }) => duration));
+  });
+  pauses.observe({ entryTypes: ['gc'] });
   goFirst();
   const beganMs = nowMs();
   for (let number = 1; !stopping; number += 1) {
@@ -200,6 +209,7 @@ async function main(options: ProbeOptions): Promise<void> {
     await sleep(options.everyMs);
   }
   clearInterval(warm);
+  pauses.disconnect();
   report.elapsedMs = nowMs() - beganMs;
   report.lost = await countLost(clients, options, report.acknowledged);
   for (const client of clients) client.close();

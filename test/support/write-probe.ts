@@ -30,6 +30,8 @@ export interface ProbeReport {
   acknowledged: number;
   /** Longest time between two acknowledgements, ms. */
   longestGapMs: number;
+  /** The probe's own longest pause for garbage collection, ms. A gap may include it. */
+  longestPauseMs: number;
   gaps: { ms: number; atMs: number; number: number }[];
   errors: { atMs: number; number: number; endpoint: string; code: number; details: string }[];
   /** Index of the endpoint that it writes to now. */
@@ -47,7 +49,7 @@ export type ProbeToParent =
 export interface WriteProbe {
   /** Returns the results so far. */
   report(): Promise<ProbeReport>;
-  /** Resets the longest gap. */
+  /** Resets the longest gap and the longest pause. */
   resetGap(): void;
   /** Stops writing, reads everything back, and returns the results. */
   stop(): Promise<ProbeReport>;
@@ -57,6 +59,17 @@ export interface WriteProbe {
 
 /** The store that the probe writes to. */
 export type ProbeTarget = Pick<ProbeOptions, 'endpoints' | 'tls'>;
+
+/**
+ * A pause of the probe would count as a gap of the store. Collecting a small young generation takes about a
+ * millisecond, and a full collection, which takes 30 ms or more, waits until the heap has grown to 1 GB.
+ */
+const withoutLongPauses = [
+  '--max-semi-space-size=1',
+  '--initial-old-space-size=1024',
+  '--no-memory-reducer',
+  '--single-threaded-gc',
+];
 
 /** Starts the probe and returns once its first write was acknowledged. */
 export async function startWriteProbe(
@@ -78,8 +91,8 @@ export async function startWriteProbe(
   const main = fileURLToPath(new URL('./write-probe-main.ts', import.meta.url));
   const child = fork(main, [JSON.stringify(all)], {
     ...(execPath === undefined ? {} : { execPath }),
-    // Addresses are IPs on purpose. A large young generation keeps garbage collection out of the measurements.
-    execArgv: ['--disable-warning=DEP0123', '--max-semi-space-size=128', '--import', 'tsx'],
+    // Addresses are IPs on purpose.
+    execArgv: ['--disable-warning=DEP0123', ...withoutLongPauses, '--import', 'tsx'],
     detached: true, // Ctrl-C reaches only the parent; the child exits with it
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });
