@@ -9,6 +9,7 @@ import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build as esbuild } from 'esbuild';
 import { chunksFile, packChunks } from './lib/chunks.js';
+import { patchLibraries, smallerZod } from './lib/patch-libraries.js';
 import { isMain, readOptions } from './script-support.js';
 import { writeVersion } from './write-version.js';
 
@@ -20,98 +21,6 @@ DIR: dist), with the .proto files and the browser assets (DIR/page), and stamps 
 DIR is replaced only if the build succeeds.
 Exit codes: 0 built, 1 failed, 2 usage.
 `;
-
-/**
- * Libraries that read a file next to their own source. In a bundle `__dirname` is the release directory, so each path
- * is redirected to a copy under proto/. The build fails if a library no longer contains the text to replace.
- */
-const lookUps = [
-  {
-    file: /[\\/]etcd3[\\/]lib[\\/]connection-pool\.js$/,
-    // biome-ignore lint/suspicious/noTemplateCurlyInString: it is the library's source, as text
-    replace: [['`${__dirname}/../proto/rpc.proto`', '`${__dirname}/proto/etcd3/rpc.proto`']],
-    from: '../proto',
-    to: 'etcd3',
-  },
-  ...['v1', 'v1alpha'].map((version) => ({
-    file: new RegExp(
-      `[\\\\/]@grpc[\\\\/]reflection[\\\\/]build[\\\\/]src[\\\\/]implementations[\\\\/]reflection-${version}\\.js$`,
-    ),
-    replace: [
-      [
-        `'../../proto/grpc/reflection/${version}/reflection.proto'`,
-        `'proto/grpc-reflection/${version}/reflection.proto'`,
-      ],
-    ],
-    from: '../../proto/grpc/reflection',
-    to: 'grpc-reflection',
-  })),
-];
-
-/** proto-loader computes descriptors that only gRPC reflection reads, which is most of its work. They become getters. */
-const lazyDescriptors = {
-  file: /[\\/]@grpc[\\/]proto-loader[\\/]build[\\/]src[\\/]index\.js$/,
-  replace: [
-    [
-      'const descriptor = require("protobufjs/ext/descriptor");',
-      'const descriptor = () => require("protobufjs/ext/descriptor");',
-    ],
-    ['descriptor.FileDescriptor', 'descriptor().FileDescriptor'],
-    ["const descriptorList = root.toDescriptor('proto3').file;", 'let encoded;'],
-    [
-      'bufferList = descriptorList.map(',
-      "bufferList = () => encoded ??= (descriptor(), root).toDescriptor('proto3').file.map(",
-    ],
-    ['fileDescriptorProtos: fileDescriptors,', 'get fileDescriptorProtos() { return fileDescriptors(); },'],
-    ...Object.entries({ messageDescriptor: 'message', enumDescriptor: 'enumType' }).flatMap(([name, of]) => {
-      const declaration = `const ${name} = ${of}.toDescriptor('proto3');`;
-      const value = `${name}.$type.toObject(${name}, descriptorOptions)`;
-      return [
-        [declaration, ''],
-        [`type: ${value}`, `get type() { descriptor(); ${declaration} return ${value}; }`],
-      ];
-    }),
-  ],
-};
-
-/** etcd's answers are full of 64-bit numbers, which `long` prints by repeated division. */
-const nativeLongs = {
-  file: /[\\/]long[\\/]umd[\\/]index\.js$/,
-  replace: [
-    [
-      'if (this.isZero()) return "0";',
-      'return ((BigInt(this.unsigned ? this.high >>> 0 : this.high) << 32n) | BigInt(this.low >>> 0)).toString(radix);',
-    ],
-  ],
-};
-
-/** An esbuild plugin that patches these libraries, and adds their directories to `copies` (path in the release → source). */
-function patchLibraries(copies) {
-  return {
-    name: 'patch-libraries',
-    setup(build) {
-      for (const { file, replace, from, to } of [...lookUps, lazyDescriptors, nativeLongs]) {
-        build.onLoad({ filter: file }, async ({ path }) => {
-          let contents = await readFile(path, 'utf8');
-          for (const [seen, wanted] of replace) {
-            if (!contents.includes(seen))
-              return { errors: [{ text: `${path} no longer contains ${seen}: adapt scripts/build.js` }] };
-            contents = contents.replaceAll(seen, wanted);
-          }
-          if (from !== undefined) copies.set(`proto/${to}`, resolve(dirname(path), from));
-          return { contents, loader: 'js' };
-        });
-      }
-    },
-  };
-}
-
-/** zod exports its messages in some fifty languages. It imports the English ones directly. */
-const withoutLocales = {
-  name: 'without-locales',
-  setup: (build) =>
-    build.onLoad({ filter: /[\\/]zod[\\/]v4[\\/]locales[\\/]index\.js$/ }, () => ({ contents: 'export {};' })),
-};
 
 const forNode = ({ packageInfo, copies }) => ({
   platform: 'node',
@@ -126,7 +35,7 @@ const forNode = ({ packageInfo, copies }) => ({
     'import.meta.url': '"file:///bundled"',
     CLAUDECLUSTER_PACKAGE: JSON.stringify(JSON.stringify(packageInfo)),
   },
-  plugins: [patchLibraries(copies), withoutLocales],
+  plugins: [patchLibraries(copies), smallerZod],
 });
 
 /** Browser assets are fully minified. */

@@ -15,6 +15,9 @@ const lazyBuiltins =
 /** esbuild gives a dynamically imported CommonJS library only a default export. Node.js also gives its properties. */
 const namedExports = 'module.exports={...module.exports.default,default:module.exports.default,__esModule:true};\n';
 
+/** esbuild wraps the getters of a chunk's exports in a second set of getters, which every call would pass. */
+const copiedExports = ['__toCommonJS(stdin_exports)', '__defProp(stdin_exports,"__esModule",{value:true})'];
+
 /** Names each chunk after a source file. With esbuild's hashes, one change would rename all chunks that import it. */
 function nameChunks(outputs) {
   const names = new Map();
@@ -53,10 +56,11 @@ export async function packChunks({ outputFiles, metafile: { inputs, outputs } })
       minifyWhitespace: true,
       banner: '"use strict";',
     });
+    const lean = code.replace(lazyBuiltins, '$1lazy:$2').replace(...copiedExports);
     return {
       name: names.get(basename(path)),
       isKept: kept.has(path),
-      code: code.replace(lazyBuiltins, '$1lazy:$2') + (inputs[entryPoint]?.format === 'cjs' ? namedExports : ''),
+      code: lean + (inputs[entryPoint]?.format === 'cjs' ? namedExports : ''),
     };
   };
   const chunks = (await Promise.all(Object.entries(outputs).map(convert))).sort((a, b) => (a.name < b.name ? -1 : 1));

@@ -56,11 +56,11 @@ setTimeout(() => orNull(chunks.keepInMemory), keepAfterMs).unref();
 const checksumOf = (source, compiled) => require('node:zlib').crc32(compiled, require('node:zlib').crc32(source));
 const runtime = `${process.version} ${process.arch}`;
 const recorded = process.env.CLAUDECLUSTER_COMPILE === undefined ? null : [];
-const cache = recorded === null && basename(dirname(__dirname)) === 'releases' ? orNull(openCache) : null;
+const cache = basename(dirname(__dirname)) === 'releases' ? orNull(openCache) : null;
 
 function openCache() {
   const dir = join(__dirname, '../../compiled');
-  const path = join(dir, basename(__dirname));
+  const path = join(dir, basename(__dirname, '.partial'));
   if (!existsSync(path)) return null;
   // Only the owner of the release may supply its code.
   const { lstatSync } = require('node:fs');

@@ -42,7 +42,7 @@ const exitOf = (argv: string[], cwd = repoRoot): Promise<Exit> =>
 /** A repository whose program loads every runtime library that reads its own files. */
 const program = `
 import { Client, Server, ServerCredentials, credentials } from '@grpc/grpc-js';
-import { loadSync } from '@grpc/proto-loader';
+import { fromJSON, loadSync } from '@grpc/proto-loader';
 import { ReflectionService } from '@grpc/reflection';
 import { Etcd3 } from 'etcd3';
 import { join } from 'node:path';
@@ -61,8 +61,10 @@ server.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), (error, port
   client.makeUnaryRequest(check.path, check.requestSerialize, check.responseDeserialize, {}, (failed, reply) => {
     const etcd = new Etcd3({ hosts: '127.0.0.1:1' });
     etcd.close();
-    const { responseSerialize, responseDeserialize } = loadSync(join(__dirname, 'proto/etcd3/rpc.proto'), { longs: String })['etcdserverpb.KV'].Range;
-    const { revision } = responseDeserialize(responseSerialize({ header: { revision: '9223372036854775807' } })).header;
+    const Header = { fields: { revision: { type: 'int64', id: 1 } } };
+    const KV = { methods: { Range: { requestType: 'Header', responseType: 'Header' } } };
+    const { responseSerialize, responseDeserialize } = fromJSON({ nested: { Header, KV } }, { longs: String }).KV.Range;
+    const { revision } = responseDeserialize(responseSerialize({ revision: '9223372036854775807' }));
     process.stdout.write(JSON.stringify({
       failed: failed?.message, reply, bundled: CLAUDECLUSTER_BUNDLED, own: JSON.parse(CLAUDECLUSTER_PACKAGE), revision,
       services: Object.keys(definition).filter((name) => name.endsWith('Service')),
@@ -178,6 +180,14 @@ describe('a build', () => {
     expect(await output(cache, 0o666)).toBe('one');
     for (const bad of [edit(cache, 'one', 'bad'), edit(cache, '"v', '"w'), cache.subarray(0, -1), Buffer.alloc(0)])
       expect(await output(bad)).toBe('one');
+    // A self-test runs in the partial. It starts from the inherited cache, and prints one that is as good.
+    const partial = `${release}.partial`;
+    cpSync(release, partial, { recursive: true });
+    await output(cache);
+    const selfTest = [`--require=${spy}`, join(partial, 'index.js')];
+    const { stdout: printed } = await run(process.execPath, selfTest, { env: compileVariables, encoding: 'buffer' });
+    expect(printed.subarray(0, 7).toString()).toBe('cached ');
+    expect(await output(printed.subarray(7))).toBe('cached one');
     const chunks = join(release, 'chunks.txt');
     chmodSync(chunks, 0o644);
     writeFileSync(chunks, edit(readFileSync(chunks), '"one"', '"two"'));

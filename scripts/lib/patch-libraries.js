@@ -1,0 +1,109 @@
+/** esbuild plugins that adapt libraries to the bundle, or make them cheaper to load. */
+import { readFile } from 'node:fs/promises';
+import { dirname, resolve } from 'node:path';
+import protobuf from 'protobufjs';
+
+/**
+ * Libraries that read a file next to their own source. In a bundle `__dirname` is the release directory, so each path
+ * is redirected to a copy under proto/. The build fails if a library no longer contains the text to replace.
+ */
+const lookUps = ['v1', 'v1alpha'].map((version) => ({
+  file: new RegExp(
+    `[\\\\/]@grpc[\\\\/]reflection[\\\\/]build[\\\\/]src[\\\\/]implementations[\\\\/]reflection-${version}\\.js$`,
+  ),
+  replace: [
+    [
+      `'../../proto/grpc/reflection/${version}/reflection.proto'`,
+      `'proto/grpc-reflection/${version}/reflection.proto'`,
+    ],
+  ],
+  from: '../../proto/grpc/reflection',
+  to: 'grpc-reflection',
+}));
+
+/** etcd3 would parse its .proto files at every start. The bundle has the result, without etcd's user management. */
+const parsedEtcdProto = {
+  file: /[\\/]etcd3[\\/]lib[\\/]connection-pool\.js$/,
+  // biome-ignore lint/suspicious/noTemplateCurlyInString: it is the library's source, as text
+  replace: [['proto_loader_1.loadSync)(`${__dirname}/../proto/rpc.proto`', parsedProtoOf]],
+};
+
+function parsedProtoOf(path) {
+  const { nested } = new protobuf.Root().loadSync(resolve(path, '../../proto/rpc.proto'), { keepCase: true }).toJSON();
+  const used = Object.entries(nested.etcdserverpb.nested).filter(([name]) => !name.startsWith('Auth'));
+  const root = { nested: { mvccpb: nested.mvccpb, etcdserverpb: { nested: Object.fromEntries(used) } } };
+  return `proto_loader_1.fromJSON)(${JSON.stringify(root)}`;
+}
+
+/** proto-loader computes descriptors that only gRPC reflection reads, which is most of its work. They become getters. */
+const lazyDescriptors = {
+  file: /[\\/]@grpc[\\/]proto-loader[\\/]build[\\/]src[\\/]index\.js$/,
+  replace: [
+    [
+      'const descriptor = require("protobufjs/ext/descriptor");',
+      'const descriptor = () => require("protobufjs/ext/descriptor");',
+    ],
+    ['descriptor.FileDescriptor', 'descriptor().FileDescriptor'],
+    ["const descriptorList = root.toDescriptor('proto3').file;", 'let encoded;'],
+    [
+      'bufferList = descriptorList.map(',
+      "bufferList = () => encoded ??= (descriptor(), root).toDescriptor('proto3').file.map(",
+    ],
+    ['fileDescriptorProtos: fileDescriptors,', 'get fileDescriptorProtos() { return fileDescriptors(); },'],
+    ...Object.entries({ messageDescriptor: 'message', enumDescriptor: 'enumType' }).flatMap(([name, of]) => {
+      const declaration = `const ${name} = ${of}.toDescriptor('proto3');`;
+      const value = `${name}.$type.toObject(${name}, descriptorOptions)`;
+      return [
+        [declaration, ''],
+        [`type: ${value}`, `get type() { descriptor(); ${declaration} return ${value}; }`],
+      ];
+    }),
+  ],
+};
+
+/** etcd's answers are full of 64-bit numbers, which `long` prints by repeated division. */
+const nativeLongs = {
+  file: /[\\/]long[\\/]umd[\\/]index\.js$/,
+  replace: [
+    [
+      'if (this.isZero()) return "0";',
+      'return ((BigInt(this.unsigned ? this.high >>> 0 : this.high) << 32n) | BigInt(this.low >>> 0)).toString(radix);',
+    ],
+  ],
+};
+
+/** An esbuild plugin that patches these libraries, and adds their directories to `copies` (path in the release → source). */
+export function patchLibraries(copies) {
+  return {
+    name: 'patch-libraries',
+    setup(build) {
+      for (const { file, replace, from, to } of [...lookUps, parsedEtcdProto, lazyDescriptors, nativeLongs]) {
+        build.onLoad({ filter: file }, async ({ path }) => {
+          let contents = await readFile(path, 'utf8');
+          for (const [seen, wanted] of replace) {
+            if (!contents.includes(seen))
+              return { errors: [{ text: `${path} no longer contains ${seen}: adapt scripts/build.js` }] };
+            contents = contents.replaceAll(seen, typeof wanted === 'function' ? wanted(path) : wanted);
+          }
+          if (from !== undefined) copies.set(`proto/${to}`, resolve(dirname(path), from));
+          return { contents, loader: 'js' };
+        });
+      }
+    },
+  };
+}
+
+/**
+ * `import { z }` keeps all of zod, because esbuild drops unused members only from a namespace import. zod also exports
+ * its messages in some fifty languages, and imports the English ones directly.
+ */
+export const smallerZod = {
+  name: 'smaller-zod',
+  setup(build) {
+    build.onLoad({ filter: /[\\/]zod[\\/]v4[\\/]locales[\\/]index\.js$/ }, () => ({ contents: 'export {};' }));
+    build.onLoad({ filter: /\.ts$/ }, async ({ path }) => {
+      const source = await readFile(path, 'utf8');
+      return { contents: source.replace("import { z } from 'zod';", "import * as z from 'zod';"), loader: 'ts' };
+    });
+  },
+};
