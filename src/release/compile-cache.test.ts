@@ -1,8 +1,9 @@
-import { readdirSync, writeFileSync } from 'node:fs';
+import { readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { createCacheCollector, pruneCompileCaches, saveCompileCache } from './compile-cache.ts';
+import { readTextOrNull } from '../base/files.ts';
+import { createCacheCollector, inheritCompileCache, pruneCompileCaches, saveCompileCache } from './compile-cache.ts';
 
 const base = tempDir('compiled');
 afterAll(() => removeDir(base));
@@ -29,4 +30,19 @@ it('compile caches go with their releases, and one that cannot be written leaves
   writeFileSync(join(base, 'compiled/.1'), 'interrupted');
   pruneCompileCaches(base, [kept]);
   expect(readdirSync(join(base, 'compiled'))).toEqual([kept]);
+});
+
+it('a new release starts with the cache of the running one, and never loses its own', () => {
+  const node = join(base, 'node');
+  const [running = '', next = ''] = ['c', 'd'].map((digit) => digit.repeat(64));
+  const cacheOfNext = () => {
+    inheritCompileCache(node, next);
+    return readTextOrNull(join(node, 'compiled', next));
+  };
+  saveCompileCache(node, running, Buffer.from('inherited'));
+  expect(cacheOfNext()).toBeNull();
+  symlinkSync(`releases/${running}`, join(node, 'dist'));
+  expect(cacheOfNext()).toBe('inherited');
+  saveCompileCache(node, next, Buffer.from('own'));
+  expect(cacheOfNext()).toBe('own');
 });

@@ -1,12 +1,13 @@
 /**
  * The compile cache: V8's bytecode of each release, in `<base>/compiled/<buildHash>`. A release prints it in its
- * self-test, and the owner of `releases/` stores it without interpreting it. Only that release reads it
+ * self-test, and the owner of `releases/` stores it without interpreting it. The release reads it
  * (scripts/lib/loader.cjs), and runs without it if it is missing or damaged.
  */
-import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { checkBuildHash } from '../base/build-hash.ts';
-import { quietly } from '../base/files.ts';
+import { quietly, readLinkHash } from '../base/files.ts';
+import { nodePaths } from '../base/paths.ts';
 
 /** Asks a self-test to print the cache instead of its report. Releases without a cache ignore it. */
 export const compileVariables = { CLAUDECLUSTER_COMPILE: '1' };
@@ -51,6 +52,18 @@ export function saveCompileCache(base: string, hash: string, cache: Uint8Array):
     renameSync(next, join(dirOf(base), checkBuildHash(hash)));
   });
   quietly(() => rmSync(next, { force: true }));
+}
+
+/**
+ * Gives a new release a copy of the running release's cache, which serves the chunks that did not change. Does nothing
+ * on installed hosts, where the daemon's directory has no caches. Never throws.
+ */
+export function inheritCompileCache(base: string, hash: string): void {
+  quietly(() => {
+    const running = readLinkHash(nodePaths(base).dist);
+    if (running === null || existsSync(join(dirOf(base), hash))) return;
+    saveCompileCache(base, hash, readFileSync(join(dirOf(base), running)));
+  });
 }
 
 /** Removes everything except the caches of these releases. Never throws. */

@@ -8,6 +8,7 @@ import { dirname, join } from 'node:path';
 import { type LockAttempt, tryLock, unlockInBackground } from '../base/lock.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
+import { inheritCompileCache } from './compile-cache.ts';
 import { compareEntries, hashRelease, readOrder, type TreeEntry, writeManifest } from './hash.ts';
 import { protectedHashes, removeDirectory } from './prune.ts';
 import { kindOfBase } from './service-tree.ts';
@@ -169,7 +170,9 @@ async function install(
 /** Installs the partial. An invalid partial is removed, because resuming it cannot succeed. */
 export async function installOrDiscard(base: string, hash: string, admit?: Admit): Promise<Installed> {
   try {
-    return await installPartial(base, hash, { admit });
+    const installed = await installPartial(base, hash, { admit });
+    inheritCompileCache(base, hash);
+    return installed;
   } catch (thrown) {
     await removePartialIfBad(base, hash, thrown);
     throw thrown;

@@ -7,7 +7,7 @@ import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import type { VersionInfo } from '../ports/releases.ts';
 import type { Transfer } from '../ports/transfer.ts';
-import { saveCompileCache } from './compile-cache.ts';
+import { inheritCompileCache, saveCompileCache } from './compile-cache.ts';
 import { findIntactRelease, type Installed, installPartial, removePartialIfBad, withPartialLock } from './install.ts';
 import { hasRuntime, requireRuntime, runtimeOf } from './runtime.ts';
 import { defaultSelfTestMs, runSelfTest, selfTestWithControl } from './self-test.ts';
@@ -84,6 +84,7 @@ async function fetchAndInstall(
 ): Promise<{ installed: Installed; bytesTransferred: number }> {
   const { base, hash, signal, admit, selfTestTimeoutMs = defaultSelfTestMs } = options;
   const selfTest = async (dir: string, of = hash): Promise<void> => {
+    inheritCompileCache(base, of);
     const cache = await runSelfTest(dir, selfTestTimeoutMs, signal);
     if (cache !== null) saveCompileCache(base, of, cache);
   };

@@ -2,8 +2,8 @@
  * The processes of a node with real daemons and etcd, after a failed start, a removed base directory and a supervisor
  * handover.
  */
-import { appendFileSync, existsSync, readdirSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { appendFileSync, existsSync, readdirSync, readlinkSync, rmSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { createSupervisorClient } from '../../src/host/managers/supervisor/control-socket.ts';
 import { makeBuild } from '../support/builds.ts';
@@ -54,6 +54,12 @@ describe('dev up', () => {
     const supervise = await cli(['supervise', '--config', config], { env });
     expect(supervise.code).toBe(5);
     expect(supervise.stderr).toContain('apt-get install etcd-server');
+  });
+
+  it('gives the first release a compile cache', async () => {
+    cluster = await startDevCluster({ nodes: 1 });
+    const base = cluster.nodes[0]?.base ?? '';
+    expect(readdirSync(join(base, 'compiled'))).toEqual([basename(readlinkSync(join(base, 'dist')))]);
   });
 });
 

@@ -8,10 +8,19 @@ import { findPrograms } from '../../daemon/etcd/find.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Context } from '../../front/context.ts';
 import { formatDuration } from '../../front/duration.ts';
+import { saveCompileCache } from '../../release/compile-cache.ts';
+import { runSelfTest } from '../../release/self-test.ts';
+import { releasePath } from '../../release/store.ts';
 import { resumeServices } from '../../services/supervisor/control.ts';
 import { assignPort, readinessClaim } from '../../services/supervisor/ports.ts';
 import { importHere } from '../compose/releases.ts';
-import { completeCertificates, createDevCluster, issueCertificates, readDevCluster } from './create.ts';
+import {
+  type CreateDeps,
+  completeCertificates,
+  createDevCluster,
+  issueCertificates,
+  readDevCluster,
+} from './create.ts';
 import { claimDirectory, refuseForeignDirectory } from './directory.ts';
 import { type DevCluster, devPaths } from './layout.ts';
 import { logTails } from './logs.ts';
@@ -79,13 +88,27 @@ async function start(ctx: Context, cluster: DevCluster, request: UpRequest): Pro
   }
 }
 
+/** How long `dev up` waits for a compile cache, in ms. */
+const compileMs = 10_000;
+
+/** All nodes get the cache of one self-test. If that fails, the start of the nodes shows what is wrong. */
+function importWithCompileCache(signal: AbortSignal): CreateDeps['importRelease'] {
+  let compiling: Promise<Buffer | null> | undefined;
+  return async (base, from) => {
+    const { buildHash } = (await importHere(base, from)).version;
+    compiling ??= runSelfTest(releasePath(base, buildHash), compileMs, signal).catch(() => null);
+    const cache = await compiling;
+    if (cache !== null) saveCompileCache(base, buildHash, cache);
+  };
+}
+
 async function createFromRelease(ctx: Context, request: UpRequest): Promise<DevCluster> {
   const release = await releaseToStartWith(ctx, request.release);
   const making = createDevCluster(
     {
       clock: ctx.clock,
       execPath: ctx.program[0] ?? process.execPath,
-      importRelease: importHere,
+      importRelease: importWithCompileCache(request.signal),
       issueCertificates,
     },
     {
