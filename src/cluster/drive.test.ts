@@ -3,6 +3,7 @@ import { record as aRecord, observation } from '../../test/scenarios/sample-reco
 import { steppedClock } from '../../test/support/stepped-clock.ts';
 import { ClusterError } from '../errors.ts';
 import { createConcurrentSteps, Drive, type DriveDeps } from './drive.ts';
+import type { Observation } from './update/observation.ts';
 import type { Step, UpdateRecord } from './update/record.ts';
 
 const drain = (nodeId: string): Step => ({ kind: 'drain', nodeId, address: `${nodeId}:1` });
@@ -79,4 +80,56 @@ it('during a trial only the heartbeats of that node wake the loop, which still p
   expect(await pollsAfter(0, ['another'])).toBe(0);
   expect(await pollsAfter(0, [first?.nodeId ?? ''])).toBe(1);
   expect(await pollsAfter(2_000)).toBe(4);
+});
+
+/** A loop that waits for a trial. Each observation gets its number as `heartbeatMs`, and the rules decide by it. */
+function waitingDrive(isDue: (seen: Observation) => boolean) {
+  const begun = aRecord();
+  const [first, ...others] = begun.tasks;
+  const store = { record: { ...begun, epoch: 1, tasks: [{ ...first, phase: 'trial' }, ...others] } as UpdateRecord };
+  const wait = { kind: 'await', key: `stable:${first?.nodeId}`, waiting: {} };
+  const clock = steppedClock();
+  const polls: { hasOldPeers: boolean; record: UpdateRecord }[] = [];
+  const commits: number[] = [];
+  const drive = new Drive({
+    clock,
+    selfNodeId: 'n1',
+    logger: { info: () => undefined },
+    journal: { current: async () => store.record, change: async () => store.record },
+    raft: { isLeader: () => true, leadership: async () => ({ leader: 'n1', epoch: 1 }) },
+    subject: {
+      rules: { planActive: (seen: Observation) => (isDue(seen) ? { kind: 'commit', nodeId: first?.nodeId } : wait) },
+      dueInMs: () => Number.POSITIVE_INFINITY,
+      execute: () => new Promise(() => commits.push(polls.length)),
+      async observe(_since: unknown, record: UpdateRecord, _busy: unknown, hasOldPeers = false) {
+        const heartbeatMs = polls.push({ hasOldPeers, record });
+        return { ...observation(), epoch: 1, raftLeader: null, heartbeatMs, hasOldPeers };
+      },
+    },
+  } as unknown as DriveDeps);
+  drive.hear();
+  void drive.until(() => false);
+  return { clock, polls, commits, store };
+}
+
+it('a wait may reuse the answers of the Raft group, but a step needs new ones (P1, P4)', async () => {
+  const { clock, polls, commits } = waitingDrive(({ heartbeatMs }) => heartbeatMs >= 3);
+  await clock.pass(1_000);
+  expect(polls.map(({ hasOldPeers }) => hasOldPeers)).toEqual([false, true, true, false]);
+  expect(commits).toEqual([4]);
+});
+
+it('a step that only old answers of the Raft group allow is not taken (P4)', async () => {
+  const { clock, commits } = waitingDrive(({ hasOldPeers }) => hasOldPeers === true);
+  await clock.pass(2_000);
+  expect(commits).toEqual([]);
+});
+
+it('the loop observes again if the record changed while it was observing', async () => {
+  const { clock, polls, store } = waitingDrive(() => false);
+  await clock.pass(0);
+  const before = store.record;
+  store.record = { ...before };
+  await clock.pass(500);
+  expect(polls.map(({ record }) => record === before)).toEqual([true, true, false]);
 });

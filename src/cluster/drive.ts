@@ -10,7 +10,7 @@ import type { Logger } from '../ports/logger.ts';
 import type { Raft } from '../ports/raft.ts';
 import { execute } from './execute.ts';
 import type { Journal } from './journal/journal.ts';
-import { createObserver, nodesToPoll, type ObserverDeps } from './observe.ts';
+import { createObserver, delayNothing, nodesToPoll, type ObserverDeps } from './observe.ts';
 import {
   noteLeader,
   noteRaftLeader,
@@ -62,11 +62,15 @@ export interface DriveDeps {
 /** The thing that the loop changes: claudecluster itself, or one service (deployments/). */
 export interface Subject {
   rules: PlanRules;
-  /** `since` has the loop's timers. The nodes in `busy` are running a command and are not polled. */
+  /**
+   * `since` has the loop's timers. The nodes in `busy` are running a command and are not polled. While the loop
+   * `isWaiting` for an event, the result may have old peers.
+   */
   observe(
     since: Map<string, number>,
     record: UpdateRecord | undefined,
     busy: ReadonlySet<string>,
+    isWaiting?: boolean,
   ): Promise<Observation>;
   /** Throws only 'stale-epoch'. */
   execute(step: Step, record: UpdateRecord, signal: AbortSignal | undefined): Promise<StepOutcome>;
@@ -78,10 +82,14 @@ export function createDaemonSubject(deps: ObserverDeps): Subject {
   const observer = createObserver(deps);
   return {
     rules: updateRules,
-    observe(since, record, busy) {
+    observe(since, record, busy, isWaiting = false) {
       const waits = waitsAt(since, deps.clock.nowMs());
       if (record === undefined) return observer.observe(waits);
-      return observer.observe(waits, (infos) => nodesToPoll(record, infos, busy));
+      return observer.observe(
+        waits,
+        (infos) => nodesToPoll(record, infos, busy),
+        (peers) => isWaiting && delayNothing(record, peers),
+      );
     },
     execute: (step, record, signal) => execute(step, record, signal === undefined ? deps : { ...deps, signal }),
     dueInMs: untilHeartbeatMs,
@@ -128,12 +136,17 @@ export class Drive {
     return mine;
   }
 
-  /** Observes the cluster. Without a record it polls every node. */
+  /**
+   * Observes the cluster. Without a record it polls every node. Most polls of a wait skip the Raft group, which is
+   * more than half of their requests. Such a poll is repeated in full if it would lead to a step (P1, P4).
+   */
   async observe(record?: UpdateRecord, underWay: Step[] = []): Promise<Observation> {
     if (record === undefined) return this.deps.subject.observe(this.since, record, new Set());
     const busy = new Set(underWay.map((step) => nodeOf(step) ?? ''));
-    const observation = await this.deps.subject.observe(this.since, record, busy);
-    return { ...observation, underWay };
+    const { observe, rules } = this.deps.subject;
+    const observation = { ...(await observe(this.since, record, busy, this.awaitedNodes !== null)), underWay };
+    if (observation.hasOldPeers !== true || plan(observation, record, rules).kind === 'await') return observation;
+    return { ...(await observe(this.since, record, busy)), underWay };
   }
 
   waitsFor(): LiveWait | null {
@@ -230,15 +243,20 @@ export class Drive {
     let record = !isEnded(from) && from.epoch !== epoch ? await this.adopt(from, epoch) : from;
     const { rules, dueInMs } = this.deps.subject;
     let pollMs = pollFirstMs;
+    this.awaitedNodes = null; // An error may have ended the last wait.
     while (!isEnded(record) && !done(record) && this.deps.raft.isLeader()) {
       this.concurrent.rethrow();
       // List the running steps before reading the record. A step that has finished is then in the record, and one that
       // finishes later still counts as running, which matches the record and the observation.
       const underWay = this.concurrent.steps();
       const eventsBefore = this.events;
-      record = await this.reread(record);
+      // During a quiet wait both reads share one request. The observation counts only if the record has not changed.
+      const isQuiet = this.awaitedNodes !== null && underWay.length === 0;
+      const [current, early] = await Promise.all([this.reread(record), isQuiet ? this.observe(record) : null]);
+      const isSame = current === record;
+      record = current;
       if (isEnded(record) || done(record)) break;
-      const observation = await this.observe(record, underWay);
+      const observation = (isSame ? early : null) ?? (await this.observe(record, underWay));
       if (observation.epoch !== epoch) break;
       record = await this.seeRaftLeader(record, observation);
       const step = this.startConcurrentSteps(record, observation);
@@ -249,7 +267,9 @@ export class Drive {
       this.awaitedNodes = step.kind === 'await' && endsWithEvent(step) ? nodesInFlight(record) : null;
       if (step.kind === 'await') {
         for (const key of awaited(observation, record, rules)) noteAwait(this.since, key, this.deps.clock.nowMs());
-        const changed = await this.wait(record, step, epoch);
+        const noted = await this.wait(record, step, epoch);
+        const changed = noted !== record;
+        record = noted;
         const minPollMs = Math.max(pollFirstMs, pollPerNodeMs * observation.nodes.filter(({ asked }) => asked).length);
         pollMs = changed ? minPollMs : Math.max(minPollMs, Math.min(pollMaxMs, Math.ceil(pollMs * 1.3)));
         // An event that arrived during this round has woken nothing.
@@ -281,17 +301,20 @@ export class Drive {
     }
   }
 
-  /** Records the current wait for operators. Returns true if it wrote a change. */
-  private async wait(record: UpdateRecord, step: Extract<Step, { kind: 'await' }>, epoch: number): Promise<boolean> {
+  /** Records the current wait for operators. Returns the same record if it wrote nothing. */
+  private async wait(
+    record: UpdateRecord,
+    step: Extract<Step, { kind: 'await' }>,
+    epoch: number,
+  ): Promise<UpdateRecord> {
     noteAwait(this.since, step.key, this.deps.clock.nowMs());
     const { waiting } = step;
     const old = record.waiting;
     const same = old !== null && isSameWait(old, waiting);
     const nowMs = this.deps.clock.nowMs();
-    if (same && (old.seen === waiting.seen || nowMs - this.notedMs < noteEveryMs)) return false;
+    if (same && (old.seen === waiting.seen || nowMs - this.notedMs < noteEveryMs)) return record;
     this.notedMs = nowMs;
-    await this.deps.journal.change(record.id, epoch, (now) => noteWaiting(now, waiting));
-    return true;
+    return this.deps.journal.change(record.id, epoch, (now) => noteWaiting(now, waiting));
   }
 
   /** Takes over the record from the previous leader. */

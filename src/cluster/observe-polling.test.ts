@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 import { record as aRecord } from '../../test/scenarios/sample-record.ts';
-import { nodesToPoll } from './observe.ts';
+import type { RaftPeer } from '../ports/raft.ts';
+import { delayNothing, nodesToPoll } from './observe.ts';
 import type { UpdateRecord } from './update/record.ts';
 
 const begun = aRecord();
@@ -47,4 +48,16 @@ it('the leader polls only the voter on trial, unless it still needs sources for 
   for (const phase of ['staged', 'draining', 'rolling-back', 'committed'])
     expect(ask('committed', phase, 'staged')).toEqual(['n1', 'n2', 'n3']);
   expect(ask('trial', 'staged', 'pending')).toEqual(['n1', 'n2', 'n3']);
+});
+
+it('the leader keeps asking the Raft group while a member is unhealthy or behind, unless its node restarts', () => {
+  const mayReuse = (phase: string, n2: Partial<RaftPeer>) => {
+    const record = { ...begun, tasks: [{ ...begun.tasks[0], nodeId: 'n2', phase }] } as UpdateRecord;
+    const leader = { nodeId: 'n1', healthy: true, isRaftLeader: true, appliedIndex: 100_000 } as RaftPeer;
+    return delayNothing(record, [leader, { ...leader, nodeId: 'n2', isRaftLeader: false, ...n2 }]);
+  };
+  expect(mayReuse('trial', {})).toBe(true);
+  for (const trouble of [{ healthy: false }, { appliedIndex: 1 }, { appliedIndex: null }])
+    expect([mayReuse('trial', trouble), mayReuse('activating', trouble)]).toEqual([false, true]);
+  expect(delayNothing(begun, [])).toBe(false);
 });

@@ -11,6 +11,7 @@ function observerOf(
   let nowMs = 0;
   const asked: Record<string, number> = {};
   const members = {};
+  const rounds: number[] = [];
   const member = (nodeId: string) => ({
     ...{ nodeId, address: nodeId, status: 'active', incarnation: 'i', heartbeatSeq: 1 },
     ...members,
@@ -31,7 +32,10 @@ function observerOf(
   const observer = createObserver({
     membership: { getAllNodes: async () => Object.keys(answers).map((id) => member(id) as unknown as NodeInfo) },
     raft: {
-      getPeers: async () => [],
+      async getPeers() {
+        rounds.push(nowMs);
+        return [];
+      },
       leadership: async () => ({ leader: 'n1', epoch: 1 }),
       isLeader: () => true,
     } as never,
@@ -40,7 +44,7 @@ function observerOf(
     selfNodeId: 'n1',
     heartbeatMs: 500,
   });
-  return { observer, asked, members };
+  return { observer, asked, members, rounds };
 }
 
 describe('an observation', () => {
@@ -73,6 +77,14 @@ describe('an observation', () => {
       0, 0, 1, 2,
     ]);
     expect([await beats(false, 5), await beats(true, 6)]).toEqual([0, 0]);
+  });
+
+  it('reuses the answers of the Raft group only if it may, for at most 5 s, and says so', async () => {
+    const { observer, rounds } = observerOf({ n1: () => ({ afterMs: 400, healthy: true }) });
+    const isOld = async (mayReuse: boolean) => (await observer.observe({}, undefined, () => mayReuse)).hasOldPeers;
+    expect([await isOld(true), await isOld(false), await isOld(true)]).toEqual([undefined, undefined, true]);
+    for (let polls = 0; polls < 12; polls += 1) await isOld(true);
+    expect(rounds).toEqual([0, 400, 5_600]);
   });
 
   it('is fresh even if a powered-off node delays it (P4, simulation seed 112471)', async () => {

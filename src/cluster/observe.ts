@@ -34,10 +34,17 @@ interface FirstHealthy {
 export interface Observer {
   /**
    * Polls all nodes, or only those that `select` returns. The others are described by their membership records (P12).
-   * `waits` has the leader's timers.
+   * `waits` has the leader's timers. With `mayReuse`, the Raft group may be described as it was a moment ago.
    */
-  observe(waits: Record<string, number>, select?: (infos: NodeInfo[]) => ReadonlySet<string>): Promise<Observation>;
+  observe(
+    waits: Record<string, number>,
+    select?: (infos: NodeInfo[]) => ReadonlySet<string>,
+    mayReuse?: (peers: RaftPeer[]) => boolean,
+  ): Promise<Observation>;
 }
+
+/** How long the answers of the Raft group may be reused, ms. */
+const peersMaxAgeMs = 5_000;
 
 /** Returns the remaining lifetime of the node's certificate. Certificates expire by the wall clock. */
 function certificateAt({ certificate }: NodeInfo, clock: Clock): Pick<NodeObservation, 'certificate'> {
@@ -49,6 +56,7 @@ function certificateAt({ certificate }: NodeInfo, clock: Clock): Pick<NodeObserv
 export function createObserver(deps: ObserverDeps): Observer {
   const healthySince = new Map<string, FirstHealthy>();
   const lags = createLagWatch();
+  let last = { peers: [] as RaftPeer[], atMs: Number.NEGATIVE_INFINITY };
 
   /** Counts the heartbeats of the current incarnation since it first reported healthy (P4). */
   const countHeartbeats = (info: NodeInfo, health: NodeHealth | null): number => {
@@ -71,12 +79,15 @@ export function createObserver(deps: ObserverDeps): Observer {
   };
 
   return {
-    observe: async (waits, select) => {
+    observe: async (waits, select, mayReuse) => {
+      const beganMs = deps.clock.nowMs();
+      const isReused = beganMs - last.atMs < peersMaxAgeMs && mayReuse?.(last.peers) === true;
       const [infos, peers, leadership] = await Promise.all([
         deps.membership.getAllNodes(),
-        deps.raft.getPeers(),
+        isReused ? last.peers : deps.raft.getPeers(),
         deps.raft.leadership(),
       ]);
+      if (!isReused) last = { peers, atMs: beganMs };
       const asked = select?.(infos) ?? new Set(infos.map(({ nodeId }) => nodeId));
       const results = await pollHealth(
         deps,
@@ -113,12 +124,24 @@ export function createObserver(deps: ObserverDeps): Observer {
         epoch: leadership.leader === deps.selfNodeId && deps.raft.isLeader() ? leadership.epoch : 0,
         nodes,
         peers,
+        ...(isReused ? { hasOldPeers: true } : {}),
         raftLeader: peers.find((peer) => peer.isRaftLeader)?.nodeId ?? null,
         heartbeatMs: deps.heartbeatMs,
         waits,
       };
     },
   };
+}
+
+/**
+ * Whether these answers of the Raft group can delay no step. A trial ends only after its voter has caught up, so a
+ * member that is unhealthy or behind must be asked again. A restart and a transfer end regardless of the group.
+ */
+export function delayNothing(record: UpdateRecord, peers: readonly RaftPeer[]): boolean {
+  const isCaughtUp = ({ nodeId, healthy }: RaftPeer): boolean =>
+    healthy && (lagOf(nodeId, peers) ?? Number.POSITIVE_INFINITY) <= record.options.maxLagEntries;
+  const restarts = record.tasks.filter(({ phase }) => phase === 'activating').map(({ nodeId }) => nodeId);
+  return peers.length > 0 && peers.every((peer) => isCaughtUp(peer) || restarts.includes(peer.nodeId));
 }
 
 type MembershipView = Pick<NodeInfo, 'nodeId' | 'role' | 'status' | 'release' | 'trial' | 'healthy'>;

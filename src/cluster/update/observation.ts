@@ -12,6 +12,8 @@ export interface Observation {
   epoch: number;
   nodes: NodeObservation[];
   peers: RaftPeer[];
+  /** `peers` and the lags are a few seconds old. That is enough to keep waiting, but not to take a step. */
+  hasOldPeers?: true;
   /** nodeId of the Raft leader; null: none known. */
   raftLeader: string | null;
   heartbeatMs: number;
