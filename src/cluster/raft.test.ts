@@ -42,6 +42,14 @@ function group(members: RaftMember[], answers: Record<string, RaftMemberStatus>)
 const three = [member('n1'), member('n2'), member('n3')];
 
 describe('the Raft group as nodes', () => {
+  it('asks a single member whether it leads, once the group has been seen', async () => {
+    const raft = group(three, { n1: status('n1'), n2: status('n2') });
+    const claims = () => Promise.all(['n1', 'n2', 'n3', 'n4'].map((nodeId) => raft.claimsRaftLeadership(nodeId)));
+    expect(await claims()).toEqual([false, false, false, false]);
+    await raft.raftLeader();
+    expect(await claims()).toEqual([true, false, false, false]);
+  });
+
   it('names the leader, and why a member is not healthy', async () => {
     const raft = group(three, { n1: status('n1'), n2: status('n2', { errors: ['NOSPACE'] }) });
     expect(await raft.getPeers()).toMatchObject([

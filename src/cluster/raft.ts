@@ -18,6 +18,12 @@ export interface RaftOptions {
 export interface RaftView extends Raft {
   /** nodeId of the Raft leader according to the members with the highest term; null if unknown. */
   raftLeader(): Promise<string | null>;
+  /**
+   * Asks only this node's member whether it is the Raft leader, which is a quarter of the requests of `raftLeader`.
+   * False if it does not respond, or if no earlier call has seen it. A member that is cut off may be wrong for an
+   * election timeout.
+   */
+  claimsRaftLeadership(nodeId: string): Promise<boolean>;
 }
 
 /** A view of the Raft group for a process that never holds the leadership. */
@@ -30,9 +36,10 @@ export function createRaftObserver(admin: RaftAdmin, clock: Clock): RaftView {
 export function createRaft(options: RaftOptions): RaftView {
   const { admin, leadership, clock, statusTimeoutMs = 1_000, moveTimeoutMs = 5_000 } = options;
 
+  let lastMembers: RaftMember[] = [];
   const askAll = async (timeoutMs = statusTimeoutMs): Promise<RaftMemberResponse[]> => {
-    const members = await admin.members();
-    return Promise.all(members.map((member) => askMember(admin, member, timeoutMs)));
+    lastMembers = await admin.members();
+    return Promise.all(lastMembers.map((member) => askMember(admin, member, timeoutMs)));
   };
 
   /** A status asks for the peers and the term at once. They share a round that begins after both calls. */
@@ -89,6 +96,11 @@ export function createRaft(options: RaftOptions): RaftView {
     getPeers: async () => toPeers(await askSoon()),
     term: async () => Math.max(0, ...(await askSoon()).map((answer) => answer.status?.term ?? 0)),
     raftLeader: async () => toPeers(await askSoon()).find((peer) => peer.isRaftLeader)?.nodeId ?? null,
+    async claimsRaftLeadership(nodeId) {
+      const member = lastMembers.find(({ name }) => name === nodeId);
+      if (member === undefined) return false;
+      return (await askMember(admin, member, statusTimeoutMs)).status?.leaderMemberId === member.memberId;
+    },
     isLeader: () => leadership.isLeader(),
     leadership: () => leadership.leadership(),
     moveRaftLeader,
@@ -149,7 +161,7 @@ export function toPeers(answers: RaftMemberResponse[]): RaftPeer[] {
         reason,
       };
     })
-    .sort((a, b) => a.nodeId.localeCompare(b.nodeId));
+    .sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
 }
 
 function problemOf(status: RaftMemberStatus): string {

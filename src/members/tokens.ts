@@ -165,7 +165,7 @@ export async function listTokens({
     const { role, node, uses, by, at, until, ended } = parsed.value;
     return [{ id: key.slice(key.lastIndexOf('/') + 1), role, node, uses, by, at, until, ended }];
   });
-  return all.sort((one, two) => two.at.localeCompare(one.at));
+  return all.sort((one, two) => Date.parse(two.at) - Date.parse(one.at));
 }
 
 /** Throws ClusterError 'not-found' or 'unavailable'. */

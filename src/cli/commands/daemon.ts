@@ -21,14 +21,14 @@ export const daemonCommand = (runCli: RunCli): { register: Register } => ({
  * here because an older launcher passes none, and after the imports because other flags invalidate cached code.
  */
 function tuneForIdling(): void {
-  setFlagsFromString('--semi-space-growth-factor=1');
-  setFlagsFromString('--heap-growing-percent=30');
-  setFlagsFromString('--optimize-for-size');
+  const smallHeap = ['--semi-space-growth-factor=1', '--heap-growing-percent=30', '--optimize-for-size'];
   // Optimising code that runs a few times a second costs more than it saves. Busy code still gets there, a little later.
-  const thresholds = process.versions.node.startsWith('20.')
-    ? ['--interrupt-budget=2000000']
+  // After a busy phase, one full collection frees nearly as much as V8's three.
+  const byVersion = process.versions.node.startsWith('20.')
+    ? ['--interrupt-budget=2000000', '--memory-reducer-single-gc']
     : ['--invocation-count-for-maglev=10000', '--invocation-count-for-turbofan=60000'];
-  for (const flag of thresholds) setFlagsFromString(flag);
+  // The young generation is too small to be worth a second thread.
+  for (const flag of [...smallHeap, ...byVersion, '--no-parallel-scavenge']) setFlagsFromString(flag);
 }
 
 export async function daemon(ctx: Context, options: GlobalOptions, runCli: RunCli): Promise<ExitCode> {

@@ -5,7 +5,7 @@ import type { Logger } from '../../ports/logger.ts';
 import type { RaftView } from '../raft.ts';
 
 export interface RaftLeaderKeeperOptions {
-  raft: Pick<RaftView, 'raftLeader' | 'moveRaftLeader' | 'isLeader'>;
+  raft: Pick<RaftView, 'raftLeader' | 'claimsRaftLeadership' | 'moveRaftLeader' | 'isLeader'>;
   clock: Clock;
   logger: Logger;
   nodeId: string;
@@ -23,7 +23,7 @@ export function keepRaftLeaderHere(options: RaftLeaderKeeperOptions): () => Prom
     for (;;) {
       await clock.sleep(everyMs, stopping.signal);
       if (stopping.signal.aborted) return;
-      if (!raft.isLeader()) continue;
+      if (!raft.isLeader() || (await raft.claimsRaftLeadership(nodeId))) continue;
       try {
         const leader = await raft.raftLeader();
         if (leader === null || leader === nodeId || !(await options.mayMoveRaftLeader())) continue;

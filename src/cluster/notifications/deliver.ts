@@ -42,8 +42,9 @@ export async function runNotifications(deps: NotificationsDeps, signal: AbortSig
   while (!signal.aborted) {
     try {
       if (deps.leads()) {
-        await gather();
-        await deliver();
+        // Reads that begin together share one request.
+        const [receivers] = await Promise.all([listReceivers(deps.store), gather()]);
+        await deliver(receivers);
         // Services come last, so that an error here holds up no other notification.
         if (polls % servicesEvery === 0) await gatherServices();
         polls += 1;
@@ -85,7 +86,7 @@ const hookReceiver: Receiver = { url: '', secrets: [], types: [], waitMinutes: 1
 const receiverVersion = ({ at, testedAt = '' }: Receiver): string => `${at} ${testedAt}`;
 
 /** Returns a poll function that starts due deliveries without awaiting them. It throws ClusterError 'unavailable'. */
-export function createDeliverer(deps: DeliverDeps): () => Promise<void> {
+export function createDeliverer(deps: DeliverDeps): (receivers?: Map<string, Receiver>) => Promise<void> {
   const { store, clock, logger } = deps;
   const busy = new Set<string>();
   /**
@@ -169,8 +170,8 @@ export function createDeliverer(deps: DeliverDeps): () => Promise<void> {
       .finally(() => busy.delete(name));
   };
 
-  return async () => {
-    const receivers = await listReceivers(store);
+  return async (known) => {
+    const receivers = known ?? (await listReceivers(store));
     for (const [name, receiver] of receivers)
       begin(name, receiver, (notification) => deps.send(receiver, notification));
     if (deps.hook !== null) begin(hookName, hookReceiver, deps.hook);

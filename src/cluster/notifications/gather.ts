@@ -3,6 +3,7 @@
  * the outbox.
  */
 import { keys } from '../../base/store-keys.ts';
+import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
@@ -53,10 +54,14 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
 
   /** The id of the next update (ids sort by time); null if there is none yet. */
   const nextUpdate = async (id: string): Promise<string | null> => {
-    const [ended] = await store.list(keys.updates, { after: keys.updateRecord(id), limit: 1, keysOnly: true });
+    const [[ended], current] = await Promise.all([
+      store.list(keys.updates, { after: keys.updateRecord(id), limit: 1, keysOnly: true }),
+      // An unreadable record must not hold up the events of updates that have ended.
+      journal.current().then((record) => record?.id ?? '', asClusterError),
+    ]);
     if (ended !== undefined) return ended.key.slice(keys.updates.length);
-    const running = (await journal.current())?.id ?? '';
-    return running > id ? running : null;
+    if (typeof current !== 'string') throw current;
+    return current > id ? current : null;
   };
 
   const readEvents = async (

@@ -11,7 +11,7 @@ import { acquireDaemonLock, daemonLock, watchBase } from '../base-directory.ts';
 import { isInstalled, type NodeConfig } from '../config.ts';
 import { createLog, isJournal, withPriorities } from '../log.ts';
 import { findInsecurePaths, refusalOf } from '../permissions.ts';
-import { createEtcdCheck, exitsWithoutEtcd, startsCount } from './etcd-binary.ts';
+import { createEtcdFinder, exitsWithoutEtcd, requireEtcd, startsCount } from './etcd-binary.ts';
 import { composeNode } from './node.ts';
 
 /** Deadline of the shutdown, in ms. systemd and operators expect an exit within 10 s. */
@@ -42,11 +42,11 @@ export async function runDaemon({ config, bundle, runInDaemon }: DaemonRequest):
       stop.abort();
     });
   }
-  const etcdUsable = createEtcdCheck(config);
-  if (exitsWithoutEtcd(config.base)) await etcdUsable();
+  const findEtcd = createEtcdFinder(config);
+  if (exitsWithoutEtcd(config.base)) await requireEtcd(findEtcd);
   // The check runs while the node is assembled. The start of the member reports its failure.
-  else etcdUsable().catch(() => undefined);
-  const node = await composeNode({ config, bundle, runInDaemon, logger, etcdUsable, restart: () => stop.abort() });
+  else void findEtcd?.();
+  const node = await composeNode({ config, bundle, runInDaemon, logger, findEtcd, restart: () => stop.abort() });
   logger.info({ incarnation: node.incarnation, release: node.release }, 'started');
   let gone: string | null = null;
   const base = config.own;

@@ -5,7 +5,8 @@ import { tempDir } from '../../../test/support/temp.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { ClusterQueries } from '../../host/cluster-queries.ts';
-import { createEtcdCheck, exitsWithoutEtcd, watchNextEtcd, withEtcdCheck } from './etcd-binary.ts';
+import { watchProgram } from '../etcd/find.ts';
+import { createEtcdFinder, exitsWithoutEtcd, requireEtcd, watchNextEtcd, withEtcdCheck } from './etcd-binary.ts';
 
 const root = tempDir('host');
 
@@ -39,18 +40,20 @@ describe('a missing etcd binary', () => {
 
   it('is searched for until it is found', async () => {
     const binary = join(root, 'etcd');
-    const usable = createEtcdCheck({
+    const find = createEtcdFinder({
       etcd: { client: 'a:1', peer: 'a:2', others: [], heartbeatMs: 1, electionMs: 1, binary },
     });
+    const usable = () => requireEtcd(find);
     await expect(usable()).rejects.toMatchObject({ code: 'operator-needed' });
     writeFileSync(binary, '#!/bin/sh\necho x >> "$0.asked"; echo etcd Version: 3.5.0\n', { mode: 0o755 });
     await usable();
     await usable();
+    expect(find && (await watchNextEtcd(find, systemClock)())).toEqual({ version: '3.5.0' });
     expect(readFileSync(`${binary}.asked`, 'utf8')).toBe('x\n');
   });
 
   it('does not matter with an external etcd', async () => {
-    await createEtcdCheck({ etcd: { endpoints: ['nowhere:1'], prefix: '' } })();
+    await requireEtcd(createEtcdFinder({ etcd: { endpoints: ['nowhere:1'], prefix: '' } }));
   });
 });
 
@@ -64,7 +67,7 @@ describe('a voter that is about to stop', () => {
     const log: string[] = [];
     const questions = { quorumCheck: async () => void log.push('quorum') } as unknown as ClusterQueries;
     const raft = { getPeers: async () => [{ nodeId: 'n1', version: '3.5.16' }] as never };
-    const nextEtcd = watchNextEtcd(binary, systemClock);
+    const nextEtcd = watchNextEtcd(watchProgram({ name: 'etcd', binary }, { path: '', cwd: '/' }), systemClock);
     const { quorumCheck } = withEtcdCheck(questions, { nodeId: 'n1', nextEtcd, raft });
     install('3.5.16');
     await quorumCheck(asked);

@@ -2,43 +2,37 @@
 import { existsSync } from 'node:fs';
 import { nodePaths } from '../../base/paths.ts';
 import { requireEtcdRestarts } from '../../cluster/voters/etcd-versions.ts';
+import { ClusterError } from '../../errors.ts';
 import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import type { NextEtcd } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Raft } from '../../ports/raft.ts';
 import type { NodeConfig } from '../config.ts';
-import { findPrograms, toNextEtcd, watchProgram } from '../etcd/find.ts';
+import { toNextEtcd, watchProgram } from '../etcd/find.ts';
 
-/**
- * Returns a check that this node's etcd is usable; a success is cached. The check throws ClusterError 'operator-needed'
- * with what is missing and how to install it.
- */
-export function createEtcdCheck({ etcd, role }: Partial<Pick<NodeConfig, 'etcd' | 'role'>>): () => Promise<void> {
-  if (etcd === undefined || 'endpoints' in etcd || role === 'worker') return async () => undefined;
-  let known: Promise<void> | null = null;
-  const check = async (): Promise<void> => {
-    try {
-      await findPrograms([{ name: 'etcd', binary: etcd.binary }], { path: process.env.PATH, cwd: process.cwd() });
-    } catch (thrown) {
-      known = null;
-      throw thrown;
-    }
-  };
-  return () => {
-    known ??= check();
-    return known;
-  };
+/** Finds the etcd that the next start would use. It runs the program again only when the file has changed. */
+export type FindEtcd = ReturnType<typeof watchProgram>;
+
+/** Returns null if this node runs no etcd member. */
+export function createEtcdFinder({ etcd, role }: Partial<Pick<NodeConfig, 'etcd' | 'role'>>): FindEtcd | null {
+  if (etcd === undefined || 'endpoints' in etcd || role === 'worker') return null;
+  return watchProgram({ name: 'etcd', binary: etcd.binary }, { path: process.env.PATH, cwd: process.cwd() });
+}
+
+/** Throws ClusterError 'operator-needed' with what is missing and how to install it, unless the etcd is usable. */
+export async function requireEtcd(find: FindEtcd | null): Promise<void> {
+  const found = await find?.();
+  if (found instanceof ClusterError) throw found;
 }
 
 /** How long a health check waits for etcd's version, in ms. */
 const versionMs = 1_000;
 
 /** Reports the etcd that the next start would use, since the host can be upgraded at any time. Undefined on timeout. */
-export function watchNextEtcd(binary: string, clock: Pick<Clock, 'sleep'>): () => Promise<NextEtcd | undefined> {
-  const check = watchProgram({ name: 'etcd', binary }, { path: process.env.PATH, cwd: process.cwd() });
+export function watchNextEtcd(find: FindEtcd, clock: Pick<Clock, 'sleep'>): () => Promise<NextEtcd | undefined> {
   return async () => {
     const answered = new AbortController();
-    const found = await Promise.race([check(), clock.sleep(versionMs, answered.signal)]);
+    const found = await Promise.race([find(), clock.sleep(versionMs, answered.signal)]);
     answered.abort();
     return found === undefined ? undefined : toNextEtcd(found);
   };

@@ -15,12 +15,13 @@ import type { WriteProbe } from '../write-probe.ts';
 import { composeAgent, type LocalWork } from './agent.ts';
 import type { VoterCore } from './cluster.ts';
 import type { StoreContext } from './context.ts';
-import { watchNextEtcd, withEtcdCheck } from './etcd-binary.ts';
+import { type FindEtcd, watchNextEtcd, withEtcdCheck } from './etcd-binary.ts';
 import { serveMetrics } from './metrics.ts';
 import { serveVoterPage } from './page.ts';
 import type { LocalServices } from './services.ts';
 
 export interface VoterServiceParts {
+  findEtcd: FindEtcd | null;
   work: LocalWork;
   local: LocalServices;
   attached: Attached;
@@ -39,7 +40,7 @@ export interface VoterServices {
 export function composeVoterServices(
   context: StoreContext,
   core: VoterCore,
-  { work, local, attached, probe, renew }: VoterServiceParts,
+  { findEtcd, work, local, attached, probe, renew }: VoterServiceParts,
 ): VoterServices {
   const { config, managed, clock, logger, tls, audit, revoked } = context;
   const { nodeId, own, listen } = config;
@@ -48,7 +49,7 @@ export function composeVoterServices(
   const { store, admin } = core.stores;
   const { membership } = presence;
   const { tasks, verifier } = work;
-  const nextEtcd = managed === null ? undefined : watchNextEtcd(managed.binary, clock);
+  const nextEtcd = findEtcd === null ? undefined : watchNextEtcd(findEtcd, clock);
   const nodeSocket = createNodeSocket({
     base: own,
     renew,

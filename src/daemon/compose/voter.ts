@@ -28,6 +28,7 @@ import type { LocalWork } from './agent.ts';
 import { composeCluster, composeNotifications, composePresence, type VoterCore } from './cluster.ts';
 import type { StoreContext } from './context.ts';
 import { composeMember, composeStores } from './etcd.ts';
+import { type FindEtcd, requireEtcd } from './etcd-binary.ts';
 import { composeServices, type LocalServices } from './services.ts';
 import { runAdmission } from './voter-admission.ts';
 import { composeVoterCertificates } from './voter-certificates.ts';
@@ -36,18 +37,14 @@ import { composeVoterServices } from './voter-services.ts';
 
 /** What a voter needs from its process and host. */
 export interface VoterHost {
-  /** Throws ClusterError 'operator-needed' while the host has no usable etcd. */
-  etcdUsable(): Promise<void>;
+  /** Null with an external etcd. */
+  findEtcd: FindEtcd | null;
   /** Shuts the daemon down cleanly, so that its service manager restarts it. */
   restart(): void;
 }
 
 /** Starts nothing and opens no connection. */
-export function composeVoter(
-  context: StoreContext,
-  work: LocalWork,
-  { etcdUsable, restart }: VoterHost,
-): NodeLifecycle {
+export function composeVoter(context: StoreContext, work: LocalWork, { findEtcd, restart }: VoterHost): NodeLifecycle {
   const { config, clock, logger, tls, release, audit } = context;
   const { nodeId, base, own, heartbeatMs } = config;
   const { tasks, verifier } = work;
@@ -77,6 +74,7 @@ export function composeVoter(
   const running = async (): Promise<string | null> => (await journal.current())?.id ?? null;
   const probe = everyMs === 0 ? null : createWriteProbe({ store, clock, nodeId, everyMs, running });
   const services = composeVoterServices(context, core, {
+    findEtcd,
     work,
     local,
     attached,
@@ -93,7 +91,7 @@ export function composeVoter(
     store,
     member,
     certificates: certificates.renewal,
-    etcdUsable,
+    etcdUsable: () => requireEtcd(findEtcd),
     // A voter that knows it is excluded need not ask again.
     mayParticipate:
       exclusion === null ? composeExclusionCheck(context, { presence, clientPool, restart }) : async () => false,
