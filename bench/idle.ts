@@ -6,6 +6,8 @@ import { type Benchmark, benchCluster } from './harness.ts';
 import { traceNode } from './trace.ts';
 
 const idleMs = 60_000;
+/** Within this time after its start a daemon verifies its release, and V8 frees what the start needed. */
+const settleMs = 20_000;
 
 /** Measures a daemon's idle CPU and memory, excluding its etcd process, and its startup time. */
 export const idle: Benchmark = {
@@ -15,21 +17,27 @@ export const idle: Benchmark = {
   figures: {
     resident: { what: 'daemon idle for a minute: resident memory', unit: 'MB', target: { atMost: 80 } },
     cpu: { what: 'daemon idle for a minute: CPU', unit: '% of one core', target: { atMost: 1 } },
+    cpuAtFirst: {
+      what: 'the same in the first minute, which includes the work that follows a start',
+      unit: '% of one core',
+    },
     ready: { what: 'daemon ready, from exec, with a member that has data', unit: 's', target: { atMost: 2 } },
   },
   async open(bench) {
     const cluster = await benchCluster(bench, 5000);
     return async (n) => {
       const daemons = cluster.nodes.map(({ base }) => mustFind(base));
-      const before = daemons.map(cpuMs);
-      const beganMs = nowMs();
-      await sleep(idleMs, undefined, { signal: bench.signal });
-      const tookMs = nowMs() - beganMs;
-      const used = daemons.map((pid, i) => cpuMs(pid) - (before[i] ?? 0));
+      const busiest = async (afterMs: number): Promise<number> => {
+        await sleep(afterMs, undefined, { signal: bench.signal });
+        const [before, beganMs] = [daemons.map(cpuMs), nowMs()];
+        await sleep(idleMs, undefined, { signal: bench.signal });
+        return (Math.max(...daemons.map((pid, i) => cpuMs(pid) - (before[i] ?? 0))) / (nowMs() - beganMs)) * 100;
+      };
+      const [cpuAtFirst, cpu] = await Promise.all([busiest(0), busiest(settleMs)]);
       const resident = Math.max(...daemons.map(residentBytes)) / 1e6;
       const node = cluster.nodes[n % cluster.nodes.length];
       if (node === undefined) throw new Error('the cluster has no nodes');
-      return { resident, cpu: (Math.max(...used) / tookMs) * 100, ready: (await restart(node)) / 1000 };
+      return { resident, cpu, cpuAtFirst, ready: (await restart(node)) / 1000 };
     };
   },
 };

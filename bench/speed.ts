@@ -15,7 +15,8 @@ import { timesOf } from './updates.ts';
 const baseline = '8e8ad94';
 /** A node verifies its release within 15 s of its start. */
 const settleMs = 16_000;
-const idleMs = 4_000;
+/** An error in the idle rate counts for the whole update. At this heartbeat the leader's polls repeat every 3 s. */
+const idleMs = 9_000;
 
 interface Side {
   name: string;
@@ -26,7 +27,7 @@ interface Side {
 export const speed: Benchmark = {
   name: 'speed',
   title: `alternating updates of three nodes on ${baseline} and on this build, with a heartbeat of 1 s`,
-  runs: 3,
+  runs: 5,
   figures: {
     took: { what: 'update of three nodes with a heartbeat of 1 s: the whole command', unit: 's' },
     tookRatio: { what: `the same, as a multiple of ${baseline}`, unit: 'x' },
@@ -55,7 +56,9 @@ export const speed: Benchmark = {
 async function startSide(bench: BenchContext, name: string, build: string): Promise<Side> {
   const [dir, bundle] = [join(bench.dir, name), join(build, 'index.js')];
   bench.defer(() => stopDevCluster(dir, { bundle }));
-  return { name, build, cluster: await startDevCluster({ dir, bundle, signal: bench.signal }) };
+  const cluster = await startDevCluster({ dir, bundle, signal: bench.signal });
+  // Run commands as the cluster's bin/claudecluster does: from the release of its first node.
+  return { name, build, cluster: cluster.through(join(dir, 'n1/dist/index.js')) };
 }
 
 const cpuOf = (processes: TracedProcess[]): number => processes.reduce((sum, { cpuMs }) => sum + cpuMs, 0);
