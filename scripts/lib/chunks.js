@@ -18,6 +18,10 @@ const namedExports = 'module.exports={...module.exports.default,default:module.e
 /** esbuild wraps the getters of a chunk's exports in a second set of getters, which every call would pass. */
 const copiedExports = ['__toCommonJS(stdin_exports)', '__defProp(stdin_exports,"__esModule",{value:true})'];
 
+/** A process keeps the source of its chunks in memory. Our own code keeps its names for stack traces. */
+const withShortNames = async (code) =>
+  (await transform(code, { format: 'cjs', target: 'node20', minifyWhitespace: true, minifyIdentifiers: true })).code;
+
 /** Names each chunk after a source file. With esbuild's hashes, one change would rename all chunks that import it. */
 function nameChunks(outputs) {
   const names = new Map();
@@ -47,7 +51,7 @@ export async function packChunks({ outputFiles, metafile: { inputs, outputs } })
   const names = nameChunks(outputs);
   const texts = new Map(outputFiles.map((file) => [basename(file.path), file.text]));
   const kept = reachedByLongLived(outputs);
-  const convert = async ([path, { entryPoint }]) => {
+  const convert = async ([path, { entryPoint, inputs: sources }]) => {
     const text = texts.get(basename(path)).replace(/"\.\/(chunk-\w{8}\.js)"/g, (_, to) => `"${names.get(to)}"`);
     const { code } = await transform(text, {
       format: 'cjs',
@@ -57,10 +61,12 @@ export async function packChunks({ outputFiles, metafile: { inputs, outputs } })
       banner: '"use strict";',
     });
     const lean = code.replace(lazyBuiltins, '$1lazy:$2').replace(...copiedExports);
+    const isLibrary = Object.keys(sources).every((source) => source.includes('node_modules/'));
     return {
       name: names.get(basename(path)),
       isKept: kept.has(path),
-      code: lean + (inputs[entryPoint]?.format === 'cjs' ? namedExports : ''),
+      code:
+        (isLibrary ? await withShortNames(lean) : lean) + (inputs[entryPoint]?.format === 'cjs' ? namedExports : ''),
     };
   };
   const chunks = (await Promise.all(Object.entries(outputs).map(convert))).sort((a, b) => (a.name < b.name ? -1 : 1));

@@ -72,12 +72,27 @@ const nativeLongs = {
   ],
 };
 
+/** gRPC builds some thirty trace messages for each call, even if GRPC_TRACE is not set. */
+const tracesOnRequest = {
+  file: /[\\/]@grpc[\\/]grpc-js[\\/]build[\\/]src[\\/]((load-balancing|resolving|retrying|subchannel)-call|internal-channel|transport)\.js$/,
+  replace: [
+    ['"use strict";', '"use strict"; const isTraced = process.env.GRPC_NODE_TRACE ?? process.env.GRPC_TRACE;'],
+    ['this.trace(', 'isTraced && this.trace('],
+  ],
+};
+
 /** An esbuild plugin that patches these libraries, and adds their directories to `copies` (path in the release → source). */
 export function patchLibraries(copies) {
   return {
     name: 'patch-libraries',
     setup(build) {
-      for (const { file, replace, from, to } of [...lookUps, parsedEtcdProto, lazyDescriptors, nativeLongs]) {
+      for (const { file, replace, from, to } of [
+        ...lookUps,
+        parsedEtcdProto,
+        lazyDescriptors,
+        nativeLongs,
+        tracesOnRequest,
+      ]) {
         build.onLoad({ filter: file }, async ({ path }) => {
           let contents = await readFile(path, 'utf8');
           for (const [seen, wanted] of replace) {
