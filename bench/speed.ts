@@ -27,7 +27,7 @@ interface Side {
 export const speed: Benchmark = {
   name: 'speed',
   title: `alternating updates of three nodes on ${baseline} and on this build, with a heartbeat of 1 s`,
-  runs: 5,
+  runs: 7,
   figures: {
     took: { what: 'update of three nodes with a heartbeat of 1 s: the whole command', unit: 's' },
     tookRatio: { what: `the same, as a multiple of ${baseline}`, unit: 'x' },

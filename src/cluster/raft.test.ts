@@ -45,9 +45,9 @@ describe('the Raft group as nodes', () => {
   it('asks a single member whether it leads, once the group has been seen', async () => {
     const raft = group(three, { n1: status('n1'), n2: status('n2') });
     const claims = () => Promise.all(['n1', 'n2', 'n3', 'n4'].map((nodeId) => raft.claimsRaftLeadership(nodeId)));
-    expect(await claims()).toEqual([false, false, false, false]);
+    expect(await claims()).toEqual([null, null, null, null]);
     await raft.raftLeader();
-    expect(await claims()).toEqual([true, false, false, false]);
+    expect(await claims()).toEqual([true, false, null, null]);
   });
 
   it('names the leader, and why a member is not healthy', async () => {

@@ -20,10 +20,10 @@ export interface RaftView extends Raft {
   raftLeader(): Promise<string | null>;
   /**
    * Asks only this node's member whether it is the Raft leader, which is a quarter of the requests of `raftLeader`.
-   * False if it does not respond, or if no earlier call has seen it. A member that is cut off may be wrong for an
+   * Null if it does not respond, or if no earlier call has seen it. A member that is cut off may be wrong for an
    * election timeout.
    */
-  claimsRaftLeadership(nodeId: string): Promise<boolean>;
+  claimsRaftLeadership(nodeId: string): Promise<boolean | null>;
 }
 
 /** A view of the Raft group for a process that never holds the leadership. */
@@ -98,8 +98,9 @@ export function createRaft(options: RaftOptions): RaftView {
     raftLeader: async () => toPeers(await askSoon()).find((peer) => peer.isRaftLeader)?.nodeId ?? null,
     async claimsRaftLeadership(nodeId) {
       const member = lastMembers.find(({ name }) => name === nodeId);
-      if (member === undefined) return false;
-      return (await askMember(admin, member, statusTimeoutMs)).status?.leaderMemberId === member.memberId;
+      if (member === undefined) return null;
+      const { status } = await askMember(admin, member, statusTimeoutMs);
+      return status === null ? null : status.leaderMemberId === member.memberId;
     },
     isLeader: () => leadership.isLeader(),
     leadership: () => leadership.leadership(),

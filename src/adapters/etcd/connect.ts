@@ -17,10 +17,9 @@ export interface Endpoint {
 
 type FaultPolicy = NonNullable<NonNullable<IOptions['faultHandling']>['global']>;
 
-/** Runs the call once and lets its error through. */
+/** Runs the call once and lets its error through. etcd3 ignores the signal that a policy would pass to it. */
 const once = {
-  execute: async (call: (context: { signal: AbortSignal }) => unknown) =>
-    call({ signal: new AbortController().signal }),
+  execute: async (call: () => unknown) => call(),
   onSuccess: () => ({ dispose: () => undefined }),
   onFailure: () => ({ dispose: () => undefined }),
 } as unknown as FaultPolicy;

@@ -21,7 +21,7 @@ export const daemonCommand = (runCli: RunCli): { register: Register } => ({
  * here because an older launcher passes none, and after the imports because other flags invalidate cached code.
  */
 function tuneForIdling(): void {
-  const smallHeap = ['--semi-space-growth-factor=1', '--heap-growing-percent=30', '--optimize-for-size'];
+  const smallHeap = ['--semi-space-growth-factor=1', '--heap-growing-percent=20', '--optimize-for-size'];
   // Optimising code that runs a few times a second costs more than it saves. Busy code still gets there, a little later.
   // After a busy phase, one full collection frees nearly as much as V8's three.
   const byVersion = process.versions.node.startsWith('20.')

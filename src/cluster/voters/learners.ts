@@ -46,9 +46,9 @@ export async function watchLearners(deps: LearnerWatchDeps, signal: AbortSignal)
   let seen: Progress | null = null;
   while (!signal.aborted) {
     try {
-      const { nodes } = membership.lastView();
+      const nodes = raft.isLeader() ? membership.lastView().nodes : [];
       const mayHaveLearner = nodes.some(({ role, status }) => role === 'voter' && status !== 'active');
-      seen = raft.isLeader() && mayHaveLearner ? await checkLearner(deps, seen) : null;
+      seen = mayHaveLearner ? await checkLearner(deps, seen) : null;
     } catch (thrown) {
       logger.debug({ error: asClusterError(thrown).message }, 'cannot check learners, will retry');
     }

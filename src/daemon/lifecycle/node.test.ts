@@ -135,7 +135,11 @@ function setup(
     repairReleases: async () => undefined,
     admission: async () => undefined,
     notifier: { ready: () => undefined, status: () => undefined },
-    raft: { isLeader: () => false, getPeers: recordCall('Raft leader looked for', []) },
+    raft: {
+      isLeader: () => false,
+      claimsRaftLeadership: async () => null,
+      getPeers: recordCall('Raft leader looked for', []),
+    },
     journal: { current: async () => null, get: async () => null },
     updater: {
       wake: () => {
