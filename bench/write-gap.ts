@@ -7,7 +7,7 @@ import { rollMembers } from './bare-roll.ts';
 import { type Benchmark, benchCluster } from './harness.ts';
 import { mustUpdate, timesOf } from './updates.ts';
 
-const calmMs = 5_000;
+const calmMs = 3_000;
 
 interface Variant {
   name: string;
@@ -37,7 +37,7 @@ function benchmark(variant: Variant): Benchmark {
         unit: 'x',
         ...target('ratio'),
       },
-      calm: { what: 'longest gap in five seconds without an update', unit: 'ms' },
+      calm: { what: 'longest gap in three seconds without an update', unit: 'ms' },
       pause: { what: "the client's own longest pause for garbage collection during an update", unit: 'ms' },
       staging: { what: 'staging a small change on three nodes under that client', unit: 's', ...target('staging') },
       lost: { what: 'acknowledged writes lost', unit: 'writes', target: { atMost: 0 } },

@@ -27,8 +27,8 @@ function tuneForIdling(): void {
   const byVersion = process.versions.node.startsWith('20.')
     ? ['--interrupt-budget=2000000', '--memory-reducer-single-gc']
     : ['--invocation-count-for-maglev=10000', '--invocation-count-for-turbofan=60000'];
-  // The young generation is too small to be worth a second thread.
-  for (const flag of [...smallHeap, ...byVersion, '--no-parallel-scavenge']) setFlagsFromString(flag);
+  // The young generation is too small to be worth a second thread. Baseline code takes 2 MB and saves no time here.
+  for (const flag of [...smallHeap, ...byVersion, '--no-parallel-scavenge', '--no-sparkplug']) setFlagsFromString(flag);
 }
 
 export async function daemon(ctx: Context, options: GlobalOptions, runCli: RunCli): Promise<ExitCode> {

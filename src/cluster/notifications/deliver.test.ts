@@ -32,6 +32,9 @@ let clock: SteppedClock;
 let world: ReturnType<typeof memoryStore>;
 let before: (call: string, key: string) => void;
 let status: ClusterStatus;
+/** Whether the nodes' own records say that they are healthy. */
+let isCalm: boolean;
+let statusReads: number;
 let timelines: Record<string, UpdateEvent[]>;
 let running: string | null;
 /** Received notifications by receiver, in order of arrival. */
@@ -43,11 +46,18 @@ beforeEach(() => {
   before = () => undefined;
   world = memoryStore({}, (call, key) => before(call, key));
   status = healthy;
+  isCalm = false;
+  statusReads = 0;
   timelines = {};
   running = null;
   received = {};
   answers = {};
 });
+
+async function readStatus(): Promise<ClusterStatus> {
+  statusReads += 1;
+  return status;
+}
 
 const send = async ({ url }: Receiver, notification: ClusterNotification): Promise<Delivery> => {
   const name = new URL(url).hostname;
@@ -80,9 +90,10 @@ function lead(
         .map((id) => ({ id }) as never),
     events: async (id, after) => (timelines[id] ?? []).filter(({ number }) => number > after),
   };
-  const deps = { store: world.store, journal, clock, logger, status: async () => status, hook, send, everyMs };
+  const deps = { store: world.store, journal, clock, logger, status: readStatus, hook, send, everyMs };
+  const knownNodes = () => status.nodes.map((node) => ({ ...node, healthy: isCalm }));
   const deployments = { control: { list: async () => [] }, journalOf: () => ({ ...journal, get: async () => null }) };
-  void runNotifications({ ...deps, deployments, leads: () => !ending.signal.aborted }, ending.signal);
+  void runNotifications({ ...deps, knownNodes, deployments, leads: () => !ending.signal.aborted }, ending.signal);
   return () => ending.abort();
 }
 
@@ -450,4 +461,33 @@ it('the notification hook gets every notification', async () => {
   emit('u-1', { kind: 'started' });
   await clock.pass(3_000);
   expect(hookCalls).toEqual(['update.started']);
+});
+
+it('a calm leader reads the status a quarter as often, until a node changes or an update starts', async () => {
+  const readsIn12Polls = async () => {
+    statusReads = 0;
+    await clock.pass(12_000);
+    return statusReads;
+  };
+  const withLast = (...last: object[]) => ({ ...healthy, nodes: [...healthy.nodes.slice(0, 2), ...last] }) as never;
+  isCalm = true;
+  const stop = lead();
+  await clock.pass(12_000);
+  expect(await readsIn12Polls()).toBe(1);
+  status = withLast({ nodeId: 'n3', status: 'offline' });
+  expect(await readsIn12Polls()).toBe(4);
+  status = healthy;
+  await clock.pass(3_000);
+  expect(await readsIn12Polls()).toBe(1);
+  for (const changed of [withLast({ nodeId: 'n4', status: 'active' }), withLast()]) {
+    [status, statusReads] = [changed, 0];
+    await clock.pass(3_000);
+    expect(statusReads).toBe(1);
+  }
+  isCalm = false;
+  expect(await readsIn12Polls()).toBe(4);
+  isCalm = true;
+  emit('u-1', { kind: 'started' });
+  expect(await readsIn12Polls()).toBe(4);
+  stop();
 });

@@ -6,6 +6,7 @@ import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
 import type { Store } from '../../ports/store.ts';
 import type { ClusterStatus } from '../control/status.ts';
 import type { Journal } from '../journal/journal.ts';
@@ -22,6 +23,8 @@ export interface GatherDeps {
   logger: Pick<Logger, 'info'>;
   /** Throws ClusterError. */
   status(): Promise<ClusterStatus>;
+  /** The nodes as this one last saw them, which costs no request. */
+  knownNodes(): Pick<NodeInfo, 'nodeId' | 'status' | 'healthy'>[];
 }
 
 /** A store transaction allows 128 operations. The next poll handles the rest. */
@@ -31,6 +34,8 @@ const maxDrafts = 25;
  * Conditions are checked at every Nth poll: the status costs a request to every voter, and a few seconds do not matter.
  */
 const conditionsEvery = 3;
+/** The same while nothing hints at a condition. This delays only those of backups and certificates. */
+const calmConditionsEvery = 12;
 
 interface Conditions extends Pick<OutboxState, 'told' | 'members'> {
   drafts: NotificationDraft[];
@@ -122,6 +127,15 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     return { told: now, members: isAll ? currentMembers : applyMemberChanges(members ?? [], drafts), drafts };
   };
 
+  /** Whether no update runs, no condition holds, and the same nodes as before are all healthy. */
+  const isCalm = ({ update, told, members }: Omit<OutboxState, 'next'>): boolean => {
+    if (!update.ended || since.size > 0 || Object.keys(told).length > 0) return false;
+    const nodes = deps.knownNodes().filter(({ status }) => status !== 'pending_approval');
+    const same = new Set(members);
+    const isWell = nodes.every(({ nodeId, status, healthy }) => same.has(nodeId) && status === 'active' && healthy);
+    return isWell && nodes.length === members?.length;
+  };
+
   return async () => {
     const before = await readState(store);
     if (before === null) {
@@ -140,8 +154,8 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     const { update, told, members } = before.state;
     const fromEvents = await readEvents(update);
     polls += 1;
-    const conditions =
-      polls % conditionsEvery === 1 ? await readConditions(before.state) : { told, members, drafts: [] };
+    const every = isCalm({ update: fromEvents.at, told, members }) ? calmConditionsEvery : conditionsEvery;
+    const conditions = polls % every === 1 ? await readConditions(before.state) : { told, members, drafts: [] };
     const drafts = [...fromEvents.drafts, ...conditions.drafts];
     const isSame =
       (members !== null) === (conditions.members !== null) &&

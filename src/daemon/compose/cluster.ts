@@ -235,6 +235,7 @@ export interface NotificationParts {
   store: Store;
   journal: Journal;
   control: Pick<Control, 'status'>;
+  membership: Pick<LiveMembership, 'lastView'>;
   deployments: Deployments;
   clusterId: string;
   leads(): boolean;
@@ -242,7 +243,7 @@ export interface NotificationParts {
 
 export function composeNotifications(
   { config, clock, logger, ending }: NodeContext,
-  { store, journal, control, deployments, clusterId, leads }: NotificationParts,
+  { store, journal, control, membership, deployments, clusterId, leads }: NotificationParts,
 ): (signal: AbortSignal) => Promise<void> {
   const { own: base, nodeId, heartbeatMs, hooks } = config;
   const { notice: hook } = hooks;
@@ -257,6 +258,7 @@ export function composeNotifications(
         leads,
         deployments,
         status: () => control.status(),
+        knownNodes: () => membership.lastView().nodes,
         send: createNotificationSender(clusterId),
         hook:
           hook === undefined

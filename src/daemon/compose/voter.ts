@@ -98,7 +98,7 @@ export function composeVoter(context: StoreContext, work: LocalWork, { findEtcd,
     repairReleases: (signal) =>
       watchDamaged({ ...presence, ...cluster, clientPool, clock, logger, heartbeatMs }, signal),
     notifications: composeNotifications(context, {
-      ...{ store, journal, control, deployments, leads: raft.isLeader },
+      ...{ store, journal, control, deployments, membership: presence.membership, leads: raft.isLeader },
       clusterId: knownClusterId(context.boot) ?? '',
     }),
     supersede: (signal) => {
