@@ -463,7 +463,7 @@ it('the notification hook gets every notification', async () => {
   expect(hookCalls).toEqual(['update.started']);
 });
 
-it('a calm leader reads the status a quarter as often, until a node changes or an update starts', async () => {
+it('a calm leader reads the status a quarter as often, until a node changes or an update stalls', async () => {
   const readsIn12Polls = async () => {
     statusReads = 0;
     await clock.pass(12_000);
@@ -488,6 +488,13 @@ it('a calm leader reads the status a quarter as often, until a node changes or a
   expect(await readsIn12Polls()).toBe(4);
   isCalm = true;
   emit('u-1', { kind: 'started' });
+  statusReads = 0;
+  for (let polls = 0; polls < 12; polls += 1) {
+    emit('u-1', { kind: 'step' });
+    await clock.pass(1_000);
+  }
+  expect(statusReads).toBe(1);
+  await clock.pass(3_000);
   expect(await readsIn12Polls()).toBe(4);
   stop();
 });

@@ -127,12 +127,16 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     return { told: now, members: isAll ? currentMembers : applyMemberChanges(members ?? [], drafts), drafts };
   };
 
-  /** Whether no update runs, no condition holds, and the same nodes as before are all healthy. */
+  /** The last event that `isCalm` has seen. */
+  let calmAt = '';
+  /** Whether no condition holds, no update has stalled since the last call, and the same nodes are all healthy. */
   const isCalm = ({ update, told, members }: Omit<OutboxState, 'next'>): boolean => {
-    if (!update.ended || since.size > 0 || Object.keys(told).length > 0) return false;
+    const isStalled = !update.ended && calmAt === `${update.id} ${update.after}`;
+    calmAt = `${update.id} ${update.after}`;
+    if (isStalled || since.size > 0 || Object.keys(told).length > 0) return false;
     const nodes = deps.knownNodes().filter(({ status }) => status !== 'pending_approval');
     const same = new Set(members);
-    const isWell = nodes.every(({ nodeId, status, healthy }) => same.has(nodeId) && status === 'active' && healthy);
+    const isWell = nodes.every(({ nodeId, status, healthy }) => same.has(nodeId) && status !== 'offline' && healthy);
     return isWell && nodes.length === members?.length;
   };
 
@@ -154,8 +158,10 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     const { update, told, members } = before.state;
     const fromEvents = await readEvents(update);
     polls += 1;
-    const every = isCalm({ update: fromEvents.at, told, members }) ? calmConditionsEvery : conditionsEvery;
-    const conditions = polls % every === 1 ? await readConditions(before.state) : { told, members, drafts: [] };
+    const isDue =
+      polls % conditionsEvery === 1 &&
+      (!isCalm({ update: fromEvents.at, told, members }) || polls % calmConditionsEvery === 1);
+    const conditions = isDue ? await readConditions(before.state) : { told, members, drafts: [] };
     const drafts = [...fromEvents.drafts, ...conditions.drafts];
     const isSame =
       (members !== null) === (conditions.members !== null) &&
