@@ -97,7 +97,7 @@ export function patchLibraries(copies) {
           let contents = await readFile(path, 'utf8');
           for (const [seen, wanted] of replace) {
             if (!contents.includes(seen))
-              return { errors: [{ text: `${path} no longer contains ${seen}: adapt scripts/build.js` }] };
+              return { errors: [{ text: `${path} no longer contains ${seen}: adapt scripts/lib/patch-libraries.js` }] };
             contents = contents.replaceAll(seen, typeof wanted === 'function' ? wanted(path) : wanted);
           }
           if (from !== undefined) copies.set(`proto/${to}`, resolve(dirname(path), from));

@@ -324,8 +324,10 @@ export class Drive {
     return journal.change(record.id, epoch, (now) => noteLeader(now, selfNodeId, epoch));
   }
 
-  private async seeRaftLeader(record: UpdateRecord, { raftLeader, epoch }: Observation): Promise<UpdateRecord> {
-    if (raftLeader === null || raftLeader === record.raftLeader) return record;
+  private async seeRaftLeader(record: UpdateRecord, observation: Observation): Promise<UpdateRecord> {
+    const { raftLeader, epoch, hasOldPeers } = observation;
+    // A write could return a newer record, and so lead to a step that old peers must not decide.
+    if (hasOldPeers === true || raftLeader === null || raftLeader === record.raftLeader) return record;
     return this.deps.journal.change(record.id, epoch, (now) => noteRaftLeader(now, raftLeader));
   }
 

@@ -27,7 +27,8 @@ function tuneForIdling(): void {
   const byVersion = process.versions.node.startsWith('20.')
     ? ['--interrupt-budget=2000000', '--memory-reducer-single-gc']
     : ['--invocation-count-for-maglev=10000', '--invocation-count-for-turbofan=60000'];
-  // The young generation is too small to be worth a second thread. Baseline code takes 2 MB and saves no time here.
+  // The young generation is too small to be worth a second thread. Baseline code would stay in memory, and an idle
+  // daemon is no slower without it.
   for (const flag of [...smallHeap, ...byVersion, '--no-parallel-scavenge', '--no-sparkplug']) setFlagsFromString(flag);
 }
 

@@ -44,7 +44,7 @@ export async function runNotifications(deps: NotificationsDeps, signal: AbortSig
       if (deps.leads()) {
         // Reads that begin together share one request.
         const [receivers] = await Promise.all([listReceivers(deps.store), gather()]);
-        await deliver(receivers);
+        deliver(receivers);
         // Services come last, so that an error here holds up no other notification.
         if (polls % servicesEvery === 0) await gatherServices();
         polls += 1;
@@ -85,8 +85,8 @@ const hookReceiver: Receiver = { url: '', secrets: [], types: [], waitMinutes: 1
 
 const receiverVersion = ({ at, testedAt = '' }: Receiver): string => `${at} ${testedAt}`;
 
-/** Returns a poll function that starts due deliveries without awaiting them. It throws ClusterError 'unavailable'. */
-export function createDeliverer(deps: DeliverDeps): (receivers?: Map<string, Receiver>) => Promise<void> {
+/** Returns a poll function that starts due deliveries without awaiting them. */
+export function createDeliverer(deps: DeliverDeps): (receivers: Map<string, Receiver>) => void {
   const { store, clock, logger } = deps;
   const busy = new Set<string>();
   /**
@@ -170,8 +170,7 @@ export function createDeliverer(deps: DeliverDeps): (receivers?: Map<string, Rec
       .finally(() => busy.delete(name));
   };
 
-  return async (known) => {
-    const receivers = known ?? (await listReceivers(store));
+  return (receivers) => {
     for (const [name, receiver] of receivers)
       begin(name, receiver, (notification) => deps.send(receiver, notification));
     if (deps.hook !== null) begin(hookName, hookReceiver, deps.hook);
