@@ -15,7 +15,7 @@ import { timesOf } from './updates.ts';
 const baseline = '8e8ad94';
 /** A node verifies its release within 15 s of its start. */
 const settleMs = 16_000;
-/** An error in the idle rate counts for the whole update. At this heartbeat the leader's polls repeat every 3 s. */
+/** An error in the idle rate counts for the whole update. */
 const idleMs = 9_000;
 
 interface Side {

@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { record as aRecord, observation } from '../../test/scenarios/sample-record.ts';
 import { steppedClock } from '../../test/support/stepped-clock.ts';
 import { ClusterError } from '../errors.ts';
@@ -91,11 +91,12 @@ function waitingDrive(isDue: (seen: Observation) => boolean) {
   const clock = steppedClock();
   const polls: { hasOldPeers: boolean; record: UpdateRecord }[] = [];
   const commits: number[] = [];
+  const change = vi.fn(async () => store.record);
   const drive = new Drive({
     clock,
     selfNodeId: 'n1',
     logger: { info: () => undefined },
-    journal: { current: async () => store.record, change: async () => store.record },
+    journal: { current: async () => store.record, change },
     raft: { isLeader: () => true, leadership: async () => ({ leader: 'n1', epoch: 1 }) },
     subject: {
       rules: { planActive: (seen: Observation) => (isDue(seen) ? { kind: 'commit', nodeId: first?.nodeId } : wait) },
@@ -103,13 +104,13 @@ function waitingDrive(isDue: (seen: Observation) => boolean) {
       execute: () => new Promise(() => commits.push(polls.length)),
       async observe(_since: unknown, record: UpdateRecord, _busy: unknown, hasOldPeers = false) {
         const heartbeatMs = polls.push({ hasOldPeers, record });
-        return { ...observation(), epoch: 1, raftLeader: null, heartbeatMs, hasOldPeers };
+        return { ...observation(), epoch: 1, raftLeader: hasOldPeers ? 'former' : null, heartbeatMs, hasOldPeers };
       },
     },
   } as unknown as DriveDeps);
   drive.hear();
   void drive.until(() => false);
-  return { clock, polls, commits, store };
+  return { clock, polls, commits, store, change };
 }
 
 it('a wait may reuse the answers of the Raft group, but a step needs new ones (P1, P4)', async () => {
@@ -132,4 +133,11 @@ it('the loop observes again if the record changed while it was observing', async
   store.record = { ...before };
   await clock.pass(500);
   expect(polls.map(({ record }) => record === before)).toEqual([true, true, false]);
+});
+
+it('the loop does not record a Raft leader from old answers of the Raft group', async () => {
+  const { clock, polls, change } = waitingDrive(() => false);
+  await clock.pass(1_000);
+  // Each poll writes its wait, and nothing else.
+  expect([polls.length, change.mock.calls.length]).toEqual([3, 3]);
 });

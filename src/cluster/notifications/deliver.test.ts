@@ -474,6 +474,7 @@ it('a calm leader reads the status a quarter as often, until a node changes or a
   const stop = lead();
   await clock.pass(12_000);
   expect(await readsIn12Polls()).toBe(1);
+  await clock.pass(3_000); // The next regular read is now far away.
   status = withLast({ nodeId: 'n3', status: 'offline' });
   expect(await readsIn12Polls()).toBe(4);
   status = healthy;

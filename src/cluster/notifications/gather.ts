@@ -34,7 +34,7 @@ const maxDrafts = 25;
  * Conditions are checked at every Nth poll: the status costs a request to every voter, and a few seconds do not matter.
  */
 const conditionsEvery = 3;
-/** The same while nothing hints at a condition. This delays only those of backups and certificates. */
+/** The same while nothing hints at a condition. The nodes' records say nothing about backups and certificates. */
 const calmConditionsEvery = 12;
 
 interface Conditions extends Pick<OutboxState, 'told' | 'members'> {

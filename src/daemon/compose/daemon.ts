@@ -45,7 +45,7 @@ export async function runDaemon({ config, bundle, runInDaemon }: DaemonRequest):
   const findEtcd = createEtcdFinder(config);
   if (exitsWithoutEtcd(config.base)) await requireEtcd(findEtcd);
   // The check runs while the node is assembled. The start of the member reports its failure.
-  else void findEtcd?.();
+  else requireEtcd(findEtcd).catch(() => undefined);
   const node = await composeNode({ config, bundle, runInDaemon, logger, findEtcd, restart: () => stop.abort() });
   logger.info({ incarnation: node.incarnation, release: node.release }, 'started');
   let gone: string | null = null;

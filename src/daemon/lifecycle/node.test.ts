@@ -19,6 +19,7 @@ import type { EtcdMember } from '../etcd/member.ts';
 import { unhealthyReasons } from '../self-health.ts';
 import { createVoterLifecycle } from './node.ts';
 import type { NodeLifecycle, VoterParts } from './parts.ts';
+import { moveRaftLeaderAway } from './voter.ts';
 
 const root = tempDir('node-life');
 let made = 0;
@@ -436,3 +437,19 @@ function bootstrapped(parts: VoterParts): void {
   writeFileSync(join(parts.boot.etcd, 'member', 'wal', '0.wal'), '');
   writeFileSync(parts.boot.cluster, JSON.stringify({ clusterId: 'c1', member: 'n1', state: 'member' }));
 }
+
+it.each([
+  [true, ['n2']],
+  [null, ['n2']],
+  [false, []],
+])('a stopping voter moves the Raft leader unless its own member denies that it leads (%s)', async (claim, wanted) => {
+  const moved: string[] = [];
+  const peers = ['n1', 'n2'].map((nodeId) => ({ nodeId, kind: 'voter', healthy: true, isRaftLeader: nodeId === 'n1' }));
+  const raft = {
+    claimsRaftLeadership: async () => claim,
+    getPeers: async () => peers,
+    moveRaftLeader: async (to: string) => moved.push(to),
+  };
+  await moveRaftLeaderAway({ raft, config: { nodeId: 'n1' }, logger: { info: () => undefined } } as never);
+  expect(moved).toEqual(wanted);
+});

@@ -117,7 +117,7 @@ function startJobs(parts: VoterParts, onUpdate: () => void): RunningJobs {
 }
 
 /** Stopping the Raft leader blocks writes for seconds; moving it blocks them for milliseconds. */
-async function moveRaftLeaderAway({ raft, config, logger }: VoterParts): Promise<void> {
+export async function moveRaftLeaderAway({ raft, config, logger }: VoterParts): Promise<void> {
   const { nodeId } = config;
   if ((await raft.claimsRaftLeadership(nodeId)) === false) return;
   const peers = await raft.getPeers();
