@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { steppedClock } from '../../test/support/stepped-clock.ts';
 import { systemClock } from '../adapters/system-clock.ts';
 import { keys } from '../base/store-keys.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -33,7 +34,7 @@ const member = (nodeId: string, change: Partial<MemberRecord> = {}): MemberRecor
   ...change,
 });
 
-function setup() {
+function setup(given?: Clock) {
   const held = new Map<string, { value: string; modRevision: number }>();
   const asked: number[] = [];
   let revision = 0;
@@ -47,8 +48,13 @@ function setup() {
     return { changed: changed.map(([key, one]) => ({ key, ...one, leaseId: '' })), count: below.length, revision };
   };
   const changesOf: Store['changesOf'] = (all) => Promise.all(all.map(({ prefix, since }) => changes(prefix, since)));
-  const store = { changes, changesOf } as unknown as Store;
-  const clock: Clock = { ...systemClock, nowMs: () => nowMs };
+  const watchers: { prefix: string; onChange: () => void }[] = [];
+  const watch: Store['watch'] = async (prefix, onChange) => {
+    watchers.push({ prefix, onChange });
+    return { close: async () => undefined };
+  };
+  const store = { changes, changesOf, watch } as unknown as Store;
+  const clock: Clock = given ?? { ...systemClock, nowMs: () => nowMs };
   const membership = createMembership({ store, clock, logger: logger as unknown as Logger, heartbeatMs: 1_000 });
   return {
     membership,
@@ -57,6 +63,7 @@ function setup() {
     put: (key: string, value: object | string) => {
       revision += 1;
       held.set(key, { value: typeof value === 'string' ? value : JSON.stringify(value), modRevision: revision });
+      for (const { prefix, onChange } of watchers) if (key.startsWith(prefix)) onChange();
     },
     remove: (key: string) => {
       revision += 1;
@@ -241,4 +248,43 @@ it('a heartbeat that changes nothing else needs no read, and keeps its node onli
   const changes = [{ seq: 2 }, { seq: 3, healthy: false }, { seq: 3, incarnation: 'i2' }, { seq: 3, nodeId: 'n2' }];
   expect(changes.filter(hear)).toEqual([]);
   expect(reader.noteHeartbeat(view, '')).toBe(false);
+});
+
+describe('a burst of changes (P12)', () => {
+  async function following(size: number) {
+    const clock = steppedClock();
+    const { membership, put } = setup(clock);
+    const join = (nodeId: string) => put(keys.member(nodeId), member(nodeId, { role: 'worker' }));
+    for (let at = 0; at < size; at += 1) join(`w${at}`);
+    membership.start();
+    await clock.pass(0);
+    return { clock, membership, join };
+  }
+
+  it.each([
+    { size: 10, reads: 50, lateMs: 0 },
+    { size: 1_000, reads: 2, lateMs: 250 },
+  ])('takes $reads reads with $size members, and loses no change', async ({ size, reads, lateMs }) => {
+    const { clock, membership, join } = await following(size);
+    let count = 0;
+    membership.onChange(() => {
+      count += 1;
+    });
+    for (let at = 0; at < 50; at += 1) {
+      join(`new${at}`);
+      await clock.pass(10);
+    }
+    expect(count).toBe(reads);
+    join('last');
+    await clock.pass(lateMs);
+    expect(membership.lastView().nodes).toHaveLength(size + 51);
+    await membership.stop();
+  });
+
+  it('delays neither a caller that asks for the nodes nor a shutdown', async () => {
+    const { membership, join } = await following(1_000);
+    join('last');
+    expect(await membership.getAllNodes()).toHaveLength(1_001);
+    await membership.stop();
+  });
 });

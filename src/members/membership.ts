@@ -38,6 +38,12 @@ export interface LiveMembership extends Membership {
   stop(): Promise<void>;
 }
 
+/**
+ * The listeners of a read visit every node. If a large cluster were read at each change, a thousand workers that attach
+ * would keep the voter too busy to renew its lease (P12). `getAllNodes` does not wait for this pause.
+ */
+const restAfterRead = (members: number): number => Math.floor(members / 100) * 25;
+
 export function createMembership(options: MembershipOptions): LiveMembership {
   const { store, clock, logger, heartbeatMs } = options;
   const stopping = new AbortController();
@@ -70,7 +76,9 @@ export function createMembership(options: MembershipOptions): LiveMembership {
       } catch (thrown) {
         logger.debug({ error: asClusterError(thrown).message }, 'cannot read the membership');
       }
-      await withSignals([wake.signal, stopping.signal], (signal) => clock.sleep(heartbeatMs, signal, 'poll'));
+      const restMs = Math.min(restAfterRead(view?.members.size ?? 0), heartbeatMs);
+      if (restMs > 0) await clock.sleep(restMs, stopping.signal);
+      await withSignals([wake.signal, stopping.signal], (signal) => clock.sleep(heartbeatMs - restMs, signal, 'poll'));
     }
     await Promise.all(watches.map((watch) => watch.close()));
   };
@@ -123,17 +131,13 @@ export function createRecordReader(deps: { store: Store; clock: Clock; logger: L
     const records = [...live.values()].filter((one) => one !== null);
     // Process voters first, because their workers depend on them.
     const wall = clock.wallIso();
-    for (const { nodeId, incarnation, seq, via, ...record } of records.sort(
-      (one, two) => +isAttached(one) - +isAttached(two),
-    )) {
+    for (const record of records.sort((one, two) => +isAttached(one) - +isAttached(two))) {
+      const { nodeId, incarnation, seq, via } = record;
       const last = sightings.get(nodeId);
       const isNew = last?.incarnation !== incarnation || last.seq < seq;
       const heardMs = via !== undefined && live.get(via) ? (sightings.get(via)?.atMs ?? 0) : 0;
-      const clockMs = clockDifference(record.wall, wall);
-      sightings.set(
-        nodeId,
-        isNew ? { incarnation, seq, atMs, clockMs } : { ...last, atMs: Math.max(last.atMs, heardMs) },
-      );
+      if (isNew) sightings.set(nodeId, { incarnation, seq, atMs, clockMs: clockDifference(record.wall, wall) });
+      else last.atMs = Math.max(last.atMs, heardMs);
     }
   };
 
@@ -277,35 +281,31 @@ export function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
   const staleMs = heartbeatRecord ? Math.max(heartbeatRecord.leaseMs, 3 * heartbeatRecord.heartbeatMs) : 0;
   const live = record && heartbeatRecord && lastSeenMsAgo !== null && lastSeenMsAgo <= staleMs ? record : null;
   const known = record ?? member;
-  const common = {
+  const approved = member?.approved ?? false;
+  // This runs for every node at every read. Node.js 20 needs a hundred times as long for `{ ...common, more }`.
+  const info: NodeInfo = {
     nodeId,
     address: known?.address ?? '',
     role: known?.role ?? 'voter',
     lastSeen: sighting?.atMs ?? null,
     lastSeenMsAgo,
     protocol: known?.protocol ?? { min: 0, max: 0 },
-    ...(known?.needsVoter === true ? { needsVoter: true } : {}),
-  } as const;
-  const approved = member?.approved ?? false;
-  if (!live) {
-    const status = approved ? 'offline' : 'pending_approval';
-    return { ...common, status, incarnation: '', heartbeatSeq: 0, release: member?.release ?? null, trial: null };
-  }
-  return {
-    ...common,
-    status: approved ? live.status : 'pending_approval',
-    incarnation: live.incarnation,
-    heartbeatSeq: live.seq,
-    release: live.release,
-    trial: live.trial,
-    ...(live.damaged === true ? { damaged: true } : {}),
-    ...(live.via === undefined ? {} : { via: live.via }),
-    ...(live.healthy === undefined ? {} : { healthy: live.healthy }),
-    ...(live.services === undefined ? {} : { services: live.services }),
-    ...(live.host === undefined ? {} : { host: live.host }),
-    ...(live.certificate === undefined ? {} : { certificate: live.certificate }),
-    ...(clockAheadMs === undefined ? {} : { clockAheadMs }),
+    status: approved ? (live?.status ?? 'offline') : 'pending_approval',
+    incarnation: live?.incarnation ?? '',
+    heartbeatSeq: live?.seq ?? 0,
+    release: live ? live.release : (member?.release ?? null),
+    trial: live?.trial ?? null,
   };
+  if (known?.needsVoter === true) info.needsVoter = true;
+  if (!live) return info;
+  if (live.damaged === true) info.damaged = true;
+  if (live.via !== undefined) info.via = live.via;
+  if (live.healthy !== undefined) info.healthy = live.healthy;
+  if (live.services !== undefined) info.services = live.services;
+  if (live.host !== undefined) info.host = live.host;
+  if (live.certificate !== undefined) info.certificate = live.certificate;
+  if (clockAheadMs !== undefined) info.clockAheadMs = clockAheadMs;
+  return info;
 }
 
 export function damagedMember(nodeId: string, record: NodeRecord | undefined): MemberRecord {

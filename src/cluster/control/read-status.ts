@@ -57,11 +57,9 @@ export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
     const check = checks.get(info.nodeId);
     const lag = lagOf(info.nodeId, peers);
     const warnings = etcdWarnings(info.nodeId, check?.health?.nextEtcd, peers);
-    const known = {
-      ...viewOf(info, nowMs),
-      ...(lag === null ? {} : { lag }),
-      ...(warnings.length === 0 ? {} : { warnings }),
-    };
+    const known = viewOf(info, nowMs);
+    if (lag !== null) known.lag = lag;
+    if (warnings.length > 0) known.warnings = warnings;
     if (check === undefined) return known;
     const { health, error } = check;
     return {
@@ -108,14 +106,22 @@ function needsHealthCheck({ role, status, healthy, trial }: NodeInfo): boolean {
 /** The status of a node according to its record. */
 function viewOf(info: NodeInfo, nowMs: number): NodeStatusView {
   const { nodeId, role, status, address, release, incarnation, lastSeenMsAgo, via, host, clockAheadMs } = info;
-  const known = { nodeId, role, status, address, release, incarnation, lastSeenMsAgo };
-  const more = {
+  return {
+    nodeId,
+    role,
+    status,
+    address,
+    release,
+    incarnation,
+    lastSeenMsAgo,
     ...(via === undefined ? {} : { via }),
     ...(host === undefined ? {} : { host }),
     ...expiryOf(info, nowMs),
     ...(clockAheadMs === undefined ? {} : { clockAheadMs }),
+    trial: null,
+    healthy: info.healthy === true,
+    reasons: [],
   };
-  return { ...known, ...more, trial: null, healthy: info.healthy === true, reasons: [] };
 }
 
 /** The expiry date of the certificate, and the days left, rounded down to a tenth. */
