@@ -1,5 +1,6 @@
 /** `claudecluster daemon` */
 import { setFlagsFromString } from 'node:v8';
+import { tuneV8 } from '../../daemon/v8-tuning.ts';
 import { type Context, configFile, type GlobalOptions } from '../../front/context.ts';
 import { type ExitCode, exit } from '../../front/exit-codes.ts';
 import type { RunCli } from '../compose/in-daemon.ts';
@@ -16,20 +17,9 @@ export const daemonCommand = (runCli: RunCli): { register: Register } => ({
   },
 });
 
-/**
- * V8 sizes its heap for the whole host, and keeps what one busy minute needed. These flags set no limit. They are set
- * here because an older launcher passes none, and after the imports because other flags invalidate cached code.
- */
-function tuneForIdling(): void {
-  const smallHeap = ['--semi-space-growth-factor=1', '--heap-growing-percent=20', '--optimize-for-size'];
-  // Optimising code that runs a few times a second costs more than it saves. Busy code still gets there, a little later.
-  // After a busy phase, one full collection frees nearly as much as V8's three.
-  const byVersion = process.versions.node.startsWith('20.')
-    ? ['--interrupt-budget=2000000', '--memory-reducer-single-gc']
-    : ['--invocation-count-for-maglev=10000', '--invocation-count-for-turbofan=60000'];
-  // The young generation is too small to be worth a second thread. Baseline code would stay in memory, and an idle
-  // daemon is no slower without it.
-  for (const flag of [...smallHeap, ...byVersion, '--no-parallel-scavenge', '--no-sparkplug']) setFlagsFromString(flag);
+function cpuMs(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1_000;
 }
 
 export async function daemon(ctx: Context, options: GlobalOptions, runCli: RunCli): Promise<ExitCode> {
@@ -37,7 +27,13 @@ export async function daemon(ctx: Context, options: GlobalOptions, runCli: RunCl
   const { runDaemon } = await import('../../daemon/compose/daemon.ts');
   const { nodeCommandsInDaemon } = await import('../compose/in-daemon.ts');
   const config = loadNodeConfig(configFile(ctx, options));
-  tuneForIdling();
-  const runInDaemon = nodeCommandsInDaemon(ctx, { file: config.file, isInstalled: isInstalled(config), runCli });
-  return (await runDaemon({ config, bundle: ctx.bundle, runInDaemon })) ?? exit.done;
+  const ended = new AbortController();
+  // The flags are set here because an older launcher passes none, and after the imports because they invalidate cached code.
+  void tuneV8({ clock: ctx.clock, node: process.versions.node, cpuMs, setFlag: setFlagsFromString }, ended.signal);
+  try {
+    const runInDaemon = nodeCommandsInDaemon(ctx, { file: config.file, isInstalled: isInstalled(config), runCli });
+    return (await runDaemon({ config, bundle: ctx.bundle, runInDaemon })) ?? exit.done;
+  } finally {
+    ended.abort();
+  }
 }
