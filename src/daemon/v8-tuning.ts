@@ -1,6 +1,6 @@
 /**
  * Tunes V8 for the daemon's load. Most daemons are idle, and save memory and compilation. One that serves many workers
- * or viewers needs about a third less CPU with V8's usual settings. No flag sets a limit.
+ * or viewers needs less CPU if V8 compiles as usual. No flag sets a limit.
  */
 import type { Clock } from '../ports/clock.ts';
 
@@ -24,31 +24,24 @@ type Load = 'idle' | 'busy';
 function flagsFor(node: string): Record<Load | 'always', string[]> {
   const isNode20 = node.startsWith('20.');
   return {
-    // V8 sizes its heap for the whole host, and keeps what one busy minute needed. The young generation is too small to
-    // be worth a second thread. After a busy phase, one full collection frees nearly as much as V8's three.
+    // V8 sizes its heap for the whole host, and keeps what one busy minute needed, so the heap stays small under load
+    // too. The young generation is too small to be worth a second thread. After a busy phase, one full collection frees
+    // nearly as much as V8's three.
     always: [
+      '--semi-space-growth-factor=1',
       '--heap-growing-percent=20',
+      '--optimize-for-size',
       '--no-parallel-scavenge',
       ...(isNode20 ? ['--memory-reducer-single-gc'] : []),
     ],
     // Optimising code that runs a few times a second costs more than it saves, and baseline code would stay in memory.
-    idle: [
-      '--semi-space-growth-factor=1',
-      '--optimize-for-size',
-      '--no-sparkplug',
-      ...(isNode20
-        ? ['--interrupt-budget=2000000']
-        : ['--invocation-count-for-maglev=10000', '--invocation-count-for-turbofan=60000']),
-    ],
+    idle: isNode20
+      ? ['--no-sparkplug', '--interrupt-budget=2000000']
+      : ['--no-sparkplug', '--invocation-count-for-maglev=10000', '--invocation-count-for-turbofan=60000'],
     // V8's defaults.
-    busy: [
-      '--semi-space-growth-factor=2',
-      '--no-optimize-for-size',
-      '--sparkplug',
-      ...(isNode20
-        ? ['--interrupt-budget=67584']
-        : ['--invocation-count-for-maglev=400', '--invocation-count-for-turbofan=3000']),
-    ],
+    busy: isNode20
+      ? ['--sparkplug', '--interrupt-budget=67584']
+      : ['--sparkplug', '--invocation-count-for-maglev=400', '--invocation-count-for-turbofan=3000'],
   };
 }
 
