@@ -77,7 +77,7 @@ function cachedFor(name, source) {
 
 if (recorded !== null) {
   globalThis.claudeclusterCompileCache = () => {
-    const data = recorded.map(({ script }) => script.createCachedData());
+    const data = recorded.map(({ script, accepted }) => accepted ?? script.createCachedData());
     const parts = recorded.map(({ name, source }, at) => [name, data[at].length, checksumOf(source, data[at])]);
     return Buffer.concat([Buffer.from(`${JSON.stringify({ runtime, parts })}\n`), ...data]);
   };
@@ -96,7 +96,7 @@ function run(name) {
     const { Script } = require('node:vm');
     const text = `(function(exports,require,module,__filename,__dirname){${source}\n})`;
     const script = new Script(text, { filename: name, cachedData });
-    recorded?.push({ name, source, script });
+    recorded?.push({ name, source, script, accepted: script.cachedDataRejected ? undefined : cachedData });
     script.runInThisContext()(chunk.exports, load, chunk, filename, __dirname);
   }
   return chunk.exports;

@@ -81,6 +81,61 @@ const tracesOnRequest = {
   ],
 };
 
+/** Compiling the pattern of `isIPv6` takes 20 ms. */
+const quickIPv4 = {
+  file: /[\\/]@grpc[\\/]grpc-js[\\/]build[\\/]src[\\/](load-balancer-pick-first|subchannel-address)\.js$/,
+  replace: [['(0, net_1.isIPv6)(', "((host) => host.includes(':') && net_1.isIPv6(host))("]],
+};
+
+/** A gRPC server would decode the caller's certificate for each call. It cannot change during a session. */
+const certificatePerSession = {
+  file: /[\\/]@grpc[\\/]grpc-js[\\/]build[\\/]src[\\/]server-interceptors\.js$/,
+  replace: [
+    [
+      'this.stream.session.socket.getPeerCertificate()',
+      '(this.stream.session.peerCertificate ??= this.stream.session.socket.getPeerCertificate())',
+    ],
+  ],
+};
+
+/** protobufjs generates five functions for a message at its first use. A process that only sends it needs two. */
+const lazyCodecs = {
+  file: /[\\/]protobufjs[\\/]src[\\/]type\.js$/,
+  replace: [
+    [
+      'function Type(name, options) {',
+      `const atFirstCall = (type, name, generate) => (scope) => {
+        let generated;
+        return function first() {
+          generated ??= generate(type)(scope);
+          if (type[name] === first) type[name] = generated;
+          return generated.apply(this, arguments);
+        };
+      };
+      function Type(name, options) {`,
+    ],
+    ...Object.entries({
+      encode: 'encoder',
+      decode: 'decoder',
+      verify: 'verifier',
+      fromObject: 'converter.fromObject',
+      toObject: 'converter.toObject',
+    }).map(([name, generate]) => [
+      `this.${name} = ${generate}(this)(`,
+      `this.${name} = atFirstCall(this, '${name}', ${generate})(`,
+    ]),
+  ],
+};
+
+/** zod generates a parser for each object at its first use, which pays only if it is used often. */
+const lateParsers = {
+  file: /[\\/]zod[\\/]v4[\\/]core[\\/]schemas\.js$/,
+  replace: [
+    ['let fastpass;', 'let fastpass, uses = 0;'],
+    ['if (jit && fastEnabled && ', 'if ((fastpass !== undefined || ++uses > 100) && jit && fastEnabled && '],
+  ],
+};
+
 /** An esbuild plugin that patches these libraries, and adds their directories to `copies` (path in the release → source). */
 export function patchLibraries(copies) {
   return {
@@ -92,6 +147,10 @@ export function patchLibraries(copies) {
         lazyDescriptors,
         nativeLongs,
         tracesOnRequest,
+        quickIPv4,
+        certificatePerSession,
+        lazyCodecs,
+        lateParsers,
       ]) {
         build.onLoad({ filter: file }, async ({ path }) => {
           let contents = await readFile(path, 'utf8');

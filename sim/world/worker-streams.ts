@@ -34,8 +34,9 @@ export function acceptWorkerStreams(world: World, daemon: Daemon): WorkerStreams
       ...membership,
       lastView: () => ({ nodes: seen, ageMs: 0 }),
       onChange: (listener) => {
-        listeners.add(listener);
-        return () => listeners.delete(listener);
+        const notify = (): void => listener(seen);
+        listeners.add(notify);
+        return () => listeners.delete(notify);
       },
     },
     isNamed: () => true,

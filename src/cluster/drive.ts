@@ -250,8 +250,8 @@ export class Drive {
       // finishes later still counts as running, which matches the record and the observation.
       const underWay = this.concurrent.steps();
       const eventsBefore = this.events;
-      // During a quiet wait both reads share one request. The observation counts only if the record has not changed.
-      const isQuiet = this.awaitedNodes !== null && underWay.length === 0;
+      // While no step runs, both reads share one request. The observation counts only if the record has not changed.
+      const isQuiet = underWay.length === 0;
       const [current, early] = await Promise.all([this.reread(record), isQuiet ? this.observe(record) : null]);
       const isSame = current === record;
       record = current;

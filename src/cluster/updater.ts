@@ -51,11 +51,8 @@ import { currentTask, inFlightPhases, type NodeTask, type UpdateRecord } from '.
 import type { UpdatePlan, UpdateRequest, UpdateResult } from './update/request.ts';
 import { describeVoterHold, voterHoldRemedy } from './voter-hold.ts';
 
-/** Polling interval while idle, ms. An operator's request wakes the loop immediately. */
-const idleMs = 1_000;
-/** Polling interval of a leader that has just seen that no update is running, ms. */
-const leaderIdleMs = ({ heartbeatMs }: Pick<RollingUpdaterDeps, 'heartbeatMs'>): number =>
-  Math.max(idleMs, heartbeatMs);
+/** The shortest pause between two rounds of `lead`, ms. A request or a change of the leader ends it immediately. */
+const pauseMs = 1_000;
 
 const unmanagedNote =
   'this release cannot manage services: they keep running unmanaged, and are managed again after the next update';
@@ -85,7 +82,7 @@ export class RollingUpdater {
   private readonly leftDrained: ReturnType<typeof createDrainReconciler>;
   private readonly agreement: ReturnType<typeof createProtocolReconciler>;
   private readonly stallLogger: StallLogger;
-  /** True while no update is running. Only a request can change that. */
+  /** True while this node has no update to drive. No heartbeat can change that. */
   private isIdle = false;
 
   constructor(deps: RollingUpdaterDeps) {
@@ -225,11 +222,11 @@ export class RollingUpdater {
   async lead(signal: AbortSignal): Promise<void> {
     signal.addEventListener('abort', () => this.wake(), { once: true });
     while (!signal.aborted) {
-      let pauseMs = idleMs;
+      let isIdle = false;
       try {
         const leads = (): boolean => this.deps.raft.isLeader() && !signal.aborted;
         // A new update begins only through `start`, which wakes this loop.
-        if (leads() && (await this.drive.until(() => signal.aborted)) === null) pauseMs = leaderIdleMs(this.deps);
+        isIdle = !leads() || (await this.drive.until(() => signal.aborted)) === null;
         if (leads()) await this.leftDrained.reconcile();
         if (leads()) await this.stragglers.reconcile();
         if (leads()) await this.agreement.reconcile();
@@ -238,8 +235,8 @@ export class RollingUpdater {
         this.stallLogger.report(asClusterError(thrown));
         await this.deps.clock.sleep(backOffMs, signal);
       }
-      this.isIdle = pauseMs !== idleMs;
-      if (!signal.aborted) await this.drive.sleep(pauseMs, 'poll');
+      this.isIdle = isIdle;
+      if (!signal.aborted) await this.drive.sleep(Math.max(pauseMs, isIdle ? this.deps.heartbeatMs : 0), 'poll');
       this.isIdle = false;
     }
   }

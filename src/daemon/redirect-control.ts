@@ -52,6 +52,7 @@ function redirectingControl(redirectError: () => ClusterError): Control & Servic
   };
   return {
     status: refuse,
+    endpoints: refuse,
     plan: refuse,
     start: refuse,
     // biome-ignore lint/correctness/useYield: it throws before the first event

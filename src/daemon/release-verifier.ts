@@ -40,6 +40,8 @@ export interface ReleaseVerifierDeps {
 export interface ReleaseVerifier {
   /** Describes the damage that makes this node unhealthy, or returns ''. */
   damaged(): string;
+  /** Whether any release of this node is damaged. */
+  hasDamage(): boolean;
   /** For the health report. */
   looked(): { damage: DamageView[]; lastLookMsAgo: number | null };
   /** Runs until `signal` aborts. `stepDown` gives up the leadership; the node may lead again once it is healthy. */
@@ -88,6 +90,7 @@ export function createReleaseVerifier(deps: ReleaseVerifierDeps): ReleaseVerifie
 
   return {
     damaged,
+    hasDamage: () => damageOf(base, unwritten).length > 0,
     looked: () => {
       const last = readLastVerification(base);
       const lastLookMsAgo = last === null ? null : Math.max(0, clock.nowMs() - last.atMs);

@@ -15,24 +15,22 @@ afterEach(() => {
 });
 
 function setup() {
-  const state = { nodes: [] as NodeInfo[], silent: false, reads: [] as string[] };
-  const listeners: (() => void)[] = [];
+  const state = { silent: false, reads: [] as string[] };
+  const listeners: ((nodes: NodeInfo[]) => void)[] = [];
   const memory = memoryStore({}, (_, key) => {
     state.reads.push(key);
     if (state.silent) throw new ClusterError('unavailable', 'the store does not answer');
   });
   const clock: SteppedClock = steppedClock();
   const membership = {
-    onChange: (listener: () => void) => {
+    onChange: (listener: (nodes: NodeInfo[]) => void) => {
       listeners.push(listener);
       return () => undefined;
     },
-    lastView: () => ({ nodes: state.nodes, ageMs: 0 }),
   };
   const news = createWorkerNews({ store: memory.store, membership, clock, logger, heartbeatMs: 1_000 });
   const setNodes = (nodes: NodeInfo[]): void => {
-    state.nodes = nodes;
-    for (const changeListener of listeners) changeListener();
+    for (const changeListener of listeners) changeListener(nodes);
   };
   return { ...news, see: setNodes, state, memory, clock };
 }

@@ -13,7 +13,7 @@ import type { Store } from '../ports/store.ts';
 
 export interface WorkerNewsDeps {
   store: Pick<Store, 'get'>;
-  membership: Pick<LiveMembership, 'onChange' | 'lastView'>;
+  membership: Pick<LiveMembership, 'onChange'>;
   clock: Clock;
   logger: Logger;
   heartbeatMs: number;
@@ -49,8 +49,7 @@ export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
     const next = { ...news, ...change };
     if (JSON.stringify(next) !== JSON.stringify(news)) news = next;
   };
-  membership.onChange(() => {
-    const { nodes } = membership.lastView();
+  membership.onChange((nodes) => {
     const hasOlderVoter = nodes.some((one) => one.role === 'voter' && one.protocol.max < largeReportsProtocol);
     applyChange({
       ...votersOf(nodes),

@@ -6,7 +6,6 @@ import type { UpdateRecord } from '../cluster/update/record.ts';
 import { type Context, jsonLine, wantsColor } from './context.ts';
 import { formatDuration } from './duration.ts';
 import { type ExitCode, exit, exitOfRecord } from './exit-codes.ts';
-import { createLiveScreen } from './live-screen.ts';
 import {
   applyDisconnect,
   applyEvent,
@@ -137,6 +136,7 @@ export const showLog: Show = (ctx, session, { updateId, after, record, startedMs
 };
 
 const showLive: Show = async (ctx, session, request, signal) => {
+  const { createLiveScreen } = await import('./live-screen.ts');
   const screen = createLiveScreen(ctx.stdout, wantsColor(ctx));
   const ended = new AbortController();
   let view: View = { ...startView(request.updateId, request.record, ctx.clock.nowMs()), startedMs: request.startedMs };

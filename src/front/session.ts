@@ -1,9 +1,9 @@
 /** The connection of the CLI or MCP server to a cluster: the control API, event streams, transfers and tasks. */
 
 import type { Control } from '../cluster/control/control-api.ts';
+import type { Endpoints } from '../cluster/control/endpoints.ts';
 import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import type { UpdateEvent } from '../cluster/update/record.ts';
-import type { Endpoints } from '../grpc/endpoints.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import type { Task } from '../ports/agent.ts';
 import type { LogPage, LogQuery } from '../ports/services.ts';

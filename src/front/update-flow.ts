@@ -4,9 +4,9 @@
 import { statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { isBuildHash, isHashPrefix, resolveHashPrefix } from '../base/build-hash.ts';
+import type { Endpoints } from '../cluster/control/endpoints.ts';
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import type { Endpoints } from '../grpc/endpoints.ts';
 import type { Context, InspectedRelease } from './context.ts';
 import type { NodeEndpoint, Session } from './session.ts';
 

@@ -129,9 +129,11 @@ export function createClusterService(
 ): UntypedServiceImplementation {
   const scope = createNodeScope(control, services);
   return {
-    GetStatus: unary<StatusRequestMessage, DocumentMessage>(logger, async (_, caller) =>
-      document(await control.status(), caller),
-    ),
+    GetStatus: unary<StatusRequestMessage, DocumentMessage>(logger, async ({ endpointsOnly }, caller) => {
+      if (!endpointsOnly) return document(await control.status(), caller);
+      const { leader, nodes } = await control.endpoints();
+      return document({ cluster: { leader }, nodes }, caller);
+    }),
     ListEndpoints: unary<StatusRequestMessage, DocumentMessage>(logger, async (_, caller) =>
       document(await scope.endpoints(caller)),
     ),

@@ -3,6 +3,7 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { linkSignals } from '../base/signals.ts';
 import type { Control, StartRequest } from '../cluster/control/control-api.ts';
+import { type Endpoints, endpointsOf } from '../cluster/control/endpoints.ts';
 import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import type { NotificationResponse } from '../cluster/notifications/request.ts';
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
@@ -13,12 +14,12 @@ import {
   readEndpoints,
   readNotifications,
   readReleaseRows,
+  readStatusEndpoints,
   readUpdateEvent,
   readUpdatePlan,
   readUpdateRecord,
   readUpdateSummaries,
 } from './documents.ts';
-import { type Endpoints, endpointsOf } from './endpoints.ts';
 import { fromStatus, isUnknownCall, olderNodesError } from './errors.ts';
 import {
   askLeaderOnce,
@@ -80,7 +81,8 @@ export function createControlClient(options: ControlClientOptions): ControlClien
   ): Promise<T> => failover.ask({ method, request, read, timeoutMs });
   const status: Control['status'] = () => ask(proto.cluster.GetStatus, {}, readClusterStatus);
   const endpoints = async (): Promise<Endpoints> => {
-    if (options.tls.identity.role !== 'app-deployer') return endpointsOf(await status());
+    if (options.tls.identity.role !== 'app-deployer')
+      return endpointsOf(await ask(proto.cluster.GetStatus, { endpointsOnly: true }, readStatusEndpoints));
     return ask(proto.cluster.ListEndpoints, {}, readEndpoints).catch((thrown: unknown) => {
       const error = asClusterError(thrown);
       throw isUnknownCall(error) ? olderNodesError([], error) : error;
@@ -92,7 +94,7 @@ export function createControlClient(options: ControlClientOptions): ControlClien
    * that responds.
    */
   const start = async (request: StartRequest): Promise<UpdateRecord> => {
-    await status();
+    await endpoints();
     const question = { request: updateRequest(request), read: readUpdateRecord, timeoutMs: planTimeoutMs };
     const next = 'check with `claudecluster status` whether the update started before you try again';
     return askLeaderOnce(failover, { method: proto.cluster.StartUpdate, ...question }, next);

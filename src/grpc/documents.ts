@@ -4,6 +4,7 @@
  */
 import { z } from 'zod';
 import type { ReleaseRow, UpdateSummary } from '../cluster/control/control-api.ts';
+import type { Endpoints, StatusEndpoints } from '../cluster/control/endpoints.ts';
 import type { ClusterStatus } from '../cluster/control/status.ts';
 import type {
   DeployPlan,
@@ -19,7 +20,6 @@ import { ClusterError } from '../errors.ts';
 import { type AuditLine, auditLineSchema } from '../host/audit/line.ts';
 import type { NodeHealth } from '../ports/agent.ts';
 import type { Labels } from '../ports/services.ts';
-import type { Endpoints } from './endpoints.ts';
 
 const releaseRef = z.looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() });
 const textOrNull = z.string().nullable();
@@ -163,4 +163,8 @@ export const readSecretsView = reader<SecretsView>(secretsView, 'a list of secre
 export const readRecipients = reader<Recipient[]>(recipients, 'a list of host keys');
 export const readLabels = reader<Labels>(labels, "a node's labels");
 export const readLabelsByNode = reader<Record<string, Labels>>(z.record(z.string(), labels), 'a list of labels');
+export const readStatusEndpoints = reader<StatusEndpoints>(
+  z.looseObject({ cluster: z.looseObject({ leader: textOrNull }), nodes: endpoints.shape.nodes }),
+  "the cluster's status",
+);
 export const readEndpoints = reader<Endpoints>(endpoints, 'a list of nodes');

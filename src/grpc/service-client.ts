@@ -1,4 +1,6 @@
 /** The gRPC client for ServiceControl. It shares the connections of the control client. */
+
+import type { Endpoints } from '../cluster/control/endpoints.ts';
 import type { ClusterStatus, NodeStatusView } from '../cluster/control/status.ts';
 import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
@@ -13,7 +15,6 @@ import {
   readServiceViews,
   readUpdateRecord,
 } from './documents.ts';
-import type { Endpoints } from './endpoints.ts';
 import { isUnknownCall, olderNodesError } from './errors.ts';
 import { askLeaderOnce, type FailoverClient, type FailoverOptions } from './failover-client.ts';
 import type { Proto } from './proto.ts';

@@ -4,9 +4,9 @@
  */
 import { serviceOfId } from '../base/service-names.ts';
 import type { Control, ControlAction } from '../cluster/control/control-api.ts';
+import { type Endpoints, endpointsOf } from '../cluster/control/endpoints.ts';
 import type { DeployRequest, ServiceControl } from '../cluster/deployments/service-api.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import { type Endpoints, endpointsOf } from './endpoints.ts';
 import type { Identity, Role } from './identity.ts';
 
 const actionRoles: Record<DeployRequest['action'], readonly Role[]> = {

@@ -70,7 +70,7 @@ function voter(nodeId: string, { memory, clock, nodes }: ReturnType<typeof group
     },
     membership: {
       onChange: (listener) => {
-        membershipListeners.push(listener);
+        membershipListeners.push(() => listener([]));
         return () => undefined;
       },
       lastView: () => ({ nodes: nodes(), ageMs: 0 }),

@@ -159,8 +159,9 @@ export function watchGenerations({
     first,
     async run(signal) {
       while (!signal.aborted) {
-        const present = own();
-        const later = present === null ? null : await findLaterGeneration(present, otherVoters(), ask);
+        const voters = otherVoters();
+        const present = voters.length === 0 ? null : own();
+        const later = present === null ? null : await findLaterGeneration(present, voters, ask);
         resolveFirst(later === null);
         if (later !== null) {
           logger.error(

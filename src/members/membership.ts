@@ -33,8 +33,8 @@ export interface LiveMembership extends Membership {
   lastView(): { nodes: NodeInfo[]; ageMs: number | null };
   /** Looks a node up in the cached view, because every RPC needs this. Returns null before the first read. */
   member(nodeId: string): Omit<KnownNode, 'leader'> | null;
-  /** Calls the listener after each read. Returns an unsubscribe function. */
-  onChange(listener: () => void): () => void;
+  /** Calls the listener with the nodes after each read. Returns an unsubscribe function. */
+  onChange(listener: (nodes: readonly NodeInfo[]) => void): () => void;
   stop(): Promise<void>;
 }
 
@@ -47,7 +47,7 @@ const restAfterRead = (members: number): number => Math.floor(members / 100) * 2
 export function createMembership(options: MembershipOptions): LiveMembership {
   const { store, clock, logger, heartbeatMs } = options;
   const stopping = new AbortController();
-  const listeners = new Set<() => void>();
+  const listeners = new Set<(nodes: readonly NodeInfo[]) => void>();
   const records = createRecordReader(options);
   let view: View | null = null;
   let running: Promise<void> = Promise.resolve();
@@ -56,7 +56,8 @@ export function createMembership(options: MembershipOptions): LiveMembership {
   const refresh = sharedRead(async () => {
     const read = await records.read();
     view = read;
-    for (const listener of listeners) listener();
+    const nodes = listeners.size === 0 ? [] : records.nodesOf(read);
+    for (const listener of listeners) listener(nodes);
     return read;
   });
 

@@ -3,6 +3,7 @@ import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Control } from '../../src/cluster/control/control-api.ts';
+import { endpointsOf } from '../../src/cluster/control/endpoints.ts';
 import type { ServiceControl } from '../../src/cluster/deployments/service-api.ts';
 import { type AgentDeps, createAgentService } from '../../src/grpc/agent-service.ts';
 import { type Ca, createCa, issueCert } from '../../src/grpc/ca.ts';
@@ -91,6 +92,7 @@ const no = (): never => {
 function fakeControl(parts: Partial<Control> = {}): Control {
   return {
     status: no,
+    endpoints: async () => endpointsOf(await (parts.status ?? no)()),
     plan: no,
     start: no,
     watch: no,

@@ -4,14 +4,14 @@
  */
 import type { IKeyValue, IRangeRequest } from 'etcd3';
 import type { Clock } from '../../ports/clock.ts';
-import type { ChangedKey, Changes, KeyValue, Op, Store, Watch } from '../../ports/store.ts';
+import type { ChangedKey, Changes, KeyValue, Op, Store } from '../../ports/store.ts';
 import { callDeadline, connectEndpoint, type EtcdTls } from './connect.ts';
 import { createEtcdFailover } from './failover.ts';
 import { grantLease, leaseToDecimal, leaseToHex } from './lease.ts';
 import { endOfPrefix } from './range.ts';
 import { createReads } from './reads.ts';
 import { runTxn } from './txn.ts';
-import { watchPrefix } from './watch.ts';
+import { shareWatches, watchPrefix } from './watch.ts';
 
 export interface EtcdStoreOptions {
   /** host:port; the first is preferred, the others are asked when it does not answer. */
@@ -40,7 +40,7 @@ export function createEtcdStore(options: EtcdStoreOptions): Store {
   const { clock, requestTimeoutMs = 3_000, hedgeMs = 250 } = options;
   const endpoints = options.endpoints.map((address) => connectEndpoint(address, options.tls));
   const failover = createEtcdFailover(endpoints, clock, requestTimeoutMs);
-  const watches = new Set<Watch>();
+  const watches = shareWatches((prefix, onChange) => watchPrefix(failover, clock, prefix, onChange, requestTimeoutMs));
 
   const read = createReads(failover);
   const keysIn = async (range: IRangeRequest): Promise<KeyValue[]> =>
@@ -78,21 +78,12 @@ export function createEtcdStore(options: EtcdStoreOptions): Store {
 
     txn: (compares, then) => runTxn({ failover, clock, requestTimeoutMs, hedgeMs, read: get }, compares, then),
 
-    async watch(prefix, onChange) {
-      const watch = await watchPrefix(failover, clock, prefix, onChange, requestTimeoutMs);
-      watches.add(watch);
-      return {
-        close: async () => {
-          watches.delete(watch);
-          await watch.close();
-        },
-      };
-    },
+    watch: watches.watch,
 
     grantLease: (ttlSeconds, kept = true) => grantLease(failover, clock, ttlSeconds, kept),
 
     async close() {
-      await Promise.all([...watches].map((watch) => watch.close()));
+      await watches.closeAll();
       for (const endpoint of endpoints) endpoint.client.close();
     },
   };

@@ -1,7 +1,7 @@
 /** A watch that reconnects whenever it ends. etcd3's own watch can die silently (its issues #31, #72, #110). */
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { ChangedKey, Watch } from '../../ports/store.ts';
+import type { ChangedKey, Store, Watch } from '../../ports/store.ts';
 import type { Endpoint } from './connect.ts';
 import type { EtcdFailover } from './failover.ts';
 import { endOfPrefix } from './range.ts';
@@ -14,7 +14,7 @@ export async function watchPrefix(
   failover: EtcdFailover,
   clock: Clock,
   prefix: string,
-  onChange: (changed?: ChangedKey[]) => void,
+  onChange: OnChange,
   startTimeoutMs: number,
 ): Promise<Watch> {
   const stop = new AbortController();
@@ -52,6 +52,53 @@ export async function watchPrefix(
       stop.abort();
       await running;
     },
+  };
+}
+
+type OnChange = (changed?: ChangedKey[]) => void;
+
+export interface SharedWatches {
+  watch: Store['watch'];
+  closeAll(): Promise<void>;
+}
+
+interface Stream {
+  watchers: Set<{ onChange: OnChange }>;
+  opening: Promise<Watch>;
+  /** Null until the store has accepted it. */
+  watch: Watch | null;
+}
+
+/** Gives all watchers of a prefix one stream, so that each change is sent and decoded once. */
+export function shareWatches(open: Store['watch']): SharedWatches {
+  const streams = new Map<string, Stream>();
+  const openStream = (prefix: string): Stream => {
+    const watchers: Stream['watchers'] = new Set();
+    const opening = open(prefix, (changed) => {
+      for (const { onChange } of [...watchers]) onChange(changed);
+    });
+    return { watchers, opening, watch: null };
+  };
+  return {
+    async watch(prefix, onChange) {
+      const stream = streams.get(prefix) ?? openStream(prefix);
+      streams.set(prefix, stream);
+      const watcher = { onChange };
+      stream.watchers.add(watcher);
+      const close = async (): Promise<void> => {
+        if (!stream.watchers.delete(watcher) || stream.watchers.size > 0) return;
+        streams.delete(prefix);
+        await stream.watch?.close();
+      };
+      try {
+        stream.watch = await stream.opening;
+      } catch (thrown) {
+        await close();
+        throw thrown;
+      }
+      return { close };
+    },
+    closeAll: async () => void (await Promise.all([...streams.values()].map(({ watch }) => watch?.close()))),
   };
 }
 

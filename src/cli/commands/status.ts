@@ -4,7 +4,6 @@ import { asClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
 import { parseDuration } from '../../front/duration.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { createLiveScreen } from '../../front/live-screen.ts';
 import { errorLines } from '../../front/render/error.ts';
 import { statusLines } from '../../front/render/status.ts';
 import { type Line, paintAll } from '../../front/render/text.ts';
@@ -51,6 +50,7 @@ function serviceLines(session: Session): Promise<Line[]> {
 
 async function watchStatus(ctx: Context, session: Session, json: boolean, everyMs: number): Promise<ExitCode> {
   const stop = ctx.interrupts();
+  const { createLiveScreen } = await import('../../front/live-screen.ts');
   const screen = createLiveScreen(ctx.stdout, wantsColor(ctx));
   let last = '';
   const show = async (rows: Line[], document: unknown): Promise<void> => {

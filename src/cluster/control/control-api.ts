@@ -12,6 +12,7 @@ import type { NotificationRequest, NotificationResponse } from '../notifications
 import type { RequestedOptions } from '../update/options.ts';
 import type { UpdateEvent, UpdateRecord } from '../update/record.ts';
 import type { UpdatePlan } from '../update/request.ts';
+import type { Endpoints } from './endpoints.ts';
 import type { ClusterStatus } from './status.ts';
 
 export interface StartRequest {
@@ -60,6 +61,8 @@ export interface ReleaseRow {
  */
 export interface Control {
   status(): Promise<ClusterStatus>;
+  /** The part of the status that the store has. */
+  endpoints(): Promise<Endpoints>;
   plan(request: StartRequest): Promise<UpdatePlan>;
   /** Throws 'refused' with preflight's refusals in the message, or 'update-running'. */
   start(request: StartRequest): Promise<UpdateRecord>;

@@ -27,6 +27,7 @@ import type { UpdatePlan } from '../update/request.ts';
 import type { RollingUpdater } from '../updater.ts';
 import { withGap, withGaps } from '../write-gaps.ts';
 import type { Control, ControlAction, StartRequest } from './control-api.ts';
+import { endpointsOf } from './endpoints.ts';
 import { explainStoreOutage, type LostQuorumDeps } from './lost-quorum.ts';
 import { listReleases, readStatus } from './read-status.ts';
 
@@ -80,11 +81,17 @@ export function createControl(deps: ControlDeps): Control {
     return record;
   };
 
+  const explain = async (thrown: unknown): Promise<never> => {
+    throw await explainStoreOutage(deps, asClusterError(thrown));
+  };
+
   return {
-    status: () =>
-      readStatus(deps).catch(async (thrown) => {
-        throw await explainStoreOutage(deps, asClusterError(thrown));
-      }),
+    status: () => readStatus(deps).catch(explain),
+    endpoints: async () => {
+      const reads = Promise.all([deps.raft.leadership(), deps.membership.getAllNodes()]);
+      const [cluster, nodes] = await reads.catch(explain);
+      return endpointsOf({ cluster, nodes });
+    },
     plan,
     start,
     watch: (updateId, after, signal) => watchUpdate(deps, updateId, after, signal),
@@ -207,7 +214,7 @@ export function refuseBeyondEventLimit(
 }
 
 /** A watch polls at this interval even if the store reports no change, ms. */
-const rereadMs = 1_000;
+const rereadMs = 3_000;
 
 export interface WatchDeps {
   store: Store;
@@ -246,6 +253,7 @@ export async function* watchUpdate(
   const watcher = await store.watch(keys.events(id), wake);
   try {
     let last = after;
+    let isHinted = false;
     while (!signal.aborted) {
       hint = new AbortController();
       // A watch is only a hint, so the events are read from the store.
@@ -256,11 +264,12 @@ export async function* watchUpdate(
         if (event.kind === 'ended') return;
       }
       // The final event may have been pruned or seen earlier. The record shows whether more will come.
-      if (events.length === 0) {
+      if (events.length === 0 && !isHinted) {
         const record = await journal.get(id);
         if (record === null || (isEnded(record) && last >= record.lastEvent)) return;
       }
       await clock.sleep(rereadMs, hint.signal);
+      isHinted = hint.signal.aborted;
     }
   } finally {
     signal.removeEventListener('abort', wake);

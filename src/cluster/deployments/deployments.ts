@@ -118,7 +118,7 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
         wakeUp = new AbortController();
         if (raft.isLeader())
           await tendAll(signal).then(stalls.reset, (thrown) => stalls.report(asClusterError(thrown)));
-        await clock.sleep(raft.isLeader() ? Math.max(2_000, deps.heartbeatMs) : 1_000, wakeUp.signal, 'poll');
+        await clock.sleep(Math.max(raft.isLeader() ? 2_000 : 1_000, deps.heartbeatMs), wakeUp.signal, 'poll');
       }
       for (const deployer of deployers.values()) deployer.wake();
     },

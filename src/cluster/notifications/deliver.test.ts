@@ -37,6 +37,8 @@ let isCalm: boolean;
 let statusReads: number;
 let timelines: Record<string, UpdateEvent[]>;
 let running: string | null;
+/** Runs between a read of the events and its answer. */
+let afterEventsRead: () => void;
 /** Received notifications by receiver, in order of arrival. */
 let received: Record<string, ClusterNotification[]>;
 let answers: Record<string, (notification: ClusterNotification) => Delivery | Promise<Delivery>>;
@@ -50,6 +52,7 @@ beforeEach(() => {
   statusReads = 0;
   timelines = {};
   running = null;
+  afterEventsRead = () => undefined;
   received = {};
   answers = {};
 });
@@ -88,7 +91,11 @@ function lead(
         .reverse()
         .slice(0, 1)
         .map((id) => ({ id }) as never),
-    events: async (id, after) => (timelines[id] ?? []).filter(({ number }) => number > after),
+    events: async (id, after) => {
+      const events = (timelines[id] ?? []).filter(({ number }) => number > after);
+      afterEventsRead();
+      return events;
+    },
   };
   const deps = { store: world.store, journal, clock, logger, status: readStatus, hook, send, everyMs };
   const knownNodes = () => status.nodes.map((node) => ({ ...node, healthy: isCalm }));
@@ -118,6 +125,22 @@ function emit(updateId: string, event: Partial<UpdateEvent>): void {
 const typesOf = (name: string): string[] => (received[name] ?? []).map(({ type }) => type);
 
 describe('notifications of an update', () => {
+  it('report an end that falls between the reads of its events and of its record', async () => {
+    lead();
+    await clock.pass(1_000);
+    await add('chat');
+    emit('u-1', { kind: 'started' });
+    await clock.pass(3_000);
+    emit('u-1', { kind: 'step' });
+    await clock.pass(3_000);
+    afterEventsRead = () => {
+      afterEventsRead = () => undefined;
+      emit('u-1', { kind: 'ended', outcome: 'committed' });
+    };
+    await clock.pass(3_000);
+    expect(typesOf('chat')).toEqual(['update.started', 'update.ended']);
+  });
+
   it('report its important events from start to end, in order', async () => {
     lead();
     await clock.pass(1_000);
@@ -498,4 +521,26 @@ it('a calm leader reads the status a quarter as often, until a node changes or a
   await clock.pass(3_000);
   expect(await readsIn12Polls()).toBe(4);
   stop();
+});
+
+it('a node that an update restarts causes no extra read of the status, unless it stays away', async () => {
+  const readsWhileAt = async (nodeId: string): Promise<number> => {
+    statusReads = 0;
+    for (let polls = 0; polls < 3; polls += 1) {
+      emit('u-1', { kind: 'step', nodeId });
+      await clock.pass(1_000);
+    }
+    return statusReads;
+  };
+  isCalm = true;
+  lead();
+  await clock.pass(14_000);
+  emit('u-1', { kind: 'started' });
+  status = {
+    ...healthy,
+    nodes: healthy.nodes.map((one) => (one.nodeId === 'n3' ? { ...one, status: 'offline' } : one)),
+  };
+  expect(await readsWhileAt('n3')).toBe(0);
+  await readsWhileAt('n2');
+  expect(await readsWhileAt('n2')).toBe(1);
 });

@@ -3,7 +3,7 @@
  * the outbox.
  */
 import { keys } from '../../base/store-keys.ts';
-import { asClusterError } from '../../errors.ts';
+import { asClusterError, type ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
@@ -48,6 +48,16 @@ const applyMemberChanges = (members: string[], drafts: NotificationDraft[]): str
   return [...members.filter((nodeId) => !left.includes(nodeId)), ...joined];
 };
 
+type Position = OutboxState['update'];
+
+interface EventsRead {
+  /** The position after the events. */
+  at: Position;
+  drafts: NotificationDraft[];
+  /** The nodes that the events name. */
+  nodeIds: string[];
+}
+
 /** Returns a poll function that appends new notifications to the outbox. It throws ClusterError 'unavailable'. */
 export function createGatherer(deps: GatherDeps): () => Promise<void> {
   const { store, journal, clock, logger } = deps;
@@ -55,46 +65,54 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
   const since = new Map<string, number>();
   let polls = 0;
   /** The position after events that caused no notification. It is kept only in memory, to avoid reading them again. */
-  let read: OutboxState['update'] = { id: '', after: 0, ended: true };
+  let read: Position | null = null;
+  /** The nodes that the running update has worked on since the last call of `isCalm`. */
+  const inUpdate = new Set<string>();
+
+  /** An unreadable record is returned as an error, because it must not hold up the events of updates that have ended. */
+  const runningId = (): Promise<string | ClusterError> =>
+    journal.current().then((record) => record?.id ?? '', asClusterError);
 
   /** The id of the next update (ids sort by time); null if there is none yet. */
   const nextUpdate = async (id: string): Promise<string | null> => {
     const [[ended], current] = await Promise.all([
       store.list(keys.updates, { after: keys.updateRecord(id), limit: 1, keysOnly: true }),
-      // An unreadable record must not hold up the events of updates that have ended.
-      journal.current().then((record) => record?.id ?? '', asClusterError),
+      runningId(),
     ]);
     if (ended !== undefined) return ended.key.slice(keys.updates.length);
     if (typeof current !== 'string') throw current;
     return current > id ? current : null;
   };
 
-  const readEvents = async (
-    from: OutboxState['update'],
-  ): Promise<{ at: OutboxState['update']; drafts: NotificationDraft[] }> => {
-    const drafts: NotificationDraft[] = [];
-    let at = read.id === from.id && read.after > from.after ? read : from;
-    while (drafts.length < maxDrafts) {
-      if (at.ended) {
-        const next = await nextUpdate(at.id);
+  /** The next events of an update; null if it is over and its last events were pruned with it. */
+  const eventsAfter = async ({ id, after }: Position): Promise<UpdateEvent[] | null> => {
+    const [events, current] = await Promise.all([journal.events(id, after), runningId()]);
+    if (events.length > 0 || current === id) return events;
+    if (typeof current !== 'string') throw current;
+    // The update may have ended between the two reads.
+    const last = await journal.events(id, after);
+    return last.length > 0 ? last : null;
+  };
+
+  const readEvents = async (from: Position): Promise<EventsRead> => {
+    const found: EventsRead = { at: from, drafts: [], nodeIds: [] };
+    while (found.drafts.length < maxDrafts) {
+      if (found.at.ended) {
+        const next = await nextUpdate(found.at.id);
         if (next === null) break;
-        at = { id: next, after: 0, ended: false };
+        found.at = { id: next, after: 0, ended: false };
       }
-      const events = await journal.events(at.id, at.after);
-      for (const event of events) {
-        drafts.push(...notificationsOf(event));
-        at = { id: at.id, after: event.number, ended: event.kind === 'ended' };
-        if (drafts.length >= maxDrafts) break;
+      const events = await eventsAfter(found.at);
+      if (events === null) found.at = { ...found.at, ended: true };
+      for (const event of events ?? []) {
+        found.drafts.push(...notificationsOf(event));
+        if (event.nodeId !== null) found.nodeIds.push(event.nodeId);
+        found.at = { id: found.at.id, after: event.number, ended: event.kind === 'ended' };
+        if (found.drafts.length >= maxDrafts) break;
       }
-      if (at.ended) continue;
-      // Either the update is still running, or its last events were pruned with it.
-      const isOver = events.length === 0 && (await journal.current())?.id !== at.id;
-      if (!isOver) break;
-      at = { ...at, ended: true };
+      if (!found.at.ended) break;
     }
-    // Events that cause notifications are read again until these are stored.
-    if (drafts.length === 0) read = at;
-    return { at, drafts };
+    return found;
   };
 
   const readConditions = async ({ told, members }: Pick<OutboxState, 'told' | 'members'>): Promise<Conditions> => {
@@ -129,19 +147,28 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
 
   /** The last event that `isCalm` has seen. */
   let calmAt = '';
-  /** Whether no condition holds, no update has stalled since the last call, and the same nodes are all healthy. */
+  /**
+   * Whether no condition holds, no update has stalled since the last call, and the same nodes are all healthy. A node
+   * that an update has just worked on may be restarting. If it stays away, the next call finds it.
+   */
   const isCalm = ({ update, told, members }: Omit<OutboxState, 'next'>): boolean => {
     const isStalled = !update.ended && calmAt === `${update.id} ${update.after}`;
     calmAt = `${update.id} ${update.after}`;
+    const excused = new Set(update.ended ? [] : inUpdate);
+    inUpdate.clear();
     if (isStalled || since.size > 0 || Object.keys(told).length > 0) return false;
     const nodes = deps.knownNodes().filter(({ status }) => status !== 'pending_approval');
     const same = new Set(members);
-    const isWell = nodes.every(({ nodeId, status, healthy }) => same.has(nodeId) && status !== 'offline' && healthy);
+    const isWell = nodes.every(
+      ({ nodeId, status, healthy }) => same.has(nodeId) && (excused.has(nodeId) || (status !== 'offline' && healthy)),
+    );
     return isWell && nodes.length === members?.length;
   };
 
   return async () => {
-    const before = await readState(store);
+    // Most polls continue where the last one stopped, so both reads begin together and share a request.
+    const guess = read;
+    const [before, early] = await Promise.all([readState(store), guess && readEvents(guess).catch(() => null)]);
     if (before === null) {
       // Finished updates are not reported. A running update is reported from its start.
       const [last] = await journal.list(1);
@@ -156,7 +183,11 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
       return;
     }
     const { update, told, members } = before.state;
-    const fromEvents = await readEvents(update);
+    const goesOn = guess?.id === update.id && guess.after >= update.after;
+    const fromEvents = (goesOn ? early : null) ?? (await readEvents(goesOn ? guess : update));
+    // Events that cause notifications are read again until these are stored.
+    if (fromEvents.drafts.length === 0) read = fromEvents.at;
+    for (const nodeId of fromEvents.nodeIds) inUpdate.add(nodeId);
     polls += 1;
     const isDue =
       polls % conditionsEvery === 1 &&

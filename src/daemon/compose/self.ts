@@ -82,7 +82,7 @@ export function composeSelfStatus(
       release: { ...release },
       trial: readTrial(base)?.release ?? null,
       healthy: isHealthy(),
-      ...(verifier.looked().damage.length > 0 ? { damaged: true } : {}),
+      ...(verifier.hasDamage() ? { damaged: true } : {}),
       ...hostPart(),
       ...instances(),
       certificate: { ...certificate(), ...(state.cas === '' ? {} : { cas: state.cas }) },

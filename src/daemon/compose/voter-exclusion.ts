@@ -33,6 +33,9 @@ export function composeExclusionCheck(
     own: () => readGeneration(data),
     otherVoters: () => {
       const { nodes } = presence.membership.lastView();
+      const voters = nodes.filter(({ role }) => role === 'voter');
+      // The saved list is a copy of these.
+      if (voters.length > 1 && voters.every(({ status }) => status !== 'offline')) return [];
       const online = nodes.filter((one) => one.status !== 'offline').map((one) => one.nodeId);
       return readOtherVoters(data).filter((one) => !online.includes(one.nodeId));
     },

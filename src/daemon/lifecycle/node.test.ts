@@ -121,7 +121,7 @@ function setup(
     membership: {
       start: () => undefined,
       stop: recordCall('membership stopped'),
-      onChange: (listener: () => void) => void watch.seen.push(listener),
+      onChange: (listener: (nodes: NodeInfo[]) => void) => void watch.seen.push(() => listener(watch.nodes)),
       lastView: () => ({ nodes: watch.nodes, ageMs: 0 }),
     },
     leadership: {

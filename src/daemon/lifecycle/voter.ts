@@ -71,8 +71,7 @@ function startJobs(parts: VoterParts, onUpdate: () => void): RunningJobs {
   const { clock, logger, raft, journal, updater, leadership, config, membership, ending, workerNews } = parts;
   const { own: base, nodeId } = config;
   parts.heartbeat.start();
-  membership.onChange(() => {
-    const { nodes } = membership.lastView();
+  membership.onChange((nodes) => {
     rememberHolders({ base, nodeId, logger }, holdersOf(nodes));
     rememberOtherVoters({ base, nodeId, logger }, nodes);
   });

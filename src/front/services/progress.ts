@@ -11,7 +11,6 @@ import { describeWait, waitCode } from '../../cluster/update/waits.ts';
 import { type Context, jsonLine, wantsColor } from '../context.ts';
 import { type ExitCode, exitOfRecord } from '../exit-codes.ts';
 import { alreadyEnded, type FollowRequest, redrawMs, reportDetached, showJson, showLog } from '../follow.ts';
-import { createLiveScreen } from '../live-screen.ts';
 import { disconnectWarningMs, eventText, wholeSeconds } from '../live-view.ts';
 import { createHeldLine } from '../progress-log.ts';
 import { type Line, line, paintAll, span } from '../render/text.ts';
@@ -69,7 +68,7 @@ async function showHosts(
   printed: Set<string>,
 ): Promise<Followed> {
   const { clock, stdout } = ctx;
-  const screen = stdout.isTty ? createLiveScreen(stdout, wantsColor(ctx)) : null;
+  const screen = stdout.isTty ? (await import('../live-screen.ts')).createLiveScreen(stdout, wantsColor(ctx)) : null;
   const ended = new AbortController();
   const remarks = createRemarks(ctx, request.record);
   const firstSeenMs = new Map<string, number>();

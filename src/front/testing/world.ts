@@ -1,7 +1,7 @@
 /** A fake environment for one command or tool: captured output, a fake clock, and a scripted cluster. */
 import type { Control } from '../../cluster/control/control-api.ts';
+import { endpointsOf } from '../../cluster/control/endpoints.ts';
 import { ClusterError } from '../../errors.ts';
-import { endpointsOf } from '../../grpc/endpoints.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Context, Output, OutputFailure } from '../context.ts';
 import type { Session } from '../session.ts';
@@ -12,6 +12,7 @@ import { fakeServices } from './services.ts';
 function fakeControl(change: Partial<Control> = {}): Control {
   return {
     status: async () => fakeStatus(),
+    endpoints: async () => endpointsOf(await (change.status?.() ?? fakeStatus())),
     plan: async () => fakePlan(),
     start: async () => fakeRecord({ state: 'running', outcome: null, endedAt: '', lastEvent: 0 }),
     watch: async function* (_id, after) {
@@ -37,7 +38,7 @@ export function fakeSession(control: Partial<Control> = {}, change: Partial<Sess
   return {
     control: fullControl,
     services: fakeServices(),
-    endpoints: async () => endpointsOf(await fullControl.status()),
+    endpoints: fullControl.endpoints,
     watch: (id, after, signal) => fullControl.watch(id, after, signal),
     push: async () => ({ bytesTransferred: 5000 }),
     exec: async () => ({ exitCode: 0, signal: null, timedOut: false }),

@@ -143,7 +143,7 @@ export interface ClusterServiceClient extends grpc.Client {
   getUpdate(argument: _claudecluster_v1_GetUpdateRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * Names the leader, the voters and the hosts of the caller's services (src/grpc/endpoints.ts). It replaces GetStatus
+   * Names the leader, the voters and the hosts of the caller's services (src/cluster/control/endpoints.ts). It replaces GetStatus
    * for the role app-deployer.
    */
   ListEndpoints(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -151,7 +151,7 @@ export interface ClusterServiceClient extends grpc.Client {
   ListEndpoints(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ListEndpoints(argument: _claudecluster_v1_StatusRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * Names the leader, the voters and the hosts of the caller's services (src/grpc/endpoints.ts). It replaces GetStatus
+   * Names the leader, the voters and the hosts of the caller's services (src/cluster/control/endpoints.ts). It replaces GetStatus
    * for the role app-deployer.
    */
   listEndpoints(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -401,7 +401,7 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   GetUpdate: grpc.handleUnaryCall<_claudecluster_v1_GetUpdateRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * Names the leader, the voters and the hosts of the caller's services (src/grpc/endpoints.ts). It replaces GetStatus
+   * Names the leader, the voters and the hosts of the caller's services (src/cluster/control/endpoints.ts). It replaces GetStatus
    * for the role app-deployer.
    */
   ListEndpoints: grpc.handleUnaryCall<_claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentInput>;

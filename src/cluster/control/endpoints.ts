@@ -1,5 +1,5 @@
 /** The part of a cluster's status that a client needs to upload a release and to collect logs. */
-import type { ClusterStatus, NodeStatusView } from '../cluster/control/status.ts';
+import type { NodeStatusView } from './status.ts';
 
 export interface Endpoints {
   /** A nodeId, or null if there is no leader. */
@@ -7,6 +7,12 @@ export interface Endpoints {
   nodes: Pick<NodeStatusView, 'nodeId' | 'address' | 'status'>[];
 }
 
-export function endpointsOf({ cluster, nodes }: Pick<ClusterStatus, 'cluster' | 'nodes'>): Endpoints {
+/** The same, in the shape of a status. */
+export interface StatusEndpoints {
+  cluster: Pick<Endpoints, 'leader'>;
+  nodes: Endpoints['nodes'];
+}
+
+export function endpointsOf({ cluster, nodes }: StatusEndpoints): Endpoints {
   return { leader: cluster.leader, nodes: nodes.map(({ nodeId, address, status }) => ({ nodeId, address, status })) };
 }
