@@ -38,3 +38,20 @@ it('polls with one interval coincide, and none pauses for longer than its interv
   const phases = pauses.slice(-2).map(([, toMs]) => toMs % 1_000);
   expect(new Set(phases).size).toBe(1);
 });
+
+it('polls that coincide share a timer, which outlives an aborted one and goes with the last', async () => {
+  vi.useFakeTimers();
+  const [one, two] = [new AbortController(), new AbortController()];
+  const ended: string[] = [];
+  void systemClock.sleep(7_000, one.signal, 'poll').then(() => ended.push('one'));
+  void systemClock.sleep(7_000, undefined, 'poll').then(() => ended.push('two'));
+  expect(vi.getTimerCount()).toBe(1);
+  one.abort();
+  await vi.advanceTimersByTimeAsync(0);
+  expect(ended).toEqual(['one']);
+  await vi.advanceTimersByTimeAsync(7_002);
+  expect(ended).toEqual(['one', 'two']);
+  void systemClock.sleep(7_000, two.signal, 'poll');
+  two.abort();
+  expect(vi.getTimerCount()).toBe(0);
+});

@@ -7,12 +7,39 @@ const longestMs = 2 ** 31 - 1;
 const nowMs = (): number => Number(process.hrtime.bigint() / 1_000_000n);
 
 /**
- * Returns the time until the next multiple of `everyMs`. Each process has its own phase. A timer may fire a millisecond
+ * Returns the next multiple of `everyMs` after `fromMs`. Each process has its own phase. A timer may fire a millisecond
  * early, so a multiple that is about to arrive does not count.
  */
-function untilNextPollMs(everyMs: number): number {
-  const leftMs = everyMs - ((nowMs() + process.pid * 97) % everyMs);
-  return leftMs <= 2 ? everyMs + leftMs : leftMs;
+function nextPollMs(fromMs: number, everyMs: number): number {
+  const leftMs = everyMs - ((fromMs + process.pid * 97) % everyMs);
+  return fromMs + (leftMs <= 2 ? everyMs + leftMs : leftMs);
+}
+
+/** Calls `wake` after `ms`. Returns a function that cancels this. */
+function after(ms: number, wake: () => void): () => void {
+  const timer = setTimeout(wake, Math.max(0, Math.min(ms, longestMs)));
+  return () => clearTimeout(timer);
+}
+
+/** The polls that are due at the same time share a timer. */
+const polls = new Map<number, { wakes: Set<() => void>; cancel(): void }>();
+
+function atNextPoll(everyMs: number, wake: () => void): () => void {
+  const fromMs = nowMs();
+  const dueMs = nextPollMs(fromMs, everyMs);
+  const wakeAll = (): void => {
+    polls.delete(dueMs);
+    for (const one of due.wakes) one();
+  };
+  const due = polls.get(dueMs) ?? { wakes: new Set<() => void>(), cancel: after(dueMs - fromMs, wakeAll) };
+  polls.set(dueMs, due);
+  due.wakes.add(wake);
+  return () => {
+    due.wakes.delete(wake);
+    if (due.wakes.size > 0 || polls.get(dueMs) !== due) return;
+    polls.delete(dueMs);
+    due.cancel();
+  };
 }
 
 /** The machine's own time and randomness. */
@@ -23,11 +50,11 @@ export const systemClock: Clock = {
     new Promise((done) => {
       if (signal?.aborted) return done();
       const finish = (): void => {
-        clearTimeout(timer);
+        cancel();
         signal?.removeEventListener('abort', finish);
         done();
       };
-      const timer = setTimeout(finish, Math.max(0, Math.min(kind === 'poll' ? untilNextPollMs(ms) : ms, longestMs)));
+      const cancel = kind === 'poll' && ms > 0 ? atNextPoll(ms, finish) : after(ms, finish);
       signal?.addEventListener('abort', finish, { once: true });
     }),
   randomId: (bytes) => randomBytes(bytes).toString('hex'),

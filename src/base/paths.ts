@@ -40,7 +40,14 @@ export interface NodePaths {
 }
 
 export function nodePaths(base: string): NodePaths {
-  // The daemon asks many times a second, so only the first path is normalised.
+  // The daemon asks many times a second.
+  if (lastPaths?.base !== base) lastPaths = pathsBelow(base);
+  return lastPaths;
+}
+
+let lastPaths: NodePaths | undefined;
+
+function pathsBelow(base: string): NodePaths {
   const run = join(base, 'run');
   const top = run.slice(0, -'run'.length);
   const data = `${top}data`;

@@ -288,3 +288,20 @@ describe('a burst of changes (P12)', () => {
     await membership.stop();
   });
 });
+
+it('polls that coincide share a read, but other callers never get one that began before their call', async () => {
+  const clock = steppedClock();
+  const { membership } = setup(clock);
+  let reads = 0;
+  membership.onChange(() => {
+    reads += 1;
+  });
+  await Promise.all([membership.getAllNodes('poll'), membership.getAllNodes('poll')]);
+  await membership.getAllNodes('poll');
+  expect(reads).toBe(1);
+  await Promise.all([membership.getAllNodes(), membership.getAllNodes()]);
+  expect(reads).toBe(3);
+  await clock.pass(50);
+  await membership.getAllNodes('poll');
+  expect(reads).toBe(4);
+});

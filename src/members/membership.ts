@@ -44,6 +44,9 @@ export interface LiveMembership extends Membership {
  */
 const restAfterRead = (members: number): number => Math.floor(members / 100) * 25;
 
+/** Polls that coincide share a read of this age, ms. */
+const samePollMs = 50;
+
 export function createMembership(options: MembershipOptions): LiveMembership {
   const { store, clock, logger, heartbeatMs } = options;
   const stopping = new AbortController();
@@ -54,12 +57,18 @@ export function createMembership(options: MembershipOptions): LiveMembership {
   let wake = new AbortController();
 
   const refresh = sharedRead(async () => {
-    const read = await records.read();
-    view = read;
-    const nodes = listeners.size === 0 ? [] : records.nodesOf(read);
+    const next = await records.read();
+    view = next;
+    const nodes = listeners.size === 0 ? [] : records.nodesOf(next);
     for (const listener of listeners) listener(nodes);
-    return read;
+    return next;
   });
+
+  const read = async (kind?: 'poll'): Promise<View> => {
+    if (kind !== 'poll') return refresh();
+    if (view !== null && clock.nowMs() - view.readAtMs < samePollMs) return view;
+    return refresh.running() ?? refresh();
+  };
 
   const follow = async (): Promise<void> => {
     const watches: Watch[] = [];
@@ -69,11 +78,12 @@ export function createMembership(options: MembershipOptions): LiveMembership {
       if (changed?.every(({ value }) => view !== null && records.noteHeartbeat(view, value)) !== true) hint();
     };
     while (!stopping.signal.aborted) {
+      const isPoll = watches.length === 2 && !wake.signal.aborted;
       wake = new AbortController();
       try {
         if (watches.length === 0) watches.push(await store.watch(keys.nodes, nodeHint));
         if (watches.length === 1) watches.push(await store.watch(keys.members, hint));
-        await refresh();
+        await read(isPoll ? 'poll' : undefined);
       } catch (thrown) {
         logger.debug({ error: asClusterError(thrown).message }, 'cannot read the membership');
       }
@@ -88,7 +98,7 @@ export function createMembership(options: MembershipOptions): LiveMembership {
     start() {
       running = follow();
     },
-    getAllNodes: async () => records.nodesOf(await refresh()),
+    getAllNodes: async (kind) => records.nodesOf(await read(kind)),
     lastView: () => ({
       nodes: view ? records.nodesOf(view) : [],
       ageMs: view ? clock.nowMs() - view.readAtMs : null,
@@ -124,7 +134,14 @@ const isAttached = ({ via }: NodeRecord): boolean => via !== undefined;
 export function createRecordReader(deps: { store: Store; clock: Clock; logger: Logger }): RecordReader {
   const { clock, store } = deps;
   const members = followRecords({ ...deps, prefix: keys.members, schema: memberRecordSchema });
-  const records = followRecords({ ...deps, prefix: keys.nodes, schema: nodeRecordSchema });
+  /** The last heartbeat of each node that `noteHeartbeat` has parsed. The next read usually finds the same text. */
+  const heard = new Map<string, { text: string; record: NodeRecord }>();
+  const parsed = (nodeId: string, text: string): NodeRecord | undefined => {
+    const last = heard.get(nodeId);
+    heard.delete(nodeId);
+    return last?.text === text ? last.record : undefined;
+  };
+  const records = followRecords({ ...deps, prefix: keys.nodes, schema: nodeRecordSchema, parsed });
   const sightings = new Map<string, Sighting>();
 
   /** Between changes of its record, a worker counts as seen at each heartbeat of its voter. */
@@ -154,12 +171,14 @@ export function createRecordReader(deps: { store: Store; clock: Clock; logger: L
       return { members: all, records: live, readAtMs };
     },
     noteHeartbeat(view, text) {
-      const parsed = parseAs(text, nodeRecordSchema);
-      if ('problem' in parsed) return false;
-      const { nodeId, incarnation, seq, wall } = parsed.value;
+      const result = parseAs(text, nodeRecordSchema);
+      if ('problem' in result) return false;
+      const record = result.value;
+      const { nodeId, incarnation, seq, wall } = record;
       const known = view.records.get(nodeId);
       if (!known || seq <= (sightings.get(nodeId)?.seq ?? 0)) return false;
-      if (JSON.stringify({ ...parsed.value, seq: known.seq, wall: known.wall }) !== JSON.stringify(known)) return false;
+      heard.set(nodeId, { text, record });
+      if (JSON.stringify({ ...record, seq: known.seq, wall: known.wall }) !== JSON.stringify(known)) return false;
       sightings.set(nodeId, { incarnation, seq, atMs: clock.nowMs(), clockMs: clockDifference(wall, clock.wallIso()) });
       return true;
     },
@@ -192,6 +211,8 @@ export interface FollowDeps<T extends { nodeId: string }> {
   logger: Logger;
   prefix: string;
   schema: z.ZodType<T>;
+  /** Returns the record if the caller has parsed this text already. */
+  parsed?(nodeId: string, text: string): T | undefined;
 }
 
 /** Records by nodeId. null stands for an invalid record. */
@@ -215,7 +236,8 @@ export function followRecords<T extends { nodeId: string }>(deps: FollowDeps<T>)
   const warned = new Map<string, string>();
 
   const parse = (nodeId: string, text: string): T | null => {
-    const parsed = parseAs(text, schema);
+    const value = deps.parsed?.(nodeId, text);
+    const parsed = value === undefined ? parseAs(text, schema) : { value };
     if ('value' in parsed && parsed.value.nodeId === nodeId) {
       warned.delete(nodeId);
       return parsed.value;
@@ -314,8 +336,14 @@ export function damagedMember(nodeId: string, record: NodeRecord | undefined): M
   return { nodeId, address, role, approved: true, protocol, release: null };
 }
 
+export interface SharedRead<T> {
+  (): Promise<T>;
+  /** The read that is under way, if any. */
+  running(): Promise<T> | null;
+}
+
 /** Lets concurrent callers share one read, but only a read that began after their call. */
-export function sharedRead<T>(read: () => Promise<T>): () => Promise<T> {
+export function sharedRead<T>(read: () => Promise<T>): SharedRead<T> {
   let reading: Promise<T> | null = null;
   let next: Promise<T> | null = null;
   const shared = (): Promise<T> => {
@@ -333,5 +361,5 @@ export function sharedRead<T>(read: () => Promise<T>): () => Promise<T> {
       });
     return next;
   };
-  return shared;
+  return Object.assign(shared, { running: () => reading });
 }

@@ -67,6 +67,9 @@ export interface NodeInfo {
 }
 
 export interface Membership {
-  /** Every node that the cluster knows, offline ones too, sorted by nodeId. */
-  getAllNodes(): Promise<NodeInfo[]>;
+  /**
+   * Every node that the cluster knows, offline ones too, sorted by nodeId. The read begins after the call, except for a
+   * 'poll': a periodic check could as well have run a moment earlier, and may share the read of another.
+   */
+  getAllNodes(kind?: 'poll'): Promise<NodeInfo[]>;
 }

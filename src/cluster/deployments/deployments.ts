@@ -89,8 +89,8 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
   };
 
   /** One round makes three reads, or four with labels, whatever the number of services (P12). */
-  const tendAll = async (signal: AbortSignal): Promise<void> => {
-    const [definitions, nodes] = await Promise.all([deps.definitions(), readNodes(deps)]);
+  const tendAll = async (signal: AbortSignal, kind: 'poll' | undefined): Promise<void> => {
+    const [definitions, nodes] = await Promise.all([deps.definitions(), readNodes(deps, kind)]);
     const usesLabels = definitions.some(({ hosts }) => hosts.labels !== undefined);
     const members = usesLabels ? withLabels(nodes, await deps.labels()) : nodes;
     const services = servicesOf(definitions, members);
@@ -115,9 +115,10 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
       const stalls = createStallLogger(deps.logger);
       signal.addEventListener('abort', wake, { once: true });
       while (!signal.aborted) {
+        const kind = wakeUp.signal.aborted ? undefined : 'poll';
         wakeUp = new AbortController();
         if (raft.isLeader())
-          await tendAll(signal).then(stalls.reset, (thrown) => stalls.report(asClusterError(thrown)));
+          await tendAll(signal, kind).then(stalls.reset, (thrown) => stalls.report(asClusterError(thrown)));
         await clock.sleep(Math.max(raft.isLeader() ? 2_000 : 1_000, deps.heartbeatMs), wakeUp.signal, 'poll');
       }
       for (const deployer of deployers.values()) deployer.wake();

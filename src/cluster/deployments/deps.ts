@@ -28,8 +28,8 @@ export const concurrency = 64;
 export const reportTimeoutMs = 3_000;
 
 /** Returns the approved nodes, offline ones too, without their labels. */
-export async function readNodes({ membership }: DeploymentsDeps): Promise<NodeInfo[]> {
-  return (await membership.getAllNodes()).filter(({ status }) => status !== 'pending_approval');
+export async function readNodes({ membership }: DeploymentsDeps, kind?: 'poll'): Promise<NodeInfo[]> {
+  return (await membership.getAllNodes(kind)).filter(({ status }) => status !== 'pending_approval');
 }
 
 /** Returns the same nodes with their labels, which `matchesPlacement` needs. */

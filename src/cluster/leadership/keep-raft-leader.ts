@@ -21,7 +21,7 @@ export function keepRaftLeaderHere(options: RaftLeaderKeeperOptions): () => Prom
   const stopping = new AbortController();
   const run = async (): Promise<void> => {
     for (;;) {
-      await clock.sleep(everyMs, stopping.signal);
+      await clock.sleep(everyMs, stopping.signal, 'poll');
       if (stopping.signal.aborted) return;
       if (!raft.isLeader() || (await raft.claimsRaftLeadership(nodeId))) continue;
       try {

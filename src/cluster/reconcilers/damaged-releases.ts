@@ -37,7 +37,7 @@ export async function watchDamaged(deps: DamagedWatchDeps, signal: AbortSignal):
   const busy = new Set<string>();
   while (!signal.aborted) {
     try {
-      const nodes = raft.isLeader() ? await membership.getAllNodes() : [];
+      const nodes = raft.isLeader() ? await membership.getAllNodes('poll') : [];
       for (const node of nodes.filter(({ damaged, status }) => damaged === true && status !== 'offline')) {
         if (busy.has(node.nodeId)) continue;
         busy.add(node.nodeId);

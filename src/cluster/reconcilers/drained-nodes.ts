@@ -30,7 +30,7 @@ export function createDrainReconciler(deps: DrainReconcilerDeps): { reconcile():
       const nowMs = deps.clock.nowMs();
       if (lastMs !== null && nowMs - lastMs < 2 * deps.heartbeatMs) return;
       lastMs = nowMs;
-      const drained = (await deps.membership.getAllNodes()).filter((node) => node.status === 'draining');
+      const drained = (await deps.membership.getAllNodes('poll')).filter((node) => node.status === 'draining');
       // Read after the nodes, so that an update that has just drained one of them is seen.
       if (drained.length === 0 || (await deps.journal.current()) !== null) return;
       const { epoch, leader } = await deps.raft.leadership();

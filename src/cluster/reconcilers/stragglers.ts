@@ -52,7 +52,7 @@ export function createStragglerReconciler(deps: StragglerDeps): StragglerReconci
 
   /** Returns the stragglers with their last rollbacks. One that does not respond is skipped. */
   const findStragglers = async (history: string[]): Promise<{ nodeId: string; last: RollbackView | null }[]> => {
-    const nodes = await deps.membership.getAllNodes();
+    const nodes = await deps.membership.getAllNodes('poll');
     const behind = nodes.filter(
       (node) => node.status === 'active' && node.trial === null && history.includes(node.release?.buildHash ?? ''),
     );
