@@ -114,6 +114,15 @@ const lazyCodecs = {
       };
       function Type(name, options) {`,
     ],
+    // It also compiles a constructor for every message of a file. Most of them need only this one.
+    [
+      'Type.generateConstructor = function generateConstructor(mtype) {',
+      `Type.generateConstructor = function generateConstructor(mtype) {
+        if (!mtype.fieldsArray.some((field) => field.map || field.repeated))
+          return () => function Message(given) {
+            if (given) for (const key of Object.keys(given)) if (given[key] != null && key !== '__proto__') this[key] = given[key];
+          };`,
+    ],
     ...Object.entries({
       encode: 'encoder',
       decode: 'decoder',

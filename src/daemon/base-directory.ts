@@ -58,7 +58,7 @@ export interface BaseWatchDeps {
   logger: Logger;
   /** Path of this process's lock. It identifies the directory after its file system was remounted. */
   lock: string;
-  /** Poll interval, in ms. Default 2,000. */
+  /** Poll interval, in ms. Default 2,500. */
   pollMs?: number;
   /** The directory counts as gone after it was missing for this many ms. Default 10,000. */
   goneAfterMs?: number;
@@ -77,7 +77,7 @@ export async function watchBase(deps: BaseWatchDeps, signal: AbortSignal): Promi
     if (seen !== 'there' && lastReason !== check.why())
       logger.warn({ seen: check.why() }, 'the base directory is not accessible');
     lastReason = check.why();
-    await clock.sleep(deps.pollMs ?? 2_000, signal, 'poll');
+    await clock.sleep(deps.pollMs ?? 2_500, signal, 'poll');
   }
   return null;
 }

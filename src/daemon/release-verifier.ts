@@ -20,13 +20,13 @@ const intervalJitterMs = 8 * 60_000;
 /** Delay from a start or a commit to the first verification, in ms. */
 const firstMs = 5_000;
 const firstJitterMs = 10_000;
-/** How often to check whether a verification is due or a damaged node is the leader, in ms. */
-const pollMs = 1_000;
 
 export interface ReleaseVerifierDeps {
   base: string;
   /** buildHash that this process runs. */
   running: string;
+  /** How often to check whether a verification is due or a damaged node is the leader, in ms. Default 1,000. */
+  pollMs?: number;
   clock: Clock;
   logger: Logger;
   /** Damage that the guard found before this start and may not have recorded on disk, or null. */
@@ -49,7 +49,7 @@ export interface ReleaseVerifier {
 }
 
 export function createReleaseVerifier(deps: ReleaseVerifierDeps): ReleaseVerifier {
-  const { base, running, clock, logger } = deps;
+  const { base, running, clock, logger, pollMs = 1_000 } = deps;
   let unwritten: UnrecordedDamage | null =
     deps.told === null
       ? null

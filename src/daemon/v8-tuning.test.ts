@@ -26,12 +26,12 @@ function tuned(node = process.versions.node) {
 }
 
 it('tunes for idling at once, for load after three busy windows in a row, and back after three idle ones', async () => {
-  const { use, stop } = tuned();
-  expect(await use()).toContain('--no-sparkplug');
+  const { use, stop } = tuned('20.19.0');
+  expect(await use()).toContain('--interrupt-budget=2000000');
   expect(await use(90, 90, 1, 90, 90, 4)).toEqual([]);
-  expect(await use(6, 6, 6)).toContain('--sparkplug');
+  expect(await use(6, 6, 6)).toContain('--interrupt-budget=67584');
   expect(await use(1, 1, 6, 6, 6, 1, 1)).toEqual([]);
-  expect(await use(1)).toContain('--no-sparkplug');
+  expect(await use(1)).toContain('--interrupt-budget=2000000');
   await stop();
 });
 
@@ -41,6 +41,7 @@ it.each(['20.19.0', '24.1.0'])('undoes every flag for load when the load ends, o
   const [busy, idle] = [await use(9, 9, 9), await use(1, 1, 1)];
   const names = (flags: string[]) => flags.map((flag) => flag.replace(/^--(no-)?|=.*/g, ''));
   expect(names(idle)).toEqual(names(busy));
+  expect(busy.join(' ')).not.toMatch(/space|heap|size/);
   expect(busy.filter((flag) => idle.includes(flag))).toEqual([]);
   await stop();
 });

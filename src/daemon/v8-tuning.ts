@@ -34,14 +34,14 @@ function flagsFor(node: string): Record<Load | 'always', string[]> {
       '--no-parallel-scavenge',
       ...(isNode20 ? ['--memory-reducer-single-gc'] : []),
     ],
-    // Optimising code that runs a few times a second costs more than it saves, and baseline code would stay in memory.
+    // Optimising code that runs a few times a second costs more than it saves.
     idle: isNode20
-      ? ['--no-sparkplug', '--interrupt-budget=2000000']
-      : ['--no-sparkplug', '--invocation-count-for-maglev=10000', '--invocation-count-for-turbofan=60000'],
+      ? ['--interrupt-budget=2000000']
+      : ['--invocation-count-for-maglev=10000', '--invocation-count-for-turbofan=60000'],
     // V8's defaults.
     busy: isNode20
-      ? ['--sparkplug', '--interrupt-budget=67584']
-      : ['--sparkplug', '--invocation-count-for-maglev=400', '--invocation-count-for-turbofan=3000'],
+      ? ['--interrupt-budget=67584']
+      : ['--invocation-count-for-maglev=400', '--invocation-count-for-turbofan=3000'],
   };
 }
 

@@ -74,7 +74,7 @@ export interface ProbationWatchDeps {
   healthy(): boolean;
   /** Ends the probation through another process. Returns false if it must be retried. Throws on failure. */
   end?(probation: Probation): Promise<boolean>;
-  /** Poll interval. Default 2,000. */
+  /** Poll interval. Default 2,500. */
   pollMs?: number;
 }
 
@@ -87,7 +87,7 @@ export async function watchProbation(deps: ProbationWatchDeps, signal: AbortSign
     } catch (thrown) {
       deps.logger.debug({ seen: String(thrown) }, 'probation check failed, retrying');
     }
-    await deps.clock.sleep(deps.pollMs ?? 2_000, signal, 'poll');
+    await deps.clock.sleep(deps.pollMs ?? 2_500, signal, 'poll');
   }
 }
 

@@ -4,7 +4,6 @@
  * certificate (ADR 27). src/grpc/control-client.ts implements the same interface on the client.
  */
 import { isBuildHash } from '../../base/build-hash.ts';
-import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type {
   MemberAnswer,
@@ -22,7 +21,7 @@ import type { Journal } from '../journal/journal.ts';
 import { lastNotifications } from '../notifications/outbox.ts';
 import type { NotificationRequest, NotificationResponse } from '../notifications/request.ts';
 import type { Change } from '../update/change.ts';
-import { type EventDraft, isEnded, type UpdateEvent, type UpdateRecord } from '../update/record.ts';
+import type { EventDraft, UpdateRecord } from '../update/record.ts';
 import type { UpdatePlan } from '../update/request.ts';
 import type { RollingUpdater } from '../updater.ts';
 import { withGap, withGaps } from '../write-gaps.ts';
@@ -30,6 +29,7 @@ import type { Control, ControlAction, StartRequest } from './control-api.ts';
 import { endpointsOf } from './endpoints.ts';
 import { explainStoreOutage, type LostQuorumDeps } from './lost-quorum.ts';
 import { listReleases, readStatus } from './read-status.ts';
+import { getUpdate, resolveId, watchUpdate } from './watch-update.ts';
 
 export interface ControlDeps extends LostQuorumDeps {
   clusterId: string;
@@ -211,68 +211,4 @@ export function refuseBeyondEventLimit(
     wanted: `at most ${maxEvents}`,
     next: 'let it continue, or abort it: `claudecluster updates abort`',
   });
-}
-
-/** A watch polls at this interval even if the store reports no change, ms. */
-const rereadMs = 3_000;
-
-export interface WatchDeps {
-  store: Store;
-  journal: Journal;
-  clock: Clock;
-}
-
-/** '' is the running update, or else the last one. */
-export async function resolveId(journal: Journal, updateId: string): Promise<string> {
-  if (updateId !== '') return updateId;
-  const id = (await journal.current())?.id ?? (await journal.list(1))[0]?.id;
-  if (id === undefined)
-    throw new ClusterError('not-found', 'no update has run yet', { next: '`claudecluster update`' });
-  return id;
-}
-
-/** Throws 'not-found'. */
-export async function getUpdate(journal: Journal, updateId: string): Promise<UpdateRecord> {
-  const id = await resolveId(journal, updateId);
-  const record = await journal.get(id);
-  if (record !== null) return record;
-  throw new ClusterError('not-found', `there is no update ${id}`, { seen: id, next: '`claudecluster updates list`' });
-}
-
-/** The events after number `after`, as they come, until the update has ended. */
-export async function* watchUpdate(
-  { store, journal, clock }: WatchDeps,
-  updateId: string,
-  after: number,
-  signal: AbortSignal,
-): AsyncGenerator<UpdateEvent> {
-  const id = (await getUpdate(journal, updateId)).id;
-  let hint = new AbortController();
-  const wake = (): void => hint.abort();
-  signal.addEventListener('abort', wake);
-  const watcher = await store.watch(keys.events(id), wake);
-  try {
-    let last = after;
-    let isHinted = false;
-    while (!signal.aborted) {
-      hint = new AbortController();
-      // A watch is only a hint, so the events are read from the store.
-      const events = await journal.events(id, last);
-      for (const event of events) {
-        yield event;
-        last = event.number;
-        if (event.kind === 'ended') return;
-      }
-      // The final event may have been pruned or seen earlier. The record shows whether more will come.
-      if (events.length === 0 && !isHinted) {
-        const record = await journal.get(id);
-        if (record === null || (isEnded(record) && last >= record.lastEvent)) return;
-      }
-      await clock.sleep(rereadMs, hint.signal);
-      isHinted = hint.signal.aborted;
-    }
-  } finally {
-    signal.removeEventListener('abort', wake);
-    await watcher.close();
-  }
 }

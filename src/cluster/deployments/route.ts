@@ -1,8 +1,9 @@
 /** Lets `Control` watch, show and steer deployments. The id of a deployment names its service, and so its journal. */
 import { serviceOfId } from '../../base/service-names.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { recordRequest, watchUpdate } from '../control/control.ts';
+import { recordRequest } from '../control/control.ts';
 import type { Control, ControlAction } from '../control/control-api.ts';
+import { watchUpdate } from '../control/watch-update.ts';
 import type { UpdateRecord } from '../update/record.ts';
 import type { GatherDeps } from './gather.ts';
 import { serviceStore } from './service-journal.ts';

@@ -19,14 +19,15 @@ export interface LearnerWatchDeps {
   store: Store;
   clock: Clock;
   logger: Logger;
+  /**
+   * Interval while there is no learner, ms. This reads only the cached membership: a learner's node is not active yet.
+   * Default 1,000.
+   */
+  idleMs?: number;
 }
 
 /** Interval between polls of a learner, ms. */
 const pollMs = 5_000;
-/**
- * Interval while there is no learner, ms. This reads only the cached membership: a learner's node is not active yet.
- */
-const idleMs = 1_000;
 /** The largest lag that allows a promotion, in Raft entries. */
 const maxLagEntries = 1_000;
 /** How long a learner may make no progress, ms. */
@@ -42,7 +43,7 @@ interface Progress {
 
 /** Promotes or removes learners while this node is the leader, until `signal` aborts. Never rejects. */
 export async function watchLearners(deps: LearnerWatchDeps, signal: AbortSignal): Promise<void> {
-  const { clock, logger, raft, membership } = deps;
+  const { clock, logger, raft, membership, idleMs = 1_000 } = deps;
   let seen: Progress | null = null;
   while (!signal.aborted) {
     try {

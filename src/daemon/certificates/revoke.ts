@@ -16,8 +16,8 @@ import { whenChanged } from '../when-changed.ts';
 const dayMs = 86_400_000;
 /** The longest lifetime of a user's certificate (members/client-requests.ts). */
 const longestMs = 3_650 * dayMs;
-/** Poll interval, in ms. It catches changes that the watch misses. */
-const pollMs = 4_000;
+/** Poll interval, in ms. It catches changes that the watch misses. Every second poll shares a request with others. */
+const pollMs = 2_500;
 
 /** Limit of deletions in one transaction. Remaining records expire with their leases. */
 const maxDeletions = 100;

@@ -147,6 +147,7 @@ export function composeVerifier({ config, clock, logger, release }: NodeContext)
     clock,
     logger,
     running: release.buildHash,
+    pollMs: Math.max(1_000, config.heartbeatMs / 2),
     told: process.env.CLAUDECLUSTER_DAMAGED ?? null,
     look: async () =>
       isInstalled(config) ? callRootHelper<VerificationResult>(root, { verb: 'verify' }).catch(() => null) : null,

@@ -40,7 +40,10 @@ export async function runAdmission(
       ? []
       : [runJoinListener({ listen: join, tls, data, store, audit, clock, logger, admit: admitHost }, signal)];
   await Promise.all([
-    watchLearners({ admin, raft, membership, store, clock, logger }, signal),
+    watchLearners(
+      { admin, raft, membership, store, clock, logger, idleMs: Math.max(1_000, config.heartbeatMs / 2) },
+      signal,
+    ),
     finishVoterChanges({ admin, raft, store, clock, logger }, signal),
     ...(managed === null ? [] : [followOtherMembers({ admin, nodeId, data, clock, logger }, signal)]),
     ...listening,

@@ -70,7 +70,7 @@ export async function monitorOwnHealth(
 ): Promise<void> {
   const { logger, clock } = parts;
   const seen: Seen = { healthy: null, trial: null };
-  const calmMs = Math.max(selfCheckMs, parts.config.heartbeatMs / 5);
+  const calmMs = Math.max(selfCheckMs, parts.config.heartbeatMs / 2);
   let lastError = '';
   while (!signal.aborted) {
     try {

@@ -96,6 +96,7 @@ function startJobs(parts: VoterParts, onUpdate: () => void): RunningJobs {
     clock,
     logger,
     nodeId,
+    everyMs: Math.max(10_000, 4 * config.heartbeatMs),
     mayMoveRaftLeader: async () => parts.member !== null && parts.isHealthy() && (await journal.current()) === null,
   });
   for (const each of [

@@ -1,0 +1,68 @@
+import { expect, it, onTestFinished } from 'vitest';
+import { steppedClock } from '../../../test/support/stepped-clock.ts';
+import { keys } from '../../base/store-keys.ts';
+import type { ChangedKey, Store } from '../../ports/store.ts';
+import type { Journal } from '../journal/journal.ts';
+import type { UpdateEvent } from '../update/record.ts';
+import { watchUpdate } from './watch-update.ts';
+
+async function watching() {
+  const clock = steppedClock();
+  const stored: UpdateEvent[] = [];
+  const seen = { numbers: [] as number[], reads: 0 };
+  let onChange: (changed?: ChangedKey[]) => void = () => undefined;
+  const watch: Store['watch'] = async (_, listener) => {
+    onChange = listener;
+    return { close: async () => undefined };
+  };
+  const journal = {
+    get: async () => ({ id: 'u-1', state: 'running', outcome: null }),
+    events: async (_: string, after: number) => {
+      seen.reads += 1;
+      return stored.filter(({ number }) => number > after);
+    },
+  } as unknown as Journal;
+  const ending = new AbortController();
+  onTestFinished(() => ending.abort());
+  void (async () => {
+    for await (const { number } of watchUpdate({ store: { watch } as Store, journal, clock }, 'u-1', 0, ending.signal))
+      seen.numbers.push(number);
+  })();
+  await clock.pass(1);
+  return {
+    seen,
+    clock,
+    /** Stores the next event, and returns the change. */
+    write(): ChangedKey {
+      const number = stored.length + 1;
+      const event = { number, updateId: 'u-1', kind: 'step', at: '', by: 'n1', epoch: 1, nodeId: null, text: '' };
+      stored.push(event as UpdateEvent);
+      return { key: keys.event('u-1', number), value: JSON.stringify(event), modRevision: number };
+    },
+    report(changed?: ChangedKey[]) {
+      onChange(changed);
+      return clock.pass(1);
+    },
+  };
+}
+
+it('passes reported events on without a read, and each only once', async () => {
+  const { seen, write, report } = await watching();
+  const [first, second] = [write(), write()];
+  await report([first, second]);
+  await report([second, write()]);
+  expect(seen).toEqual({ numbers: [1, 2, 3], reads: 1 });
+});
+
+it('reads the events after a gap, after a report without keys, and if no report comes', async () => {
+  const { seen, clock, write, report } = await watching();
+  write();
+  await report([write()]);
+  expect(seen.numbers).toEqual([1, 2]);
+  write();
+  await report();
+  expect(seen.numbers).toEqual([1, 2, 3]);
+  write();
+  await clock.pass(3_000);
+  expect(seen.numbers).toEqual([1, 2, 3, 4]);
+});
