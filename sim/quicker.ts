@@ -121,7 +121,6 @@ ${head(`parse${what}`)}
 ${head(`parse${what}Uncached`)}`,
     };
   }),
-  { file: 'src/base/files.ts', old: '  if (isAbsent(path)) return null;\n', new: '' },
   {
     file: 'src/base/files.ts',
     old: `  try {

@@ -14,7 +14,6 @@ import {
   readFileSync,
   readlinkSync,
   renameSync,
-  statSync,
   symlinkSync,
   unlinkSync,
   writeSync,
@@ -194,21 +193,11 @@ export function readLinkHash(path: string): string | null {
 
 /** A file's text, or null when there is none. Other errors are thrown. */
 export function readTextOrNull(path: string): string | null {
-  if (isAbsent(path)) return null;
   try {
     return readFileSync(path, 'utf8');
   } catch (error) {
     if (errno(error) === 'ENOENT' || errno(error) === 'ENOTDIR') return null;
     throw error;
-  }
-}
-
-/** The daemon looks for absent files several times a second, and this costs less than the error of a read. */
-function isAbsent(path: string): boolean {
-  try {
-    return statSync(path, { throwIfNoEntry: false }) === undefined;
-  } catch {
-    return false; // The read reports the error.
   }
 }
 
