@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { steppedClock } from '../../test/support/stepped-clock.ts';
 import { systemClock } from '../adapters/system-clock.ts';
 import { keys } from '../base/store-keys.ts';
+import { memoryStore } from '../cluster/testing/memory-store.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Changes, Store } from '../ports/store.ts';
@@ -304,4 +305,12 @@ it('polls that coincide share a read, but other callers never get one that began
   await clock.pass(50);
   await membership.getAllNodes('poll');
   expect(reads).toBe(4);
+});
+
+it('a read takes the record from the store if it changed after the last heartbeat that was reported', async () => {
+  const { store, put } = memoryStore({ [keys.node('n1')]: JSON.stringify(record('n1')) });
+  const reader = createRecordReader({ store, clock: steppedClock(), logger: {} as Logger });
+  expect(reader.noteHeartbeat(await reader.read(), JSON.stringify(record('n1', { seq: 2 })))).toBe(true);
+  put(keys.node('n1'), JSON.stringify(record('n1', { seq: 3, status: 'draining' })));
+  expect((await reader.read()).records.get('n1')).toMatchObject({ seq: 3, status: 'draining' });
 });

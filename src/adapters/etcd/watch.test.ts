@@ -27,6 +27,7 @@ it('watchers of a prefix share one stream, which closes with the last of them', 
   streams[0]?.change();
   await one?.close();
   await one?.close();
+  expect(open()).toEqual(['/a/', '/b/']);
   streams[0]?.change();
   expect(heard).toEqual(['one', 'two', 'two']);
   await two?.close();
