@@ -141,5 +141,5 @@ it('a daemon that crashes restarts after a pause, except on trial', async () => 
   await pauseBeforeRestart({ base, clock });
   writeFileSync(nodePaths(base).trial, '{}');
   await pauseBeforeRestart({ base, clock });
-  expect(pauses).toEqual([450]);
+  expect(pauses).toEqual([600]);
 });

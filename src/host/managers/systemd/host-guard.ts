@@ -102,8 +102,8 @@ export function afterExit(deps: HostGuardDeps, env: NodeJS.ProcessEnv, outside =
   recordDaemonExit(deps, env, { at: clock.wallIso(), outside }, disk);
 }
 
-/** With the unit's RestartSec, the pause between two starts of a daemon that keeps crashing, in ms. */
-const crashPauseMs = 450;
+/** The pause between two starts of a daemon that keeps crashing, in ms. */
+const crashPauseMs = 600;
 
 /** A crash loop must not take up the host. A trial has only a few starts, and each pause would delay its rollback. */
 export async function pauseBeforeRestart({ base, clock }: Pick<HostGuardDeps, 'base' | 'clock'>): Promise<void> {
