@@ -355,6 +355,13 @@ export function isInstalled({ base, own }: Pick<NodeConfig, 'base' | 'own'>): bo
 export const certificateLifeMs = (config: Pick<NodeConfig, 'base' | 'own' | 'certificates'>): number =>
   config.certificates.lifeMs ?? (isInstalled(config) ? 30 : 3_650) * 86_400_000;
 
+/**
+ * The interval of the checks that an idle node repeats, in ms. At half a heartbeat they coincide with its other polls.
+ * A long heartbeat does not delay them further, because they are safeguards.
+ */
+export const idleCheckMs = ({ heartbeatMs }: Pick<NodeConfig, 'heartbeatMs'>, shortestMs = 1_000): number =>
+  Math.min(Math.max(shortestMs, heartbeatMs / 2), 2_500);
+
 /** The certificates that this node presents to etcd. */
 export function etcdTlsPaths(config: Pick<NodeConfig, 'etcd' | 'tls'>): NodeConfig['tls'] {
   return config.etcd?.tls ?? config.tls;

@@ -22,7 +22,7 @@ import type { LiveWait, NextEtcd } from '../../ports/agent.ts';
 import { releaseHashes, verifyRelease } from '../../release/store.ts';
 import { createRollbackReadinessCheck } from '../../trial/rollback-readiness.ts';
 import { readInstalled } from '../../trial/trial-view.ts';
-import { isInstalled } from '../config.ts';
+import { idleCheckMs, isInstalled } from '../config.ts';
 import { createFetchRights } from '../fetch-rights.ts';
 import type { NodeSocket } from '../node-socket.ts';
 import { createReleaseVerifier, type ReleaseVerifier } from '../release-verifier.ts';
@@ -147,7 +147,7 @@ export function composeVerifier({ config, clock, logger, release }: NodeContext)
     clock,
     logger,
     running: release.buildHash,
-    pollMs: Math.max(1_000, config.heartbeatMs / 2),
+    pollMs: idleCheckMs(config),
     told: process.env.CLAUDECLUSTER_DAMAGED ?? null,
     look: async () =>
       isInstalled(config) ? callRootHelper<VerificationResult>(root, { verb: 'verify' }).catch(() => null) : null,

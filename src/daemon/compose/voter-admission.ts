@@ -6,7 +6,7 @@ import type { JoinRequest } from '../../members/node-requests.ts';
 import { trustedKeys } from '../../release/signed/admit.ts';
 import { admit } from '../admission/admit.ts';
 import { runJoinListener } from '../admission/listener.ts';
-import { certificateLifeMs } from '../config.ts';
+import { certificateLifeMs, idleCheckMs } from '../config.ts';
 import { followOtherMembers } from '../etcd/other-members.ts';
 import type { VoterCore } from './cluster.ts';
 import type { StoreContext } from './context.ts';
@@ -40,10 +40,7 @@ export async function runAdmission(
       ? []
       : [runJoinListener({ listen: join, tls, data, store, audit, clock, logger, admit: admitHost }, signal)];
   await Promise.all([
-    watchLearners(
-      { admin, raft, membership, store, clock, logger, idleMs: Math.max(1_000, config.heartbeatMs / 2) },
-      signal,
-    ),
+    watchLearners({ admin, raft, membership, store, clock, logger, idleMs: idleCheckMs(config) }, signal),
     finishVoterChanges({ admin, raft, store, clock, logger }, signal),
     ...(managed === null ? [] : [followOtherMembers({ admin, nodeId, data, clock, logger }, signal)]),
     ...listening,

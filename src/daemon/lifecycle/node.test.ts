@@ -4,6 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { record as aRecord } from '../../../test/scenarios/sample-record.ts';
 import { jumpingClock } from '../../../test/support/jumping-clock.ts';
 import { storeRelease } from '../../../test/support/releases.ts';
+import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { tempDir } from '../../../test/support/temp.ts';
 import { systemClock as clock } from '../../adapters/system-clock.ts';
 import { keys } from '../../base/store-keys.ts';
@@ -17,7 +18,7 @@ import type { Store, Watch } from '../../ports/store.ts';
 import { readHolders } from '../../trial/holders-file.ts';
 import type { EtcdMember } from '../etcd/member.ts';
 import { unhealthyReasons } from '../self-health.ts';
-import { createVoterLifecycle } from './node.ts';
+import { createVoterLifecycle, monitorOwnHealth } from './node.ts';
 import type { NodeLifecycle, VoterParts } from './parts.ts';
 import { moveRaftLeaderAway } from './voter.ts';
 
@@ -452,4 +453,27 @@ it.each([
   };
   await moveRaftLeaderAway({ raft, config: { nodeId: 'n1' }, logger: { info: () => undefined } } as never);
   expect(moved).toEqual(wanted);
+});
+
+it.each([
+  [200, 250],
+  [1_000, 500],
+  [5_000, 2_500],
+  [60_000, 2_500],
+])('with a heartbeat of %i ms, an idle node notices its damaged release after %i ms', async (heartbeatMs, afterMs) => {
+  const { parts } = setup();
+  const clock = steppedClock();
+  const facts = { notReady: '', member: null, damaged: '', heartbeatMsAgo: 0, heartbeatMs };
+  const idle = { ...parts, clock, config: { ...parts.config, heartbeatMs }, facts: () => facts };
+  const serving: boolean[] = [];
+  const server = { setServing: (is: boolean) => void serving.push(is) };
+  const stop = new AbortController();
+  const monitoring = monitorOwnHealth(idle, server as never, stop.signal, AbortSignal.abort());
+  facts.damaged = 'its release is damaged';
+  await clock.pass(afterMs - 1);
+  expect(serving).toEqual([true]);
+  await clock.pass(1);
+  expect(serving).toEqual([true, false]);
+  stop.abort();
+  await monitoring;
 });

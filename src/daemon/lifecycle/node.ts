@@ -10,7 +10,7 @@ import { endProbationViaHelper } from '../../host/managers/systemd/host-commands
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { watchProbation } from '../../trial/probation-lifecycle.ts';
 import { readTrial, writeHealthyMarker } from '../../trial/trial-view.ts';
-import { isInstalled } from '../config.ts';
+import { idleCheckMs, isInstalled } from '../config.ts';
 import { unhealthyReasons } from '../self-health.ts';
 import { createReleaseCleanup } from './cleanup.ts';
 import type { LifecycleParts, NodeLifecycle, RoleLifecycle, VoterParts } from './parts.ts';
@@ -70,7 +70,7 @@ export async function monitorOwnHealth(
 ): Promise<void> {
   const { logger, clock } = parts;
   const seen: Seen = { healthy: null, trial: null };
-  const calmMs = Math.max(selfCheckMs, parts.config.heartbeatMs / 2);
+  const calmMs = idleCheckMs(parts.config, selfCheckMs);
   let lastError = '';
   while (!signal.aborted) {
     try {
