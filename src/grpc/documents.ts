@@ -115,7 +115,7 @@ const recipients = z.array(z.looseObject({ nodeId: z.string(), publicKey: z.stri
 const labels = z.record(z.string(), z.string());
 const endpoints = z.looseObject({
   leader: textOrNull,
-  nodes: z.array(z.looseObject({ nodeId: z.string(), address: z.string(), status: z.string() })),
+  nodes: z.array(z.looseObject({ nodeId: z.string(), address: z.string(), role: z.string(), status: z.string() })),
 });
 
 /**

@@ -4,6 +4,7 @@ import type { MethodDefinition } from '@grpc/grpc-js';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { auditInMemory } from '../../test/support/audit.ts';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
+import { endpointsOf } from '../cluster/control/endpoints.ts';
 import type { Deployment } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import { fakeStatus } from '../front/testing/documents.ts';
@@ -159,7 +160,12 @@ it('an app-deployer sees only its services, their hosts and the voters', async (
   expect(JSON.parse(await call('ci', 'ListServices'))).toEqual([detail]);
   expect(JSON.parse(await call('ci', 'ListEndpoints'))).toEqual({
     leader: status.cluster.leader,
-    nodes: ['n1', 'n2'].map((nodeId) => ({ nodeId, address: expect.any(String), status: 'active' })),
+    nodes: Object.entries({ n1: 'voter', n2: 'worker' }).map(([nodeId, role]) => ({
+      nodeId,
+      address: expect.any(String),
+      role,
+      status: 'active',
+    })),
   });
 });
 
@@ -194,7 +200,7 @@ it('tunnels share one lookup, and an app-deployer loses the hosts of a removed s
   const ci: Identity = { clusterId: 'c1', role: 'app-deployer', name: 'ci', services: ['shop'] };
   const show = vi.fn(async () => detail);
   let nowMs = 0;
-  const scope = createNodeScope({ status: async () => status }, { show }, () => nowMs);
+  const scope = createNodeScope({ endpoints: async () => endpointsOf(status) }, { show }, () => nowMs);
   for (const nodeId of ['n1', 'n2']) await scope.needTunnel(ci, nodeId);
   expect(show).toHaveBeenCalledOnce();
   show.mockRejectedValue(new ClusterError('not-found', 'removed'));

@@ -4,7 +4,7 @@
  */
 import { serviceOfId } from '../base/service-names.ts';
 import type { Control, ControlAction } from '../cluster/control/control-api.ts';
-import { type Endpoints, endpointsOf } from '../cluster/control/endpoints.ts';
+import type { Endpoints } from '../cluster/control/endpoints.ts';
 import type { DeployRequest, ServiceControl } from '../cluster/deployments/service-api.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Identity, Role } from './identity.ts';
@@ -99,7 +99,7 @@ export interface NodeScope {
 const freshMs = 10_000;
 
 export function createNodeScope(
-  control: Pick<Control, 'status'>,
+  control: Pick<Control, 'endpoints'>,
   services: Pick<ServiceControl, 'show'>,
   nowMs = () => performance.now(),
 ): NodeScope {
@@ -115,9 +115,9 @@ export function createNodeScope(
     }
   };
   const endpoints: NodeScope['endpoints'] = async ({ services: own = [] }) => {
-    const [{ cluster, nodes }, lists] = await Promise.all([control.status(), Promise.all(own.map(hostsOf))]);
+    const [{ leader, nodes }, lists] = await Promise.all([control.endpoints(), Promise.all(own.map(hostsOf))]);
     const hosts = new Set(lists.flat());
-    const found = endpointsOf({ cluster, nodes: nodes.filter((one) => one.role === 'voter' || hosts.has(one.nodeId)) });
+    const found = { leader, nodes: nodes.filter((one) => one.role === 'voter' || hosts.has(one.nodeId)) };
     for (const [key, { atMs }] of recent) if (nowMs() - atMs >= freshMs) recent.delete(key);
     recent.set(String(own), { found, atMs: nowMs() });
     return found;

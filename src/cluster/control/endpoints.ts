@@ -4,7 +4,7 @@ import type { NodeStatusView } from './status.ts';
 export interface Endpoints {
   /** A nodeId, or null if there is no leader. */
   leader: string | null;
-  nodes: Pick<NodeStatusView, 'nodeId' | 'address' | 'status'>[];
+  nodes: Pick<NodeStatusView, 'nodeId' | 'address' | 'role' | 'status'>[];
 }
 
 /** The same, in the shape of a status. */
@@ -14,5 +14,8 @@ export interface StatusEndpoints {
 }
 
 export function endpointsOf({ cluster, nodes }: StatusEndpoints): Endpoints {
-  return { leader: cluster.leader, nodes: nodes.map(({ nodeId, address, status }) => ({ nodeId, address, status })) };
+  return {
+    leader: cluster.leader,
+    nodes: nodes.map(({ nodeId, address, role, status }) => ({ nodeId, address, role, status })),
+  };
 }
