@@ -64,8 +64,8 @@ export interface Store {
   /** Applies `then` and returns the new revision if every comparison holds. Otherwise changes nothing and returns 0. */
   txn(compares: Compare[], then: Op[]): Promise<number>;
   /**
-   * Only a hint: `onChange` may be called too often, late, or after a gap. Keys that can change must be read again. It gets
-   * the keys that were written or deleted, or nothing if any of them may have been.
+   * Only a hint: `onChange` may be called too often, late, or after a gap. Keys that can change must be read again.
+   * It gets the keys that were written or deleted, or nothing if any of them may have been.
    */
   watch(prefix: string, onChange: (changed?: ChangedKey[]) => void): Promise<Watch>;
   /** With `kept` (default true), this process keeps renewing the lease. Otherwise it expires after its TTL. */

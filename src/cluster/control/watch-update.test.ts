@@ -66,3 +66,9 @@ it('reads the events after a gap, after a report without keys, and if no report 
   await clock.pass(3_000);
   expect(seen.numbers).toEqual([1, 2, 3, 4]);
 });
+
+it('keeps no more than a hundred reported events in memory, and reads them instead', async () => {
+  const { seen, write, report } = await watching();
+  await Promise.all(Array.from({ length: 150 }, () => report([write()])));
+  expect(seen).toEqual({ numbers: Array.from({ length: 150 }, (_, at) => at + 1), reads: 2 });
+});

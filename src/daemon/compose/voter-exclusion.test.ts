@@ -31,3 +31,26 @@ it('a voter that a recovery excluded shuts down cleanly even if it cannot record
   await expect.poll(() => ended).toBe(1);
   expect(logged).toContain('cannot record that this voter is excluded');
 });
+
+it.each([
+  ['no voter while all are online', { n1: 'active', n2: 'active', n3: 'draining' }, []],
+  ['a voter that is offline', { n1: 'active', n2: 'active', n3: 'offline' }, ['n3']],
+  ['all voters that it remembers if it sees only itself', { n1: 'active' }, ['n2', 'n3']],
+])('the check for an exclusion asks %s', async (_, statuses, wanted) => {
+  const data = tempDir('fellows');
+  saveGeneration(data, '1');
+  const voters = ['n2', 'n3'].map((nodeId) => ({ nodeId, address: `${nodeId}:1` }));
+  writeFileSync(join(data, 'fellows.json'), JSON.stringify({ voters }));
+  const nodes = Object.entries(statuses).map(([nodeId, status]) => ({ nodeId, status, role: 'voter' }));
+  const asked: string[] = [];
+  const getConnection = (_address: string, nodeId: string) => {
+    asked.push(nodeId);
+    return { healthCheck: async () => ({ founding: '1' }) };
+  };
+  const mayParticipate = composeExclusionCheck(
+    { config: { heartbeatMs: 1_000 }, boot: { data }, clock: steppedClock() } as unknown as NodeContext,
+    { presence: { membership: { lastView: () => ({ nodes }) } }, clientPool: { getConnection } } as never,
+  );
+  expect(await mayParticipate(new AbortController().signal)).toBe(true);
+  expect(asked).toEqual(wanted);
+});
