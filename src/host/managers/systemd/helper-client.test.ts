@@ -1,6 +1,6 @@
 import { mkdirSync, readdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { afterAll, beforeEach, expect, it } from 'vitest';
+import { afterAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { removeDir, tempDir } from '../../../../test/support/temp.ts';
 import { systemClock } from '../../../adapters/system-clock.ts';
 import { createDisk } from '../../../base/files.ts';
@@ -105,6 +105,13 @@ it('the root helper does not run an expired request', async () => {
   put(fresh, 1_000);
   expect(await serve()).toEqual(['settle: done']);
   expect(waiting()).toEqual([]);
+});
+
+it.each([1, -1])("the root helper runs a new request if its clock differs from the disk's by %i h", async (hours) => {
+  writeFileSync(join(requestsOf(own), '0123456789abcdef'), JSON.stringify(settle));
+  const now = vi.spyOn(Date, 'now').mockReturnValue(Date.now() + hours * 3_600_000);
+  onTestFinished(() => now.mockRestore());
+  expect(await serve()).toEqual(['settle: done']);
 });
 
 it('a root helper request is valid only in the same boot and while its caller waits', () => {

@@ -35,8 +35,8 @@ export const requestBytesMax = 600;
 export const requestTtlMs = 120_000;
 
 /**
- * Returns why a request written at `writtenMs` has expired, or ''. Both times are wall-clock times, because files have
- * no others; `upMs` is the uptime. A time in the future means that the clock was set back.
+ * Returns why a request written at `writtenMs` has expired, or ''. Both times are by the file system's wall clock, and
+ * `upMs` is the uptime. A time in the future means that the clock was set back.
  */
 export function whyStale({ writtenMs, nowMs, upMs }: { writtenMs: number; nowMs: number; upMs: number }): string {
   const ageMs = nowMs - writtenMs;

@@ -1,5 +1,5 @@
 /** Root's end of a request queue: a directory of the daemon's user, with one untrusted file per request. */
-import { lstatSync } from 'node:fs';
+import { lstatSync, statSync } from 'node:fs';
 import { uptime } from 'node:os';
 import { join } from 'node:path';
 import { type Disk, quietly, writeJsonAtomic } from '../../../base/files.ts';
@@ -55,17 +55,19 @@ function consumeRequest<R extends Queued>(
 ): R | ClusterError {
   const path = join(dir, name);
   let text: string | null = null;
-  let stale = '';
+  let writtenMs = 0;
+  let nowMs = 0;
   let why = '';
   try {
     text = readSmall(path, owner, bytesMax);
-    const { mtimeMs: writtenMs } = asOwner(owner, () => lstatSync(path));
-    stale = whyStale({ writtenMs, nowMs: Date.now(), upMs: uptime() * 1_000 });
+    writtenMs = asOwner(owner, () => lstatSync(path)).mtimeMs;
   } catch (error) {
     why = (error as Error).message;
   }
   try {
     removeAsOwner(dir, name, owner);
+    // The removal stamps the directory by the file system's clock, which may differ from that of this process.
+    nowMs = asOwner(owner, () => statSync(dir)).ctimeMs;
   } catch (error) {
     return new ClusterError('disk', `a request cannot be removed: ${(error as Error).message}`);
   }
@@ -73,6 +75,7 @@ function consumeRequest<R extends Queued>(
   if (!isRequestName(name)) return refusal('its file name is invalid');
   const request = parse(text);
   if (typeof request === 'string') return refusal(request);
+  const stale = whyStale({ writtenMs, nowMs, upMs: uptime() * 1_000 });
   if (stale === '') return request;
   return new ClusterError('unavailable', `the request has expired: ${stale}`, { next: 'try again' });
 }
