@@ -194,7 +194,8 @@ describe('a version is not blocked', () => {
     const manifest = { name: 'needy', requires: ['GREETING'] };
     const app = application('shell', '1.0.0', { manifest, before: '[ "$GREETING" = "good day" ] || exit 1' });
     const file = onNode('services/needy.env');
-    expect((await client.deploy(app, 3)).refusals).toMatchObject([{ next: `add GREETING to ${file} on n1` }]);
+    const next = `add GREETING to ${file} on n1, or run \`claudecluster secrets set needy GREETING\``;
+    expect((await client.deploy(app, 3)).refusals).toMatchObject([{ next }]);
     writeFileSync(file, 'GREETING="good day"\n');
     await client.deploy(app);
   });
