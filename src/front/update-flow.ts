@@ -75,6 +75,9 @@ async function explainPushFailure(
   error: ClusterError,
 ): Promise<ClusterError> {
   if (error.code !== 'verify-failed' && error.code !== 'transfer-failed') return error;
+  const { wanted } = error.detail;
+  const isAboutRuntime = isBuildHash(wanted) && wanted !== version.buildHash;
+  if (isAboutRuntime) return error;
   const changed = await inspectRelease(dir).then(
     async ({ version: now, done }) => {
       await done();

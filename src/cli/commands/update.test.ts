@@ -122,6 +122,14 @@ describe('update', () => {
     expect(pushed).toEqual(['127.0.0.1:21001', '127.0.0.1:21002']);
   });
 
+  it('does not mistake a Node.js runtime with a wrong hash for a build that changed', async () => {
+    const message = 'the Node.js runtime does not match its hash';
+    const forged = new ClusterError('verify-failed', message, { wanted: 'f'.repeat(64) });
+    const session = fakeSession({}, { push: async () => Promise.reject(forged) });
+    const { json } = await run(['update', '/tmp', '--yes', '--json'], fakeWorld(session));
+    expect(json().at(-1)).toMatchObject({ error: { code: 'verify-failed', message } });
+  });
+
   it('pushes the Node.js runtime of a release only if the leader lacks it', async () => {
     const runtimes = tempDir('runtimes');
     const wanted = 'd'.repeat(64);
