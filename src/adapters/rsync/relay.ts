@@ -28,7 +28,10 @@ export interface Relay {
   close(): Promise<{ exitCode: number; stderr: string }>;
 }
 
-/** Connects rsync's streams to the peer, and ends `toRsync` after the peer's result. `argv` comes from rsync. */
+/**
+ * Connects rsync's streams to the peer, and ends `toRsync` after the peer's result.
+ * `argv` comes from rsync, and the caller handles the streams' errors.
+ */
 export function startRelay(openPipe: OpenPipe, argv: string[], fromRsync: Readable, toRsync: Writable): Relay {
   const signals = new EventEmitter();
   const over = new AbortController();
@@ -55,6 +58,8 @@ export function startRelay(openPipe: OpenPipe, argv: string[], fromRsync: Readab
   return {
     close() {
       hasExited = true;
+      // A killed rsync leaves its receiver behind, which must not go on writing the release.
+      toRsync.destroy(new Error('rsync has exited'));
       signals.emit(rsyncFailedSignal);
       return result;
     },
