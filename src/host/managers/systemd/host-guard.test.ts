@@ -14,6 +14,7 @@ import {
   afterExit,
   beforeStart,
   type HostGuardDeps,
+  onDaemonExit,
   openUpdate,
   pauseBeforeRestart,
   watchTrial,
@@ -141,5 +142,16 @@ it('a daemon that crashes restarts after a pause, except on trial', async () => 
   await pauseBeforeRestart({ base, clock });
   writeFileSync(nodePaths(base).trial, '{}');
   await pauseBeforeRestart({ base, clock });
-  expect(pauses).toEqual([600]);
+  expect(pauses).toEqual([450]);
+});
+
+it('the guard on trial notices an exit of the daemon without polling', async () => {
+  mkdirSync(nodePaths(base).run);
+  let exits = 0;
+  onDaemonExit(base, () => {
+    exits += 1;
+  });
+  afterExit(deps(), { EXIT_CODE: 'exited', EXIT_STATUS: '1' });
+  await expect.poll(() => exits).toBe(1);
+  expect(() => onDaemonExit(join(base, 'missing'), () => undefined)).not.toThrow();
 });

@@ -3,10 +3,10 @@
  * root. `start` runs before each start of the daemon, and `ended` after each exit. `watch` runs during a trial, in its
  * own unit and cgroup.
  */
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, watch } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
 import { monotonicMs, readBootId } from '../../../base/boot.ts';
-import { type Disk, readLinkHash } from '../../../base/files.ts';
+import { type Disk, quietly, readLinkHash } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import { startLine } from '../../../trial/evidence.ts';
@@ -102,12 +102,23 @@ export function afterExit(deps: HostGuardDeps, env: NodeJS.ProcessEnv, outside =
   recordDaemonExit(deps, env, { at: clock.wallIso(), outside }, disk);
 }
 
-/** The pause between two starts of a daemon that keeps crashing, in ms. */
-const crashPauseMs = 600;
+/** With the unit's RestartSec, the pause between two starts of a daemon that keeps crashing, in ms. */
+const crashPauseMs = 450;
 
 /** A crash loop must not take up the host. A trial has only a few starts, and each pause would delay its rollback. */
 export async function pauseBeforeRestart({ base, clock }: Pick<HostGuardDeps, 'base' | 'clock'>): Promise<void> {
   if (!existsSync(nodePaths(base).trial)) await clock.sleep(crashPauseMs);
+}
+
+/** Calls `onExit` whenever an exit of the daemon is recorded. Does nothing if the host cannot watch files. */
+export function onDaemonExit(base: string, onExit: () => void): void {
+  const { lastExit } = nodePaths(base);
+  quietly(() => {
+    const watcher = watch(dirname(lastExit), { persistent: false }, (_, name) => {
+      if (name === basename(lastExit)) onExit();
+    });
+    watcher.on('error', () => watcher.close());
+  });
 }
 
 /** Watches the deadlines until the trial has ended and the installed release runs (P3). Failed steps are retried. */

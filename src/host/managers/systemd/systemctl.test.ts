@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { stopWasRequested } from './systemctl.ts';
+import { hastenRestart, stopWasRequested } from './systemctl.ts';
 
 it('a daemon exit counts as requested if systemd has a stop or restart job for it', async () => {
   const jobs = (text: string): Promise<boolean> => stopWasRequested(async () => text);
@@ -9,4 +9,18 @@ it('a daemon exit counts as requested if systemd has a stop or restart job for i
   expect(await jobs('1234 claudecluster.service start running\n')).toBe(false);
   expect(await jobs('No jobs running.\n')).toBe(false);
   expect(await stopWasRequested(() => Promise.reject(new Error('busy')))).toBe(false);
+});
+
+it.each([
+  ['until the restart has begun', ['stop-post', 'auto-restart', 'start-pre'], 3],
+  ['once if the daemon stays stopped', ['dead'], 1],
+  ['once if it does not answer', [], 1],
+  ['a limited number of times', Array(100).fill('auto-restart'), 12],
+])('after an exit on trial, the guard wakes systemd %s', async (_, states, times) => {
+  let asked = 0;
+  await hastenRestart({ sleep: async () => undefined }, async () => {
+    const state = states[asked++];
+    return state === undefined ? Promise.reject(new Error('busy')) : `SubState=${state}\n`;
+  });
+  expect(asked).toBe(times);
 });

@@ -1,6 +1,7 @@
 /** Controls systemd through `systemctl`. Unit state is read from properties, never from human-readable output. */
 import { execFile } from 'node:child_process';
 import { ClusterError } from '../../../errors.ts';
+import type { Clock } from '../../../ports/clock.ts';
 import type { ServiceManager } from '../../../ports/service-manager.ts';
 import { daemonUnit, guardUnit, helperUnit } from './host-paths.ts';
 
@@ -78,4 +79,20 @@ export async function stopWasRequested(run: Systemctl = systemctl): Promise<bool
     const [, unit, type = ''] = line.trim().split(/\s+/);
     return unit === daemonUnit && ['stop', 'restart', 'try-restart'].includes(type);
   });
+}
+
+/** The states of the daemon's unit between an exit and its automatic restart. */
+const betweenStarts = ['stop-post', 'final-sigterm', 'final-sigkill', 'auto-restart'];
+const wakeUps = { times: 12, everyMs: 25 };
+
+/**
+ * An idle systemd serves its timers only every 250 ms, which prolongs RestartSec. Any query wakes it, so this asks for
+ * the daemon's state until its restart has begun. Never rejects.
+ */
+export async function hastenRestart(clock: Pick<Clock, 'sleep'>, run: Systemctl = systemctl): Promise<void> {
+  for (let time = 0; time < wakeUps.times; time += 1) {
+    await clock.sleep(wakeUps.everyMs);
+    const unit = await showUnit(run, daemonUnit, ['SubState']).catch(() => null);
+    if (unit === null || !betweenStarts.includes(unit.SubState)) return;
+  }
 }

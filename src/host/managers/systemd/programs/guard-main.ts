@@ -8,13 +8,14 @@ import {
   afterExit,
   beforeStart,
   type HostGuardDeps,
+  onDaemonExit,
   openUpdate,
   pauseBeforeRestart,
   watchTrial,
 } from '../host-guard.ts';
 import { daemonUser, hostPaths } from '../host-paths.ts';
 import { createHostDisk, createRootLog, rootClock } from '../root-ports.ts';
-import { createSystemdManager, stopWasRequested, systemctl } from '../systemctl.ts';
+import { createSystemdManager, hastenRestart, stopWasRequested, systemctl } from '../systemctl.ts';
 import { setDropIn } from '../unit-conf.ts';
 
 const { base, own, run, dropIns, nodeConfig } = hostPaths();
@@ -52,7 +53,10 @@ async function main(args: string[]): Promise<number> {
     afterExit(deps, process.env);
     if (await stopWasRequested()) afterExit(deps, process.env, true);
     else await pauseBeforeRestart(deps);
-  } else await watchTrial(deps);
+    return 0;
+  }
+  onDaemonExit(base, () => void hastenRestart(rootClock));
+  await watchTrial(deps);
   return 0;
 }
 
