@@ -14,6 +14,15 @@ export interface HostPackage {
   contract: number;
 }
 
+/** What a node's host offers to services. */
+export interface Platform {
+  /** As Node.js names it: x64, arm64. */
+  arch: string;
+  /** The versions of the `node` that services find, and of /usr/bin/python3, such as 3.13.5. Absent if there is none. */
+  node?: string;
+  python?: string;
+}
+
 /** The validity of a node's certificate. */
 export interface CertificateLife {
   /** ISO 8601. */

@@ -9,8 +9,11 @@ export type HealthCheckSpec =
   /** The process only has to stay up. */
   | { kind: 'process' }
   | { kind: 'tcp' }
-  /** `host` is a loopback address. A `port` of null is the instance's own port. */
-  | { kind: 'http'; host: string; port: number | null; path: string }
+  /**
+   * `host` is a loopback address. A `port` of null is the instance's own port. `headers` (format 2) replace those that a
+   * check sends by default, including Host. An empty value removes one.
+   */
+  | { kind: 'http'; host: string; port: number | null; path: string; headers?: Record<string, string> }
   | { kind: 'exec'; argv: string[] };
 
 export type Labels = Record<string, string>;
@@ -32,7 +35,8 @@ export interface ServiceLimits {
 
 /** A validated manifest with its defaults. It is part of the release, so hosts never parse YAML. */
 export interface ServiceSpec {
-  v: 1;
+  /** The format. Format 2 has more fields and other defaults (release/service-spec.ts). A release keeps its format. */
+  v: 1 | 2;
   name: string;
   version: string;
   /** The program and its arguments. The host expands `$NAME` and `${NAME}`; `$$` is a dollar sign. */
@@ -60,7 +64,17 @@ export interface ServiceSpec {
   afterCommand?: string[];
   /** The adopted systemd unit that runs the release. `run` is then empty. */
   unit?: string;
+  /** Format 2. Variables whose values the host expands like an argument of `run`. No name is in `env` too. */
+  expand?: Record<string, string>;
+  /** Format 2. The first signal for the main process. Default: SIGTERM. */
+  stopSignal?: StopSignal;
+  /** Format 2. Relative paths of directories that the application may change. The changes end with the release. */
+  writable?: string[];
+  /** Format 2. Relative paths of directories inside `data` that the host creates, such as storage/logs. */
+  dataDirectories?: string[];
 }
+
+export type StopSignal = 'SIGTERM' | 'SIGINT' | 'SIGQUIT' | 'SIGHUP' | 'SIGUSR1' | 'SIGUSR2' | 'SIGWINCH';
 
 /** How a host runs a service under a unit of its own. */
 export interface Adoption {

@@ -3,7 +3,7 @@
  * Node.js builtins. The manifest parser shares these rules.
  */
 import { isServiceName } from '../base/service-names.ts';
-import type { ServiceSpec } from '../ports/services.ts';
+import type { ServiceSpec, StopSignal } from '../ports/services.ts';
 
 /** The least and the greatest value of each number. */
 export const specRanges = {
@@ -30,12 +30,42 @@ export const specPatterns = {
   labelKey: /^[A-Za-z0-9]([A-Za-z0-9._/-]{0,61}[A-Za-z0-9])?$/,
   labelValue: /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/,
   unit: /^[A-Za-z0-9][\w:.@-]{0,200}\.service$/,
+  /** These headers frame the request, so only the check sets them. */
+  headerName: /^(?!(?:connection|content-length|transfer-encoding|upgrade|expect)$)[A-Za-z][A-Za-z0-9_-]{0,63}$/i,
+  headerValue: /^[ -~]{0,1000}$/,
 };
+
+export const stopSignals: readonly StopSignal[] = [
+  'SIGTERM',
+  'SIGINT',
+  'SIGQUIT',
+  'SIGHUP',
+  'SIGUSR1',
+  'SIGUSR2',
+  'SIGWINCH',
+];
+
+/** Readers of format 1 refuse format 2, so it needs this protocol on all nodes and this contract on installed hosts. */
+export const format2Needs = { protocol: 4, contract: 3 } as const;
+
+/** The fields of the manifest that format 1 cannot express. */
+export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): string[] {
+  const used = {
+    'health.host or health.headers': spec.health.kind === 'http' ? spec.health.headers : undefined,
+    'expand in env': spec.expand,
+    stopSignal: spec.stopSignal,
+    writable: spec.writable,
+  };
+  return Object.entries(used).flatMap(([field, value]) => (value === undefined ? [] : [field]));
+}
 
 export const specBytesMax = 64 * 1024;
 /** Of one node, and of one entry of `hosts`. */
 export const labelsMax = 32;
+/** Of `data`, and of `writable`. */
 export const dataPathsMax = 64;
+export const dataDirectoriesMax = 256;
+export const headersMax = 16;
 
 /** A normalised path inside a release. None of its characters needs quoting in a unit. */
 export function isDataPath(value: unknown): value is string {
@@ -53,6 +83,8 @@ export const notWithUnit = {
   run: "the unit's ExecStart= starts the service",
   limits: 'set MemoryMax=, CPUQuota=, TasksMax= or LimitNOFILE= in the unit',
   socket: 'give the unit a .socket unit',
+  stopSignal: 'set KillSignal= in the unit',
+  writable: 'list the directory in `data`, or let the application write outside its code',
 } satisfies Partial<Record<keyof ServiceSpec, string>>;
 
 type Check = (value: unknown) => boolean;
@@ -108,8 +140,16 @@ const isData: Check = (value) =>
   value.every(isDataPath) &&
   findNestedPath(value) === undefined;
 
+const isVariables: Check = (value) =>
+  isRecord(value) && Object.entries(value).every(([key, text]) => isVariable(key) && isText(text));
+const isHeaders: Check = (value) =>
+  isRecord(value) &&
+  Object.keys(value).length <= headersMax &&
+  Object.keys(value).every(matches(specPatterns.headerName)) &&
+  Object.values(value).every(matches(specPatterns.headerValue));
+
 const specFields: Record<keyof ServiceSpec, Check> = {
-  v: oneOf(1),
+  v: oneOf(1, 2),
   name: isServiceName,
   version: matches(specPatterns.version),
   run: listOf(isText),
@@ -121,6 +161,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
       host: matches(specPatterns.loopback),
       port: isPort,
       path: matches(specPatterns.path),
+      headers: optional(isHeaders),
     }),
     shaped({ kind: oneOf('exec'), argv: isArgv }),
   ),
@@ -129,7 +170,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
     roles: listOf(oneOf('voter', 'worker')),
     labels: optional(listOf(isLabels)),
   }),
-  env: (value) => isRecord(value) && Object.entries(value).every(([key, text]) => isVariable(key) && isText(text)),
+  env: isVariables,
   requires: listOf(isVariable),
   readyMs: within(specRanges.readyMs),
   soakMs: within(specRanges.soakMs),
@@ -149,6 +190,12 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   releaseCommand: optional(isArgv),
   afterCommand: optional(isArgv),
   unit: optional(matches(specPatterns.unit)),
+  expand: optional(isVariables),
+  stopSignal: optional(oneOf(...stopSignals)),
+  writable: optional(isData),
+  dataDirectories: optional(
+    (value) => Array.isArray(value) && value.length <= dataDirectoriesMax && value.every(isDataPath),
+  ),
 };
 
 /** Returns the first unknown or invalid field, or null if the value is a ServiceSpec. */
@@ -156,7 +203,10 @@ export function invalidSpecField(value: unknown): string | null {
   const field = invalidField(specFields, value);
   if (field !== null) return field;
   const spec = value as ServiceSpec;
-  const { health, port } = spec;
+  const { health, port, data = [], writable = [], dataDirectories } = spec;
+  if (spec.v === 1 && (fieldsOfFormat2(spec).length > 0 || dataDirectories !== undefined)) return 'v';
+  if (findNestedPath([...data, ...writable]) !== undefined) return 'writable';
+  if (dataDirectories?.some((path) => !data.some((top) => path.startsWith(`${top}/`)))) return 'dataDirectories';
   const usesOwnPort = health.kind === 'tcp' || (health.kind === 'http' && health.port === null);
   if (usesOwnPort && port === null) return 'port';
   if (spec.socket && (port === null || health.kind !== 'http')) return 'socket';

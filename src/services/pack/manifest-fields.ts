@@ -1,14 +1,16 @@
 /** The fields of claudecluster.yaml. The parser and the JSON Schema in contrib/ both come from this table. */
 import { normalize } from 'node:path';
 import { isServiceName, serviceNameRule } from '../../base/service-names.ts';
-import type { HealthCheckSpec, ServiceSpec } from '../../ports/services.ts';
+import type { HealthCheckSpec, ServiceSpec, StopSignal } from '../../ports/services.ts';
 import {
   dataPathsMax,
   findNestedPath,
+  headersMax,
   isDataPath,
   notWithUnit,
   specPatterns,
   specRanges,
+  stopSignals,
 } from '../../release/service-spec.ts';
 import { splitCommand } from './command-line.ts';
 import {
@@ -61,7 +63,7 @@ const execCheck = mapping(
   { required: ['exec'], synonyms: { command: 'exec', cmd: 'exec', test: 'exec' } },
 );
 
-function httpCheck(text: string): HealthCheckSpec | null {
+function httpCheck(text: string): Extract<HealthCheckSpec, { kind: 'http' }> | null {
   const url = text.startsWith('/') ? `http://localhost${text}` : text;
   const parts = /^http:\/\/([\w.]+|\[::1\])(?::(\d+)|:\$PORT|:\$\{PORT\})?(\/.*)?$/.exec(url);
   const [, written = '', digits, path = '/'] = parts ?? [];
@@ -71,16 +73,65 @@ function httpCheck(text: string): HealthCheckSpec | null {
   return specPatterns.loopback.test(host) && specPatterns.path.test(path) ? { kind: 'http', host, port, path } : null;
 }
 
-const health: Field<HealthCheckSpec> = {
-  schema: { anyOf: [{ type: 'string', pattern: '^(/|http://)' }, execCheck.schema] },
+const healthPath = (expected: string): Field<Extract<HealthCheckSpec, { kind: 'http' }>> => ({
+  schema: { type: 'string', pattern: '^(/|http://)' },
+  read: (value, at) => (typeof value === 'string' && httpCheck(value)) || refuse(value, at, expected),
+});
+
+const headerValue = matching(specPatterns.headerValue, 'one line of at most 1000 ASCII characters');
+
+const headers: Field<Record<string, string>> = {
+  schema: { type: 'object', maxProperties: headersMax - 1, additionalProperties: anyText.schema },
   read(value, at) {
-    if (isMapping(value) && !('path' in value)) {
+    if (!isMapping(value) || Object.keys(value).length >= headersMax)
+      return refuse(value, at, `up to ${headersMax - 1} lines of the form \`Name: value\``);
+    const expected =
+      'the name of a header other than Connection, Content-Length, Transfer-Encoding, Upgrade and Expect';
+    const names = Object.keys(value).filter((key) => matching(specPatterns.headerName, expected).read(key, at));
+    return Object.fromEntries(names.map((key) => [key, headerValue.read(value[key], inside(at, key)) ?? '']));
+  },
+};
+
+const httpRequest = mapping(
+  {
+    path: healthPath('a path such as /healthz, or a loopback URL such as http://127.0.0.1:9000/up'),
+    host: described(
+      'The Host header. The check still connects to this machine.',
+      matching(/^([A-Za-z0-9_.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(:\d{1,5})?$/, 'a name such as shop.example.com'),
+    ),
+    headers: described('Further headers. An empty value removes a default one.', headers),
+  },
+  { required: ['path'], synonyms: { url: 'path', hostname: 'host', domain: 'host', header: 'headers' } },
+);
+
+const plainHealth = healthPath(
+  'a path such as /healthz, a loopback URL such as http://127.0.0.1:9000/up, {path: /up, host: shop.example.com}, or {exec: [bin/check]}',
+);
+
+const health: Field<HealthCheckSpec> = {
+  schema: { anyOf: [plainHealth.schema, httpRequest.schema, execCheck.schema] },
+  read(value, at) {
+    if (!isMapping(value)) return plainHealth.read(value, at);
+    if (!['path', 'url', 'host', 'headers'].some((key) => key in value)) {
       const argv = execCheck.read(value, at)?.exec;
       return argv && { kind: 'exec', argv };
     }
-    const expected = 'a path such as /healthz, a loopback URL such as http://127.0.0.1:9000/up, or {exec: [bin/check]}';
-    return (typeof value === 'string' && httpCheck(value)) || refuse(value, at, expected);
+    const { path, host, headers: given = {} } = httpRequest.read(value, at) ?? {};
+    const all = [...(host === undefined ? [] : [['Host', host] as const]), ...Object.entries(given)];
+    const names = all.map(([key]) => key.toLowerCase());
+    const repeated = all.find((_, index) => names.indexOf(names[index] ?? '') !== index);
+    if (repeated !== undefined)
+      return refuse(repeated[0], inside(at, 'headers'), 'each header once, also beside `host`');
+    return path && { ...path, ...(all.length > 0 && { headers: Object.fromEntries(all) }) };
   },
+};
+
+const stopSignal: Field<StopSignal> = {
+  schema: { enum: stopSignals.flatMap((signal) => [signal, signal.slice(3)]) },
+  read: (value, at) =>
+    stopSignals.find(
+      (signal) => typeof value === 'string' && signal === value.toUpperCase().replace(/^(SIG)?/, 'SIG'),
+    ) ?? refuse(value, at, `one of ${stopSignals.join(', ')}`),
 };
 
 const atOnce: Field<Pick<ServiceSpec, 'atOnce' | 'atOncePercent'>> = {
@@ -127,15 +178,28 @@ const unit: Field<string> = {
 
 const variableName = matching(specPatterns.variable, 'a variable name such as DATABASE_URL');
 
-const env: Field<Record<string, string>> = {
-  schema: { type: ['object', 'null'], propertyNames: variableName.schema, additionalProperties: anyText.schema },
+const expanded = mapping({ expand: anyText }, { required: ['expand'] });
+
+const env: Field<Required<Pick<ServiceSpec, 'env' | 'expand'>>> = {
+  schema: {
+    type: ['object', 'null'],
+    propertyNames: variableName.schema,
+    additionalProperties: { anyOf: [anyText.schema, expanded.schema] },
+  },
   read(value, at) {
-    if (value === '') return {};
+    const variables: { env: Record<string, string>; expand: Record<string, string> } = { env: {}, expand: {} };
+    if (value === '') return variables;
     if (!isMapping(value)) return refuse(value, at, 'indented lines of the form `NAME: value`');
     const keys = Object.keys(value)
       .sort()
       .filter((key) => variableName.read(key, inside(at, key)));
-    return Object.fromEntries(keys.map((key) => [key, anyText.read(value[key], inside(at, key)) ?? '']));
+    for (const key of keys) {
+      const given = value[key];
+      if (isMapping(given) && 'expand' in given)
+        variables.expand[key] = expanded.read(given, inside(at, key))?.expand ?? '';
+      else variables.env[key] = anyText.read(given, inside(at, key)) ?? '';
+    }
+    return variables;
   },
 };
 
@@ -183,9 +247,9 @@ export const manifestFields = mapping(
       'Passed as PORT. Without `health`, a TCP connection is the health check.',
       wholeNumber(specRanges.port),
     ),
-    health: described('A path on `port`, a loopback URL, or {exec: [bin/check]}.', health),
+    health: described('A path on `port`, a loopback URL, {path, host, headers}, or {exec: [bin/check]}.', health),
     hosts: described('Node names, roles (`role: worker`) and labels (`zone=b`). Default: all nodes.', hosts),
-    env: described('Variables that are not secret.', env),
+    env: described('Variables that are not secret. Values stay as typed, except in {expand: $HOME/db}.', env),
     requires: described('Variables that each host must set.', listOf(variableName)),
     ready: described(
       'Time from start to healthy. After it the node rolls back. Default: 60s.',
@@ -195,7 +259,8 @@ export const manifestFields = mapping(
       'Time that one process must stay healthy before the commit. Default: 10s.',
       duration(specRanges.soakMs),
     ),
-    stop: described('Time from SIGTERM to SIGKILL. Default: 30s.', duration(specRanges.stopMs)),
+    stop: described('Time from the first signal to SIGKILL. Default: 30s.', duration(specRanges.stopMs)),
+    stopSignal: described('The signal that asks the main process to stop. Default: SIGTERM.', stopSignal),
     drain: described(
       'Time out of the load balancer before the stop. Default: 5s, or 0s if nothing asks for readiness.',
       duration(specRanges.drainMs),
@@ -210,6 +275,7 @@ export const manifestFields = mapping(
       yesOrNo,
     ),
     data: described('Directories of the release that are writable and survive releases. They are not uploaded.', data),
+    writable: described('Directories of the release that it may change. The changes end with the release.', data),
     releaseCommand: described('Runs once in the cluster before the first node changes, such as a migration.', command),
     afterCommand: described('Runs once in the cluster after all nodes are committed.', command),
     limits: described('Resource limits of each instance.', limits),
@@ -228,6 +294,7 @@ export const manifestFields = mapping(
       environment: 'env',
       secrets: 'requires',
       timeout: 'ready',
+      kill_signal: 'stopSignal',
       parallel: 'atOnce',
       resources: 'limits',
       memory: 'limits.memory',

@@ -5,7 +5,7 @@ import { type Document, isMap, isNode, isSeq, LineCounter, parseDocument } from 
 import { decodeText, findPasteArtifact } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { notWithUnit, specBytesMax } from '../../release/service-spec.ts';
+import { findNestedPath, notWithUnit, specBytesMax } from '../../release/service-spec.ts';
 import { inside, isMapping, type Place, type Problem, refuse, visible } from './field-types.ts';
 import { manifestFields } from './manifest-fields.ts';
 
@@ -74,13 +74,19 @@ function offsetOf(document: Document, path: Problem['path']): number {
 function readFields(value: unknown, at: Place): Manifest | null {
   const fields = manifestFields.read(value, at);
   if (fields === undefined || !isMapping(value)) return null;
-  const { name, run = [], port = null, env = {}, limits: { memory, cpu, ...counts } = {} } = fields;
+  const {
+    name,
+    run = [],
+    port = null,
+    env: { env = {}, expand = {} } = {},
+    limits: { memory, cpu, ...counts } = {},
+  } = fields;
   const health: Manifest['health'] = fields.health ?? { kind: port === null ? 'process' : 'tcp' };
   if (health.kind === 'http' && health.port === null && !('port' in value)) {
     refuse(value.health, inside(at, 'health'), 'the field `port` as well, or a URL with a port');
   }
-  if (port !== null && env.PORT !== undefined)
-    refuse(env.PORT, inside(inside(at, 'env'), 'PORT'), 'no such variable, because `port` sets it');
+  if (port !== null && (env.PORT ?? expand.PORT) !== undefined)
+    refuse(env.PORT ?? expand.PORT, inside(inside(at, 'env'), 'PORT'), 'no such variable, because `port` sets it');
   const isHealthInvalid = 'health' in value && fields.health === undefined;
   if ('unit' in value) checkUnit(value, health, at);
   else if (!('run' in value))
@@ -92,8 +98,11 @@ function readFields(value: unknown, at: Place): Manifest | null {
       '`port` and an HTTP `health` as well, because a held port accepts connections while the service is down',
     );
   }
+  const { drain, settle, socket, data = [], writable = [], releaseCommand, afterCommand, unit, stopSignal } = fields;
+  const nested = findNestedPath([...data, ...writable]);
+  if (nested !== undefined)
+    refuse(nested, inside(at, 'writable'), 'no directory of `writable` and `data` inside another one');
   if (name === undefined) return null;
-  const { drain, settle, socket, data = [], releaseCommand, afterCommand, unit } = fields;
   return {
     name,
     run,
@@ -119,6 +128,9 @@ function readFields(value: unknown, at: Place): Manifest | null {
     ...(releaseCommand ? { releaseCommand } : {}),
     ...(afterCommand ? { afterCommand } : {}),
     ...(unit ? { unit } : {}),
+    ...(Object.keys(expand).length > 0 ? { expand } : {}),
+    ...(stopSignal === undefined || stopSignal === 'SIGTERM' ? {} : { stopSignal }),
+    ...(writable.length > 0 ? { writable } : {}),
   };
 }
 

@@ -19,6 +19,7 @@ import { basename, join, relative, resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
 import { removeOnTermination } from '../../base/termination.ts';
 import { ClusterError } from '../../errors.ts';
+import type { NodeInfo, Platform } from '../../ports/membership.ts';
 import type { VersionInfo } from '../../ports/releases.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { unpackArchive } from '../../release/archive.ts';
@@ -46,6 +47,15 @@ export interface PackOptions {
   manifestText?: string | undefined;
   /** The absolute path of a file that the command itself writes. It is left out. */
   outputFile?: string | undefined;
+  /** The nodes of the cluster that the release is for. Default: unknown Linux hosts that read format 2. */
+  nodes?: TargetNode[] | undefined;
+}
+
+export interface TargetNode extends Pick<NodeInfo, 'nodeId' | 'role' | 'labels'> {
+  /** Absent if the node is offline or does not report it. */
+  platform?: Platform;
+  /** What the node must update before it reads format 2. Absent if it does. */
+  outdated?: 'release' | 'package';
 }
 
 export interface PackedService {
@@ -147,7 +157,7 @@ async function packProject(project: string, options: PackOptions): Promise<Packe
       );
     }
     const spec: ServiceSpec = {
-      v: 1,
+      v: 2,
       ...manifest,
       version: options.version ?? (await chooseVersion(project, dir, git)),
     };

@@ -12,8 +12,11 @@ import { ClusterError } from '../../../errors.ts';
 import type { HostPackage } from '../../../ports/membership.ts';
 import { fieldsOf } from '../../../trial/trial-file.ts';
 
-/** The contract version that this package provides, as in packaging/package.json. Contract 2 adds services. */
-export const hostContract = 2;
+/**
+ * The contract version that this package provides, as in packaging/package.json. Contract 2 adds services, and contract 3
+ * format 2 of their releases.
+ */
+export const hostContract = 3;
 
 /** Throws ClusterError 'refused' if the release in `dir` needs a newer contract, or declares none. */
 export function requireHostContract(dir: string, ours = hostContract): void {
