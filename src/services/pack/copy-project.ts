@@ -14,21 +14,17 @@ import {
 } from 'node:fs';
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import ignore from 'ignore';
-import { readUserTextOrNull } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
 import { metadataDir, serviceDepthMax } from '../../release/service-tree.ts';
 import { hostDirectories, printable } from '../../release/tree-hash.js';
 import { visible } from './field-types.ts';
+import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
 import { homeExplained, isInHome } from './manifest-fields.ts';
 import { findPrivateKey, isNamedLikeSecret } from './secrets.ts';
 import { checkVirtualenv, relocateVirtualenv } from './virtualenv.ts';
 
-export const ignoreFile = '.claudeclusterignore';
 /** They hold history, secrets or keys. No pattern includes them again, at any depth. */
 const neverUploaded = ['.git', '.env', '.claudecluster-dev', metadataDir];
-/** Python's caches depend on file times, which a release does not keep. The others have the user's logins. */
-const ignoredByDefault = ['__pycache__/', '.ssh/', '.aws/', '.netrc', '.npmrc', '.pypirc', '.git-credentials'];
 const entriesPerTurn = 200;
 
 const isBelow = (dir: string, path: string): boolean => `${path}/`.startsWith(`${dir}/`);
@@ -53,8 +49,7 @@ export async function copyProject(
 ): Promise<{ notes: string[]; secretNotes: string[] }> {
   const from = realpathSync(project);
   const temporary = realpathSync(dirname(to));
-  const patterns = (readUserTextOrNull(join(from, ignoreFile)) ?? '').split(/[\r\n]+/);
-  const ignored = ignore({ ignorecase: false, allowRelativePaths: true }).add(ignoredByDefault).add(patterns);
+  const isIgnored = readIgnoreRules(from);
   const notes: string[] = [];
   const secretNotes: string[] = [];
   const links: string[] = [];
@@ -104,7 +99,7 @@ export async function copyProject(
     if (leftOut.includes(path)) return;
     const [source, copy] = [join(from, path), join(to, path)];
     const stats = lstatSync(source);
-    if (source === temporary || ignored.ignores(stats.isDirectory() ? `${path}/` : path)) return;
+    if (source === temporary || isIgnored(stats.isDirectory() ? `${path}/` : path)) return;
     if (neverUploaded.includes(basename(path)) && !(path === '.env' && isVirtualenv(path))) {
       if (path === '.env')
         notes.push('.env is not uploaded. Set its variables in `env`, or with `claudecluster secrets set`.');
@@ -134,7 +129,7 @@ export async function copyProject(
     for (const name of readdirSync(join(from, dir), 'buffer')) {
       const path = join(dir, name.toString());
       if (isUtf8(name)) await copyEntry(path);
-      else if (!ignored.ignores(path)) throw cannotUpload(path, printable(name), 'a name in UTF-8', 'rename it');
+      else if (!isIgnored(path)) throw cannotUpload(path, printable(name), 'a name in UTF-8', 'rename it');
       entries += 1;
       if (entries % entriesPerTurn === 0) await nextTurn();
     }

@@ -1,16 +1,23 @@
-/** Puts a link or a mount point into a release for each `data` directory. Their content exists only on the hosts. */
-import { chmodSync, lstatSync, mkdirSync, readdirSync, symlinkSync } from 'node:fs';
+/** Prepares the directories of a release that a service may change: those of `data` and `writable`. */
+import { chmodSync, type Dirent, lstatSync, mkdirSync, readdirSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { dataDirectoriesMax, isDataPath } from '../../release/service-spec.ts';
 import { dataLinkTarget } from '../../release/tree-hash.js';
-import { visible } from './field-types.ts';
+import { namesText, visible } from './field-types.ts';
+import { type IsIgnored, ignoreFile } from './ignore-rules.ts';
 
 /** These files only keep an empty directory in git. */
 const placeholders = ['.gitkeep', '.keep', '.gitignore'];
+/** A developer's own uploads and caches can be large. The search goes level by level, so it misses only deep ones. */
+const searchedMax = 5_000;
 
 /** "a/b/c" gives "a" and "a/b". */
 const parentsOf = (path: string): string[] => (path.includes('/') ? [...parentsOf(dirname(path)), dirname(path)] : []);
+
+const findNonDirectory = (root: string, paths: string[]): string | undefined =>
+  paths.find((path) => lstatSync(join(root, path), { throwIfNoEntry: false })?.isDirectory() === false);
 
 /** Returns a note for each directory whose content is left out. Throws ClusterError 'release-invalid'. */
 export function checkDataDirectories(project: string, data: string[]): string[] {
@@ -21,9 +28,7 @@ export function checkDataDirectories(project: string, data: string[]): string[] 
         wanted: 'a directory, or nothing',
         next,
       });
-    const blocking = parentsOf(path).find(
-      (parent) => lstatSync(join(project, parent), { throwIfNoEntry: false })?.isDirectory() === false,
-    );
+    const blocking = findNonDirectory(project, parentsOf(path));
     if (blocking !== undefined)
       throw invalid(`${blocking} is a file or a link`, 'list a path that leads through directories only');
     const stats = lstatSync(join(project, path), { throwIfNoEntry: false });
@@ -38,28 +43,86 @@ export function checkDataDirectories(project: string, data: string[]): string[] 
   });
 }
 
-function describeContent(dir: string): string {
+/** Leaves out the files of macOS. Returns null for a link, and for a directory that is missing or unreadable. */
+function entriesOf(dir: string): Dirent[] | null {
   try {
-    const names = readdirSync(dir).filter((name) => !placeholders.includes(name));
-    const shown = names.slice(0, 3).map((name) => visible(name, 40));
-    return names.length > shown.length
-      ? `${shown.join(', ')} and ${names.length - shown.length} more`
-      : shown.join(', ');
+    if (!lstatSync(dir).isDirectory()) return null;
+    return readdirSync(dir, { withFileTypes: true }).filter(({ name }) => !/^(\._|\.DS_Store$)/.test(name));
   } catch {
-    // A container often leaves such a directory to another user.
-    return 'unreadable';
+    return null;
   }
 }
 
-/** An adopted unit mounts its directories, so it gets empty ones. Call `checkDataDirectories` first. */
+function isContent(dir: string, entry: Dirent): boolean {
+  if (!entry.isDirectory()) return !placeholders.includes(entry.name);
+  const path = join(dir, entry.name);
+  return entriesOf(path)?.some((one) => isContent(path, one)) ?? true;
+}
+
+function describeContent(dir: string): string {
+  const entries = entriesOf(dir)?.filter((entry) => isContent(dir, entry));
+  // A container often leaves such a directory to another user.
+  return namesText(entries?.map(({ name }) => visible(name, 40)) ?? ['unreadable'], 4);
+}
+
+/**
+ * Finds the directories inside `data` that a fresh checkout has: the empty ones, and those with a placeholder. Other
+ * files beside a placeholder do not count, so storage/logs is found also after the application has run on this machine.
+ */
+export function findDataSubdirectories(
+  project: string,
+  data: string[],
+  isIgnored: IsIgnored,
+): { paths: string[]; notes: string[] } {
+  const queue = [...data];
+  const found: string[] = [];
+  for (const dir of queue) {
+    const entries = entriesOf(join(project, dir));
+    if (entries === null) continue;
+    if (!data.includes(dir) && (entries.length === 0 || entries.some(({ name }) => placeholders.includes(name))))
+      found.push(dir);
+    const children = entries.filter((entry) => entry.isDirectory() && !['.git', 'node_modules'].includes(entry.name));
+    for (const path of children.map(({ name }) => `${dir}/${name}`).sort()) {
+      if (queue.length < searchedMax && !isIgnored(`${path}/`)) queue.push(path);
+    }
+  }
+  const paths = found.filter(isDataPath).slice(0, dataDirectoriesMax);
+  const missed = found.filter((path) => !paths.includes(path)).map((path) => visible(path));
+  const rule = `at most ${dataDirectoriesMax} directories inside \`data\`, named with letters, digits and . _ @ + -`;
+  const note = `Hosts do not create ${namesText(missed, 4)}: they create ${rule}. List unneeded ones in ${ignoreFile}.`;
+  return { paths: paths.sort(), notes: missed.length > 0 ? [note] : [] };
+}
+
+function createDirectory(release: string, path: string): void {
+  for (const dir of [...parentsOf(path), path]) {
+    mkdirSync(join(release, dir), { recursive: true });
+    chmodSync(join(release, dir), 0o755);
+  }
+}
+
+/** A host mounts a copy over each of them, so none may lead through a link. Throws ClusterError 'release-invalid'. */
+export function addWritableDirectories(release: string, writable: string[]): void {
+  for (const path of writable) {
+    const blocking = findNonDirectory(release, [...parentsOf(path), path]);
+    if (blocking !== undefined) {
+      const isLink = lstatSync(join(release, blocking)).isSymbolicLink();
+      throw new ClusterError('release-invalid', `writable: ${path} cannot be a writable directory`, {
+        seen: `${blocking} is a ${isLink ? 'link' : 'file'}`,
+        wanted: 'a directory, or nothing',
+        next: isLink ? 'list the directory that the link leads to' : 'list the directory that has the file',
+      });
+    }
+    createDirectory(release, path);
+  }
+}
+
+/**
+ * Adds a link for each `data` directory, whose content exists only on the hosts. An adopted unit mounts its directories,
+ * so it gets empty ones. Call `checkDataDirectories` first.
+ */
 export function addDataDirectories(release: string, { data = [], unit }: Pick<ServiceSpec, 'data' | 'unit'>): void {
-  const create = (path: string): void => {
-    mkdirSync(join(release, path), { recursive: true });
-    chmodSync(join(release, path), 0o755);
-  };
   for (const path of data) {
-    parentsOf(path).forEach(create);
+    createDirectory(release, unit === undefined ? dirname(path) : path);
     if (unit === undefined) symlinkSync(dataLinkTarget(path), join(release, path));
-    else create(path);
   }
 }

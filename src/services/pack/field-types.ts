@@ -32,6 +32,13 @@ export function visible(text: string, lengthMax = 80): string {
   return short.replace(/(?! )[\p{C}\p{Z}]/gu, (char) => `\\u${char.codePointAt(0)?.toString(16).padStart(4, '0')}`);
 }
 
+/** "a, b and c". A long list ends with a count. */
+export function namesText(names: string[], shownMax = 6): string {
+  const more = names.length - shownMax + 1;
+  const shown = more > 1 ? [...names.slice(0, shownMax - 1), `${more} more`] : names;
+  return shown.length < 2 ? shown.join('') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`;
+}
+
 export function refuse(value: unknown, at: Place, expected: string): undefined {
   const actual = (value ?? '') === '' ? 'nothing' : visible(JSON.stringify(value));
   at.problems.push({ path: at.path, actual, expected });

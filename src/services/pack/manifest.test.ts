@@ -66,6 +66,16 @@ it.each([
     /^line 2: run: .*ExecStart.*\nline 4: limits: .*\nline 5: health: /,
   ],
   ['unit: a.timer', /such as shop.service/],
+  ['unit: a\nstopSignal: INT\nwritable: tmp', /line 4: stopSignal: .*KillSignal.*\nline 5: writable: .*`data`/],
+  ['stopSignal: KILL', /one of SIGTERM/],
+  ['data: var\nwritable: var/cache', /^line 4: writable: .*inside another one/],
+  ['writable: ../x', /inside the release/],
+  ['port: 80\nhealth: {host: a}', /health.path: got nothing/],
+  ['port: 80\nhealth: {path: /, host: a, headers: {host: b}}', /each header once/],
+  ['port: 80\nhealth: {path: /, headers: {Content-Length: 1}}', /other than Connection/],
+  ['port: 80\nhealth: {path: /, headers: {A: "b\\r\\nC: d"}}', /one line/],
+  ['port: 80\nenv: {PORT: {expand: $A}}', /`port` sets it/],
+  ['env: {A: {expand: $B, default: c}}', /env.A.default: got an unknown field/],
   ['atOnce: 101%', /1% to 100%/],
   ['hosts: []', /at least one/],
   ['atOnce: 0%', /whole number/],
@@ -101,13 +111,19 @@ it('the published JSON Schema is what scripts/manifest-schema.ts writes', () => 
   expect(JSON.parse(readFileSync(file, 'utf8'))).toEqual(manifestJsonSchema);
 });
 
-const specOf = (text: string) => ({ ...parseManifest(text), v: 1, version: '1' });
+const specOf = (text: string) => ({ ...parseManifest(text), v: 2, version: '1' });
 
 it.each<[string, object]>([
   [`${least}drain: 0\nsettle: 3s\natOnce: 25 %`, { drainMs: 0, settleMs: 3000, atOnce: 1, atOncePercent: 25 }],
   [`${least}socket: yes\nport: 80\nhealth: /up`, { socket: true }],
   [`${least}data: [./uploads/, var/cache, uploads2]`, { data: ['uploads', 'var/cache', 'uploads2'] }],
   [`${least}releaseCommand: a b\nafterCommand: [c]`, { releaseCommand: ['a', 'b'], afterCommand: ['c'] }],
+  [
+    `${least}port: 80\nhealth: {path: /up, host: shop.example.com, headers: {X-Forwarded-Proto: ''}}`,
+    { health: { host: '127.0.0.1', path: '/up', headers: { Host: 'shop.example.com', 'X-Forwarded-Proto': '' } } },
+  ],
+  [`${least}env: {A: $B, DB: {expand: $HOME/db}}`, { env: { A: '$B' }, expand: { DB: '$HOME/db' } }],
+  [`${least}stopSignal: quit\nwritable: [./.next/, tmp]`, { stopSignal: 'SIGQUIT', writable: ['.next', 'tmp'] }],
   ['name: a\nunit: db@15-main\nenv: {A: b}\nreleaseCommand: a', { unit: 'db@15-main.service', run: [] }],
 ])('hosts accept the manifest %j', (text, fields) => {
   expect(specOf(text)).toMatchObject(fields);

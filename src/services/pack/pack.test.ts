@@ -18,7 +18,7 @@ import { hashRelease } from '../../release/hash.ts';
 import { checkServiceTree } from '../../release/service-tree.ts';
 import { linksToHostDirectory, removeTree } from '../../release/tree.ts';
 import { parseManifest } from './manifest.ts';
-import { packService } from './pack.ts';
+import { packService, type TargetNode } from './pack.ts';
 import { proposeManifest } from './propose.ts';
 
 const root = tempDir('pack');
@@ -202,4 +202,63 @@ it('an installed release leads to the data, which neither a transfer nor its rem
   expect(await linksToHostDirectory(release)).toBe(true);
   await removeTree(release);
   expect(readdirSync(join(base, 'shared/var/cache'))).toEqual(['page']);
+});
+
+it('hosts create the directories that a checkout has inside `data`, whatever the application wrote there', async () => {
+  const kept = ['storage/app/public', 'storage/framework/cache', 'storage/framework/cache/data', 'storage/logs'];
+  const dir = project({
+    'claudecluster.yaml': 'name: shop\nrun: a\ndata: storage',
+    '.claudeclusterignore': 'storage/debugbar',
+    ...Object.fromEntries([...kept, 'storage/debugbar', 'storage/my files'].map((path) => [`${path}/.gitignore`, '*'])),
+    'storage/logs/laravel.log': '',
+    'storage/app/2026/photo.png': '',
+  });
+  mkdirSync(join(dir, 'storage/pids'));
+  symlinkSync(project({ 'other/.keep': '' }), join(dir, 'storage/link'));
+  const { spec, notes } = await pack(dir);
+  expect(spec.dataDirectories).toEqual([...kept, 'storage/pids']);
+  expect(notes.join()).toContain('Hosts do not create storage/my files');
+});
+
+it('a writable directory keeps its files, and is created if the project lacks it', async () => {
+  const { dir } = await pack(project({ 'claudecluster.yaml': 'name: a\nrun: a\nwritable: a, b/c', 'a/page': '' }));
+  expect(['a', 'b/c'].map((path) => readdirSync(join(dir, path)))).toEqual([['page'], []]);
+});
+
+it.each([
+  ['real/file', 'real/file is a file'],
+  ['link', 'link is a link'],
+  ['link/cache', 'link is a link'],
+])('packing refuses `writable: %s`', async (path, seen) => {
+  const dir = project({ 'claudecluster.yaml': `name: a\nrun: a\nwritable: ${path}`, 'real/file': '' });
+  symlinkSync('real', join(dir, 'link'));
+  await expect(pack(dir)).rejects.toMatchObject({ detail: { seen } });
+});
+
+const mixedNodes: TargetNode[] = [
+  { nodeId: 'n1', role: 'voter' },
+  { nodeId: 'n2', role: 'voter', outdated: 'release' },
+  { nodeId: 'n3', role: 'worker', outdated: 'package' },
+];
+
+it('a release has format 1 while any node is outdated, even one outside `hosts`', async () => {
+  const path = project({ 'claudecluster.yaml': 'name: a\nrun: a\nhosts: n1\ndata: var', 'var/log/.keep': '' });
+  const { spec, notes } = await packService({ path, nodes: mixedNodes, env: { TMPDIR: root } });
+  expect([spec.v, spec.dataDirectories]).toEqual([1, undefined]);
+  expect(notes).toEqual([expect.stringMatching(/no subdirectories.* on n2, .*package .* on n3/)]);
+  expect((await packService({ path, nodes: mixedNodes.slice(0, 1), env: { TMPDIR: root } })).spec.v).toBe(2);
+});
+
+it.each([
+  ['writable: tmp', 'writable'],
+  ['stopSignal: INT', 'stopSignal'],
+  ['env: {A: {expand: $B}}', 'expand in env'],
+  ['port: 80\nhealth: {path: /, host: a}', 'health.host'],
+])('a manifest with %j is refused while a node is outdated', async (lines, field) => {
+  const path = project({ 'claudecluster.yaml': `name: a\nrun: a\n${lines}` });
+  await expect(packService({ path, nodes: mixedNodes })).rejects.toMatchObject({
+    code: 'refused',
+    message: expect.stringContaining(field),
+    detail: { seen: expect.stringMatching(/n2.*n3/), next: expect.stringMatching(/update.*package on n3/) },
+  });
 });

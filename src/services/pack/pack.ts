@@ -19,7 +19,6 @@ import { basename, join, relative, resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
 import { removeOnTermination } from '../../base/termination.ts';
 import { ClusterError } from '../../errors.ts';
-import type { NodeInfo, Platform } from '../../ports/membership.ts';
 import type { VersionInfo } from '../../ports/releases.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { unpackArchive } from '../../release/archive.ts';
@@ -27,12 +26,21 @@ import { hashRelease } from '../../release/hash.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { checkServiceTree, metadataDir, serviceStamp, specFile } from '../../release/service-tree.ts';
 import { serviceStampFile } from '../../release/tree-hash.js';
-import { copyProject, ignoreFile } from './copy-project.ts';
-import { addDataDirectories, checkDataDirectories } from './data-directories.ts';
+import { copyProject } from './copy-project.ts';
+import {
+  addDataDirectories,
+  addWritableDirectories,
+  checkDataDirectories,
+  findDataSubdirectories,
+} from './data-directories.ts';
 import { visible } from './field-types.ts';
+import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
 import { findManifest, type Manifest, manifestName, parseManifest } from './manifest.ts';
 import { askGit, readPackageJson, readProjectFile } from './project.ts';
 import { refuseHome } from './secrets.ts';
+import { chooseFormat, type TargetNode } from './target-nodes.ts';
+
+export type { TargetNode };
 
 export interface PackOptions {
   /** A directory, or a tar or zip file. */
@@ -43,19 +51,14 @@ export interface PackOptions {
   version?: string | undefined;
   /** For HOME, TMPDIR and git. Default: that of this process. */
   env?: NodeJS.ProcessEnv | undefined;
+  /** The manifest, if it is not the one in `path`. A relative path starts at `cwd`. */
+  manifest?: string | undefined;
   /** A manifest that is not saved in the project, such as a proposal. */
   manifestText?: string | undefined;
   /** The absolute path of a file that the command itself writes. It is left out. */
   outputFile?: string | undefined;
   /** The nodes of the cluster that the release is for. Default: unknown Linux hosts that read format 2. */
   nodes?: TargetNode[] | undefined;
-}
-
-export interface TargetNode extends Pick<NodeInfo, 'nodeId' | 'role' | 'labels'> {
-  /** Absent if the node is offline or does not report it. */
-  platform?: Platform;
-  /** What the node must update before it reads format 2. Absent if it does. */
-  outdated?: 'release' | 'package';
 }
 
 export interface PackedService {
@@ -72,8 +75,8 @@ export interface PackedService {
 }
 
 /**
- * Throws ClusterError 'usage', 'not-found' (no manifest), 'config' (an invalid one), 'release-invalid' or 'disk', and then
- * leaves nothing behind.
+ * Throws ClusterError 'usage', 'not-found' (no manifest), 'config' (an invalid one), 'refused' (a node is too old for
+ * it), 'release-invalid' or 'disk', and then leaves nothing behind.
  */
 export async function packService(options: PackOptions): Promise<PackedService> {
   const path = resolve(options.cwd ?? '.', options.path);
@@ -133,6 +136,7 @@ async function packProject(project: string, options: PackOptions): Promise<Packe
   const { env = process.env, manifestText } = options;
   refuseHome(project, env.HOME);
   const manifest = loadManifest(project, options);
+  const format = chooseFormat(manifest, options.nodes ?? []);
   // A repository in an archive is never asked, because its configuration can run programs.
   const git: Git = async (...args) => (project === options.path ? askGit(project, args, env) : '');
   const temporary = realpathSync(mkdtempSync(join(env.TMPDIR || '/var/tmp', 'claudecluster-service-')));
@@ -141,7 +145,10 @@ async function packProject(project: string, options: PackOptions): Promise<Packe
   const dir = join(temporary, 'release');
   try {
     const { data = [] } = manifest;
-    const notes = checkDataDirectories(project, data);
+    const notes = [...format.notes, ...checkDataDirectories(project, data)];
+    const createsData = format.v === 2 && manifest.unit === undefined;
+    const subdirectories = findDataSubdirectories(project, createsData ? data : [], readIgnoreRules(project));
+    notes.push(...subdirectories.notes);
     const output = options.outputFile === undefined ? [] : [relative(project, options.outputFile)];
     const { notes: copyNotes, secretNotes } = await copyProject(project, dir, [...data, ...output]);
     notes.push(...copyNotes, ...secretNotes);
@@ -156,9 +163,11 @@ async function packProject(project: string, options: PackOptions): Promise<Packe
         'package.json has dependencies, but the release has no node_modules. Hosts install nothing: run `npm ci` first.',
       );
     }
+    addWritableDirectories(dir, manifest.writable ?? []);
     const spec: ServiceSpec = {
-      v: 2,
+      v: format.v,
       ...manifest,
+      ...(subdirectories.paths.length > 0 ? { dataDirectories: subdirectories.paths } : {}),
       version: options.version ?? (await chooseVersion(project, dir, git)),
     };
     // These links leave the temporary directory, so they come after every step that follows links.
