@@ -53,6 +53,7 @@ function redirectingControl(redirectError: () => ClusterError): Control & Servic
   return {
     status: refuse,
     endpoints: refuse,
+    targets: refuse,
     plan: refuse,
     start: refuse,
     // biome-ignore lint/correctness/useYield: it throws before the first event

@@ -63,6 +63,7 @@ export const methodRoles: ReadonlyMap<string, readonly Role[]> = new Map([
   [`/${clusterServiceName}/ListLabels`, userRoles],
   [`/${clusterServiceName}/ChangeLabels`, ['operator']],
   [`/${clusterServiceName}/ListEndpoints`, ['app-deployer']],
+  [`/${clusterServiceName}/ListTargets`, serviceDeployers],
   [`/${workerServiceName}/Attach`, nodes],
   [`/${workerServiceName}/Ask`, nodes],
   ['/grpc.health.v1.Health/Check', clusterReaders],

@@ -137,6 +137,7 @@ export function createClusterService(
     ListEndpoints: unary<StatusRequestMessage, DocumentMessage>(logger, async (_, caller) =>
       document(await scope.endpoints(caller)),
     ),
+    ListTargets: unary<StatusRequestMessage, DocumentMessage>(logger, async () => document(await control.targets())),
     PlanUpdate: unary<UpdateRequestMessage, DocumentMessage>(logger, async (request, caller) =>
       document(await control.plan(startRequest(request, caller))),
     ),

@@ -15,6 +15,7 @@ import {
   readNotifications,
   readReleaseRows,
   readStatusEndpoints,
+  readTargets,
   readUpdateEvent,
   readUpdatePlan,
   readUpdateRecord,
@@ -89,6 +90,13 @@ export function createControlClient(options: ControlClientOptions): ControlClien
     });
   };
 
+  const targets: Control['targets'] = () =>
+    ask(proto.cluster.ListTargets, {}, readTargets).catch(async (thrown: unknown) => {
+      if (!isUnknownCall(asClusterError(thrown))) throw thrown;
+      // No voter that responds knows the call, and workers are updated after voters.
+      return (await endpoints()).nodes.map(({ nodeId, role }) => ({ nodeId, role, outdated: 'release' as const }));
+    });
+
   /**
    * Never retries, because the update may have started even if the response was lost. A status query first finds a node
    * that responds.
@@ -117,6 +125,7 @@ export function createControlClient(options: ControlClientOptions): ControlClien
   return {
     services: createServiceClient({ ...options, failover, proto, status, endpoints, callTimeoutMs, planTimeoutMs }),
     endpoints,
+    targets,
     entry: failover.entry,
     status,
     plan: (request) => ask(proto.cluster.PlanUpdate, updateRequest(request), readUpdatePlan, planTimeoutMs),

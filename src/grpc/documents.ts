@@ -18,8 +18,10 @@ import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
 import { ClusterError } from '../errors.ts';
 import { type AuditLine, auditLineSchema } from '../host/audit/line.ts';
+import { platformSchema } from '../members/records.ts';
 import type { NodeHealth } from '../ports/agent.ts';
 import type { Labels } from '../ports/services.ts';
+import type { TargetNode } from '../services/pack/pack.ts';
 
 const releaseRef = z.looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() });
 const textOrNull = z.string().nullable();
@@ -166,5 +168,18 @@ export const readLabelsByNode = reader<Record<string, Labels>>(z.record(z.string
 export const readStatusEndpoints = reader<StatusEndpoints>(
   z.looseObject({ cluster: z.looseObject({ leader: textOrNull }), nodes: endpoints.shape.nodes }),
   "the cluster's status",
+);
+export const readTargets = reader<TargetNode[]>(
+  z.array(
+    z.looseObject({
+      nodeId: z.string(),
+      role: z.string(),
+      labels: labels.optional(),
+      platform: platformSchema.optional(),
+      pushBytesMax: z.number().optional(),
+      outdated: z.string().optional(),
+    }),
+  ),
+  'a list of nodes',
 );
 export const readEndpoints = reader<Endpoints>(endpoints, 'a list of nodes');

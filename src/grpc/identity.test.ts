@@ -76,6 +76,7 @@ describe('a page session', () => {
     expect(refusedTo(session)).toEqual([
       ...['Transfer', 'TransferService', 'ReadServiceLog', 'StartUpdate', 'SetQuarantine', 'OpenSession'],
       ...['CheckCertificate', 'Tunnel', 'PlanDeployment', 'StartDeployment', 'ListSecrets', 'ListLabels'],
+      'ListTargets',
       // These methods are for monitoring tools, not for the page.
       ...['Check', 'Watch', 'List', 'ServerReflectionInfo', 'ServerReflectionInfo'],
     ]);
@@ -223,6 +224,7 @@ describe('authorise', () => {
         'ListLabels',
         'ChangeLabels',
         'ListEndpoints',
+        'ListTargets',
       ].map((name) => `${cluster}/${name}`),
     ]);
   });

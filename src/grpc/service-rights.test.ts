@@ -40,7 +40,7 @@ const table: Row[] = [
   ...each('ApproveNode ChangeMembers ListNotices ChangeNotices CheckCertificate CreateService', ''),
   ...each('ListSecrets ListRecipients ListLabels ChangeLabels', ''),
   ...each('HealthCheck GetStatus ListUpdates ListReleases Attach Ask', 'worker'),
-  ['ListEndpoints', {}, 'ci'],
+  ...each('ListEndpoints ListTargets', 'ci'),
   ['ListServices', {}, 'ci worker'],
   ['GetService', { service: 'shop' }, 'ci worker'],
   ['GetService', { service: 'shop-admin' }, 'worker'],

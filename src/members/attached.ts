@@ -126,8 +126,9 @@ async function recordReport(deps: AttachedDeps, one: AttachedWorker, given: Node
   one.heardMs = clock.nowMs();
   one.leaseMs = given.leaseMs;
   one.silentMs = Math.max(given.leaseMs, 3 * given.heartbeatMs);
-  if (one.record.last() === null) {
-    const { address, protocol, release, needsVoter = false } = given;
+  const last = one.record.last();
+  if (last === null || last.host?.contract !== given.host?.contract) {
+    const { address, protocol, release, host, needsVoter = false } = given;
     // Approval comes from this voter's files, never from the worker's report.
     const approved = deps.isNamed(one.nodeId);
     await registerMember(store, {
@@ -138,6 +139,7 @@ async function recordReport(deps: AttachedDeps, one: AttachedWorker, given: Node
       protocol,
       release,
       needsVoter,
+      ...(host && { contract: host.contract }),
     });
   }
   // A commit requires three recorded heartbeats (P4). With protocol 1, a leader considers a node offline if its

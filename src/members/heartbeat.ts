@@ -10,6 +10,7 @@ import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Lease, Store } from '../ports/store.ts';
 import type { NodeRecord } from './records.ts';
+import { changeMember } from './registration.ts';
 
 /** The fields that the daemon supplies. The heartbeat fills in the rest of the record. */
 export type HeartbeatFields = Pick<
@@ -22,6 +23,8 @@ export type HeartbeatFields = Pick<
   | 'healthy'
   | 'damaged'
   | 'host'
+  | 'platform'
+  | 'pushBytesMax'
   | 'certificate'
   | 'services'
   | 'protocol'
@@ -59,13 +62,19 @@ export interface Heartbeat extends HeartbeatLoop {
 export function createHeartbeat(options: HeartbeatOptions): Heartbeat {
   const { store, logger, nodeId, leaseMs, leaseTtlMs = leaseMs } = options;
   const stopping = new AbortController();
+  let recordedContract: number | undefined;
   const heartbeatLoop = createHeartbeatLoop({
     ...options,
     beat: async (seq) => {
       const { incarnation, heartbeatMs } = options;
       const wall = options.clock.wallIso();
       const own = { nodeId, incarnation, seq, leaseId: '', heartbeatMs, leaseMs, wall };
-      await putOnLease(store, lease, { ...own, ...options.describe() });
+      const fields = options.describe();
+      await putOnLease(store, lease, { ...own, ...fields });
+      // A package is upgraded without a restart of the daemon, so the registration at the start is not enough.
+      const contract = fields.host?.contract;
+      if (contract === undefined || contract === recordedContract) return;
+      if (await changeMember(store, nodeId, { contract })) recordedContract = contract;
     },
   });
   const lease = createNodeLease({

@@ -320,12 +320,15 @@ export function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
     trial: live?.trial ?? null,
   };
   if (known?.needsVoter === true) info.needsVoter = true;
+  if (!live && member?.contract !== undefined) info.lastContract = member.contract;
   if (!live) return info;
   if (live.damaged === true) info.damaged = true;
   if (live.via !== undefined) info.via = live.via;
   if (live.healthy !== undefined) info.healthy = live.healthy;
   if (live.services !== undefined) info.services = live.services;
   if (live.host !== undefined) info.host = live.host;
+  if (live.platform !== undefined) info.platform = live.platform;
+  if (live.pushBytesMax !== undefined) info.pushBytesMax = live.pushBytesMax;
   if (live.certificate !== undefined) info.certificate = live.certificate;
   if (clockAheadMs !== undefined) info.clockAheadMs = clockAheadMs;
   return info;

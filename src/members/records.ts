@@ -21,6 +21,10 @@ const status = z
   .min(1)
   .transform((value) => value as 'active' | 'draining');
 
+/** Clients print these words, so they are short and plain. */
+const word = z.string().regex(/^[\w.]{1,20}$/);
+export const platformSchema = z.object({ arch: word, node: word.exactOptional(), python: word.exactOptional() });
+
 /** /claudecluster/nodes/<id>: exists while the node is online. */
 export const nodeRecordSchema = z.looseObject({
   nodeId: z.string().min(1),
@@ -43,6 +47,9 @@ export const nodeRecordSchema = z.looseObject({
   damaged: z.boolean().optional(),
   /** On an installed host: the versions of its package. */
   host: z.looseObject({ package: z.string(), helper: z.string(), guard: z.string(), contract: z.int() }).optional(),
+  /** What the host offers to services, and its limit for an upload. Older builds omit both. */
+  platform: platformSchema.optional().catch(undefined),
+  pushBytesMax: z.int().positive().optional().catch(undefined),
   /** The certificate's expiry date (ISO 8601) and total lifetime. Older builds omit it. */
   certificate: z.looseObject({ until: z.string(), lifeMs: z.number(), cas: z.string().optional() }).optional(),
   /** The node's wall clock at the time of writing, ISO 8601. Absent for attached workers and older builds. */
@@ -72,6 +79,8 @@ export const memberRecordSchema = z.looseObject({
   release: releaseRef.nullable().default(null),
   /** Copied from the live record, so that it is also known for an offline node. */
   needsVoter: z.boolean().optional(),
+  /** `host.contract`, copied for the same reason. */
+  contract: z.int().optional(),
 });
 export type MemberRecord = z.infer<typeof memberRecordSchema>;
 

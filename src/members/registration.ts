@@ -29,18 +29,19 @@ export async function registerMember(store: Store, member: MemberRecord): Promis
   }
 }
 
-/** Changes a node's address. Returns false if the node is unknown. Throws ClusterError 'unavailable'. */
-export async function moveMember(
+/** Changes fields of a member record. Returns false if the node is unknown. Throws ClusterError 'unavailable'. */
+export async function changeMember(
   store: Store,
   nodeId: string,
-  to: { address: string; peer?: string | undefined },
+  to: { address: string; peer?: string | undefined } | { contract: number },
 ): Promise<boolean> {
   const key = keys.member(nodeId);
   for (;;) {
     const kv = await store.get(key);
     if (!kv) return false;
     const value = JSON.stringify({ ...(JSON.parse(kv.value) as MemberRecord), ...to });
-    if (await store.txn([{ key, modRevision: kv.modRevision }], [{ put: key, value }])) return true;
+    if (value === kv.value || (await store.txn([{ key, modRevision: kv.modRevision }], [{ put: key, value }])))
+      return true;
   }
 }
 

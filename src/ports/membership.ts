@@ -61,6 +61,12 @@ export interface NodeInfo {
   damaged?: boolean;
   /** Absent if the node is offline or not on an installed host. */
   host?: HostPackage;
+  /** The contract of its package when it was last online. Only for an offline node on an installed host. */
+  lastContract?: number;
+  /** Absent if the node is offline, and in older releases. */
+  platform?: Platform;
+  /** The size of the largest release that it accepts from a client. Absent if it is offline, and in older releases. */
+  pushBytesMax?: number;
   /** Absent if the node is offline, and in older releases. */
   certificate?: CertificateLife;
   /**

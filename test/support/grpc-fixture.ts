@@ -92,6 +92,7 @@ const no = (): never => {
 function fakeControl(parts: Partial<Control> = {}): Control {
   return {
     status: no,
+    targets: async () => [],
     endpoints: async () => endpointsOf(await (parts.status ?? no)()),
     plan: no,
     start: no,

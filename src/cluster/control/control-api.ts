@@ -7,6 +7,7 @@ import type {
   SessionOwner,
   SessionRequest,
 } from '../../members/client-requests.ts';
+import type { TargetNode } from '../../services/pack/pack.ts';
 import type { ClusterNotification } from '../notifications/notification.ts';
 import type { NotificationRequest, NotificationResponse } from '../notifications/request.ts';
 import type { RequestedOptions } from '../update/options.ts';
@@ -63,6 +64,8 @@ export interface Control {
   status(): Promise<ClusterStatus>;
   /** The part of the status that the store has. */
   endpoints(): Promise<Endpoints>;
+  /** The nodes that a service's release is packed for. */
+  targets(): Promise<TargetNode[]>;
   plan(request: StartRequest): Promise<UpdatePlan>;
   /** Throws 'refused' with preflight's refusals in the message, or 'update-running'. */
   start(request: StartRequest): Promise<UpdateRecord>;

@@ -29,6 +29,7 @@ import type { Control, ControlAction, StartRequest } from './control-api.ts';
 import { endpointsOf } from './endpoints.ts';
 import { explainStoreOutage, type LostQuorumDeps } from './lost-quorum.ts';
 import { listReleases, readStatus } from './read-status.ts';
+import { readTargets } from './targets.ts';
 import { getUpdate, resolveId, watchUpdate } from './watch-update.ts';
 
 export interface ControlDeps extends LostQuorumDeps {
@@ -92,6 +93,7 @@ export function createControl(deps: ControlDeps): Control {
       const [cluster, nodes] = await reads.catch(explain);
       return endpointsOf({ cluster, nodes });
     },
+    targets: () => readTargets(deps).catch(explain),
     plan,
     start,
     watch: (updateId, after, signal) => watchUpdate(deps, updateId, after, signal),

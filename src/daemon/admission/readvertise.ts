@@ -8,7 +8,7 @@ import { acquireRestartHold, readvertiseHold } from '../../cluster/voter-hold.ts
 import { ClusterError } from '../../errors.ts';
 import type { ReadvertiseAnswer, ReadvertiseRequest } from '../../members/node-requests.ts';
 import { peerAddressOf } from '../../members/peer-address.ts';
-import { moveMember } from '../../members/registration.ts';
+import { changeMember } from '../../members/registration.ts';
 import type { RaftMember } from '../../ports/raft.ts';
 import { issueNodeCertificates } from '../certificates/issue.ts';
 import type { ChangeMembersDeps } from './change-members.ts';
@@ -34,7 +34,7 @@ export async function readvertise(
   const addresses = [address, ...(etcd === undefined ? [] : [etcd.client, etcd.peer])];
   const own = member === undefined ? { node } : { node, ...forEtcd };
   const certificates = await issueNodeCertificates(data, { nodeId, addresses, requests: own, lifeMs });
-  if (!(await moveMember(store, nodeId, { address, ...(member === undefined ? {} : { peer: etcd?.peer }) }))) {
+  if (!(await changeMember(store, nodeId, { address, ...(member === undefined ? {} : { peer: etcd?.peer }) }))) {
     throw new ClusterError('not-found', `${nodeId} is not a node of this cluster`, {
       next: 'join again: claudecluster join',
     });

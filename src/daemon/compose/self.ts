@@ -1,4 +1,5 @@
 /** Assembles a node's own status, which it reports with every heartbeat. */
+import { dirname, join } from 'node:path';
 import type { Tls } from '../../grpc/tls.ts';
 import { lifetimeOf } from '../../grpc/validity.ts';
 import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
@@ -8,6 +9,7 @@ import type { CertificateLife } from '../../ports/membership.ts';
 import { readTrial } from '../../trial/trial-view.ts';
 import { isInstalled } from '../config.ts';
 import type { EtcdMember } from '../etcd/member.ts';
+import { watchPlatform } from '../platform.ts';
 import type { ReleaseVerifier } from '../release-verifier.ts';
 import { type SelfFacts, unhealthyReasons } from '../self-health.ts';
 import type { NodeContext } from './context.ts';
@@ -70,6 +72,9 @@ export function composeSelfStatus(
     const host = isInstalled(config) ? readHostPackage(hostPaths().package) : null;
     return host === null ? {} : { host: { ...host } };
   };
+  // Services get the same PATH from systemd as the daemon. Our own Node.js comes last.
+  const ownNode = isInstalled(config) ? join(hostPaths().package, 'bin') : dirname(process.execPath);
+  const platform = watchPlatform(context.clock, `${process.env.PATH}:${ownNode}`);
   const isHealthy = (): boolean => unhealthyReasons(facts()).length === 0;
   return {
     facts,
@@ -84,6 +89,8 @@ export function composeSelfStatus(
       healthy: isHealthy(),
       ...(verifier.hasDamage() ? { damaged: true } : {}),
       ...hostPart(),
+      platform: platform(),
+      pushBytesMax: config.pushBytesMax,
       ...instances(),
       certificate: { ...certificate(), ...(state.cas === '' ? {} : { cas: state.cas }) },
       protocol: version.protocol,

@@ -131,7 +131,7 @@ export function toNextEtcd(found: FoundProgram | ClusterError): NextEtcd {
 }
 
 /** Returns a value that changes whenever the file does. */
-function fileStamp(path: string | null): string {
+export function fileStamp(path: string | null): string {
   const stat = path === null ? undefined : statSync(path, { throwIfNoEntry: false });
   return stat === undefined ? '' : [path, stat.ino, stat.size, stat.mtimeMs, stat.ctimeMs].join();
 }
@@ -155,7 +155,7 @@ function isTooOld(name: WantedProgram['name'], version: string | null): boolean 
 const isPath = (binary: string): boolean => binary.includes('/');
 
 /** Returns the absolute path that spawn(3) would use, or null if there is no executable. */
-function lookUp(binary: string, path: string | undefined, cwd: string): string | null {
+export function lookUp(binary: string, path: string | undefined, cwd: string): string | null {
   const candidates = isPath(binary)
     ? [resolve(cwd, binary)]
     : (path ?? '').split(delimiter).map((dir) => join(isAbsolute(dir) ? dir : resolve(cwd, dir), binary));
@@ -172,7 +172,7 @@ function isRunnable(file: string): boolean {
 }
 
 /** Runs `--version`. A timeout returns the output so far; any other failure returns a problem. */
-function askVersion(file: string): Promise<{ text: string } | { problem: string }> {
+export function askVersion(file: string): Promise<{ text: string } | { problem: string }> {
   return new Promise((done) => {
     execFile(file, ['--version'], { timeout: versionMs, encoding: 'utf8' }, (error, stdout, stderr) => {
       if (error === null || error.killed) return done({ text: stdout });

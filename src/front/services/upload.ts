@@ -41,7 +41,7 @@ export async function uploadService(
   report: (text: string) => Promise<void>,
 ): Promise<{ service: string; buildHash: string; bytesTransferred: number; notes: string[] }> {
   await report(`packing ${clean(request.path)}`);
-  const packed = await packApplication(ctx, request);
+  const packed = await packApplication(ctx, { ...request, nodes: await session.control.targets() });
   try {
     for (const note of packed.secretNotes) await report(note);
     const bytesTransferred = await pushApplication(ctx, session, packed, report);

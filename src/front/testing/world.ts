@@ -13,6 +13,7 @@ function fakeControl(change: Partial<Control> = {}): Control {
   return {
     status: async () => fakeStatus(),
     endpoints: async () => endpointsOf(await (change.status?.() ?? fakeStatus())),
+    targets: async () => [],
     plan: async () => fakePlan(),
     start: async () => fakeRecord({ state: 'running', outcome: null, endedAt: '', lastEvent: 0 }),
     watch: async function* (_id, after) {

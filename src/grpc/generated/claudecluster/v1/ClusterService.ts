@@ -239,6 +239,21 @@ export interface ClusterServiceClient extends grpc.Client {
   listServices(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   listServices(argument: _claudecluster_v1_StatusRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
+  /**
+   * From protocol 4. Lists what a client must know about each node before it packs a release (src/cluster/control/targets.ts).
+   */
+  ListTargets(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListTargets(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListTargets(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListTargets(argument: _claudecluster_v1_StatusRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * From protocol 4. Lists what a client must know about each node before it packs a release (src/cluster/control/targets.ts).
+   */
+  listTargets(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listTargets(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listTargets(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listTargets(argument: _claudecluster_v1_StatusRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
   ListUpdates(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ListUpdates(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ListUpdates(argument: _claudecluster_v1_ListRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -431,6 +446,11 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
    */
   ListServices: grpc.handleUnaryCall<_claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentInput>;
   
+  /**
+   * From protocol 4. Lists what a client must know about each node before it packs a release (src/cluster/control/targets.ts).
+   */
+  ListTargets: grpc.handleUnaryCall<_claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentInput>;
+  
   ListUpdates: grpc.handleUnaryCall<_claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
@@ -492,6 +512,7 @@ export interface ClusterServiceDefinition extends grpc.ServiceDefinition {
   ListReleases: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
   ListSecrets: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
   ListServices: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
+  ListTargets: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
   ListUpdates: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
   OpenSession: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   PlanDeployment: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>

@@ -1,0 +1,44 @@
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { removeDir, tempDir } from '../../test/support/temp.ts';
+import { watchPlatform } from './platform.ts';
+
+function host() {
+  const dir = tempDir('platform');
+  onTestFinished(() => removeDir(dir));
+  const time = { ms: 0 };
+  return {
+    dir,
+    time,
+    install: (name: string, script: string) =>
+      writeFileSync(join(dir, name), `#!/bin/sh\necho ${name} >> ${dir}/runs\n${script}\n`, { mode: 0o755 }),
+    watch: () => watchPlatform({ nowMs: () => time.ms }, `/nonexistent:${dir}`, join(dir, 'python3')),
+    runs: () => readFileSync(join(dir, 'runs'), 'utf8').trim().split('\n').sort(),
+  };
+}
+
+const patiently = { timeout: 20_000 };
+
+it('an upgrade of the host shows after a minute, and an unchanged program does not run again', async () => {
+  const { time, install, watch, runs } = host();
+  install('node', 'echo v20.19.2');
+  install('python3', 'echo Python 3.11.2');
+  const platform = watch();
+  await expect.poll(platform, patiently).toEqual({ arch: process.arch, node: '20.19.2', python: '3.11.2' });
+  install('python3', 'echo Python 3.13.0rc1');
+  time.ms = 60_000;
+  await expect.poll(platform, patiently).toEqual({ arch: process.arch, node: '20.19.2', python: '3.13.0' });
+  expect(runs()).toEqual(['node', 'python3', 'python3']);
+});
+
+it('a program that is broken or has been removed is not reported', async () => {
+  const { dir, time, install, watch } = host();
+  install('node', 'echo v20.19.2; exit 1');
+  install('python3', 'echo Python 3.11.2');
+  const platform = watch();
+  await expect.poll(platform, patiently).toEqual({ arch: process.arch, python: '3.11.2' });
+  rmSync(join(dir, 'python3'));
+  time.ms = 60_000;
+  await expect.poll(platform, patiently).toEqual({ arch: process.arch });
+});
