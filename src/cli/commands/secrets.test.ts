@@ -1,3 +1,4 @@
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: .env files have such references
 import { PassThrough } from 'node:stream';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import type { ServiceControl } from '../../cluster/deployments/service-api.ts';
@@ -45,12 +46,54 @@ it.each<[string[], string, string | Buffer]>([
   [['shop', 'KEY'], 'not text', Buffer.from('hunter2é', 'latin1')],
   [['shop', 'KEY'], 'too large', 'hunter2'.repeat(5000)],
   [['shop', '--from', '-'], 'line 2', 'A=b\nhunter2'],
+  [['shop', '--from', '-'], 'line 3: expected NAME=value', 'A="b\nc"\nexport hunter2'],
+  [['shop', '--from', '-'], 'line 1: a quote is not closed', 'A="hunter2\nB="c"\n'],
+  [['shop', '--from', '-'], 'line 1: a quote is not closed', "A='b'hunter2"],
+  [['shop', '--from', '-'], 'line 2: expected NAME=value', 'A=\n"hunter2"'],
+  [['shop', '--from', '-'], 'line 2: invalid name', 'A=b\nhunter2.c=d'],
+  [['shop', '--from', '-'], 'line 2 is not UTF-8', Buffer.from('A=b\nB=hunter2é', 'latin1')],
+  [['shop', '--from', '-'], '0 variables to set; line 1: PORT is skipped', 'PORT=hunter2'],
   [['shop', '--from', 'A=hunter2'], 'ENOENT', ''],
 ])('secrets set %j is refused without showing the value: %s', async (args, why, input) => {
   const { output, ...result } = await set(args, input);
   expect(result).toEqual({ code: 2, values: undefined });
   expect(output).toContain(why);
   expect(output).not.toContain('hunter2');
+});
+
+const differs = 'line 1: the value of A is read as dotenv reads';
+
+it.each<[string, string[], string]>([
+  ['export A=hunter2\n; a comment\n  B = two words  ', ['hunter2', 'two words'], ''],
+  ['A=hunter2#b\nB=#c0ffee\nC="one # two"', ['hunter2#b', '#c0ffee', 'one # two'], ''],
+  ["A='hunter2\\n${HOME}'\rB: yaml\r", ['hunter2\\n${HOME}', 'yaml'], ''],
+  ['A="hunter2" # a note', ['hunter2'], differs],
+  ['A=hunter2#b # a note', ['hunter2#b'], differs],
+  ['A="hunter2\\ntwo"', ['hunter2\ntwo'], differs],
+  ['A=hunter2\\b', ['hunter2\\b'], differs],
+  ['A=`hunter2 \'b\' "c"`', ['hunter2 \'b\' "c"'], differs],
+  ['A="{"hunter2":"b#c"}"', ['{"hunter2":"b#c"}'], differs],
+  ['A=db://${hunter2}/b', ['db://${hunter2}/b'], 'line 1: the value of A seems to refer to a variable'],
+  ['PORT=3000\nA=hunter2', ['hunter2'], 'line 1: PORT is skipped, because the host sets it'],
+  ['A=hunter2\nB= # fill in', ['hunter2'], 'line 2: B is skipped, because it is empty'],
+  ['A=wrapped\nhunter2=', ['wrapped'], 'line 2: the variable is skipped'],
+  ['A=first\nA=hunter2', ['hunter2'], 'line 1: A is skipped, because line 2 sets it again'],
+  ['A="hunter2\nCOLOR="#fff"', ['hunter2\nCOLOR='], 'check its closing quote'],
+  ['A=“hunter2”', ['“hunter2”'], 'typographic quotes'],
+])('secrets set --from reads %j as %j, and notes "%s" without the value', async (input, values, note) => {
+  const { output, ...result } = await set(['shop', '--from', '-'], input);
+  expect(result).toEqual({ code: 0, values });
+  expect(output).toMatch(note || /^(?!.*line \d)/s);
+  expect(output).not.toContain('hunter2');
+});
+
+it('secrets set --json has the notes in the plan, and prints nothing but JSON', async () => {
+  const { output } = await set(['shop', '--from', '-', '--json'], 'PORT=1\nA=hunter2');
+  const [first] = output
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line));
+  expect(first.plan.notes).toContain('line 1: PORT is skipped, because the host sets it');
 });
 
 it.each([[[' typed \r']], [['{\r\t"a": 1\r}', '\r']], [['-----BEGIN KEY-----\r', 'abc\r', '-----END KEY-----\r']]])(

@@ -5,6 +5,7 @@ import { ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
 import { type ExitCode, exit } from '../../front/exit-codes.ts';
 import { line, paintAll, table } from '../../front/render/text.ts';
+import { noteLine } from '../../front/services/plan-text.ts';
 import type { Session } from '../../front/session.ts';
 import type { Placement } from '../../ports/services.ts';
 import { minMaskedChars } from '../../services/secrets/mask.ts';
@@ -31,7 +32,7 @@ export const register: Register = ({ program, ctx, run }) => {
     // Commander would quote a surplus argument or an unknown option, and either may be a value.
     .argument('[KEY...]', 'the name of one variable')
     .allowUnknownOption()
-    .option('--from <file>', 'set all KEY=value lines of a file, or - for standard input (default: set one KEY)')
+    .option('--from <file>', 'set all variables of a .env file, or - for standard input (default: set one KEY)')
     .option('--raw', 'keep every byte (default: drop a byte order mark, CR before LF, and the end of a single line)');
   withChangeFlags(
     setCommand,
@@ -77,8 +78,15 @@ async function set(ctx: Context, service: string, words: string[], options: SetO
   const [key = ''] = words;
   const prepare = async ({ services }: Session, attempt: Attempt): Promise<Subject> => {
     const recipients = await services.recipients(service, await hostsInManifest(ctx, service));
-    const values = from === undefined ? [[key, await readValue(ctx, key, raw)] as const] : await readValues(ctx, from);
-    attempt.notes = values.flatMap(([name, value]) => notesOn(name, value));
+    const {
+      values: [...values],
+      notes,
+    } =
+      from === undefined
+        ? { values: new Map([[key, await readValue(ctx, key, raw)]]), notes: [] }
+        : await readValues(ctx, from);
+    attempt.notes = [...notes, ...values.flatMap(([name, value]) => notesOn(name, value))];
+    if (!options.json) await ctx.stdout.write(paintAll(attempt.notes.map(noteLine), wantsColor(ctx)));
     const publicKeys = recipients.map(({ publicKey }) => publicKey);
     const sealed = values.map(([name, value]) => sealSecret(service, name, value, publicKeys));
     return { service, secrets: { set: sealed, remove: [] } };

@@ -5,9 +5,10 @@ import { errno } from '../../base/files.ts';
 import { decodeText } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Context } from '../../front/context.ts';
-import { parseEnvFile } from '../../services/env-file.ts';
 import { isReservedName, isSecretName, maxSecrets, maxValueBytes } from '../../services/secrets/format.ts';
 import { readInput } from '../secret-input.ts';
+
+const maxNotes = 2 * maxSecrets;
 
 /** Throws ClusterError 'usage'. */
 export function checkSecretName(name: string): void {
@@ -63,19 +64,40 @@ export async function readValue(ctx: Context, name: string, raw: boolean): Promi
   return value;
 }
 
-/** Reads NAME=value lines from a file, or from standard input for '-'. Throws ClusterError 'usage'. */
-export async function readValues(ctx: Context, file: string): Promise<[name: string, value: string][]> {
+/** Reads a `.env` file, or standard input for '-'. The notes are for the user. Throws ClusterError 'usage'. */
+export async function readValues(
+  ctx: Context,
+  file: string,
+): Promise<{ values: Map<string, string>; notes: string[] }> {
   const bytes = await readBytes(ctx, file, 'Paste the NAME=value lines (they are not shown) and press Enter: ');
-  const { values, problem } = parseEnvFile(normalise(bytes));
-  const entries = Object.entries(values);
-  if (problem !== '' || entries.length === 0 || entries.length > maxSecrets)
+  const { parseDotenv } = await import('./dotenv.ts');
+  const entries = parseDotenv(decodeText(bytes));
+  const lastLines = new Map(entries.map(({ name, line }) => [name, line]));
+  const values = new Map<string, string>();
+  const notes: string[] = [];
+  for (const { line, name, value, doubts } of entries) {
+    const note = (text: string): number => notes.push(`line ${line}: ${text}`);
+    // The last line of a wrapped base64 value looks like a name with an empty value.
+    const shown = value === '' && /[a-z]/.test(name) ? 'the variable' : name;
+    if (lastLines.get(name) !== line) note(`${shown} is skipped, because line ${lastLines.get(name)} sets it again`);
+    else if (isReservedName(name)) note(`${name} is skipped, because the host sets it`);
+    else if (value.trim() === '') note(`${shown} is skipped, because it is empty; a stored value stays`);
+    else {
+      checkValue(name, value);
+      values.set(name, value);
+      for (const doubt of doubts) note(`the value of ${name} ${doubt}`);
+    }
+  }
+  if (values.size === 0 || values.size > maxSecrets)
     throw new ClusterError('usage', 'the environment file is invalid', {
-      seen: problem || `${entries.length} variables`,
+      seen: [`${values.size} variables to set`, ...(values.size === 0 ? notes.slice(0, 3) : [])].join('; '),
       wanted: `1 to ${maxSecrets} lines of NAME=value`,
     });
-  for (const [name, value] of entries) {
-    checkSecretName(name);
-    checkValue(name, value);
-  }
-  return entries;
+  return {
+    values,
+    notes:
+      notes.length > maxNotes
+        ? [...notes.slice(0, maxNotes), `${notes.length - maxNotes} more notes are not shown`]
+        : notes,
+  };
 }
