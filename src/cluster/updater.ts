@@ -35,6 +35,7 @@ import type { Logger } from '../ports/logger.ts';
 import type { Membership, NodeInfo } from '../ports/membership.ts';
 import type { Raft } from '../ports/raft.ts';
 import type { LocalReleases } from '../ports/releases.ts';
+import { format2Needs } from '../release/service-spec.ts';
 import type { Backups } from './backups.ts';
 import { backOffMs, createDaemonSubject, Drive } from './drive.ts';
 import type { Journal } from './journal/journal.ts';
@@ -121,8 +122,12 @@ export class RollingUpdater {
     const protocol = 'invalid' in release ? 0 : updateProtocol(observation.nodes, release.version);
     const dropsServices = !('invalid' in release) && release.version.protocol.max < servicesProtocol;
     const deployments = dropsServices ? await this.deps.journal.deployments() : null;
+    const isOlder = !('invalid' in release) && release.version.protocol.max < format2Needs.protocol;
     return preflight({
       deployments: deployments ?? [],
+      formats: isOlder
+        ? await this.deps.journal.refuseFormats(release.version, await this.deps.membership.getAllNodes())
+        : [],
       observation,
       unverified,
       options: resolveUpdateOptions(request.options ?? {}, workers, protocol),

@@ -98,6 +98,15 @@ function voter(nodeId: string, { memory, clock, nodes }: ReturnType<typeof group
   };
 }
 
+it("a worker's member record follows the contract of its package", async () => {
+  const shared = group();
+  const w1 = voter('n1', shared).attach('w1');
+  for (const contract of [2, 3]) {
+    await w1.report(reportOf('w1', contract, { host: { package: '', helper: '', guard: '', contract } }));
+    expect(JSON.parse(shared.memory.held[keys.member('w1')] ?? '')).toMatchObject({ contract });
+  }
+});
+
 it("an idle worker's record is written once, and again only when it changes", async () => {
   const { record, writes, ...rest } = group();
   const w1 = voter('n1', { record, writes, ...rest }).attach('w1');

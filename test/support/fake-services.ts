@@ -209,7 +209,7 @@ class FakeHost {
       heartbeatSeq: 1,
       release: null,
       trial: null,
-      protocol: { min: 1, max: 3 },
+      protocol: { min: 1, max: 4 },
       services: Object.fromEntries(this.online ? services : []),
       ...this.info,
     };

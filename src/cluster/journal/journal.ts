@@ -13,15 +13,21 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { readCaProgress } from '../../members/ca-steps.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import type { VersionInfo } from '../../ports/releases.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
+import { format2Needs } from '../../release/service-spec.ts';
 import type { UpdateSummary } from '../control/control-api.ts';
 import type { Change } from '../update/change.ts';
 import { servicesProtocol } from '../update/features.ts';
+import { refusedBy } from '../update/preflight.ts';
 import type { UpdateEvent, UpdateRecord } from '../update/record.ts';
+import type { Refusal } from '../update/request.ts';
 import { readVoterHold, type VoterHold, voterHoldError } from '../voter-hold.ts';
 import { agreeOn, lowerAgreed } from './agreed-protocol.ts';
 import { type CommittedRelease, readCommittedRelease } from './committed-release.ts';
 import { createQuarantine, type Quarantine } from './quarantine.ts';
+import { refuseServiceFormats } from './service-formats.ts';
 import {
   createRunningRecord,
   headOp,
@@ -77,6 +83,8 @@ export interface Journal extends Quarantine {
   caStep(): Promise<string | null>;
   /** Returns the ids of the running deployments, or null if the cluster has never deployed a service. */
   deployments(): Promise<string[] | null>;
+  /** For an update to a release that reads only format 1 of services (service-formats.ts). */
+  refuseFormats(target: VersionInfo, nodes: NodeInfo[]): Promise<Refusal[]>;
   /** Raises the agreed protocol as the leader of `epoch`, unless an update is running (agreed-protocol.ts). */
   agree(protocol: number, epoch: number): Promise<boolean>;
 }
@@ -172,6 +180,7 @@ export function createJournal(
       return progress === null || progress.step === 'done' ? null : progress.step;
     },
     deployments: async () => (await readDeployments(store)).ids,
+    refuseFormats: (target, nodes) => refuseServiceFormats(store, target, nodes),
     agree: async (protocol, epoch) => agreeOn(store, clock, protocol, await fence.read(epoch)),
     ...createQuarantine(store, fence.read),
   };
@@ -184,13 +193,17 @@ async function readDeployments(store: Store): Promise<{ ids: string[] | null; un
   return { ids, unchanged: { key: keys.lastDeployment, modRevision: last?.modRevision ?? 0 } };
 }
 
-/** Lowers the agreed protocol, and excludes deployments if the target could not continue them (P11). */
+/** Lowers the agreed protocol, and excludes deployments if the target could not continue or read them (P11). */
 async function beginUpdate(store: Store, clock: Clock, record: UpdateRecord): ReturnType<Companion> {
   const agreed = await lowerAgreed(store, clock, record.protocol ?? 1);
-  if (record.target.protocol.max >= servicesProtocol) return agreed;
+  const { max } = record.target.protocol;
+  if (max >= format2Needs.protocol) return agreed;
   const { ids, unchanged } = await readDeployments(store);
+  // A deployment may have begun since preflight.
+  const refusals = ids === null ? [] : await refuseServiceFormats(store, record.target, []);
+  if (refusals.length > 0) throw refusedBy({ refusals });
   const [id] = ids ?? [];
-  if (id === undefined) return { ...agreed, compares: [...agreed.compares, unchanged] };
+  if (id === undefined || max >= servicesProtocol) return { ...agreed, compares: [...agreed.compares, unchanged] };
   throw new ClusterError('update-running', `deployment ${id} is running`, {
     wanted: `no running deployment, because ${record.target.version} cannot manage services`,
     next: `\`claudecluster updates watch ${id}\``,

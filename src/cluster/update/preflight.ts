@@ -92,6 +92,7 @@ export function preflight(input: PreflightInput): UpdatePlan {
     ...refuseProtocol(input, target),
     ...refuseNeeds(observation.nodes, target), // P11
     ...(invalid ? [] : refusePackages(observation.nodes, target)),
+    ...(input.formats ?? []),
     ...refuseUnsupported(input, plan.protocol ?? 0),
     ...refuseLimits(input, toDo),
     ...refuseTiming(options, observation.heartbeatMs),

@@ -116,6 +116,8 @@ export type ReleaseSettings = ReleaseTiming &
   Pick<ServiceSpec, 'port' | 'atOnce' | 'requires' | 'atOncePercent' | 'drainMs' | 'settleMs' | 'unit'> & {
     sizeBytes: number;
     jobs?: JobKind[];
+    /** Of its service.json. Absent for format 1. */
+    format?: 2;
   };
 
 /** Whether an instance exists but does not serve. Changing it interrupts nothing. */

@@ -78,6 +78,7 @@ export type RefusalCode =
   | 'protocol'
   | 'needs'
   | 'package'
+  | 'format'
   | 'disk'
   | 'certificate'
   | 'clock'
@@ -123,6 +124,8 @@ export interface PreflightInput {
   planHash: string | null;
   /** The running deployments that the target could not continue. Default: none. */
   deployments?: string[];
+  /** The refusals for services that the target could not read. Default: none. */
+  formats?: Refusal[];
   /** Additional warnings for the plan. Default: none. */
   notes?: string[];
 }

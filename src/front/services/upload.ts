@@ -37,7 +37,7 @@ export function pushApplication(
 export async function uploadService(
   ctx: Pick<Context, 'cwd' | 'clock'>,
   session: Session,
-  request: Pick<PackOptions, 'path' | 'version'>,
+  request: Pick<PackOptions, 'path' | 'version' | 'manifest'>,
   report: (text: string) => Promise<void>,
 ): Promise<{ service: string; buildHash: string; bytesTransferred: number; notes: string[] }> {
   await report(`packing ${clean(request.path)}`);

@@ -1,0 +1,48 @@
+/** Finds the services that an older release of claudecluster could not read, because they run format 2 (P11). */
+import { z } from 'zod';
+import { parseAs } from '../../base/parse-as.ts';
+import { keys } from '../../base/store-keys.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import type { VersionInfo } from '../../ports/releases.ts';
+import type { Store } from '../../ports/store.ts';
+import { refusal } from '../update/refusals.ts';
+import type { Refusal } from '../update/request.ts';
+
+/** A part of deployments/definition.ts. */
+const definitionSchema = z.object({
+  name: z.string(),
+  current: z.string().nullable(),
+  running: z.object({}).nullable(),
+  releases: z.array(
+    z.object({
+      version: z.object({ buildHash: z.string(), version: z.string() }),
+      settings: z.object({ format: z.number().optional() }),
+    }),
+  ),
+});
+
+/**
+ * Returns one refusal for each service that runs format 2, which `target` cannot read. Throws 'unavailable'.
+ * @param nodes their instances count too, because an aborted deployment leaves hosts on its release
+ */
+export async function refuseServiceFormats(store: Store, target: VersionInfo, nodes: NodeInfo[]): Promise<Refusal[]> {
+  return (await store.list(keys.definitions)).flatMap(({ value }) => {
+    const parsed = parseAs(value, definitionSchema);
+    if ('problem' in parsed) return [];
+    const { name, current, running, releases } = parsed.value;
+    // The first release is the target of the latest deployment.
+    const deploying = running === null ? null : releases[0]?.version.buildHash;
+    const inUse = new Set([current, deploying, ...nodes.map(({ services }) => services?.[name]?.release)]);
+    const found = releases.find(
+      ({ version, settings }) => settings.format !== undefined && inUse.has(version.buildHash),
+    );
+    if (found === undefined) return [];
+    return refusal(
+      'format',
+      null,
+      `the service ${name} runs ${found.version.version} in format ${found.settings.format}, which claudecluster ${target.version} cannot read`,
+      'format 1 for all services',
+      `in the project of ${name}, run \`claudecluster deploy --format 1\`; then update again`,
+    );
+  });
+}
