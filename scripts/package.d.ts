@@ -1,1 +1,6 @@
-export function makePackages(options: { out: string; archs?: string[]; release?: string }): Promise<string[]>;
+export function makePackages(options: {
+  out: string;
+  archs?: string[];
+  release?: string;
+  debOnly?: boolean;
+}): Promise<string[]>;

@@ -192,9 +192,9 @@ async function debianPackage(root, { out, version, arch, seconds }) {
 
 /**
  * Builds all packages for `archs` in `out` and returns their paths. Builds this tree unless `release` names a stamped
- * build.
+ * build. `debOnly` leaves out the archives, which take most of the time.
  */
-export async function makePackages({ out, archs = architectures, release }) {
+export async function makePackages({ out, archs = architectures, release, debOnly = false }) {
   const work = await mkdtemp(join(tmpdir(), 'claudecluster-package-'));
   const made = [];
   process.umask(0o022);
@@ -212,14 +212,17 @@ export async function makePackages({ out, archs = architectures, release }) {
     await mkdir(out, { recursive: true });
     for (const arch of archs) await layOutRuntime(join(archiveDir, 'runtimes', await runtimeHash(arch, dist)), arch);
     await settleTimes(archiveDir, seconds);
-    made.push(join(out, `claudecluster-${version}-release.tar.gz`));
-    await archive(made.at(-1), archiveDir, ['release', 'runtimes']);
+    if (!debOnly) {
+      made.push(join(out, `claudecluster-${version}-release.tar.gz`));
+      await archive(made.at(-1), archiveDir, ['release', 'runtimes']);
+    }
     for (const arch of archs) {
       const root = join(work, arch);
       await layOut(root, { release: dist, built, arch, version });
       await layOutDocuments(root, seconds);
       await layOutManual(root, dist);
       made.push(await debianPackage(root, { out, version, arch, seconds }));
+      if (debOnly) continue;
       made.push(join(out, `claudecluster-${version}-${arch}-install.tar.gz`));
       await archive(made.at(-1), await layOutTarball(work, { root, arch, version, seconds }), ['.']);
     }
