@@ -156,9 +156,11 @@ export const refOf = ({ buildHash, version, gitCommit }: ReleaseRef): ReleaseRef
 export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): KnownRelease {
   const { port, readyMs, soakMs, stopMs, atOnce, env, atOncePercent, drainMs, settleMs, unit } = spec;
   // A variable that the manifest sets is set on every host.
-  const requires = spec.requires.filter((name) => !Object.hasOwn(env, name) || env[name] === '');
+  const given = { ...env, ...spec.expand };
+  const requires = spec.requires.filter((name) => !Object.hasOwn(given, name) || given[name] === '');
   const jobs = (['releaseCommand', 'afterCommand'] as const).filter((kind) => spec[kind] !== undefined);
-  const optional = { atOncePercent, drainMs, settleMs, unit, jobs: jobs.length > 0 ? jobs : undefined };
+  const format = spec.v === 1 ? undefined : spec.v;
+  const optional = { atOncePercent, drainMs, settleMs, unit, format, jobs: jobs.length > 0 ? jobs : undefined };
   const present = Object.fromEntries(Object.entries(optional).filter(([, value]) => value !== undefined));
   return { version, settings: { ...present, port, readyMs, soakMs, stopMs, atOnce, requires, sizeBytes } };
 }

@@ -27,6 +27,7 @@ import {
   readMembers,
   summaryOf,
 } from './deps.ts';
+import { protocolNeededBy } from './format.ts';
 import { type DeployInput, isUsersDeploy } from './input.ts';
 import { refuseOlderNodes } from './refusals.ts';
 import type { DeployRequest } from './service-api.ts';
@@ -85,6 +86,10 @@ export async function gather(
   const repeats = request.options?.answer !== undefined && !request.release;
   const found = isUsersDeploy(input) && !repeats ? await inspectUpload(deps, input) : chooseRelease(input);
   if ('code' in found) return { ...input, obstacles: [found] };
+  if (found.target.settings.format !== undefined) {
+    const { refusals } = await checkOwnUpdate(deps.store, protocolNeededBy(request.action, found.target.settings));
+    if (refusals.length > 0) return { ...input, obstacles: refusals };
+  }
   input.secrets = await chooseSecrets(deps, input, stored.definition);
   if (isUsersDeploy(input)) input.unansweredJob = await askAboutJob(deps, input);
   return askHosts(deps, { ...input, ...found, blocked: await journal.quarantine(found.target.version.buildHash) });

@@ -6,6 +6,7 @@ import { refusal } from '../update/refusals.ts';
 import type { Refusal } from '../update/request.ts';
 import { type Definition, findRelease } from './definition.ts';
 import { hasInstance, summaryOf } from './deps.ts';
+import { refuseFormat } from './format.ts';
 import { type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from './input.ts';
 import type { PlannedHost } from './service-api.ts';
 import { answerAdvice, nameSome } from './tasks.ts';
@@ -57,7 +58,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     return [refusal('update-running', null, seen, `no other deployment of ${request.service}`, next)];
   }
   if (input.obstacles.length > 0) return input.obstacles;
-  const first = [...refuseAdopted(input, order), ...refuseUnanswered(input)];
+  const first = [...refuseAdopted(input, order), ...refuseUnanswered(input), ...refuseFormat(input, order)];
   if (first.length > 0 || request.action === 'remove') return first;
   if (request.action === 'stop') return refuseNoChange(input, order);
   const does = new Map(order.map((one) => [one.nodeId, one.does]));

@@ -14,6 +14,7 @@ import { refusal } from '../update/refusals.ts';
 import type { Refusal } from '../update/request.ts';
 import { definitionAtBegin, definitionAtEnd, definitionOp, readDefinition } from './definition.ts';
 import type { DeploymentsDeps } from './deps.ts';
+import { protocolNeededBy } from './format.ts';
 import { deploymentOf, operationOf, retires, shouldServe } from './tasks.ts';
 
 const keptDeployments = 20;
@@ -64,28 +65,30 @@ export function serviceStore(store: Store, name: string): Store {
   };
 }
 
-/** Refuses during an update to a build without services. `unchanged` holds until another update can have begun. */
-export async function checkOwnUpdate(store: Store): Promise<{ refusals: Refusal[]; unchanged: Compare }> {
+/** Refuses during an update from or to a build below `needed`. `unchanged` holds until another update can have begun. */
+export async function checkOwnUpdate(
+  store: Store,
+  needed = servicesProtocol,
+): Promise<{ refusals: Refusal[]; unchanged: Compare }> {
   const kv = await store.get(keys.update);
   if (kv === null) return { refusals: [], unchanged: { key: keys.update, modRevision: 0 } };
   const { id, protocol = 1 } = parseRunningRecord(kv.value);
-  const seen = `update ${id} involves a build of claudecluster that cannot manage services`;
-  const refused = refusal(
-    'update-running',
-    null,
-    seen,
-    `protocol ${servicesProtocol}`,
-    `\`claudecluster updates watch ${id}\``,
-  );
+  const lack = protocol < servicesProtocol ? 'manage services' : 'read format 2 of this release';
+  const seen = `update ${id} involves a build of claudecluster that cannot ${lack}`;
+  const refused = refusal('update-running', null, seen, `protocol ${needed}`, `\`claudecluster updates watch ${id}\``);
   return {
-    refusals: protocol < servicesProtocol ? [refused] : [],
+    refusals: protocol < needed ? [refused] : [],
     unchanged: { key: keys.updateRecord(id), modRevision: 0 },
   };
 }
 
 export function createServiceJournal({ store, clock, selfNodeId, logger }: DeploymentsDeps, name: string): Journal {
   const atBegin: Companion = async (record) => {
-    const [{ definition, unchanged }, update] = await Promise.all([readDefinition(store, name), checkOwnUpdate(store)]);
+    const { action, settings } = deploymentOf(record);
+    const [{ definition, unchanged }, update] = await Promise.all([
+      readDefinition(store, name),
+      checkOwnUpdate(store, protocolNeededBy(action, settings)),
+    ]);
     const [refused] = update.refusals;
     if (refused !== undefined) throw new ClusterError('update-running', refused.seen, { next: refused.next });
     const marks = [keys.deploying(name), keys.lastDeployment].map((put) => ({ put, value: JSON.stringify(record.id) }));

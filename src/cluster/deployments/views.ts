@@ -7,6 +7,7 @@ import type { UpdateRecord } from '../update/record.ts';
 import { adoptionNotes, manageable, scopeOf } from './adopted.ts';
 import { type Definition, findRelease, refOf, summariseDeployment } from './definition.ts';
 import { hasInstance, isOnline, readMembers, summaryOf } from './deps.ts';
+import { formatNotes } from './format.ts';
 import type { GatherDeps } from './gather.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from './service-api.ts';
 import { serviceStore } from './service-journal.ts';
@@ -50,6 +51,7 @@ function viewOf(definition: Definition, members: NodeInfo[], running: UpdateReco
   const included = new Set(manageable(scopeOf(definition), members));
   const notes = [
     ...adoptionNotes(scopeOf(definition), members),
+    ...formatNotes(definition, members),
     ...(running === null ? notesOf(definition, members) : []),
   ];
   const isPlaced = (node: NodeInfo): boolean =>
