@@ -4,7 +4,7 @@
  */
 import { lstatSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { switchLink } from '../base/files.ts';
+import { quietly, switchLink } from '../base/files.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { sharedLink } from '../release/service-tree.ts';
 import { removeTree } from '../release/tree.ts';
@@ -24,8 +24,11 @@ export function linkData(base: string, state: string): void {
 }
 
 /** Creates the directories that are missing. Throws errno errors. */
-export function createData(state: string, { data = [] }: Pick<ServiceSpec, 'data'>): void {
-  for (const path of data) mkdirSync(join(dataRoot(state), path), { recursive: true });
+export function createData(state: string, spec: Pick<ServiceSpec, 'data' | 'dataDirectories'>): void {
+  const create = (path: string): unknown => mkdirSync(join(dataRoot(state), path), { recursive: true });
+  for (const path of spec.data ?? []) create(path);
+  // The application may have put a file in the place of a subdirectory.
+  for (const path of spec.dataDirectories ?? []) quietly(() => create(path));
 }
 
 /** The paths that `removeData` deletes, for display. Throws errno errors. */

@@ -1,33 +1,98 @@
 /** The environment of a release's programs: the service, its checks and its jobs. */
-import { dirname, isAbsolute } from 'node:path';
+import { existsSync, readdirSync, rmSync } from 'node:fs';
+import { dirname, isAbsolute, join } from 'node:path';
+import { hostAndPort } from '../base/address.ts';
+import { quietly } from '../base/files.ts';
+import { readUserTextOrNull } from '../base/user-text.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { readEnvFile } from './env-file.ts';
+import { expandValues } from './expand.ts';
 
-/** Only PATH comes from the user's own environment, because it locates their interpreters. */
-export function serviceEnvironment(
-  paths: { state: string; envFile: string },
-  spec: ServiceSpec,
-  port: number | null,
-  secrets: Record<string, string> = {},
-): Record<string, string> {
-  const path = [
-    ...(process.env.PATH ?? '').split(':'),
-    dirname(process.execPath),
-    '/usr/local/bin',
-    '/usr/bin',
-    '/bin',
-  ];
-  return {
-    PATH: [...new Set(path.filter(isAbsolute))].join(':'),
+export type Variables = Record<string, string>;
+
+export interface EnvironmentInput {
+  spec: ServiceSpec;
+  /** buildHash. */
+  release: string;
+  /** The state directory. */
+  state: string;
+  envFile: string;
+  port: number | null;
+  secrets: Variables;
+  /** What the host sets unless the service does: PATH, and the variables of `nodeVariables`. */
+  host: Variables;
+}
+
+/** Throws an Error if the values with `expand` are too large. */
+export function serviceEnvironment({
+  spec,
+  release,
+  state,
+  envFile,
+  port,
+  secrets,
+  host,
+}: EnvironmentInput): Variables {
+  const defaults = {
+    ...host,
+    ...releaseVariables(spec, release),
     LANG: 'C.UTF-8',
-    HOME: paths.state,
-    // Python would write __pycache__ into the release, and hold back its output.
-    PYTHONDONTWRITEBYTECODE: '1',
+    HOME: state,
+    // Python would write __pycache__ into the release, and hold back its output. An adopted unit has the same path for
+    // all releases, so a cache could confuse them.
+    ...(spec.v === 1 || spec.unit !== undefined
+      ? { PYTHONDONTWRITEBYTECODE: '1' }
+      : { PYTHONPYCACHEPREFIX: bytecodeRoot(state) }),
     PYTHONUNBUFFERED: '1',
     ...spec.env,
-    ...readEnvFile(paths.envFile).values,
+  };
+  const overrides = {
+    ...readEnvFile(envFile).values,
     ...secrets,
-    STATE_DIRECTORY: paths.state,
+    STATE_DIRECTORY: state,
     ...(port === null ? {} : { PORT: String(port) }),
   };
+  return { ...defaults, ...expandValues(spec.expand ?? {}, defaults, overrides), ...overrides };
+}
+
+/** This process's own PATH comes first, because in `dev up` it locates the user's interpreters. */
+export function defaultPath(nodeDir = dirname(process.execPath)): string {
+  const dirs = [...(process.env.PATH ?? '').split(':'), nodeDir, '/usr/local/bin', '/usr/bin', '/bin'];
+  return [...new Set(dirs.filter(isAbsolute))].join(':');
+}
+
+export function releaseVariables({ name, version }: ServiceSpec, release: string): Variables {
+  return { CLAUDECLUSTER_SERVICE: name, CLAUDECLUSTER_VERSION: version, CLAUDECLUSTER_RELEASE: release };
+}
+
+/**
+ * The node's name and the address at which other nodes reach it, without a port. The guard runs before every start, so
+ * it reads the configuration without a YAML parser. A value that it cannot find is omitted. Never throws.
+ */
+export function nodeVariables(configFile: string): Variables {
+  let text = '';
+  quietly(() => {
+    text = readUserTextOrNull(configFile) ?? '';
+  });
+  // The first setting has the indentation of the top level.
+  const indent = /^( *)["']?\w/m.exec(text)?.[1] ?? '';
+  const setting = (key: string): string | undefined =>
+    new RegExp(`^${indent}["']?${key}["']?\\s*:\\s+["']?([\\w.:[\\]-]+)`, 'm').exec(text)?.[1];
+  const [node, address] = [setting('nodeId'), setting('advertise') ?? setting('listen')];
+  return {
+    ...(node && { CLAUDECLUSTER_NODE: node }),
+    ...(address && { CLAUDECLUSTER_ADDRESS: hostAndPort(address).host }),
+  };
+}
+
+/** Python repeats the absolute path of each source file below it. All releases share the standard library's part. */
+const bytecodeRoot = (state: string): string => join(state, '.claudecluster-bytecode');
+
+/** Deletes the bytecode of the releases that are no longer in the directory `releases`. Never throws. */
+export function pruneBytecode(state: string, releases: string): void {
+  quietly(() => {
+    const cached = join(bytecodeRoot(state), releases);
+    for (const name of readdirSync(cached))
+      if (!existsSync(join(releases, name))) rmSync(join(cached, name), { recursive: true, force: true });
+  });
 }

@@ -106,9 +106,9 @@ export function planAdoptedStart(guard: SystemdGuard, unit: UnitSettings, log: R
   const { paths, disk } = guard;
   writeTextAtomic(eventFile(paths.events, 'unit'), `${guard.units.service}\n`, disk);
   noteVariables(guard, unit);
-  return planStart(guard, log, ({ run }) => {
+  return planStart(guard, log, ({ release, run }) => {
     writeMasks(guard);
-    const variables = run === null ? {} : addedVariables(paths, unit, run.spec.env, run.secrets);
+    const variables = run === null ? {} : addedVariables(paths, unit, { ...run, release });
     writeVariables(adoptedFiles(paths).environment, variables);
   });
 }

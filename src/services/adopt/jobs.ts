@@ -1,15 +1,12 @@
 /** Gives the job of an adopted service the user, the variables and the directories of its unit. */
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { writeDropIn } from '../../host/managers/systemd/unit-conf.ts';
 import type { JobPlan } from '../guard/deps.ts';
-import { jobUnit, type ServicePaths } from '../systemd/paths.ts';
 import type { SystemdGuard } from '../systemd/unit.ts';
 import { type AdoptionRecord, formatMounts, isPlainPath, isWithin } from './record.ts';
 import { type UnitSettings, variablesOf, wordsOf } from './unit-settings.ts';
-import { addedVariables, writeVariables } from './variables.ts';
+import { addedVariables, stateVariable, writeVariables } from './variables.ts';
 import { viewOf } from './view.ts';
-
-export const jobDropIns = ({ name, dropIns }: ServicePaths): string => join(dirname(dropIns), `${jobUnit(name)}.d`);
 
 /** Returns why the unit's surroundings cannot be given to a job, or ''. */
 export function whyNoJobs({ DynamicUser, RootDirectory }: UnitSettings): string {
@@ -25,13 +22,13 @@ export async function prepareJob(
   job: JobPlan,
 ): Promise<void> {
   const { paths, base, disk } = guard;
-  const state = wordsOf(unit.StateDirectory).map((name) => join('/var/lib', name));
+  const state = stateVariable(unit).STATE_DIRECTORY?.split(':') ?? [];
   // The variables arrive as a credential, so they do not apply to our program that starts the job.
   const variables = join(paths.secrets, 'job.env');
   writeVariables(variables, {
-    ...(state.length > 0 && { STATE_DIRECTORY: state.join(':') }),
+    ...stateVariable(unit),
     ...variablesOf(unit),
-    ...addedVariables(paths, unit, job.spec.env, {}),
+    ...addedVariables(paths, unit, job),
   });
   const writable = [...state, ...wordsOf(unit.ReadWritePaths).map((path) => path.replace(/^[-+]+/, ''))];
   const lines = [
@@ -52,5 +49,5 @@ export async function prepareJob(
       .map((path) => `ReadWritePaths=-${path}`),
   ];
   const reload = (): Promise<string> => guard.systemctl(['daemon-reload']);
-  await writeDropIn({ dropIns: jobDropIns(paths), disk, reload }, `${lines.join('\n')}\n`);
+  await writeDropIn({ dropIns: paths.jobDropIns, disk, reload }, `${lines.join('\n')}\n`);
 }

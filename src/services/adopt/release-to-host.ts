@@ -19,7 +19,6 @@ import { openTrial } from '../guard/instance.ts';
 import { rotationDirOf } from '../readiness/files.ts';
 import { jobUnit, type ServicePaths, servicePaths } from '../systemd/paths.ts';
 import { type AdoptDeps, stagingOf, withAdoptionLock } from './adopt.ts';
-import { jobDropIns } from './jobs.ts';
 import { adoptedNames } from './monitor.ts';
 import {
   type AdoptionRecord,
@@ -150,7 +149,7 @@ async function detach(deps: AdoptDeps, paths: ServicePaths, record: AdoptionReco
     removeStrayTmp(dirname(dropIn));
     rmdirSync(dirname(dropIn));
   });
-  await removeTree(jobDropIns(paths));
+  await removeTree(paths.jobDropIns);
   await systemctl(['daemon-reload']);
   run(join(host.package, 'service-units'), ['close', paths.name]);
   await keepViewsUntilStop(deps, paths, record.unit);

@@ -1,16 +1,18 @@
 /** The variables of an adopted unit. Later ones win: the manifest's `env`, the unit's own, NAME.env, the secrets. */
 import { mkdirSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { dirname, join } from 'node:path';
 import { createDisk, writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
-import type { HostFacts } from '../../ports/services.ts';
+import type { HostFacts, ServiceSpec } from '../../ports/services.ts';
 import { formatEnvFile, readEnvFile } from '../env-file.ts';
+import { nodeVariables, releaseVariables, type Variables } from '../environment.ts';
+import { expandValues } from '../expand.ts';
 import { readFields } from '../guard/files.ts';
 import type { ServicePaths } from '../systemd/paths.ts';
 import type { SystemdGuard } from '../systemd/unit.ts';
 import { adoptedFiles } from './record.ts';
-import { type UnitSettings, variablesOf } from './unit-settings.ts';
+import { type UnitSettings, variablesOf, wordsOf } from './unit-settings.ts';
 
-type Variables = Record<string, string>;
+const systemdPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 
 /** Records the names, for the daemon and the watcher, which cannot read the unit's files. Throws errno errors. */
 export function noteVariables({ paths, disk }: SystemdGuard, unit: UnitSettings): void {
@@ -30,14 +32,24 @@ export function withUnitVariables<T extends Pick<HostFacts, 'missing' | 'envFile
 
 /** What we add to the unit. systemd reads our file last, so it must omit the defaults that the unit sets itself. */
 export function addedVariables(
-  { envFile }: ServicePaths,
+  { envFile, nodeConfig }: ServicePaths,
   unit: UnitSettings,
-  env: Variables,
-  secrets: Variables,
+  { release, spec, secrets }: { release: string; spec: ServiceSpec; secrets: Variables },
 ): Variables {
   const own = variablesOf(unit);
-  const defaults = Object.entries(env).filter(([name]) => !Object.hasOwn(own, name));
-  return { ...Object.fromEntries(defaults), ...readEnvFile(envFile).values, ...secrets };
+  const added = { ...readEnvFile(envFile).values, ...secrets };
+  const plain = { ...nodeVariables(nodeConfig), ...releaseVariables(spec, release), ...spec.env };
+  // A value with `expand` can refer to these, although we do not add them.
+  const implied = { PATH: systemdPath, ...stateVariable(unit), ...(spec.port !== null && { PORT: String(spec.port) }) };
+  const expanded = expandValues(spec.expand ?? {}, { ...implied, ...plain }, { ...own, ...added });
+  const defaults = Object.entries({ ...plain, ...expanded }).filter(([name]) => !Object.hasOwn(own, name));
+  return { ...Object.fromEntries(defaults), ...added };
+}
+
+/** STATE_DIRECTORY as systemd sets it for the unit. */
+export function stateVariable({ StateDirectory }: UnitSettings): Variables {
+  const dirs = wordsOf(StateDirectory).map((name) => join('/var/lib', name));
+  return dirs.length === 0 ? {} : { STATE_DIRECTORY: dirs.join(':') };
 }
 
 /** Writes an environment file that only root can read. Throws errno errors. */

@@ -7,7 +7,7 @@ import { leftoverGraceMs, shutdownGraceMs } from './runner.ts';
 
 export interface JobDeps {
   /** Returns the options that would start the release itself. */
-  prepare(plan: JobPlan): LaunchOptions;
+  prepare(plan: JobPlan): Promise<LaunchOptions>;
   ended(id: string, exit: ServiceExit): void;
 }
 
@@ -44,7 +44,7 @@ export function createJobs({ prepare, ended }: JobDeps): JobRunner & { close(): 
     async start(plan) {
       let options: LaunchOptions;
       try {
-        options = prepare(plan);
+        options = await prepare(plan);
       } catch (thrown) {
         const why = `not started: ${asClusterError(thrown).message}`;
         return ended(plan.id, { how: 'never-ran', exitCode: null, signal: null, why });

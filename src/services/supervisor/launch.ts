@@ -1,19 +1,23 @@
 /** Starts a program of a release: the service itself, its `exec` check, or a job. */
-import { spawn } from 'node:child_process';
-import { existsSync } from 'node:fs';
-import { setPriority } from 'node:os';
+import { execFileSync, spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { closeSync, constants, existsSync, openSync, rmSync } from 'node:fs';
+import { Socket } from 'node:net';
+import { setPriority, tmpdir } from 'node:os';
+import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { readBootId, readStat } from '../../base/boot.ts';
 import { errno, quietly } from '../../base/files.ts';
 import type { Exit } from '../../host/managers/supervisor/daemon-process.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { ServiceLimits } from '../../ports/services.ts';
+import type { ServiceLimits, ServiceSpec } from '../../ports/services.ts';
 import { readLines } from '../read-lines.ts';
 import { expandArgv } from '../spec.ts';
 import { endFamily, type Family, markVariable } from './processes.ts';
 
 export interface LaunchOptions {
   argv: string[];
+  format: ServiceSpec['v'];
   cwd: string;
   env: Record<string, string>;
   limits: ServiceLimits;
@@ -28,8 +32,8 @@ export interface Launched {
   family: Family;
   /** The exit of the main process. A program that cannot be started has exit code 127. */
   exited: Promise<Exit>;
-  /** Ends all its processes and reads the rest of their output. Returns how many were running. */
-  end(graceMs: () => number): Promise<number>;
+  /** Ends all its processes and reads the rest of their output. The arguments and the result are those of `endFamily`. */
+  end(graceMs: () => number, first?: NodeJS.Signals): Promise<number>;
 }
 
 const prlimit = '/usr/bin/prlimit';
@@ -43,15 +47,16 @@ export function launch(options: LaunchOptions): Launched {
   const limited = limits.openFiles !== undefined && existsSync(prlimit);
   const prefix = limited ? [prlimit, `--nofile=${limits.openFiles}`, '--'] : [];
   if (socket !== undefined) prefix.push(...announceSocket);
-  const [file = '', ...args] = [...prefix, ...expandArgv(options.argv, env)];
+  const [file = '', ...args] = [...prefix, ...expandArgv(options.argv, env, options.format)];
   const family: Family = { mark, main: null, known: [] };
-  const streams: Readable[] = [];
+  const pipe = openPipe();
+  const streams: Readable[] = pipe === null ? [] : [pipe.reader];
   const exited = new Promise<Exit>((resolve, reject) => {
     const child = spawn(file, args, {
       cwd,
       env,
       detached: true,
-      stdio: ['ignore', 'pipe', 'pipe', socket ?? 'ignore'],
+      stdio: ['ignore', pipe?.writer ?? 'pipe', pipe?.writer ?? 'pipe', socket ?? 'ignore'],
     });
     child.once('error', reject).once('exit', (exitCode, signal) => resolve({ exitCode, signal }));
     const { pid } = child;
@@ -64,14 +69,34 @@ export function launch(options: LaunchOptions): Launched {
     onLines([`cannot run ${options.argv[0]}: ${errno(error) === 'ENOENT' ? 'not found' : errno(error)}`]);
     return { exitCode: 127, signal: null };
   });
+  if (pipe !== null) closeSync(pipe.writer);
   const drained = Promise.all(streams.map((stream) => readLines(stream, onLines)));
-  const end = async (graceMs: () => number): Promise<number> => {
-    const found = await endFamily(family, graceMs, clock);
+  const end = async (graceMs: () => number, first?: NodeJS.Signals): Promise<number> => {
+    const found = await endFamily(family, graceMs, clock, first);
     await within(clock, 1000, drained);
     for (const stream of streams) stream.destroy();
     return found;
   };
   return { family, exited, end };
+}
+
+/**
+ * Node.js gives a child sockets, and Linux cannot open a socket as /dev/stdout. Returns null if no real pipe can be
+ * created, as on a full disk.
+ */
+function openPipe(): { reader: Readable; writer: number } | null {
+  const path = join(tmpdir(), `claudecluster-output-${randomUUID()}`);
+  let reader: Socket | undefined;
+  try {
+    execFileSync('mkfifo', ['-m', '600', path], { stdio: 'ignore' });
+    reader = new Socket({ fd: openSync(path, constants.O_RDONLY | constants.O_NONBLOCK), writable: false });
+    return { reader, writer: openSync(path, constants.O_WRONLY) };
+  } catch {
+    reader?.destroy();
+    return null;
+  } finally {
+    quietly(() => rmSync(path));
+  }
 }
 
 /** Returns null if `work` takes longer than `ms`. */

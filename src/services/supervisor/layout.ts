@@ -29,6 +29,7 @@ export interface ServicePaths {
   /** These two are outside the base directory, so they outlive the service. */
   state: string;
   envFile: string;
+  nodeConfig: string;
 }
 
 /** Throws ClusterError 'usage' for an invalid name. */
@@ -44,6 +45,7 @@ export function servicePaths(nodeBase: string, name: string): ServicePaths {
     socket: join(run, 'socket-inode'),
     state,
     envFile: `${base}.env`,
+    nodeConfig: join(nodeBase, 'config.yaml'),
   };
 }
 

@@ -63,18 +63,35 @@ export function membersOf({ mark, main, known }: Family, table: ProcessRow[]): P
 
 const killWaitMs = 3_000;
 
-/** Sends SIGTERM, and SIGKILL after `graceMs()`, which may shrink meanwhile. Returns how many processes it found. */
-export async function endFamily(family: Family, graceMs: () => number, clock: Clock): Promise<number> {
+/**
+ * Sends SIGTERM, and SIGKILL after `graceMs()`, which may shrink meanwhile. With `first`, the main process gets that
+ * signal instead, and the others get theirs when it has exited or after half of the time. Returns how many processes it
+ * found.
+ */
+export async function endFamily(
+  family: Family,
+  graceMs: () => number,
+  clock: Clock,
+  first?: NodeJS.Signals,
+): Promise<number> {
   const sinceMs = clock.nowMs();
   let left = membersOf(family, scanProcesses());
   const found = left.length;
-  if (graceMs() > 0) signalAll(left, 'SIGTERM');
+  const main =
+    first && left.find(({ pid, startTime }) => pid === family.main?.pid && startTime === family.main.startTime);
+  if (main && graceMs() > 0) signalAll([main], first);
+  let othersWait = graceMs() > 0;
   let killedAtMs = Number.POSITIVE_INFINITY;
   for (
     let pauseMs = 10;
     left.length > 0 && clock.nowMs() - killedAtMs < killWaitMs;
     pauseMs = Math.min(2 * pauseMs, 200)
   ) {
+    const others = left.filter(({ pid }) => pid !== main?.pid);
+    if (othersWait && (others.length === left.length || clock.nowMs() - sinceMs >= graceMs() / 2)) {
+      signalAll(others, 'SIGTERM');
+      othersWait = false;
+    }
     if (clock.nowMs() - sinceMs >= graceMs()) {
       signalAll(left, 'SIGKILL');
       killedAtMs = Math.min(killedAtMs, clock.nowMs());

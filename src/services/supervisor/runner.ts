@@ -1,18 +1,19 @@
 /** Keeps one service running, as its systemd unit does on an installed host. */
 import { fstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
-import { relative } from 'node:path';
+import { dirname, relative } from 'node:path';
 import { quietly } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { createData, linkData } from '../data.ts';
-import { serviceEnvironment } from '../environment.ts';
+import { defaultPath, nodeVariables, pruneBytecode, serviceEnvironment } from '../environment.ts';
 import type { ServiceGuardDeps } from '../guard/deps.ts';
 import { openTrial } from '../guard/instance.ts';
 import { afterExit, beforeStart, describeExit, type StartPlan } from '../guard/start.ts';
 import { createMask } from '../secrets/mask.ts';
+import { copyOf, ensureCopy } from '../writable.ts';
 import { type HeldSocket, holdSocket } from './held-socket.ts';
 import { type Launched, type LaunchOptions, launch, within } from './launch.ts';
 import type { ServicePaths } from './layout.ts';
@@ -78,8 +79,8 @@ export class Runner {
     await this.holdPort(null);
   }
 
-  /** Creates the directories of a release, and returns the options that start it. Throws errno errors. */
-  prepare(release: string, { dir, spec, secrets }: Planned): LaunchOptions {
+  /** Creates the directories of a release, and returns the options that start it. Throws errno errors or ClusterError. */
+  async prepare(release: string, { dir, spec, secrets }: Planned): Promise<LaunchOptions> {
     const { paths, guard } = this.deps;
     const { clock } = guard;
     const mask = createMask(Object.values(secrets));
@@ -91,8 +92,14 @@ export class Runner {
     // The link is relative, because the directory of a local cluster can be moved.
     if (spec.data !== undefined) linkData(paths.base, relative(paths.base, paths.state));
     createData(paths.state, spec);
-    const env = { ...serviceEnvironment(paths, spec, this.deps.port(), secrets), ...this.deps.env };
-    return { argv: spec.run, cwd: dir, env, limits: spec.limits, mark: paths.base, clock, onLines };
+    // Without mounts, only a copy of the whole release can have writable directories.
+    await ensureCopy(paths.base, release, 'release');
+    const cwd = spec.writable === undefined ? dir : copyOf(paths.base, release);
+    for (const used of [dir, copyOf(paths.base, release)]) pruneBytecode(paths.state, dirname(used));
+    const host = { PATH: defaultPath(), ...nodeVariables(paths.nodeConfig) };
+    const own = serviceEnvironment({ ...paths, spec, release, port: this.deps.port(), secrets, host });
+    const env = { ...own, ...this.deps.env };
+    return { argv: spec.run, format: spec.v, cwd, env, limits: spec.limits, mark: paths.base, clock, onLines };
   }
 
   logTail(release: string): string[] {
@@ -177,7 +184,8 @@ export class Runner {
       afterExit(guard, { how: 'itself', ...exit, ...(run.exceeded === '' ? {} : { why: run.exceeded }) });
     }
     const graceMs = exit === null ? run.spec.stopMs : Math.min(run.spec.stopMs, leftoverGraceMs);
-    const found = await run.launched.end(() => (this.closed ? Math.min(graceMs, shutdownGraceMs) : graceMs));
+    const first = run.spec.v === 1 ? undefined : (run.spec.stopSignal ?? 'SIGTERM');
+    const found = await run.launched.end(() => (this.closed ? Math.min(graceMs, shutdownGraceMs) : graceMs), first);
     quietly(() => rmSync(paths.main));
     if (exit === null)
       afterExit(guard, { how: this.closed ? 'by-hand' : 'requested', exitCode: null, signal: 'SIGTERM' });
@@ -203,7 +211,7 @@ export class Runner {
     const { clock } = guard;
     const { tail } = this;
     const { spec } = planned;
-    const prepared = this.prepare(release, planned);
+    const prepared = await this.prepare(release, planned);
     const onLines = (lines: string[]): void => {
       tail.lines = [...tail.lines, ...lines].slice(-30);
       prepared.onLines(lines);

@@ -15,6 +15,7 @@ import { applyRequest } from '../guard/requests.ts';
 import { applySecretCommand } from '../guard/secret-commands.ts';
 import { afterExit } from '../guard/start.ts';
 import { watchTrial } from '../guard/watch.ts';
+import { ensureCopy, pruneCopies } from '../writable.ts';
 import { createJobs } from './jobs.ts';
 import { servicePaths, supervisorPaths } from './layout.ts';
 import { assignPort, findListener } from './ports.ts';
@@ -74,12 +75,13 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     readNote: () => readTextOrNull(paths.note),
     portOf: (spec) => (spec.port === null ? null : port),
     facts: (spec) => ({
-      ...envFacts(paths.envFile, spec.requires, spec.env),
+      ...envFacts(paths.envFile, spec.requires, { ...spec.env, ...spec.expand }),
       diskFull: isDiskFull(base),
       portTaken: spec.port !== null && port !== null && findListener(paths, port).owner === 'other',
     }),
   };
-  const verify = (hash: string) => verifyRelease(base, hash);
+  const verify = (hash: string): Promise<void> =>
+    verifyRelease(base, hash).then(() => ensureCopy(base, hash, 'release'), explainChange);
   const guard: ServiceGuardDeps = {
     base,
     service,
@@ -92,11 +94,12 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       verify,
       // The daemon fetches releases directly into the base directory.
       import: verify,
-      prune: (protect) => prune(base, keep, protect),
+      prune: (protect) => prune(base, keep, protect).then(() => pruneCopies(base)),
       async removeAll(keepData) {
         await jobs.close();
         // The base directory goes last, so that the leader repeats an interrupted removal.
         if (!keepData) await removeData(paths.state);
+        await pruneCopies(base, { all: true });
         if (existsSync(base)) await removeDirectory(base);
       },
     },
@@ -130,6 +133,14 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       await Promise.all([runner.close(), queue.then(jobs.close), watching]);
     },
   };
+}
+
+/** Without a sandbox, the likely cause of a changed release is its own application. The message names the files. */
+function explainChange(thrown: unknown): never {
+  const { code, message } = asClusterError(thrown);
+  if (code !== 'verify-failed') throw thrown;
+  const next = 'if the application writes there, list that directory in `writable` or `data`; then deploy again';
+  throw new ClusterError(code, message, { next }, thrown);
 }
 
 function isDiskFull(dir: string): boolean {

@@ -3,6 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { createDisk, readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
 import { fieldsOf } from '../../trial/trial-file.ts';
+import { nodeVariables } from '../environment.ts';
 import type { ServiceGuardDeps } from '../guard/deps.ts';
 import { storedValues } from '../secrets/revisions.ts';
 import type { ServicePaths } from './paths.ts';
@@ -11,6 +12,8 @@ export interface Credential {
   secrets?: Record<string, string>;
   /** The revision of the secrets of a start. */
   revision?: string;
+  /** The variables that name the node. The service cannot read the node's configuration. */
+  node?: Record<string, string>;
   job?: { id: string; release: string; argv: string[] };
 }
 
@@ -21,7 +24,8 @@ export const credentialFile = ({ secrets }: ServicePaths, unit: 'service' | 'job
 /** Throws errno errors. */
 export function writeCredential(guard: Writer, unit: 'service' | 'job', credential: Credential): void {
   writeMasks(guard);
-  writePrivate(credentialFile(guard.paths, unit), credential, 0o600);
+  const node = nodeVariables(guard.paths.nodeConfig);
+  writePrivate(credentialFile(guard.paths, unit), { ...credential, node }, 0o600);
 }
 
 /** The credential of this process's unit. A JSON error would quote it, so a damaged one reads as empty. */

@@ -6,6 +6,7 @@
  * - marked: the release last announced in the journal
  * - held: the port that systemd holds for the service
  * - job, job-stopped: the job whose result is not recorded yet, and the last one that we stopped
+ * - stop: the first signal of a stop, and the ms until the other processes get SIGTERM. `service-stop` reads it
  * - unit: the adopted unit that runs the service
  */
 import { join } from 'node:path';
@@ -23,7 +24,17 @@ export interface UnitStart {
   exit: ServiceExit | null;
 }
 
-type EventName = 'plan' | 'started' | 'ended' | 'requested' | 'marked' | 'held' | 'job' | 'job-stopped' | 'unit';
+type EventName =
+  | 'plan'
+  | 'started'
+  | 'ended'
+  | 'requested'
+  | 'marked'
+  | 'held'
+  | 'job'
+  | 'job-stopped'
+  | 'stop'
+  | 'unit';
 
 export const eventFile = (events: string, name: EventName): string => join(events, name);
 

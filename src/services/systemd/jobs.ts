@@ -8,6 +8,7 @@ import { dirname } from 'node:path';
 import { writeTextAtomic } from '../../base/files.ts';
 import { readSmall } from '../../host/managers/systemd/as-owner.ts';
 import { type Systemctl, showUnit } from '../../host/managers/systemd/systemctl.ts';
+import { writeDropIn } from '../../host/managers/systemd/unit-conf.ts';
 import type { JobStatus } from '../../ports/services.ts';
 import { fieldsOf, isCount } from '../../trial/trial-file.ts';
 import { linkData } from '../data.ts';
@@ -16,6 +17,7 @@ import { afterJob } from '../guard/jobs.ts';
 import type { ServiceExit } from '../guard/start.ts';
 import { credentialFile, writeCredential } from './credentials.ts';
 import { eventFile, readEvent } from './events.ts';
+import { formatWritable } from './mounts.ts';
 import { jobUnit, runJobUnit, type ServicePaths } from './paths.ts';
 
 type JobHost = ServiceGuardDeps & { paths: ServicePaths; systemctl: Systemctl };
@@ -29,7 +31,12 @@ export async function startJobUnit(guard: JobHost, { id, release, argv, spec, se
   // The status of an earlier job must never count as the result of this one.
   await guard.systemctl(['stop', jobUnit(service)]);
   await forgetFailure(guard);
-  if (spec.data !== undefined && spec.unit === undefined) linkData(paths.base, paths.state);
+  if (spec.unit === undefined) {
+    if (spec.data !== undefined) linkData(paths.base, paths.state);
+    const reload = (): Promise<string> => guard.systemctl(['daemon-reload']);
+    const mounts = formatWritable(paths, release, spec, { handOver: true });
+    await writeDropIn({ dropIns: paths.jobDropIns, disk: guard.disk, reload }, mounts);
+  }
   writeCredential(guard, 'job', { secrets, job: { id, release, argv } });
   writeTextAtomic(eventFile(paths.events, 'job'), id, guard.disk);
   // systemd may have accepted a command that timed out, so only the unit's state says whether the job runs.

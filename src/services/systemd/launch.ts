@@ -4,9 +4,10 @@ import { join, resolve } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { readInstalled } from '../../trial/trial-view.ts';
 import { createData } from '../data.ts';
 import { readEnvFile } from '../env-file.ts';
-import { serviceEnvironment } from '../environment.ts';
+import { defaultPath, serviceEnvironment } from '../environment.ts';
 import { readRevisions } from '../guard/files.ts';
 import { expandArgv, readSpec } from '../spec.ts';
 import { readCredential } from './credentials.ts';
@@ -27,7 +28,7 @@ export interface Launch {
 export function prepareLaunch(host: HostPaths, name: string, unitEnv = process.env as Record<string, string>): Launch {
   const { base, events } = servicePaths(host, name);
   const { STATE_DIRECTORY: state = '', CREDENTIALS_DIRECTORY: credentials = '/nonexistent' } = unitEnv;
-  const { secrets = {}, revision = '', job } = readCredential(credentials);
+  const { secrets = {}, revision = '', node, job } = readCredential(credentials);
   const start = readUnitStart(events);
   const release = (job ?? start)?.release;
   const cwd = release === undefined ? nodePaths(base).dist : join(nodePaths(base).releases, release);
@@ -37,23 +38,55 @@ export function prepareLaunch(host: HostPaths, name: string, unitEnv = process.e
   if (unguarded && revision !== readRevisions(base).installed)
     throw new Error(`the secrets of ${name} were not decrypted; see journalctl -u claudecluster-start@${name}`);
   const envFile = join(credentials, 'env');
-  const env = serviceEnvironment({ state, envFile }, spec, spec.port, secrets);
   // Of the package's programs, a service needs only Node.js, and only if the host has none.
-  const path = [...(env.PATH ?? '').split(':').filter((dir) => dir !== host.package), join(host.package, 'bin')];
+  const fallback = join(host.package, 'bin');
+  const env = serviceEnvironment({
+    spec,
+    release: release ?? readInstalled(base) ?? '',
+    state,
+    envFile,
+    port: spec.port,
+    secrets,
+    host: { ...unitEnv, ...node, PATH: `${defaultPath('/usr/bin')}:${fallback}` },
+  });
   // The job of an adopted service has the directory and the variables of its unit.
   const { CLAUDECLUSTER_CODE: code } = unitEnv;
   if (code !== undefined)
     return { cwd: code, spec, secrets, env: { ...env, ...unitEnv, ...readEnvFile(envFile).values, ...secrets } };
   createData(state, spec);
-  return { cwd, spec, secrets, env: { ...unitEnv, ...env, PATH: path.join(':') } };
+  const path = (env.PATH ?? '').split(':').filter((dir) => dir !== fallback);
+  return { cwd, spec, secrets, env: { ...env, PATH: [...path, fallback].join(':') } };
 }
 
 /** Expands a command of the release. Throws if its program cannot be started. */
-export function resolveCommand(command: string[], { cwd, env }: Launch): string[] {
-  const argv = expandArgv(command, env);
+export function resolveCommand(command: string[], { cwd, spec, env }: Launch): string[] {
+  const argv = expandArgv(command, env, spec.v);
   const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
   if (why !== '') throw new Error(`cannot run ${command[0]}: ${why}`);
   return argv;
+}
+
+/**
+ * systemd and Node.js pass a socket as standard output, and Linux cannot open a socket as /dev/stdout. So the program
+ * gets a pipe, and `cat` passes its output on. `cat` is not its child, and ends only when the pipe has no writer left.
+ * A here-document is the only pipe that a POSIX shell can keep open across `exec`.
+ */
+const pipeOutput = `exec 2>&1 4<<END
+
+END
+if [ -p /dev/fd/4 ] && read -r _ <&4; then
+  exec 5>/dev/fd/4
+  (trap '' TERM INT QUIT HUP USR1 USR2; /bin/cat <&4 4<&- 5>&- &) && exec >&5 2>&5
+fi
+exec 4<&- 5>&-`;
+
+/**
+ * The command that becomes `argv`, with one stream for both outputs. With `hasSocket`, it moves a held socket from
+ * standard input to descriptor 3.
+ */
+export function throughPipe(argv: string[], { hasSocket = false } = {}): string[] {
+  const script = `${pipeOutput}\nexec "$@"${hasSocket ? ' 3<&0 </dev/null' : ''}`;
+  return ['/bin/sh', '-c', script, 'claudecluster', ...argv];
 }
 
 const isInHome = (path: string): boolean => /^(\/home|\/root|~)\//.test(path);

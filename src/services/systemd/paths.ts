@@ -22,6 +22,9 @@ export interface ServicePaths {
   checkSocket: string;
   dropIns: string;
   portDropIns: string;
+  checkDropIns: string;
+  jobDropIns: string;
+  nodeConfig: string;
   /** The state directory. Only root and the service can enter it. */
   state: string;
   /** The last lines of the latest job. The service's user writes it. */
@@ -63,6 +66,9 @@ export function servicePaths(host: HostPaths, name: string): ServicePaths {
     checkSocket: join(host.run, 'checks', `${name}.sock`),
     dropIns: join(dirname(host.dropIns), `${serviceUnit(name)}.d`),
     portDropIns: join(dirname(host.dropIns), `${portUnit(name)}.d`),
+    checkDropIns: join(dirname(host.dropIns), `${checkUnit(name)}.d`),
+    jobDropIns: join(dirname(host.dropIns), `${jobUnit(name)}.d`),
+    nodeConfig: host.nodeConfig,
     state: join(dirname(host.base), 'private', 'claudecluster-services', name),
     jobOutput: join(`${host.base}-services`, name, '.claudecluster-job.json'),
     secrets: join(servicesOf(`${host.run}-secrets`), name),

@@ -17,12 +17,14 @@ import type { ServiceGuardDeps, ServiceReleases, UnitFacts } from '../guard/deps
 import { readProcess } from '../guard/files.ts';
 import { openTrial } from '../guard/instance.ts';
 import { afterExit, beforeStart, type StartPlan } from '../guard/start.ts';
+import { ensureCopy } from '../writable.ts';
 import { writeCredential } from './credentials.ts';
 import { eventFile, formatPlan, readHeldPort, readUnitStart } from './events.ts';
 import { readJobOutput, settleJob, startJobUnit, stopJobUnit } from './jobs.ts';
 import { createJournal } from './journal.ts';
 import { findListener } from './listeners.ts';
 import { readServiceLog } from './logs.ts';
+import { formatWritable } from './mounts.ts';
 import {
   hostKeyFile,
   placeholderUnit,
@@ -101,10 +103,10 @@ export function createSystemdGuard(
   return guard;
 }
 
-function readFacts({ base, envFile, events }: ServicePaths, { requires, env, port }: ServiceSpec): UnitFacts {
+function readFacts({ base, envFile, events }: ServicePaths, { requires, env, expand, port }: ServiceSpec): UnitFacts {
   const { bavail, bsize, files, ffree } = statfsSync(base);
   const diskFull = bavail * bsize < fullBelowBytes || (files > 0 && ffree === 0);
-  const facts: UnitFacts = { ...envFacts(envFile, requires, env), diskFull };
+  const facts: UnitFacts = { ...envFacts(envFile, requires, { ...env, ...expand }), diskFull };
   quietly(() => {
     const uid = readUnitStart(events)?.uid ?? null;
     // This process has a private network. Process 1 has the host's.
@@ -181,7 +183,7 @@ export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<v
       next.run === null ? {} : { secrets: next.run.secrets, revision: readProcess(guard)?.secrets ?? '' },
     );
   });
-  await applySettings(guard, plan.run?.spec ?? null);
+  await applySettings(guard, plan.release, plan.run?.spec ?? null);
 }
 
 /** Records the last exit, runs the guard, and writes its plan. The old process has ended. */
@@ -210,11 +212,15 @@ export async function planStart(
   return plan;
 }
 
-/** Sets the limits, holds or frees the port, and connects the data. `spec` is null if nothing runs. */
+/** Sets the limits, the mounts and the stop, holds or frees the port, and connects the data. `spec` is null if nothing runs. */
 async function applySettings(
   { service, paths, disk, systemctl: run }: SystemdGuard,
+  release: string,
   spec: ServiceSpec | null,
 ): Promise<void> {
+  const stop = eventFile(paths.events, 'stop');
+  if (spec?.v !== 2) rmSync(stop, { force: true });
+  else writeTextAtomic(stop, `${(spec.stopSignal ?? 'SIGTERM').slice(3)} ${Math.ceil(spec.stopMs / 2)}\n`, disk);
   const port = spec?.socket ? spec.port : null;
   const held = readHeldPort(paths.events);
   // systemd refuses to open a socket whose placeholder is still active.
@@ -223,10 +229,15 @@ async function applySettings(
     writeDropIn({ dropIns, disk, reload: () => run(['daemon-reload']) }, text);
   if (port !== null) await write(paths.portDropIns, `[Socket]\nListenStream=${port}\nEnvironment=PORT=${port}\n`);
   const sockets = port === null ? '' : `[Service]\nSockets=${portUnit(service)}\n`;
-  await write(paths.dropIns, spec === null ? '' : formatLimits(spec) + sockets);
+  const mounts = (handOver: boolean): string => formatWritable(paths, release, spec ?? {}, { handOver });
+  // The mounts of both units change together, so one reload serves both.
+  await writeDropIn({ dropIns: paths.checkDropIns, disk, reload: async () => {} }, mounts(false));
+  await write(paths.dropIns, spec === null ? '' : formatLimits(spec) + sockets + mounts(true));
   // If another program has the port, the launcher reports the failure in the service's log.
   if (port !== null && held !== port) await run(['start', portUnit(service)]).catch(() => '');
   if (spec?.data !== undefined) linkData(paths.base, paths.state);
+  // The copy is made when the release arrives, but an operator may have deleted it.
+  if (spec?.writable !== undefined) await ensureCopy(paths.base, release, 'writable');
 }
 
 /** The drop-in for a release, which has only numbers. It is '' if the template's defaults apply. */

@@ -4,7 +4,7 @@ import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
 import { runTask } from '../../../host/tasks/run.ts';
 import { createMask } from '../../secrets/mask.ts';
 import { expandArgv } from '../../spec.ts';
-import { prepareLaunch, whyNotRunnable } from '../launch.ts';
+import { prepareLaunch, throughPipe, whyNotRunnable } from '../launch.ts';
 import { serveOnDemand } from '../on-demand.ts';
 
 let wasFailing = false;
@@ -13,14 +13,18 @@ let wasFailing = false;
 async function check(timeoutMs: number): Promise<string> {
   const { cwd, spec, env, secrets } = prepareLaunch(hostPaths(), process.argv[2] ?? '');
   if (spec.health.kind !== 'exec') return 'the running release has no check command';
-  const argv = expandArgv(spec.health.argv, env);
+  const argv = expandArgv(spec.health.argv, env, spec.v);
   const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
   if (why !== '') return `cannot be run: ${why}`.slice(0, 300);
   // Secrets are masked before the output is shortened, so the tail has room for the longest one.
   const output = createTail(128 * 1024);
   const mask = createMask(Object.values(secrets));
   const deps = { base: cwd, ownArgv: ['/usr/bin/claudecluster'], killAfterMs: 100 };
-  const status = await runTask(deps, { argv, env, timeoutMs }, { onStdout: output.add, onStderr: output.add });
+  const status = await runTask(
+    deps,
+    { argv: throughPipe(argv), env, timeoutMs },
+    { onStdout: output.add, onStderr: output.add },
+  );
   const failing = status.exitCode !== 0 || status.timedOut;
   const lines = failing && !wasFailing ? mask(output.text()).slice(-1_000).split('\n').filter(Boolean).slice(-5) : [];
   for (const line of lines) process.stdout.write(`health check: ${line}\n`);

@@ -25,6 +25,7 @@ import { jobStatus } from '../../guard/jobs.ts';
 import { applyRequest } from '../../guard/requests.ts';
 import { applySecretCommand } from '../../guard/secret-commands.ts';
 import { watchTrial } from '../../guard/watch.ts';
+import { ensureCopy, pruneCopies } from '../../writable.ts';
 import { settleJob } from '../jobs.ts';
 import { type ServicePaths, servicePaths, servicesOf } from '../paths.ts';
 import { parseQueueRequest, type QueueRequest, queueRequestBytesMax, type VariablesAnswer } from '../request.ts';
@@ -35,20 +36,23 @@ const log = createRootLog(host.nodeConfig, rootClock.wallIso);
 
 function createReleases({ name, base, inbox, events, runDir, state }: ServicePaths): ServiceReleases {
   return {
-    verify: (hash) => verifyRelease(base, hash),
-    import(hash) {
+    verify: (hash) => verifyRelease(base, hash).then(() => ensureCopy(base, hash, 'writable')),
+    async import(hash) {
       const { diskReserveBytes: reserveBytes, pushBytesMax } = readReleaseRules(host.nodeConfig);
       const users = { owner: lookUpUser(daemonUser), receiver: lookUpUser(receivingUser).uid };
       // A lower limit was already enforced at the push.
       const bytesMax = Math.max(pushBytesMax, defaultPushBytesMax);
-      return importHostRelease({ base, from: releasePath(inbox, hash), hash, ...users, bytesMax, reserveBytes });
+      await importHostRelease({ base, from: releasePath(inbox, hash), hash, ...users, bytesMax, reserveBytes });
+      await ensureCopy(base, hash, 'writable');
     },
     async prune(protect) {
       await prune(base, readReleaseRules(host.nodeConfig).keepReleases, protect);
       await removeStale(base);
+      await pruneCopies(base);
     },
     async removeAll(keepData) {
       if (!keepData && hasData(base)) removeDataAsService(name, state);
+      await pruneCopies(base, { all: true });
       if (existsSync(base)) await removeDirectory(base);
       execFileSync(join(host.package, 'service-units'), ['close', name], { timeout: 30_000 });
       for (const dir of [events, runDir]) rmSync(dir, { recursive: true, force: true });

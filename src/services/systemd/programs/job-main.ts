@@ -12,7 +12,7 @@ import { readLines } from '../../read-lines.ts';
 import { createMask } from '../../secrets/mask.ts';
 import { readCredential } from '../credentials.ts';
 import type { JobOutput } from '../jobs.ts';
-import { prepareLaunch, resolveCommand } from '../launch.ts';
+import { prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
 import { servicePaths } from '../paths.ts';
 
 const linesKept = 50;
@@ -44,9 +44,8 @@ function save(): void {
 async function run(): Promise<number> {
   if (job === undefined) throw new Error('only a deployment starts a job');
   const launch = prepareLaunch(hostPaths(), name);
-  const argv = resolveCommand(job.argv, launch);
-  // One stream keeps the order of the lines.
-  const child = spawn('/bin/sh', ['-c', 'exec "$@" 2>&1', 'claudecluster', ...argv], {
+  const [shell = '', ...args] = throughPipe(resolveCommand(job.argv, launch));
+  const child = spawn(shell, args, {
     cwd: launch.cwd,
     env: launch.env,
     stdio: ['ignore', 'pipe', 'ignore'],

@@ -1,7 +1,9 @@
 /** `service-launch.js NAME` replaces itself with the service's program. Exit code 127: that program cannot be run. */
 import { writeSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
-import { prepareLaunch, resolveCommand } from '../launch.ts';
+import { pruneBytecode } from '../../environment.ts';
+import { prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
 import { portUnit } from '../paths.ts';
 
 /** The package's Node.js has it; the oldest one that a release supports does not. */
@@ -14,14 +16,14 @@ try {
   const launch = prepareLaunch(hostPaths(), name);
   const { cwd, spec, env } = launch;
   const argv = resolveCommand(spec.run, launch);
+  // The script service-launch has moved the socket to standard input.
   const hasSocket = process.env.LISTEN_FDS !== undefined;
   if (spec.socket && !hasSocket)
     throw new Error(`systemd does not hold port ${spec.port}; see journalctl -u ${portUnit(name)}`);
-  // The script service-launch has moved the socket to standard input.
-  const script = hasSocket ? 'exec "$@" 3<&0 </dev/null' : 'exec "$@"';
+  pruneBytecode(process.env.STATE_DIRECTORY ?? '', dirname(cwd));
   process.chdir(cwd);
   // Node.js aborts if execve fails, as for a binary of another architecture. The shell reports that in one line.
-  (process as unknown as Execve).execve('/bin/sh', ['sh', '-c', script, 'claudecluster', ...argv], env);
+  (process as unknown as Execve).execve('/bin/sh', throughPipe(argv, { hasSocket }), env);
 } catch (thrown) {
   writeSync(2, `${(thrown as Error).message}\n`);
   process.exitCode = 127;

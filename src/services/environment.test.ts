@@ -1,0 +1,33 @@
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, expect, it } from 'vitest';
+import { removeDir, tempDir } from '../../test/support/temp.ts';
+import { nodeVariables, pruneBytecode } from './environment.ts';
+
+const root = tempDir('environment');
+afterAll(() => removeDir(root));
+
+it.each([
+  ['nodeId: n1\nlisten: 10.0.0.1:7420\nservices:\n  listen: 10.0.0.9:7426\n', '10.0.0.1'],
+  [
+    '# listen: a:1\nhttp:\n  listen: b:1\nlisten: "[::]:7420"\nadvertise: h.example:7420\nnodeId: n1 # us\n',
+    'h.example',
+  ],
+  ["\uFEFFnodeId: 'n1'\r\nlisten:\r\n  '[fd77::1]:7420'\r\n", 'fd77::1'],
+  ['{\n  "nodeId": "n1",\n  "listen": "10.0.0.1:7420"\n}', '10.0.0.1'],
+])('the configuration %j names the node and its address', (text, address) => {
+  writeFileSync(join(root, 'config.yaml'), text);
+  const wanted = { CLAUDECLUSTER_NODE: 'n1', CLAUDECLUSTER_ADDRESS: address };
+  expect(nodeVariables(join(root, 'config.yaml'))).toEqual(wanted);
+});
+
+it('an unreadable configuration does not prevent a start', () => expect(nodeVariables(root)).toEqual({}));
+
+it("Python's bytecode is deleted with its release", () => {
+  const releases = join(root, 'releases');
+  const cached = join(root, '.claudecluster-bytecode', releases);
+  for (const dir of [join(releases, 'kept'), join(cached, 'kept'), join(cached, 'gone/app')])
+    mkdirSync(dir, { recursive: true });
+  pruneBytecode(root, releases);
+  expect(readdirSync(cached)).toEqual(['kept']);
+});
