@@ -4,3 +4,4 @@ export function makePackages(options: {
   release?: string;
   debOnly?: boolean;
 }): Promise<string[]>;
+export function layOutDocuments(root: string, seconds: number): Promise<void>;

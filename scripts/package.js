@@ -26,6 +26,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { gzipSync } from 'node:zlib';
 import { buildRelease } from './build.js';
+import { manualFiles } from './lib/manual.js';
 import { architectures, nodeFor, runtimeHash } from './lib/runtime.js';
 import { isMain, readOptions } from './script-support.js';
 import { writeVersion } from './write-version.js';
@@ -123,17 +124,17 @@ async function layOut(root, { release, built, arch, version }) {
   }
 }
 
-/** Adds the docs and the files that Debian expects: copyright, changelog and lintian overrides. */
-async function layOutDocuments(root, seconds) {
+/** Adds the manual and the files that Debian expects: copyright, changelog and lintian overrides. */
+export async function layOutDocuments(root, seconds) {
   const doc = join(root, 'usr/share/doc/claudecluster');
   const overrides = join(root, 'usr/share/lintian/overrides');
   for (const dir of [doc, overrides]) await mkdir(dir, { recursive: true });
-  await cp(join(repo, 'docs'), doc, { recursive: true });
+  for (const file of await manualFiles(repo)) await cp(join(repo, file), join(doc, file));
   await copyFile(join(files, 'doc/copyright'), join(doc, 'copyright'));
   await copyFile(join(files, 'doc/lintian-overrides'), join(overrides, 'claudecluster'));
   const { version } = JSON.parse(await readFile(join(repo, 'package.json'), 'utf8'));
   const when = new Date(seconds * 1000).toUTCString().replace('GMT', '+0000');
-  const entry = `claudecluster (${version}) stable; urgency=medium\n\n  * See CHANGELOG.md in the sources.\n\n -- claudecluster maintainers <maintainers@claudecluster.invalid>  ${when}\n`;
+  const entry = `claudecluster (${version}) stable; urgency=medium\n\n  * See CHANGELOG.md in this directory.\n\n -- claudecluster maintainers <maintainers@claudecluster.invalid>  ${when}\n`;
   await writeFile(join(doc, 'changelog.gz'), gzipSync(entry, { level: 9 }));
 }
 

@@ -1,10 +1,11 @@
-/** Checks the package's dependency versions with dpkg's comparison rules. */
+/** Checks the package's manual, and its dependency versions with dpkg's comparison rules. */
 import { spawnSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { afterAll, describe, expect, it } from 'vitest';
+import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { removeDir, tempDir } from '../test/support/temp.ts';
+import { layOutDocuments } from './package.js';
 
 const files = fileURLToPath(new URL('../packaging/files', import.meta.url));
 const [, depends = ''] = /^Depends: (.*)$/m.exec(readFileSync(join(files, 'debian/control'), 'utf8')) ?? [];
@@ -54,6 +55,37 @@ describe('the Debian package', () => {
     ['Debian 12', { ...debian12, rsync: '3.2.7-1' }],
   ])('requires the fixed rsync on %s', (_, host) => expect(missing(host)).toEqual(['rsync']));
 });
+
+it('every link of the packaged manual leads to a packaged file and to one of its headings', async () => {
+  const root = tempDir('manual');
+  onTestFinished(() => removeDir(root));
+  await layOutDocuments(root, 0);
+  const doc = join(root, 'usr/share/doc/claudecluster');
+  const read = (file: string): string => readFileSync(join(doc, file), 'utf8').replace(/^```.*?^```/gms, '');
+  const anchorsOf = (file: string): string[] =>
+    [...read(file).matchAll(/^#+ (.*)/gm)].map(([, title = '']) =>
+      title
+        .toLowerCase()
+        .replace(/[^\w -]/g, '')
+        .replaceAll(' ', '-'),
+    );
+  const pages = readdirSync(doc, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.md'));
+  const links = pages.flatMap((page) => {
+    const found = read(page).matchAll(
+      /(?:\]\(|^\[[^\]]+\]: |(?:src|href)=")(?!https?:|mailto:)([^)"#\s]*)#?([^)"\s]*)/gm,
+    );
+    return [...found].map(([, path, anchor]) => ({ page, file: path ? join(dirname(page), path) : page, anchor }));
+  });
+  // The pages name some examples without a link.
+  const named = pages.flatMap((page) =>
+    [...read(page).matchAll(/`(contrib\/[\w./-]*)`/g)].map(([, file = '']) => ({ page, file, anchor: '' })),
+  );
+  const broken = [...links, ...named].filter(
+    ({ file, anchor }) => !existsSync(join(doc, file)) || (anchor && !anchorsOf(file).includes(anchor)),
+  );
+  expect(broken).toEqual([]);
+  expect(links).toContainEqual({ page: 'docs/security.md', file: 'SECURITY.md', anchor: '' });
+}, 60_000);
 
 describe("the tarball's rsync version check", () => {
   const dir = tempDir('rsync');
