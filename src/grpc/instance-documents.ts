@@ -100,6 +100,10 @@ const results: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['result']
     excuse,
     lastRollback: rollback.nullable(),
     staged: z.array(hash).max(10_000),
+    changed: z
+      .array(z.object({ release: hash, why: sentence }))
+      .transform((all) => all.slice(-20))
+      .exactOptional(),
     heldBy: z.object({ service: word, updateId: word }).nullable(),
     rotation: rotation.exactOptional(),
     secrets: z.object({ installed: revision, running: revision, committed: revision }).exactOptional(),

@@ -193,6 +193,8 @@ export interface InstanceReport {
   lastRollback: ServiceRollback | null;
   /** The releases on its disk. It always includes the empty release. */
   staged: string[];
+  /** The releases that are not in `staged` because their files have changed, with the first of those files. */
+  changed?: { release: string; why: string }[];
   /** The disruption that holds the host, or null. `service` is 'claudecluster' for the node's own update. */
   heldBy: { service: string; updateId: string } | null;
   rotation?: Rotation;

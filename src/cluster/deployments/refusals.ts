@@ -149,6 +149,12 @@ function refuseRelease({ request, blocked, target, sources, definition, reports 
     return [refusal('quarantined', null, `${name} is blocked: ${blocked.why}`, 'a release that is not blocked', next)]; // P10
   }
   if (sources.length > 0 || reports.size === 0 || target.isOriginal === true) return [];
+  for (const [nodeId, { changed = [] }] of reports) {
+    const why = changed.find(({ release }) => release === target.version.buildHash)?.why;
+    if (why === undefined) continue;
+    const next = 'deploy it again. If it writes to its own files, list their directory in `writable` or `data`';
+    return [refusal('no-way-back', nodeId, `${name} has changed on its disk (${why})`, 'an intact copy', next)];
+  }
   return [
     refusal(
       'no-way-back',

@@ -19,7 +19,7 @@ type Reader = InstanceFiles & { clock: Clock };
 export type ServiceRollbackRecord = RollbackRecord & ServiceRollback;
 
 export interface InstanceOnDisk
-  extends Pick<InstanceReport, 'trial' | 'excuse' | 'lastRollback' | 'installed' | 'staged' | 'secrets'> {
+  extends Pick<InstanceReport, 'trial' | 'excuse' | 'lastRollback' | 'installed' | 'staged' | 'changed' | 'secrets'> {
   /** By `claudecluster stop`. */
   stopped: boolean;
 }
@@ -34,14 +34,16 @@ export function readInstance(
   const reader = { ...options, base };
   const trial = openTrial(base);
   const installed = readInstalled(base) ?? emptyRelease;
-  const damaged = readDamage(base).map((one) => one.release);
+  const complete = completeReleases(base);
+  const changed = readDamage(base).flatMap(({ release, why }) => (complete.includes(release) ? { release, why } : []));
   const secrets = { ...readRevisions(base), running: readProcess(reader)?.secrets ?? '' };
   return {
     trial: readTrialView(base, trialClock(reader), reader.bootId) ?? unfinishedRollback(trial, installed),
     excuse: trial === null ? null : findExcuse(observeTrial(reader, trial, options.note ?? null)),
     lastRollback: readServiceRollback(reader),
     installed,
-    staged: [...new Set([...completeReleases(base).filter((hash) => !damaged.includes(hash)), emptyRelease])],
+    staged: [...new Set([...complete.filter((hash) => !changed.some((one) => one.release === hash)), emptyRelease])],
+    ...(changed.length > 0 && { changed }),
     stopped: isStopped(base, installed),
     ...(Object.values(secrets).some((revision) => revision !== '') ? { secrets } : {}),
   };
