@@ -23,6 +23,7 @@ export type HeartbeatFields = Pick<
   | 'healthy'
   | 'damaged'
   | 'host'
+  | 'olderSupervisor'
   | 'platform'
   | 'pushBytesMax'
   | 'certificate'

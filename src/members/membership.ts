@@ -327,6 +327,7 @@ export function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
   if (live.healthy !== undefined) info.healthy = live.healthy;
   if (live.services !== undefined) info.services = live.services;
   if (live.host !== undefined) info.host = live.host;
+  if (live.olderSupervisor === true) info.olderSupervisor = true;
   if (live.platform !== undefined) info.platform = live.platform;
   if (live.pushBytesMax !== undefined) info.pushBytesMax = live.pushBytesMax;
   if (live.certificate !== undefined) info.certificate = live.certificate;

@@ -61,6 +61,8 @@ export interface NodeInfo {
   damaged?: boolean;
   /** Absent if the node is offline or not on an installed host. */
   host?: HostPackage;
+  /** Without systemd: its service supervisor has outlived an update, and reads only format 1. Absent otherwise. */
+  olderSupervisor?: boolean;
   /** The contract of its package when it was last online. Only for an offline node on an installed host. */
   lastContract?: number;
   /** Absent if the node is offline, and in older releases. */

@@ -8,9 +8,10 @@ import { createLabelReader, withLabels } from '../deployments/labels.ts';
 import { parseRunningRecord } from '../journal/stored-record.ts';
 
 /** Returns what the node must update before it reads format 2. An offline node counts with what it last reported. */
-export function outdatedPart({ protocol, host, lastContract }: NodeInfo): TargetNode['outdated'] {
+export function outdatedPart({ protocol, host, lastContract, olderSupervisor }: NodeInfo): TargetNode['outdated'] {
   // A node that has never started has reported no protocol.
   if (protocol.max > 0 && protocol.max < format2Needs.protocol) return 'release';
+  if (olderSupervisor === true) return 'supervisor';
   const contract = host?.contract ?? lastContract;
   return contract !== undefined && contract < format2Needs.contract ? 'package' : undefined;
 }

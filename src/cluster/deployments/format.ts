@@ -1,6 +1,7 @@
 /** Keeps a release of format 2 away from nodes and packages that cannot read it (P11). Pure. */
 import type { NodeInfo } from '../../ports/membership.ts';
 import { format2Needs } from '../../release/service-spec.ts';
+import type { TargetNode } from '../../services/pack/pack.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { outdatedPart } from '../control/targets.ts';
 import { servicesProtocol } from '../update/features.ts';
@@ -12,8 +13,6 @@ import { hasInstance } from './deps.ts';
 import { type DeployInput, isUsersDeploy } from './input.ts';
 import type { PlannedHost } from './service-api.ts';
 import { nameSome } from './tasks.ts';
-
-const olderFormat = '`claudecluster deploy --format 1`';
 
 /** Returns the protocol that a running update of claudecluster must have, because its nodes may roll back. */
 export function protocolNeededBy(action: Deployment['action'], settings: ReleaseSettings | undefined): number {
@@ -31,40 +30,42 @@ export function refuseFormat(input: DeployInput, order: PlannedHost[]): Refusal[
   const changed = new Set(order.filter(({ does }) => does === 'change').map(({ nodeId }) => nodeId));
   const name = `${request.service} ${target.version.version}`;
   return members.flatMap((node) => {
-    const { nodeId, release, host } = node;
+    const { nodeId } = node;
     const part = isUsersDeploy(input) || changed.has(nodeId) ? outdatedPart(node) : undefined;
     if (part === undefined) return [];
-    const [code, seen, wanted] =
-      part === 'release'
-        ? ([
-            'protocol',
-            `claudecluster ${release?.version ?? 'of this node'}`,
-            `protocol ${format2Needs.protocol}`,
-          ] as const)
-        : ([
-            'package',
-            `the package ${host?.guard ?? 'of this offline host'}`,
-            `contract ${format2Needs.contract}`,
-          ] as const);
-    return refusal(code, nodeId, `${seen} cannot read ${name}, which has format 2`, wanted, remedyOf(part, nodeId));
+    const { seen, next } = describe(part, nodeId, name);
+    return refusal(part === 'release' ? 'protocol' : 'package', nodeId, seen, '0.5.0 or newer', next);
   });
 }
 
 /** Names the hosts that joined, returned or rolled back with something too old for the current release. */
 export function formatNotes(definition: Definition, members: NodeInfo[]): string[] {
   const { name, current, hosts } = definition;
-  if (findRelease(definition, current)?.settings.format !== 2) return [];
+  const release = findRelease(definition, current);
+  if (release?.settings.format !== 2) return [];
   const own = members.filter((node) => hasInstance(node, name) || matchesPlacement(hosts, node));
-  return (['release', 'package'] as const).flatMap((part) => {
+  return (['release', 'package', 'supervisor'] as const).flatMap((part) => {
     const nodes = nameSome(own.filter((node) => outdatedPart(node) === part).map(({ nodeId }) => nodeId));
-    const what = part === 'release' ? 'claudecluster' : 'the package';
-    return nodes === ''
-      ? []
-      : `${what} on ${nodes} is too old for the format of this release; ${remedyOf(part, nodes)}`;
+    const { seen, next } = describe(part, nodes, `${name} ${release.version.version}`);
+    return nodes === '' ? [] : `${seen}; ${next}`;
   });
 }
 
-function remedyOf(part: 'release' | 'package', nodes: string): string {
-  const first = part === 'release' ? 'run `claudecluster update`' : `install the current package on ${nodes}`;
-  return `${first}, or run ${olderFormat}`;
+function describe(
+  part: NonNullable<TargetNode['outdated']>,
+  nodes: string,
+  release: string,
+): Pick<Refusal, 'seen' | 'next'> {
+  const [what, remedy] = {
+    release: ['claudecluster', 'run `claudecluster update`'],
+    package: ['the package', `install the current package on ${nodes}`],
+    supervisor: [
+      'the service supervisor',
+      `end \`supervise --services-of\` on ${nodes}, which restarts the services there`,
+    ],
+  }[part];
+  return {
+    seen: `${what} on ${nodes} is too old for ${release}, which has format 2`,
+    next: `${remedy}, or run \`claudecluster deploy --format 1\``,
+  };
 }

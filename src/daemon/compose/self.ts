@@ -6,6 +6,7 @@ import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { HeartbeatFields, HeartbeatLoop } from '../../members/heartbeat.ts';
 import type { CertificateLife } from '../../ports/membership.ts';
+import { hasOlderSupervisor } from '../../services/supervisor/control.ts';
 import { readTrial } from '../../trial/trial-view.ts';
 import { isInstalled } from '../config.ts';
 import type { EtcdMember } from '../etcd/member.ts';
@@ -68,8 +69,9 @@ export function composeSelfStatus(
     heartbeatMs,
     damaged: verifier.damaged(),
   });
-  const hostPart = (): Pick<HeartbeatFields, 'host'> => {
-    const host = isInstalled(config) ? readHostPackage(hostPaths().package) : null;
+  const hostPart = (): Pick<HeartbeatFields, 'host' | 'olderSupervisor'> => {
+    if (!isInstalled(config)) return hasOlderSupervisor(base) ? { olderSupervisor: true } : {};
+    const host = readHostPackage(hostPaths().package);
     return host === null ? {} : { host: { ...host } };
   };
   // Services get the same PATH from systemd as the daemon. Our own Node.js comes last.

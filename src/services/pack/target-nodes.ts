@@ -10,7 +10,7 @@ export interface TargetNode extends Pick<NodeInfo, 'nodeId' | 'role' | 'labels'>
   /** Absent if the node is offline or does not report it. */
   platform?: Platform;
   /** What the node must update before it reads format 2. Absent if it does. */
-  outdated?: 'release' | 'package';
+  outdated?: 'release' | 'package' | 'supervisor';
   /** The size of the largest release that the node accepts. Absent if it does not report it. */
   pushBytesMax?: number;
 }
@@ -22,13 +22,18 @@ export interface TargetNode extends Pick<NodeInfo, 'nodeId' | 'role' | 'labels'>
 export function chooseFormat(manifest: Manifest, nodes: TargetNode[]): { v: ServiceSpec['v']; notes: string[] } {
   const namesOf = (part: TargetNode['outdated']): string =>
     namesText(nodes.filter(({ outdated }) => outdated === part).map(({ nodeId }) => nodeId));
-  const [releases, packages] = [namesOf('release'), namesOf('package')];
-  if (releases === '' && packages === '') return { v: 2, notes: [] };
+  const [releases, packages, supervisors] = [namesOf('release'), namesOf('package'), namesOf('supervisor')];
+  if (releases + packages + supervisors === '') return { v: 2, notes: [] };
   const seen = [
     releases && `claudecluster is older than 0.5.0 on ${releases}`,
     packages && `the claudecluster package is older than 0.5.0 on ${packages}`,
+    supervisors && `the service supervisor is older than 0.5.0 on ${supervisors}`,
   ];
-  const steps = [releases && 'run `claudecluster update`', packages && `install the current package on ${packages}`];
+  const steps = [
+    releases && 'run `claudecluster update`',
+    packages && `install the current package on ${packages}`,
+    supervisors && `end \`supervise --services-of\` on ${supervisors}, which restarts the services there`,
+  ];
   const [cause = '', remedy = ''] = [seen, steps].map((parts) => parts.filter(Boolean).join(', and '));
   const fields = fieldsOfFormat2(manifest);
   if (fields.length > 0) {

@@ -19,6 +19,11 @@ export const supervisorArgv = (base: string, program: readonly string[]): string
 export const hasNodeSupervisor = (base: string): boolean => lockHolder(supervisorLock(base)) !== null;
 export const hasServiceSupervisor = (base: string): boolean => lockHolder(supervisorPaths(base).lock) !== null;
 
+/** The text in its lock. A supervisor that wrote 'supervise services' has outlived an update, and reads only format 1. */
+export const supervisorActivity = 'supervise services of format 2';
+export const hasOlderSupervisor = (base: string): boolean =>
+  lockHolder(supervisorPaths(base).lock)?.what === 'supervise services';
+
 /** Starts it in a new session, so that it outlives the daemon. If two start at once, one exits. Never throws. */
 export function startServiceSupervisor(base: string, program: readonly string[]): void {
   if (hasServiceSupervisor(base) || !hasNodeSupervisor(base)) return;

@@ -19,7 +19,7 @@ import type { Logger } from '../../ports/logger.ts';
 import { fieldsOf } from '../../trial/trial-file.ts';
 import { rotationDirOf } from '../readiness/files.ts';
 import { runReadiness } from '../readiness/server.ts';
-import { endLeftovers, hasNodeSupervisor, supervisorArgv } from './control.ts';
+import { endLeftovers, hasNodeSupervisor, supervisorActivity, supervisorArgv } from './control.ts';
 import { createSupervisedHost } from './host.ts';
 import { serviceNames, supervisorPaths } from './layout.ts';
 import { type ProcessRow, scanProcesses } from './processes.ts';
@@ -45,7 +45,7 @@ const pollsPerScan = 20;
 export async function runServiceSupervisor(deps: ServiceSupervisorDeps): Promise<void> {
   const { base, clock } = deps;
   const paths = supervisorPaths(base);
-  const lock = existsSync(base) ? tryLock(paths.lock, 'supervise services') : null;
+  const lock = existsSync(base) ? tryLock(paths.lock, supervisorActivity) : null;
   if (!lock?.held) return;
   try {
     await endLeftovers(base, clock);
@@ -134,7 +134,7 @@ async function monitor(
     // The files in run/ may be deleted at any time.
     if (seen === 'there' && !holdsLock()) {
       if (lockHolder(paths.lock) !== null) return 'another service supervisor has taken over';
-      quietly(() => tryLock(paths.lock, 'supervise services'));
+      quietly(() => tryLock(paths.lock, supervisorActivity));
     }
     let table: ProcessRow[] | undefined;
     const scanOnce = (): ProcessRow[] => (table ??= scanProcesses());
