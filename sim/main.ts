@@ -31,7 +31,7 @@ const options = readOptions(help, {
 
 async function main(): Promise<number> {
   if (options.services && options.mixed) {
-    process.stderr.write('--services cannot be combined with --mixed: no released version runs services\n');
+    process.stderr.write('--services cannot be combined with --mixed: the mixed simulation has no services\n');
     return 2;
   }
   const dir = await mkdtemp(join(tmpdir(), 'claudecluster-sim-'));

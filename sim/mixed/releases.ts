@@ -26,6 +26,15 @@ const formerNames: Release['formerNames'] = {
 /** The newest comes first: most seeds use it. */
 export const releases: Release[] = [
   {
+    name: '0.4.0-5aa8a9fa',
+    commit: '5aa8a9fa99b92ac10ca052334a2dc1d0542e02fc',
+    formerNames: {
+      activate: 'src/host/commands/activate.ts#activate',
+      commit: 'src/host/commands/commit.ts#commit',
+      rollback: 'src/host/commands/rollback.ts#rollback',
+    },
+  },
+  {
     name: '0.4.0-8e8ad94',
     commit: '8e8ad947dd17c67611a3c5ac62e5ecf36ff5183c',
     formerNames: {

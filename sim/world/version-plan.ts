@@ -20,7 +20,7 @@ export function createVersionPlan(sides: Side[], random: Random): VersionPlan {
   const [head, ...before] = sides as [Side, ...Side[]];
   const [newest, ...older] = before;
   if (newest === undefined) return { first: head, older: head, straggler: false, next: () => head };
-  const old = older.length > 0 && random.chance(0.15) ? random.pick(older) : newest;
+  const old = older.length > 0 && random.chance(0.4) ? random.pick(older) : newest;
   const other = (side: Side): Side => (side === head ? old : head);
   const first = random.chance(0.65) ? old : head;
   let target: Side | null = null;

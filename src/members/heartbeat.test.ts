@@ -1,9 +1,12 @@
 import { afterEach, describe, expect, it } from 'vitest';
 import { systemClock as clock } from '../adapters/system-clock.ts';
+import { keys } from '../base/store-keys.ts';
+import { memoryStore } from '../cluster/testing/memory-store.ts';
 import { ClusterError } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Store } from '../ports/store.ts';
 import { createHeartbeat, type Heartbeat } from './heartbeat.ts';
+import { createMembership } from './membership.ts';
 import type { NodeRecord } from './records.ts';
 
 const logger = { debug: () => undefined, info: () => undefined, warn: () => undefined } as unknown as Logger;
@@ -61,6 +64,25 @@ describe('heartbeat', () => {
       ['i1', 2, 'lease-1'],
       ['i1', 3, 'lease-1'],
     ]);
+  });
+
+  it('leaves the latest contract of the package in the member record, for the time that the node is offline', async () => {
+    const node = { nodeId: 'n1', address: 'n1:1', role: 'voter', release: null, protocol: { min: 1, max: 4 } } as const;
+    const memory = memoryStore({ [keys.member('n1')]: JSON.stringify({ ...node, approved: true }) });
+    const lease = { id: 'a', lost: new AbortController().signal, alive: () => true, revoke: async () => undefined };
+    const store = { ...memory.store, put: async () => undefined, grantLease: async () => lease } as unknown as Store;
+    const host = { package: '', helper: '', guard: '', contract: 2 };
+    const shared = { store, clock, logger, heartbeatMs: 3_600_000 };
+    const fields = { ...node, status: 'active', trial: null, memberId: null, host } as const;
+    heartbeat = createHeartbeat({ ...shared, nodeId: 'n1', incarnation: 'i1', leaseMs: 6_000, describe: () => fields });
+    heartbeat.start();
+    for (const contract of [2, 3]) {
+      host.contract = contract;
+      await heartbeat.touch();
+      expect(await createMembership(shared).getAllNodes()).toMatchObject([
+        { status: 'offline', lastContract: contract },
+      ]);
+    }
   });
 
   it('writes a change at once', async () => {

@@ -5,11 +5,11 @@ import { application, clientOf, deployArgs, get, instanceProcesses } from '../su
 import { dist } from '../support/cli.ts';
 import { startDevCluster, stopDevCluster } from '../support/dev-cluster.ts';
 import { buildOf } from './support/build.ts';
-import { allReleases } from './support/releases.ts';
+import { releaseNamed } from './support/releases.ts';
 
-const lastWithoutServices = allReleases().filter(({ name }) => name.startsWith('0.4.0-'));
+const lastWithoutServices = [releaseNamed('0.4.0-8e8ad94')];
 
-it.for(lastWithoutServices)(
+it.skipIf(process.env.VERSIONS_SHORT === '1').for(lastWithoutServices)(
   'a service answers throughout a return to $name, and is managed again afterwards',
   { timeout: 600_000 },
   async (release) => {
@@ -25,6 +25,8 @@ it.for(lastWithoutServices)(
     expect((await client.run(deployArgs(first), 3)).stderr).toMatch(refusal);
     await oldClient.run(updateTo(dist));
     await client.deploy(first);
+    expect((await client.run(updateTo(old.dir), 3)).stdout).toMatch(/the service shop .*--format 1/s);
+    await client.deploy(first, 0, ['--format', '1']);
     const [url = ''] = await client.runsOn(first, ['n1']);
     const processes = instanceProcesses(cluster, 'n1', 'shop');
     expect(processes).toHaveLength(1);

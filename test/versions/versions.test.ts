@@ -28,13 +28,13 @@ for (const release of chosenReleases()) {
     const newestInShortRun = it.skipIf(isShortRun && release.name !== chosenReleases().at(-1)?.name);
 
     newestInShortRun(
-      'the old release starts with the files that dev up of this build writes, and rejects a CI file',
+      'the old release starts with the files that dev up of this build writes, and rejects a CI file if it has no services',
       async () => {
         const { dir, version: old } = await buildOf(release);
         const made = await startDevCluster({ nodes: 1, release: dir });
         try {
           expect((await made.status()).nodes).toMatchObject([{ healthy: true, release: { buildHash: old.buildHash } }]);
-          await expectAppDeployerRejected(made);
+          if (release.hasServices !== true) await expectAppDeployerRejected(made);
         } finally {
           await made.stop();
         }

@@ -4,6 +4,7 @@ import { chmodSync, cpSync, mkdirSync, readFileSync, renameSync, writeFileSync }
 import { join } from 'node:path';
 import type { TestProject } from 'vitest/node';
 import { makePackages } from '../../../scripts/package.js';
+import { hostContract } from '../../../src/host/managers/systemd/host-package.ts';
 import { makeBuild, stamp } from '../../support/builds.ts';
 import { removeDir, tempDir } from '../../support/temp.ts';
 import { hostTree } from './tree.ts';
@@ -110,7 +111,7 @@ export async function setup({ provide }: TestProject): Promise<() => void> {
     claudecluster: { ...manifest.claudecluster, host },
   });
   pack('knows-no-hosts', await variant('knows-no-hosts', needing(undefined)));
-  pack('needs-newer-package', await variant('needs-newer-package', needing(3)));
+  pack('needs-newer-package', await variant('needs-newer-package', needing(hostContract + 1)));
   // The newer packages compress Node.js four more times, and only tests that CI skips need them.
   if (process.env.HOSTS_SHORT !== '1') {
     const next = await variant('next', (manifest) => ({ ...manifest, version: nextVersion }));

@@ -22,6 +22,8 @@ export interface Release {
   commit: string;
   /** True if this build refuses to start with unknown configuration keys. Later builds only warn. Default false. */
   strictConfig?: boolean;
+  /** True if it runs services and knows the role app-deployer. Default false. */
+  hasServices?: boolean;
 }
 
 /** The cache directory of a built release. */

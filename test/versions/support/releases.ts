@@ -9,6 +9,7 @@ const schema = z
       name: z.string().min(1),
       commit: z.string().regex(/^[0-9a-f]{40}$/, 'all 40 digits of a commit'),
       strictConfig: z.boolean().optional(),
+      hasServices: z.boolean().optional(),
     }),
   )
   .min(1);
@@ -16,6 +17,10 @@ const schema = z
 /** Oldest first. */
 export function allReleases(): Release[] {
   return schema.parse(JSON.parse(readFileSync(new URL('../releases.json', import.meta.url), 'utf8'))) as Release[];
+}
+
+export function releaseNamed(name: string): Release {
+  return chosenReleases({ VERSIONS: name })[0] as Release;
 }
 
 /** `VERSIONS=0.1.0-0a60ba1` picks by name. */
