@@ -72,6 +72,7 @@ function doubtsAbout(written: string, value: string): string[] {
       'is read as dotenv reads comments, quotes and backslashes; claudecluster 0.4.0 stored another value',
     /\n(export )?[A-Z][A-Z0-9_]*=(?![=\n])/.test(written) &&
       'includes later lines that look like variables; check its closing quote',
-    /^[\u2018-\u201f]|\p{Cf}/u.test(value) && 'has typographic quotes or an invisible character, which are stored too',
+    /^[\u2018-\u201f]|[\p{Cf}\u00a0]/u.test(value) &&
+      'has typographic quotes or an invisible character, which are stored too',
   ].filter((doubt) => doubt !== false);
 }
