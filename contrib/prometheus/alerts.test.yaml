@@ -276,6 +276,19 @@ tests:
             exp_annotations:
               summary: The deployment of shop has been running for more than an hour and may need an operator.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#deployment-slow
+  - name: ServiceCrashLoop fires although the instances are healthy between their crashes
+    interval: 1m
+    input_series:
+      - { series: 'claudecluster_service_crash_looping_instances{instance="n1",service="shop"}', values: "0x4 2x5" }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: ClaudeclusterServiceCrashLoop, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: ClaudeclusterServiceCrashLoop
+        exp_alerts:
+          - exp_labels: { severity: warning, service: shop }
+            exp_annotations:
+              summary: shop keeps crashing on 2 of its hosts.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#service-crash-loop
   - name: ServiceStraggler gives a host 30 minutes to catch up
     interval: 1m
     input_series:

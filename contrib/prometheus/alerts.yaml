@@ -108,6 +108,12 @@ groups:
         annotations:
           summary: "{{ $labels.service }} is not healthy on {{ $value }} of its hosts."
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#service-degraded'
+      - alert: ClaudeclusterServiceCrashLoop
+        expr: max without (instance) (claudecluster_service_crash_looping_instances) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.service }} keeps crashing on {{ $value }} of its hosts."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#service-crash-loop'
       - alert: ClaudeclusterDeploymentFailed
         expr: >-
           max without (instance) (claudecluster_service_deployment_failed) == 1

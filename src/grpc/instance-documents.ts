@@ -109,6 +109,9 @@ const results: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['result']
     secrets: z.object({ installed: revision, running: revision, committed: revision }).exactOptional(),
     adopted: adoption.exactOptional(),
     startsAtBoot: z.literal(true).exactOptional(),
+    passingSince: z.number().exactOptional(),
+    outageIn: word.exactOptional(),
+    loopbackOnly: z.literal(true).exactOptional(),
   }),
   facts: z.object({
     missing: z.array(word).max(1000),

@@ -59,9 +59,9 @@ describe('/metrics', () => {
     ]);
   });
 
-  it('has 13 series for a service on any number of hosts, and does not count deployments as updates', async () => {
+  it('has 15 series for a service on any number of hosts, and does not count deployments as updates', async () => {
     const of = await scrape({ services: async () => [{ ...shop, nodes: Array(400).fill(shop.nodes).flat() }] });
-    expect(of('service_')).toHaveLength(13);
+    expect(of('service_')).toHaveLength(15);
     expect(of('service_')).toContain('claudecluster_service_instances{service="shop",state="healthy"} 1200');
     expect(of('service_')).toContain('claudecluster_service_deployment_failed{service="shop"} 1');
     expect(of('update')).toEqual((await scrape({ services: async () => [] }))('update'));

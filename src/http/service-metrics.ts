@@ -1,5 +1,5 @@
 /**
- * The leader's metrics for services. A service has at most 13 series, on any number of hosts. All are gauges of the
+ * The leader's metrics for services. A service has at most 15 series, on any number of hosts. All are gauges of the
  * stored state, so the next leader reports the same values.
  */
 import type { Gauge } from 'prom-client';
@@ -16,6 +16,11 @@ export function createServiceMetrics(
   const gauges = {
     release: gauge('release_info', 'The committed release of a service; always 1.', 'version', 'build_hash'),
     instances: gauge('instances', 'Hosts that run a service or should, by the state of their instance.', 'state'),
+    restarts: gauge(
+      'recent_restarts',
+      'Crashes of the instances in the last 10 minutes; at most 50 count for each host.',
+    ),
+    looping: gauge('crash_looping_instances', 'Instances that have crashed at least 3 times in the last 10 minutes.'),
     enabled: gauge('enabled', 'Whether a service should run: it has a committed release and was not stopped.'),
     stragglers: gauge('stragglers', 'Online hosts without the committed release; 0 while deploying or stopped.'),
     running: gauge('deployment_running', 'Whether a deployment of the service is running.'),
@@ -34,6 +39,11 @@ export function createServiceMetrics(
     const isEnabled = release !== null && !stopped;
     const isRunning = deployment?.endedAt === '';
     const behind = nodes.filter((node) => node.state !== 'offline' && node.release?.buildHash !== release?.buildHash);
+    gauges.restarts.set(
+      { service },
+      nodes.reduce((sum, { restarts = 0 }) => sum + restarts, 0),
+    );
+    gauges.looping.set({ service }, nodes.filter(({ crashLoop }) => crashLoop).length);
     gauges.enabled.set({ service }, Number(isEnabled));
     gauges.stragglers.set({ service }, isEnabled && !isRunning ? behind.length : 0);
     gauges.running.set({ service }, Number(isRunning));

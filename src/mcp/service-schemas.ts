@@ -94,6 +94,8 @@ export const servicesOutput = z.looseObject({
             healthy: z.boolean(),
             url: z.string().nullable(),
             reason: z.string(),
+            restarts: z.number().optional().describe('crashes in the last 10 minutes'),
+            crashLoop: z.boolean().optional().describe('true: it keeps crashing, even if it is healthy right now'),
             release: release.nullable(),
           }),
         )

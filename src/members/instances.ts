@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { isServiceName } from '../base/service-names.ts';
 import { ClusterError } from '../errors.ts';
-import type { InstanceSummary } from '../ports/services.ts';
+import { crashCounting, type InstanceSummary } from '../ports/services.ts';
 
 type Instances = Record<string, InstanceSummary>;
 
@@ -26,6 +26,9 @@ const summarySchema = z.object({
   secrets: text(64).optional().catch(undefined),
   lastResort: z.literal(true).optional().catch(undefined),
   adopted: adoptionSchema.optional().catch(undefined),
+  restarts: z.int().min(0).max(crashCounting.max).optional().catch(undefined),
+  lastCrash: text(120).optional().catch(undefined),
+  outageIn: text(100).optional().catch(undefined),
 });
 
 /** It never fails: an invalid entry must hide neither the node nor its other instances (P11). */
@@ -34,16 +37,9 @@ export const instancesSchema = z.unknown().transform((value): Instances => {
   for (const [name, entry] of typeof value === 'object' && value !== null ? Object.entries(value) : []) {
     const { data } = summarySchema.safeParse(entry);
     if (data === undefined || !isServiceName(name)) continue;
-    const { reason, port, onTrial, secrets, lastResort, adopted, ...always } = data;
-    instances[name] = {
-      ...always,
-      ...(reason ? { reason } : {}),
-      ...(port ? { port } : {}),
-      ...(onTrial && { onTrial }),
-      ...(secrets ? { secrets } : {}),
-      ...(lastResort && { lastResort }),
-      ...(adopted && { adopted }),
-    };
+    const { release, version, state, ...optional } = data;
+    const present = Object.fromEntries(Object.entries(optional).filter(([, one]) => one));
+    instances[name] = { release, version, state, ...present };
   }
   return instances;
 });
@@ -60,7 +56,7 @@ export function servicesField(instances: Instances, recordBytes: number): { serv
   if (bytesOf(instances) <= leftBytes) return { services: instances };
   const services: Instances = {};
   entries.sort(([, one], [, two]) => Number(one.state === 'absent') - Number(two.state === 'absent'));
-  for (const [name, { reason: _, ...summary }] of entries) {
+  for (const [name, { reason: _, lastCrash: _why, ...summary }] of entries) {
     leftBytes -= bytesOf({ [name]: summary });
     if (leftBytes >= 0) services[name] = summary;
   }

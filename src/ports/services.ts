@@ -140,7 +140,13 @@ export interface SecretCommands {
 /** 'absent': the empty release is installed, so nothing runs. 'stopped': by `claudecluster stop` or by hand. */
 export type InstanceState = 'healthy' | 'starting' | 'unhealthy' | 'stopped' | 'absent';
 
-/** One instance in its node's heartbeat. It has no counter or time, so it changes only when the instance does (P12). */
+/** Crashes count for `windowMs`, up to `max`, so a fast loop stops changing its node's record. `loop` are a crash loop. */
+export const crashCounting = { windowMs: 600_000, max: 50, loop: 3 } as const;
+
+/** Begins the lines of a failure's evidence that quote the response to a health check. */
+export const checkResponseMark = 'health check: ';
+
+/** One instance in its node's heartbeat. It has no time, so it changes only when the instance does (P12). */
 export interface InstanceSummary {
   /** The buildHash and the version of the installed release. */
   release: string;
@@ -155,6 +161,11 @@ export interface InstanceSummary {
   /** It stays in rotation whatever its health. */
   lastResort?: true;
   adopted?: Adoption;
+  /** How often the committed release has crashed recently (`crashCounting`), and how it last ended. */
+  restarts?: number;
+  lastCrash?: string;
+  /** The deployment whose trial failed here while a dependency was probably down. */
+  outageIn?: string;
 }
 
 /** A cause of failure that does not count against a release. */
@@ -203,6 +214,12 @@ export interface InstanceReport {
   adopted?: Adoption;
   /** Present if it is stopped, but not by claudecluster, so that the next boot would start it. */
   startsAtBoot?: true;
+  /** Identifies the current series of passed checks. A failed check, a gap and a restart each end a series. */
+  passingSince?: number;
+  /** As in `InstanceSummary`. */
+  outageIn?: string;
+  /** The release on trial listens only on loopback, and other machines could connect to the one before it. */
+  loopbackOnly?: true;
 }
 
 /** A verified release on a node's disk. */

@@ -44,6 +44,8 @@ export interface CheckNote {
   seen: string;
   /** Another program listens on the service's port. */
   portTaken: boolean;
+  /** Parts of the response. They count as lines of the application's log, so the guard masks them. */
+  excerpt?: string[];
 }
 
 /** The latest start of a service. */
@@ -62,6 +64,8 @@ export interface ServiceProcess {
   port: number | null;
   /** The revision of its secrets. Default ''. */
   secrets?: string;
+  /** The latest crashes of this release and revision outside a trial, oldest first, and how the last one ended. */
+  recentCrashes?: { atMs: number[]; why: string };
 }
 
 /** All methods that return a promise throw ClusterError. */

@@ -61,6 +61,7 @@ class FakeHost {
   unset = new Set<string>();
   readiness = { listens: false, asked: false };
   adopted: Adoption | undefined;
+  findings: Pick<InstanceReport, 'passingSince' | 'outageIn' | 'loopbackOnly'> = {};
   /** The rotation just before each stop, and when that was. */
   readonly stops: (Rotation & { atMs: number })[] = [];
   /** By deployment and kind. A job runs until the test ends it. */
@@ -104,6 +105,7 @@ class FakeHost {
       installed,
       trial,
       lastRollback,
+      ...this.findings,
       reason: state === 'healthy' ? '' : state,
       incarnation: `#${one.starts}`,
       release: this.releases.get(installed)?.version ?? emptyReleaseRef,
@@ -191,8 +193,13 @@ class FakeHost {
 
   node(nodeId: string): NodeInfo {
     const services = [...this.instances.keys()].map((name) => {
-      const { installed, release, state, trial, secrets, adopted } = this.report(name);
-      const more = { secrets: secrets?.installed, adopted, lastResort: this.instance(name).lastResort || undefined };
+      const { installed, release, state, trial, secrets, adopted, outageIn } = this.report(name);
+      const more = {
+        secrets: secrets?.installed,
+        adopted,
+        outageIn,
+        lastResort: this.instance(name).lastResort || undefined,
+      };
       return [
         name,
         { release: installed, version: release.version, state, ...more, ...(trial === null ? {} : { onTrial: true }) },
@@ -270,7 +277,7 @@ function releaseOf(version: string, more: Partial<ServiceSpec>): ServiceRelease 
     version,
     run: ['app'],
     port: null,
-    health: { kind: 'process' },
+    health: { kind: 'exec', argv: ['check'] },
     hosts: { names: [], roles: [] },
     env: {},
     requires: [],

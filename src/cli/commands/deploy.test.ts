@@ -156,7 +156,8 @@ describe('a change of a service', () => {
   });
 
   it('says which host failed, why, and where the log is', async () => {
-    const { code, out } = await run(rollback, cluster(rolledBack));
+    const observed = { ...deployment, blocked: true as const, served: ['n2', 'n3'] };
+    const { code, out } = await run(rollback, cluster({ ...rolledBack, deployment: observed }));
     expect(code).toBe(4);
     expect(out().split('\n').slice(1, -1)).toEqual([
       "n1       failed: started 3 times, exit code 1: Cannot find module 'pg'",
@@ -166,13 +167,8 @@ describe('a change of a service', () => {
     ]);
   });
 
-  it('does not claim that unhealthy hosts served, or that an excused release is blocked', async () => {
-    const nodes = fakeServiceView().nodes.map((node) => ({ ...node, healthy: node.nodeId !== 'n3' }));
-    const tasks = [crashed, task('n2', { phase: 'staged', stateBefore: 'unhealthy' }), ...staged.slice(2)];
-    const { out } = await run(
-      rollback,
-      cluster({ ...rolledBack, deployment, tasks }, { show: async () => fakeServiceDetail({ nodes }) }),
-    );
+  it('does not claim that hosts served because they are healthy now, or that an excused release is blocked', async () => {
+    const { out } = await run(rollback, cluster({ ...rolledBack, deployment }));
     expect(out()).not.toMatch(/served|blocked/);
     expect(out()).toContain('Next: free the port');
   });
@@ -181,7 +177,12 @@ describe('a change of a service', () => {
     const tasks = [task('n2'), crashed, task('n2', { direction: 'back', to: from?.buildHash ?? '' })];
     const { out } = await run(
       rollback,
-      cluster({ ...rolledBack, outcome: 'reverted', tasks, deployment: { ...deployment, untouched: ['n3'] } }),
+      cluster({
+        ...rolledBack,
+        outcome: 'reverted',
+        tasks,
+        deployment: { ...deployment, untouched: ['n3'], served: ['n3'] },
+      }),
     );
     expect(out()).toMatch(/n2 +↺ reverted to 1.8.0\nn3 +not touched, served throughout/);
   });

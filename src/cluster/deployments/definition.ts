@@ -160,7 +160,8 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
   const requires = spec.requires.filter((name) => !Object.hasOwn(given, name) || given[name] === '');
   const jobs = (['releaseCommand', 'afterCommand'] as const).filter((kind) => spec[kind] !== undefined);
   const format = spec.v === 1 ? undefined : spec.v;
-  const optional = { atOncePercent, drainMs, settleMs, unit, format, jobs: jobs.length > 0 ? jobs : undefined };
+  const traits = { format, socket: spec.socket, checksProcessOnly: spec.health.kind === 'process' || undefined };
+  const optional = { atOncePercent, drainMs, settleMs, unit, ...traits, jobs: jobs.length > 0 ? jobs : undefined };
   const present = Object.fromEntries(Object.entries(optional).filter(([, value]) => value !== undefined));
   return { version, settings: { ...present, port, readyMs, soakMs, stopMs, atOnce, requires, sizeBytes } };
 }

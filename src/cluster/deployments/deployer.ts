@@ -21,6 +21,7 @@ import { newDeployment, preflight } from './preflight.ts';
 import { createReconciler, type Snapshot } from './reconcile.ts';
 import type { DeployRequest } from './service-api.ts';
 import { sharedOps } from './service-journal.ts';
+import { createUnblocker } from './unblock.ts';
 
 export interface Deployer {
   /** Writes the record of a user's deployment. Throws 'refused', 'update-running' or 'stale-epoch'. */
@@ -31,7 +32,7 @@ export interface Deployer {
   wake(): void;
 }
 
-type Work = 'drive' | 'reconcile' | 'last-resort';
+type Work = 'drive' | 'reconcile' | 'last-resort' | 'unblock';
 
 /** @param onChange called when a deployment has begun or ended */
 export function createDeployer(deps: GatherDeps, service: string, onChange: () => void): Deployer {
@@ -54,6 +55,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   const drive = new Drive({ ...deps, journal: { ...journal, change }, logger, subject });
   const reconciler = createReconciler(deps, service);
   const lastResort = createLastResortKeeper(deps, service);
+  const unblocker = createUnblocker(deps, service);
   const stalls = createStallLogger(logger);
   const background = new Set<Work>();
   let queue: Promise<unknown> = Promise.resolve();
@@ -161,6 +163,8 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
       else if (isIdle() && reconciler.isDue(definition, snapshot)) void spawn('reconcile', () => reconcile(snapshot));
       const change = lastResort.due(definition, snapshot.members);
       if (change !== null) void spawn('last-resort', () => lastResort.apply(change, snapshot.epoch).then(() => false));
+      const outages = unblocker.due(definition, snapshot.members);
+      if (outages.length > 0) void spawn('unblock', () => unblocker.apply(outages, snapshot.epoch).then(() => false));
     },
     isIdle,
     wake: () => drive.wake(),

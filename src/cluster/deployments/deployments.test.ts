@@ -246,3 +246,47 @@ describe('an update of claudecluster', () => {
     expect(plan(seen, anUpdate({ n2: 'draining' }))).toMatchObject({ waiting: { code: 'host-hold', atMostMs: 0 } });
   });
 });
+
+describe('what a deployment says about its hosts', () => {
+  it('is that they served only if they passed every check from its start to its end', async () => {
+    const world = await runningShop();
+    for (const nodeId of ['h2', 'h3']) world.host(nodeId).findings.passingSince = 5;
+    world.host('h1').broken.add('2');
+    const record = await world.control.start(world.upload('2'));
+    world.host('h2').findings.passingSince = 6;
+    expect((await world.until(record)).deployment?.served).toEqual(['h3']);
+  });
+
+  it('includes those that have begun to listen on loopback only', async () => {
+    const world = await runningShop();
+    world.host('h2').findings.loopbackOnly = true;
+    expect((await world.deploy('2')).tasks.map((task) => task.loopbackOnly)).toEqual([undefined, true, undefined]);
+  });
+
+  it('names releases by their versions', async () => {
+    const world = await runningShop();
+    const { id, target } = await world.deploy('2.0');
+    const texts = [];
+    for await (const { text } of world.updates.watch(id, 0, new AbortController().signal)) texts.push(text);
+    expect(texts).toContain('activate 2.0 on h1');
+    expect(texts.join()).not.toContain(target.buildHash.slice(0, 10));
+  });
+
+  it('is not that they were healthy if only the process is checked', async () => {
+    const world = await runningShop();
+    const request = world.upload('2', { health: { kind: 'process' }, soakMs: 5_000 });
+    expect((await world.plan(request)).notes).toEqual([expect.stringContaining('only the process is checked')]);
+    const record = await world.until(await world.control.start(request), reaches('h1', 'trial'));
+    world.host('h1').instance('shop').starts += 1;
+    expect((await world.until(record)).failure?.seen).toBe('started, then ended');
+  });
+
+  it.each([
+    [{ socket: true }, { socket: true }, 0],
+    [{}, { socket: true }, 1],
+    [{ socket: true }, { socket: true, port: 81 }, 1],
+  ] as const)('is that a single one is interrupted, unless its port stays held: %j to %j', async (from, to, notes) => {
+    const world = await runningShop({ ...on('h1'), port: 80, ...from });
+    expect((await world.plan(world.upload('2', { ...on('h1'), port: 80, ...to }))).notes).toHaveLength(notes);
+  });
+});

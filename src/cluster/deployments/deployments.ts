@@ -12,6 +12,7 @@
  *   labels.ts                              keeps the labels that `hosts` can select
  *   service-journal.ts, definition.ts      keep the service's records, and what should run where
  *   drift.ts, reconcile.ts                 bring hosts up to date between deployments
+ *   unblock.ts                             lifts a block that an outage of a dependency caused
  *   views.ts, route.ts                     serve clients (service-api.ts)
  */
 import { checkServiceName, isServiceName } from '../../base/service-names.ts';

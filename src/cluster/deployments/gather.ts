@@ -73,6 +73,7 @@ export async function gather(
     secrets: null,
     unansweredJob: null,
     blocked: null,
+    unblocks: [],
     reports: new Map(),
     facts: new Map(),
     sources: [],
@@ -92,6 +93,8 @@ export async function gather(
   }
   input.secrets = await chooseSecrets(deps, input, stored.definition);
   if (isUsersDeploy(input)) input.unansweredJob = await askAboutJob(deps, input);
+  for (const { buildHash } of request.action === 'secrets' ? await journal.quarantined() : [])
+    input.unblocks.push(findRelease(definition, buildHash)?.version.version ?? buildHash.slice(0, 12));
   return askHosts(deps, { ...input, ...found, blocked: await journal.quarantine(found.target.version.buildHash) });
 }
 

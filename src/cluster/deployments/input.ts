@@ -28,6 +28,8 @@ export interface DeployInput {
   /** What its host now reports about the unanswered `releaseCommand`, if it responds. */
   unansweredJob: JobStatus | null;
   blocked: QuarantineEntry | null;
+  /** For a change of secrets: the versions whose block it lifts. */
+  unblocks: string[];
   /** By nodeId. A node without a report counts as offline. */
   reports: Map<string, InstanceReport>;
   facts: Map<string, HostFacts>;

@@ -21,6 +21,10 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
       notes.push(`${service} stays stopped; \`claudecluster start ${service}\` starts ${target.version}`);
     if (action === 'secrets') notes.push(`${service} is stopped, and gets the secrets when it starts`);
   }
+  if (action === 'deploy' && input.target.settings.checksProcessOnly)
+    notes.push('without `port` or `health`, only the process is checked: a release that hangs counts as healthy');
+  if (input.unblocks.length > 0)
+    notes.push(`this lifts the block of ${nameSome(input.unblocks)}, which failed without these secrets`);
   const migratedBy = migratedByOf(input);
   if (action === 'rollback' && migratedBy !== undefined)
     notes.push(`the database keeps the new schema: a rollback does not undo the releaseCommand of ${migratedBy}`);

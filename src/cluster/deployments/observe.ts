@@ -108,7 +108,7 @@ function hostsToPoll(record: UpdateRecord, members: NodeInfo[], since: ReadonlyM
   const inFlight = idsOf(({ phase }) => inFlightPhases.includes(phase));
   const job = latestJob(record);
   if (job !== null && isUnfinished(job)) return new Set([job.nodeId]);
-  const always = [...inFlight, ...rotationWitnesses(record, members, inFlight)];
+  const always = [...inFlight, ...rotationWitnesses(record, members, inFlight), ...bystanders(record, inFlight)];
   if (record.revertBegun) return new Set(always);
   const sources = record.tasks.some(({ phase }) => phase === 'pending') ? (deploymentOf(record).sources ?? []) : [];
   const deployed = idsOf((task) => task.phase === 'committed' && shouldServe(record, task));
@@ -125,6 +125,12 @@ function hostsToPoll(record: UpdateRecord, members: NodeInfo[], since: ReadonlyM
       .slice(0, witnesses),
   );
   return new Set([...always, ...sources, ...suspects.slice(0, maxRechecked), ...recent, ...forJobs]);
+}
+
+/** Before a failed deployment ends, untouched hosts are asked whether they have passed every check since its start. */
+function bystanders(record: UpdateRecord, inFlight: string[]): string[] {
+  const isEnding = record.state !== 'running' || record.requested === 'abort';
+  return isEnding && inFlight.length === 0 ? (deploymentOf(record).passingSince ?? []).map(([nodeId]) => nodeId) : [];
 }
 
 /** Heartbeats do not show the rotation, so the next host, the latest ones and a few that should serve are asked. */

@@ -181,7 +181,8 @@ function planSoak(host: Host): Step {
     (report.state === 'starting' && (isSame || isReplaced)) ||
     ((report.excuse !== null || report.state === 'stopped') && timer('unwell') < repeatMs);
   if (mayRecover) return soak(report.reason);
-  return giveUp(host, 'stability', `was healthy, then ${isSame ? `failed: ${report.reason}` : 'ended'}`);
+  const before = checksProcessOnly(host) ? 'started' : 'was healthy';
+  return giveUp(host, 'stability', `${before}, then ${isSame ? `failed: ${report.reason}` : 'ended'}`);
 }
 
 function planRollingBack(host: Host): Step {
@@ -230,9 +231,19 @@ function reportedFailure(host: Host): Failure | null {
     phase: task.failure?.phase ?? task.phase,
     evidence: lines.map((line) => line.slice(0, evidenceLimits.lineLength)),
   };
-  if (last.excuse === null || asked?.kind === 'operator') return failure;
+  if (asked?.kind === 'operator') return failure;
+  if (last.excuse === null) return report.outageIn === record.id ? excusedByOutage(record, failure) : failure;
   return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
 }
+
+function excusedByOutage(record: UpdateRecord, failure: Failure): Failure {
+  const seen = `${failure.seen}; the previous release failed in the same way and then recovered, so a dependency was probably down`;
+  const next = `check what ${record.service} depends on, such as its database, then run ${commandOf(record)} again`;
+  return { ...failure, kind: 'unknown', seen, next, excused: true };
+}
+
+const checksProcessOnly = ({ record, task }: Host): boolean =>
+  task.direction === 'forward' && deploymentOf(record).settings?.checksProcessOnly === true;
 
 function describeRollback(
   { cause, starts, signal, exitCode, lastCheck, why }: ServiceRollback,

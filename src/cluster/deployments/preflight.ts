@@ -30,7 +30,7 @@ import { allowsRevert, defaultTiming, limitsOf, staysStopped } from './tasks.ts'
 const typicalRestartMs = 2_000;
 /** The defaults if a load balancer asks for readiness. */
 const balanced: RotationTiming = { drainMs: 5_000, settleMs: 10_000 };
-/** Bounds `Deployment.serving`. */
+/** Bounds `Deployment.serving` and `passingSince`. */
 const maxServing = 8;
 
 export function preflight(input: DeployInput): DeployPlan {
@@ -92,7 +92,7 @@ export function preflight(input: DeployInput): DeployPlan {
   plan.notes = notesOf(input, plan);
   if (atOnce < Math.min(wanted, placed))
     plan.notes.push(`\`atOnce\` is limited to ${atOnce}, so that one host stays in rotation`);
-  if (!ends && healthy(changed) > 0 && staying <= atOnce && plan.keepServing === 0) {
+  if (!ends && healthy(changed) > 0 && staying <= atOnce && plan.keepServing === 0 && !holdsPort(input, changed)) {
     const cause = staying === 1 ? `${service} runs on a single host` : `\`atOnce\` covers all hosts of ${service}`;
     plan.notes.push(`${cause}, so it is interrupted while it restarts`);
   }
@@ -108,6 +108,13 @@ export function preflight(input: DeployInput): DeployPlan {
     );
   }
   return plan;
+}
+
+/** Connections wait during the restart only if both releases have the same held port. */
+function holdsPort({ definition, target }: DeployInput, changed: PlannedHost[]): boolean {
+  const { socket, port } = target.settings;
+  const before = changed.flatMap(({ from }) => (from === null ? [] : [findRelease(definition, from.buildHash)]));
+  return socket === true && before.every((one) => one?.settings.socket === true && one.settings.port === port);
 }
 
 /** A percentage counts the online hosts, because the others may not serve. */
@@ -227,6 +234,11 @@ function optionalPartsOf(input: DeployInput, { action, jobs, rotation, order }: 
   if (migratedBy !== undefined) parts.migratedBy = migratedBy;
   if (rotation !== undefined) parts.rotation = rotation;
   if (rotation !== undefined) parts.serving = servingBeside(input, order);
+  const passing = order.flatMap(({ nodeId }): [string, number][] => {
+    const since = input.reports.get(nodeId)?.passingSince;
+    return since === undefined ? [] : [[nodeId, since]];
+  });
+  if (passing.length > 0) parts.passingSince = passing.slice(-maxServing);
   if (jobs !== undefined) parts.jobsDue = jobs;
   if (jobs?.includes('afterCommand')) parts.behind = offlineHosts(input, order);
   // A restart has no trial, so it keeps the secrets of the host.

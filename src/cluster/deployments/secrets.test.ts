@@ -37,6 +37,19 @@ describe('a change of secrets', () => {
     expect(keysWithSecrets(world)).toEqual([]);
   });
 
+  it('lifts the block of a release that failed without them, but only if it is committed', async () => {
+    const world = await runningShop();
+    world.host('h1').broken.add('2');
+    await world.deploy('2');
+    const failing = await world.control.start(await setting(world, 'A'));
+    world.host('h1').broken.add(failing.deployment?.secrets?.revision ?? '');
+    await world.until(failing);
+    expect((await world.plan(world.upload('2'))).refusals).toMatchObject([{ code: 'quarantined' }]);
+    expect((await world.plan(await setting(world, 'A'))).notes).toEqual([expect.stringContaining('the block of 2,')]);
+    await set(world, 'A');
+    expect((await world.plan(world.upload('2'))).refusals).toEqual([]);
+  });
+
   it.each([0, 1])('that fails returns all hosts to the %i earlier secrets, and blocks nothing', async (count) => {
     const world = await runningShop();
     const before = count === 0 ? '' : await set(world, 'A');

@@ -99,6 +99,11 @@ export interface InstanceView {
   reason: string;
   release: ReleaseRef | null;
   onTrial: boolean;
+  /** Its crashes in the last 10 minutes, and how the last one ended. Absent without any. */
+  restarts?: number;
+  lastCrash?: string;
+  /** It has crashed so often that it counts as failing, even while it passes its checks. */
+  crashLoop?: true;
   adopted?: Adoption;
 }
 

@@ -15,7 +15,7 @@ import type { Refusal } from '../update/request.ts';
 import { definitionAtBegin, definitionAtEnd, definitionOp, readDefinition } from './definition.ts';
 import type { DeploymentsDeps } from './deps.ts';
 import { protocolNeededBy } from './format.ts';
-import { deploymentOf, operationOf, retires, shouldServe } from './tasks.ts';
+import { deploymentOf, operationOf, retires, shouldServe, withVersions } from './tasks.ts';
 
 const keptDeployments = 20;
 const keptEvents = 15_000;
@@ -105,7 +105,9 @@ export function createServiceJournal({ store, clock, selfNodeId, logger }: Deplo
     const { compares, ops } = mapKeys([unchanged], [definitionOp(next), { remove: keys.deploying(name) }], shared);
     if (record.deployment?.action === 'secrets' || next.removedAt !== null)
       ops.push(...sharedOps(await pruneSecretsOps(store, name, [next.secrets?.revision ?? ''])));
-    if (next.removedAt !== null) ops.push({ removeAll: keys.quarantine });
+    // Every blocked release has failed without the new secrets, which may be all that it lacked.
+    const hasNewSecrets = record.deployment?.action === 'secrets' && record.outcome === 'committed';
+    if (next.removedAt !== null || hasNewSecrets) ops.push({ removeAll: keys.quarantine });
     else if (record.deployment?.blocked === true) {
       const blocked = (await journal.quarantined()).sort((one, two) => (one.at < two.at ? 1 : -1));
       ops.push(...blocked.slice(keptBlocked).map(({ buildHash }) => ({ remove: keys.quarantined(buildHash) })));
@@ -139,7 +141,7 @@ function asDeployment(before: UpdateRecord, change: Change): Change {
   if (quarantine !== null) record = { ...record, deployment: { ...deploymentOf(record), blocked: true } };
   const events = change.events
     .filter((event) => isNews(before, event))
-    .map((event) => ({ ...event, text: textOf(record, event) }));
+    .map((event) => ({ ...event, text: withVersions(record, textOf(record, event)) }));
   return { record, events, quarantine };
 }
 

@@ -97,6 +97,18 @@ export function answerAdvice(service: string, nodeId: string): string {
   return `check whether the releaseCommand completed on ${nodeId}, then run \`${answer} done\` to continue without it, or \`${answer} again\` to repeat it`;
 }
 
+/** Replaces the short hashes in a text of the engine by the versions that the plan showed. Updates keep their hashes. */
+export function withVersions({ deployment, target, tasks }: UpdateRecord, text: string): string {
+  if (deployment === undefined) return text;
+  return text.replace(/(?<![\w(-])[0-9a-f]{12}(?![\w-])/g, (short) => {
+    const releases = [target, ...tasks.flatMap(({ from }) => from ?? [])];
+    const { version = '', buildHash } = releases.find((one) => one.buildHash.startsWith(short)) ?? {};
+    if (version === '' || buildHash === emptyRelease) return short;
+    const isAmbiguous = releases.some((one) => one.version === version && one.buildHash !== buildHash);
+    return isAmbiguous ? `${version} (${short})` : version;
+  });
+}
+
 /** Lists nodes in a message that stays short in a large cluster. */
 export function nameSome(nodeIds: string[]): string {
   return nodeIds.slice(0, 10).join(', ') + (nodeIds.length > 10 ? ` and ${nodeIds.length - 10} more` : '');

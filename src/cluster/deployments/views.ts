@@ -1,6 +1,7 @@
 /** Describes services for clients, from their definitions and the heartbeats. No host is asked. */
 import { keys } from '../../base/store-keys.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
+import { crashCounting } from '../../ports/services.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { parseUpdateRecord } from '../journal/stored-record.ts';
 import type { UpdateRecord } from '../update/record.ts';
@@ -12,6 +13,7 @@ import type { GatherDeps } from './gather.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from './service-api.ts';
 import { serviceStore } from './service-journal.ts';
 import { answerAdvice, nameSome } from './tasks.ts';
+import { reportedOutages } from './unblock.ts';
 
 export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
   const definitions = (await deps.definitions()).filter(({ removedAt }) => removedAt === null);
@@ -78,6 +80,9 @@ function notesOf(definition: Definition, members: NodeInfo[]): string[] {
     notes.push('the afterCommand has not succeeded; deploy the same release again to run it');
   if (current !== null && !members.some((node) => matchesPlacement(hosts, node)))
     notes.push('no node matches `hosts`, so the last hosts keep the service');
+  const outage = reportedOutages(name, members).find(({ updateId }) => updateId === definition.last?.id);
+  if (outage !== undefined && definition.last?.outcome !== 'committed')
+    notes.push(`a dependency was probably down when the last deployment failed on ${outage.nodeId}; deploy again`);
   const other = members
     .filter((node) => hasInstance(node, name) && (summaryOf(node, name)?.secrets ?? '') !== secrets?.revision)
     .map(({ nodeId }) => nodeId);
@@ -97,7 +102,17 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
       : (['offline', 'the node is offline'] as const);
     return { nodeId, healthy: false, state, url: null, reason, release: null, onTrial: false };
   }
-  const { state, port, release, version, reason = state, onTrial = false, adopted } = summary;
+  const {
+    state,
+    port,
+    release,
+    version,
+    reason = state,
+    onTrial = false,
+    adopted,
+    restarts = 0,
+    lastCrash = '',
+  } = summary;
   return {
     nodeId,
     healthy: state === 'healthy',
@@ -106,6 +121,8 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     reason: state === 'healthy' ? '' : reason,
     release: { buildHash: release, version, gitCommit: findRelease(definition, release)?.version.gitCommit ?? '' },
     onTrial,
+    ...(restarts > 0 && { restarts, lastCrash }),
+    ...(restarts >= crashCounting.loop && state !== 'stopped' && { crashLoop: true }),
     ...(adopted === undefined ? {} : { adopted }),
   };
 }

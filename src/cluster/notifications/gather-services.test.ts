@@ -154,3 +154,23 @@ it('an afterCommand with an unknown result asks for an operator, and a timed can
     'deployment.action-required',
   ]);
 });
+
+it('a crash loop is notified once for all hosts, and again after it has ended', async () => {
+  const { shop, leadFor, sent } = await setUp();
+  const release = { version: '1.0.0', buildHash: '1', gitCommit: '' };
+  for (const counts of [[2], [3, 3], [9, 9, 9], [1], [], [4]]) {
+    shop.nodes = instances(3, 'healthy').map((node, at) => {
+      const restarts = counts[at] ?? 0;
+      const crashes = { restarts, lastCrash: 'exit code 1', ...(restarts >= 3 && { crashLoop: true as const }) };
+      return { ...node, release, ...(restarts > 0 && crashes) };
+    });
+    await leadFor(1);
+  }
+  expect(await sent()).toMatchObject([
+    {
+      type: 'service.crash-loop',
+      text: expect.stringContaining('shop 1.0.0 keeps crashing on w0, w1 (w0: 3 restarts'),
+    },
+    { type: 'service.crash-loop', data: { nodeIds: 'w0' } },
+  ]);
+});

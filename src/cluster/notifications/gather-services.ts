@@ -16,6 +16,7 @@ import type { Journal } from '../journal/journal.ts';
 import type { NotificationDraft } from './notification.ts';
 import { append, readState } from './outbox.ts';
 import {
+  crashLoopBegan,
   deploymentEnded,
   deploymentPaused,
   deploymentStarted,
@@ -41,6 +42,8 @@ const reportedSchema = z.object({
   paused: z.string().optional(),
   /** The nodes whose bypassed guard was reported, each with a digest of the reason. */
   bypassed: z.array(z.tuple([z.string(), z.string()])).optional(),
+  /** The release whose crash loop was reported. */
+  crashLoop: z.string().optional(),
 });
 type Reported = z.infer<typeof reportedSchema>;
 
@@ -77,6 +80,13 @@ function readBypasses({ name, nodes }: ServiceView, before: Reported['bypassed']
   }
   const changed = nodes.filter(({ nodeId }) => now.has(nodeId) && now.get(nodeId) !== reported.get(nodeId));
   return { bypassed: now.size === 0 ? undefined : [...now].sort(), drafts: guardBypassed(name, changed) };
+}
+
+/** A crash loop is reported once for all hosts, and again only after its release has run without recent crashes. */
+function readCrashLoop(view: ServiceView, before: Reported['crashLoop']) {
+  if (view.nodes.some(({ restarts, release }) => restarts !== undefined && release?.buildHash === before))
+    return { release: before, drafts: [] };
+  return { release: view.nodes.find(({ crashLoop }) => crashLoop)?.release?.buildHash, drafts: crashLoopBegan(view) };
 }
 
 /** Reads the deployments that began or ended since `before`. @param latest the id in the list of services, or '' */
@@ -154,13 +164,22 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
     const pause = record && deploymentPaused(record);
     const newPause = pause !== null && before.paused !== running ? [pause] : [];
     const guards = readBypasses(view, before.bypassed);
-    const after = { running, ended, unhealthy: health.unhealthy, paused: pause?.subject, bypassed: guards.bypassed };
+    const loop = readCrashLoop(view, before.crashLoop);
+    const after = {
+      running,
+      ended,
+      unhealthy: health.unhealthy,
+      paused: pause?.subject,
+      bypassed: guards.bypassed,
+      crashLoop: loop.release,
+    };
     if (JSON.stringify(after) === JSON.stringify(before)) return;
     await save(view.name, stored?.modRevision ?? 0, after, [
       ...drafts,
       ...newPause,
       ...health.drafts,
       ...guards.drafts,
+      ...loop.drafts,
     ]);
   };
 

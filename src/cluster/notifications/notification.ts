@@ -26,6 +26,7 @@ export const notificationTypes = [
   'deployment.blocked',
   'service.unhealthy',
   'service.recovered',
+  'service.crash-loop',
   'service.guard-bypassed',
   'test',
 ] as const;

@@ -2,6 +2,7 @@
  * The notifications about services. Pure. Viewers and chat rooms read them, so they leave out the text of a failure,
  * which may quote the application.
  */
+import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base.ts';
 import type { InstanceView } from '../deployments/service-api.ts';
 import type { UpdateRecord } from '../update/record.ts';
@@ -91,6 +92,24 @@ export function healthChanged(
   const text = `${service} is ${state}. ${healthy} of ${nodes.length} instances are healthy`;
   const data = { service, nodeIds, count: changed.length, healthy, instances: nodes.length };
   return [{ type, subject: service, text, data }];
+}
+
+/** Returns one notification for all instances in a crash loop, or none if there are none. */
+export function crashLoopBegan({
+  name: service,
+  nodes,
+}: {
+  name: string;
+  nodes: readonly InstanceView[];
+}): NotificationDraft[] {
+  const looping = nodes.filter(({ crashLoop }) => crashLoop);
+  const [first] = looping;
+  if (first === undefined) return [];
+  const { hosts, nodeIds } = nameHosts(looping);
+  const { nodeId, restarts = 0, lastCrash, release } = first;
+  const text = `${service} ${release?.version} keeps crashing on ${hosts} (${nodeId}: ${restarts} restarts within ${crashCounting.windowMs / 60_000} minutes, last: ${lastCrash}). Log: claudecluster logs ${service} --node ${nodeId}`;
+  const data = { service, nodeIds, count: looping.length, restarts, version: release?.version ?? null };
+  return [{ type: 'service.crash-loop', subject: service, text, data }];
 }
 
 /** Returns one notification for all `changed` instances of an adopted service, or none if there are none. */

@@ -33,7 +33,7 @@ import { describeWait, stepWaitReason } from './waits.ts';
 export function recordIntent(record: UpdateRecord, step: Step, observation: Observation): Change {
   if (step.kind === 'job') return recordJob(record, step, step.does === 'record' ? step.status : notStarted);
   let next: UpdateRecord = { ...record, intent: step, waiting: null };
-  if (record.deployment !== undefined) next = noteStateBefore(next, step, observation);
+  if (record.deployment !== undefined) next = noteInstances(next, step, observation);
   if (step.kind === 'drain') {
     // Only voters are reserved, because workers do not count towards the quorum (P1).
     if (currentTask(next, step.nodeId).role === 'voter') next = { ...next, reservation: step.nodeId };
@@ -56,8 +56,16 @@ export function recordIntent(record: UpdateRecord, step: Step, observation: Obse
   return { record: next, events: [{ kind: 'step', nodeId: nodeOf(step), text, step }], quarantine: null };
 }
 
-/** Records the state of an instance just before a deployment changes it. It may differ from the state in the plan. */
-function noteStateBefore(record: UpdateRecord, step: Step, observation: Observation): UpdateRecord {
+/** Records what the hosts of a deployment report at its steps. The state before a change may differ from the plan's. */
+function noteInstances(record: UpdateRecord, step: Step, observation: Observation): UpdateRecord {
+  const { deployment } = record;
+  const reportOf = (nodeId: string) => findNode(observation, nodeId)?.instance;
+  if (step.kind === 'commit' && reportOf(step.nodeId)?.loopbackOnly)
+    return changeTask(record, step.nodeId, (task) => ({ ...task, loopbackOnly: true }));
+  if (step.kind === 'finish' && step.outcome !== 'committed' && deployment?.passingSince !== undefined) {
+    const unbroken = deployment.passingSince.filter(([nodeId, since]) => reportOf(nodeId)?.passingSince === since);
+    return { ...record, deployment: { ...deployment, served: unbroken.map(([nodeId]) => nodeId) } };
+  }
   if (step.kind !== 'activate' || phaseOf(record, step.nodeId) !== 'draining') return record;
   const { instanceState: stateBefore, instance } = findNode(observation, step.nodeId) ?? {};
   if (stateBefore === undefined) return record;

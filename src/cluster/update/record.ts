@@ -97,6 +97,10 @@ export interface Deployment {
   serving?: string[];
   /** The revision that the hosts get, and the one that a revert restores. Absent if the service never had secrets. */
   secrets?: { revision: string; before: string };
+  /** The series of passed checks that a few healthy hosts had at the start, by nodeId (`InstanceReport`). */
+  passingSince?: [string, number][];
+  /** Those of them whose series still lasted when the deployment failed. */
+  served?: string[];
   /** For 'remove': the `data` directories stay on the hosts. */
   keepData?: true;
 }
@@ -118,6 +122,9 @@ export type ReleaseSettings = ReleaseTiming &
     jobs?: JobKind[];
     /** Of its service.json. Absent for format 1. */
     format?: 2;
+    /** It has neither `port` nor `health`. */
+    checksProcessOnly?: true;
+    socket?: true;
   };
 
 /** Whether an instance exists but does not serve. Changing it interrupts nothing. */
@@ -156,6 +163,8 @@ export interface NodeTask {
   stateBefore?: InstanceState;
   /** In a deployment with secrets: the revision that the host had committed. */
   secretsBefore?: string;
+  /** In a deployment: the release listens only on loopback, unlike the one before it. */
+  loopbackOnly?: true;
 }
 
 /** Returns the node's latest task. A revert task follows the forward task. */

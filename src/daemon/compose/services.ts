@@ -8,9 +8,9 @@ import { transfersWith } from '../../grpc/transfer-client.ts';
 import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { probeLoopback } from '../../services/agent/checks.ts';
 import { heldError } from '../../services/agent/hold.ts';
 import { createServiceNode, type ServiceNode } from '../../services/agent/node.ts';
+import { probeLoopback } from '../../services/agent/probe.ts';
 import { createServiceTransfers } from '../../services/agent/releases.ts';
 import { watchDirectories } from '../../services/agent/watch-files.ts';
 import {
@@ -21,6 +21,7 @@ import {
   writeListen,
 } from '../../services/readiness/files.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
+import { reachOf } from '../../services/sockets.ts';
 import { createSupervisedHost } from '../../services/supervisor/host.ts';
 import { supervisorPaths } from '../../services/supervisor/layout.ts';
 import { readinessAddress } from '../../services/supervisor/ports.ts';
@@ -78,6 +79,7 @@ export function composeServices(
     own,
     releases,
     probe: probeLoopback,
+    reachOf,
     bootId: readBootId(),
     rotationFiles: openRotationFiles({ config, logger }),
     watch: watchDirectories((service) => stateDirsOf(config, host, service)),

@@ -1,4 +1,5 @@
 /** Shows a deployment until it ends. A terminal and a pipe get the same lines; a terminal also shows the busy hosts. */
+import { withVersions } from '../../cluster/deployments/tasks.ts';
 import {
   inFlightPhases,
   type NodeTask,
@@ -177,8 +178,10 @@ function createRemarks(ctx: Context, record: UpdateRecord) {
 }
 
 /** @param ageMs the time since the leader recorded the wait */
-function waitText({ service }: UpdateRecord, waiting: Waiting, ageMs = 0): string {
-  if (waitCode(waiting) !== 'operator') return `waiting for ${describeWait(waiting)}: ${waiting.seen}`;
+function waitText(record: UpdateRecord, waiting: Waiting, ageMs = 0): string {
+  const { service } = record;
+  if (waitCode(waiting) !== 'operator')
+    return `waiting for ${withVersions(record, describeWait(waiting))}: ${waiting.seen}`;
   if (waiting.atMostMs > 0) {
     const left = secondsText(waiting.atMostMs - waiting.waitedMs - ageMs);
     return `Canary on ${waiting.nodeId}. Continuing in ${left}, or now with: claudecluster updates resume --service ${service}`;

@@ -2,16 +2,17 @@
 import { shellWord } from '../../base/shell.ts';
 import type { ServiceView } from '../../cluster/deployments/service-api.ts';
 import type { Failure, NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import { checkResponseMark } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base.ts';
 import { type Line, line, short, span } from '../render/text.ts';
 import { isJobOpen, type Job, jobStateLine, jobsOf, outputLines, schemaNote } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
 import { deployReportOf, droppedHosts } from './result.ts';
-import { tellingLine } from './telling-line.ts';
+import { plainOutput, tellingLine } from './telling-line.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
 /**
- * @param now the service right after the deployment. Without it, no host is said to have served throughout.
+ * @param now the service right after the deployment.
  * @param tasks the tasks that get lines of their own; by default all
  * @param jobs likewise
  */
@@ -27,7 +28,7 @@ export function deployResultLines(
     ...linesOf('releaseCommand'),
     ...tasks.flatMap((task) => taskLines(record, task, width)),
     ...linesOf('afterCommand'),
-    ...(record.outcome === null ? [] : untouchedLines(record, now, width)),
+    ...(record.outcome === null ? [] : untouchedLines(record, width)),
     ...summaryLines(record, now),
   ];
 }
@@ -69,7 +70,7 @@ export function taskLines(record: UpdateRecord, task: NodeTask, width: number): 
 }
 
 function resultOf(record: UpdateRecord, task: NodeTask): Line[] {
-  const why = task.failure === null ? [] : [failureLine(task.failure)];
+  const why = task.failure === null ? [] : [failureLine(task.failure), ...responseLines(task.failure)];
   switch (task.phase) {
     case 'committed':
       return [
@@ -115,18 +116,23 @@ function rolledBackText({ target, deployment }: UpdateRecord, task: NodeTask): s
     : `stopped${after}: it has no earlier release`;
 }
 
+const isResponse = (text: string): boolean => text.startsWith(checkResponseMark);
+
+const responseLines = ({ evidence }: Failure): Line[] =>
+  evidence
+    .filter(isResponse)
+    .slice(-2)
+    .map((text) => line(plainOutput(text), 'dim'));
+
 /** "failed: started 3 times, exit code 1: Cannot find module 'pg'" */
 export function failureLine({ kind, seen, evidence, excused }: Failure): Line {
   if (kind === 'operator') return [span('interrupted: ', 'warn'), span(seen)];
-  const telling = excused || kind === 'internal' ? '' : tellingLine(evidence);
+  const telling = excused || kind === 'internal' ? '' : tellingLine(evidence.filter((one) => !isResponse(one)));
   return [span(kind === 'job' ? '' : 'failed: ', 'bad'), span(seen.includes(telling) ? seen : `${seen}: ${telling}`)];
 }
 
-function untouchedLines(record: UpdateRecord, now: ServiceView | null, width: number): Line[] {
-  const wasHealthy = new Set(record.tasks.filter((task) => task.stateBefore === 'healthy').map(({ nodeId }) => nodeId));
-  const served = new Set(
-    now?.nodes.filter((node) => node.healthy && wasHealthy.has(node.nodeId)).map(({ nodeId }) => nodeId),
-  );
+function untouchedLines(record: UpdateRecord, width: number): Line[] {
+  const served = new Set(record.deployment?.served);
   const hosts = untouchedHosts(record);
   const group = (names: string[], text: string): Line[] =>
     names.length === 0 ? [] : [labelled(groupLabel(names), width, line(text))];
@@ -149,6 +155,13 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null): Line[] {
   const rows = outcome === 'committed' ? [[span(successText(record, now), 'good'), took]] : [];
   if (record.failure?.kind === 'job') rows.push(...jobFailureLines(record, record.failure));
   else if (outcome !== 'committed') rows.push(...setbackLines(record));
+  const cutOff = listText(record.tasks.filter((task) => task.loopbackOnly).map(({ nodeId }) => nodeId));
+  if (cutOff && outcome === 'committed')
+    rows.push(
+      noteLine(
+        `${service} now listens on loopback only on ${cutOff}, so other machines can no longer reach it. If they should, listen on 0.0.0.0.`,
+      ),
+    );
   const schema = schemaNote(record);
   if (schema !== null) rows.push(noteLine(schema));
   return operatorMust === null ? rows : [...rows, [span('Action required: ', 'bad'), span(operatorMust)]];

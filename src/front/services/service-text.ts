@@ -11,19 +11,21 @@ import { formatLabels } from '../../services/labels.ts';
 import { minuteOf, outcomeCell, userOf } from '../render/report.ts';
 import { type Line, line, releaseText, type Style, short, span, table } from '../render/text.ts';
 import { noteLine } from './plan-text.ts';
-import { listText, realRelease, versionText } from './words.ts';
+import { crashLoopText, listText, mixedReleasesText, realRelease, restartsText, versionText } from './words.ts';
 
 /** The list shows this many hosts of a service, the unhealthy ones first. */
 const maxListedHosts = 10;
 const maxShownDeployments = 10;
 const instanceHead = ['HOST', 'RELEASE', 'STATE', 'URL', ''];
 
+export const isWell = ({ healthy, crashLoop }: InstanceView): boolean => healthy && !crashLoop;
+
 export function servicesLines(services: ServiceView[]): Line[] {
   if (services.length === 0) return [line('No services yet. Deploy one with: claudecluster deploy DIR')];
   return services.flatMap((service, index) => {
     const { name, nodes } = service;
     const hidden = nodes.length - maxListedHosts;
-    const shown = hidden > 0 ? nodes.toSorted((one, other) => Number(one.healthy) - Number(other.healthy)) : nodes;
+    const shown = hidden > 0 ? nodes.toSorted((one, other) => Number(isWell(one)) - Number(isWell(other))) : nodes;
     return [
       ...(index === 0 ? [] : [[]]),
       headLine(service),
@@ -74,10 +76,12 @@ export function servicesStatusLines(services: ServiceView[]): Line[] {
   return [[], [span('services '), span(text, services.some(isBad) ? 'bad' : 'plain')]];
 }
 
-function healthOf({ release, stopped, nodes, deployment }: ServiceView): { text: string; style: Style } {
+function healthOf(service: ServiceView): { text: string; style: Style } {
+  const { release, stopped, nodes, deployment } = service;
   const healthy = nodes.filter((node) => node.healthy).length;
   const text = `${healthy} of ${nodes.length} healthy`;
   if (deployment?.outcome === null) return { text: `${text}, ${deployment.action} in progress`, style: 'warn' };
+  if (crashLoopText(service)) return { text: `${text}, ${crashLoopText(service)}`, style: 'bad' };
   if (nodes.some(({ adopted }) => adopted?.bypassed)) return { text: `${text}, guard bypassed`, style: 'bad' };
   if (healthy === 0 && release === null && nodes.some(({ adopted }) => adopted)) return { text, style: 'bad' };
   if (healthy === 0 && release === null) return { text: 'not deployed', style: 'dim' };
@@ -88,23 +92,30 @@ function healthOf({ release, stopped, nodes, deployment }: ServiceView): { text:
 function headLine(service: ServiceView): Line {
   const { text, style } = healthOf(service);
   const release = realRelease(service.release);
+  const mixed = mixedReleasesText(service);
   const units = listText([...new Set(service.nodes.flatMap(({ adopted }) => adopted?.unit ?? []))]);
   return [
     span(service.name, 'bold'),
     span(release ? ` ${versionText(release)}  ` : '  '),
     span(text, style),
+    ...(mixed ? [span(`  running ${mixed}`, 'warn')] : []),
     ...(units ? [span(`  adopted: ${units}`, 'dim')] : []),
   ];
 }
 
 function instancesTable(nodes: InstanceView[]): Line[] {
-  const rows = nodes.map(({ nodeId, release, state, healthy, onTrial, url, reason }) => [
-    line(nodeId),
-    line(releaseText(realRelease(release))),
-    line(onTrial ? `${state}, on trial` : state, healthy ? 'good' : state === 'unhealthy' ? 'bad' : 'warn'),
-    line(url ?? '-'),
-    line(reason === state ? '' : reason),
-  ]);
+  const rows = nodes.map((node) => {
+    const { nodeId, release, state, healthy, onTrial, crashLoop, url, reason, lastCrash } = node;
+    const style = crashLoop || state === 'unhealthy' ? 'bad' : healthy ? 'good' : 'warn';
+    const remarks = [reason === state || reason === lastCrash ? '' : reason, restartsText(node)];
+    return [
+      line(nodeId),
+      line(releaseText(realRelease(release))),
+      line(crashLoop ? 'crash loop' : onTrial ? `${state}, on trial` : state, style),
+      line(url ?? '-'),
+      line(remarks.filter(Boolean).join('; ')),
+    ];
+  });
   return rows.length === 0 ? [] : table(instanceHead, rows, '  ');
 }
 

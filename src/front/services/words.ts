@@ -1,6 +1,8 @@
 /** How texts about services name releases, hosts and times. */
+import type { InstanceView, ServiceView } from '../../cluster/deployments/service-api.ts';
 import type { Deployment } from '../../cluster/update/record.ts';
 import type { ReleaseRef } from '../../ports/releases.ts';
+import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base.ts';
 import { formatDuration } from '../duration.ts';
 import { short } from '../render/text.ts';
@@ -34,6 +36,28 @@ export function listText(names: string[]): string {
 }
 
 export const hostsText = (count: number): string => `${count} ${count === 1 ? 'host' : 'hosts'}`;
+
+/** "4 restarts in 10 min, last: exit code 1", or '' without any. */
+export function restartsText({ restarts = 0, lastCrash }: InstanceView): string {
+  if (restarts === 0) return '';
+  const count = restarts === 1 ? '1 restart' : `${restarts}${restarts >= crashCounting.max ? '+' : ''} restarts`;
+  return `${count} in ${crashCounting.windowMs / 60_000} min, last: ${lastCrash}`;
+}
+
+/** "crash loop on 2 hosts", or '' without one. */
+export function crashLoopText({ nodes }: ServiceView): string {
+  const count = nodes.filter(({ crashLoop }) => crashLoop).length;
+  return count === 0 ? '' : `crash loop on ${hostsText(count)}`;
+}
+
+/** The releases that hosts run, as in "1.0.0 on 2 hosts and 2.0.0 on 1 host". '' if all run the committed one. */
+export function mixedReleasesText({ nodes, release: committed }: ServiceView): string {
+  const running = nodes.flatMap(({ release }) => realRelease(release) ?? []);
+  if (committed === null || running.every(({ buildHash }) => buildHash === committed.buildHash)) return '';
+  const releases = [...new Map(running.map((one) => [one.buildHash, one])).values()];
+  const countOf = ({ buildHash }: ReleaseRef): number => running.filter((one) => one.buildHash === buildHash).length;
+  return listText(releases.map((one) => `${versionText(one, committed)} on ${hostsText(countOf(one))}`));
+}
 
 /** "0.8s", "38s", "2m 05s". */
 export function secondsText(ms: number): string {

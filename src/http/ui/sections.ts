@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { isNearlyFull } from '../../base/store-limits.ts';
 import type { ReleaseRow, UpdateSummary } from '../../cluster/control/control-api.ts';
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
+import { withVersions } from '../../cluster/deployments/tasks.ts';
 import type { ClusterNotification } from '../../cluster/notifications/notification.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { UpdatePlan } from '../../cluster/update/request.ts';
@@ -116,7 +117,7 @@ export function updateSection(record: UpdateRecord | null, access: { token: stri
   const waits =
     waiting === null || endedAt !== ''
       ? null
-      : html`<p>Waiting for ${describeWait(waiting)}: ${waiting.seen}${waiting.atMostMs === 0 ? '' : html`, at most <span data-left="${waiting.atMostMs - waiting.waitedMs}">${formatDuration(waiting.atMostMs - waiting.waitedMs)}</span> more`}.</p>`;
+      : html`<p>Waiting for ${withVersions(record, describeWait(waiting))}: ${waiting.seen}${waiting.atMostMs === 0 ? '' : html`, at most <span data-left="${waiting.atMostMs - waiting.waitedMs}">${formatDuration(waiting.atMostMs - waiting.waitedMs)}</span> more`}.</p>`;
   const buttons = access === null || endedAt !== '' ? null : controlButtons(record, access.token);
   const action = record.deployment?.action ?? 'deploy';
   const goal = action === 'deploy' || action === 'rollback' ? `to ${releaseText(target)}` : `(${action})`;

@@ -75,3 +75,23 @@ it('the page shows an adopted service before its first deployment, with a bypass
   );
   expect(await load({ show: async () => view }, '/services/shop')).toMatch(/users differ.*old.service.*bypassed/s);
 });
+
+const withNodes = (change: object, first: object = {}) => ({
+  list: async () => {
+    const nodes = fakeServiceView().nodes.map((node, at) => ({ ...node, ...change, ...(at === 0 && first) }));
+    return [fakeServiceView({ nodes })];
+  },
+});
+
+it('the page does not call a committed release healthy that no host runs', async () => {
+  const page = await load(withNodes({ release: { version: '0.9.0', buildHash: 'c'.repeat(64), gitCommit: '' } }));
+  expect(page).toMatch(/<p>Running 0.9.0 on 3 hosts: .*?healthy on 3 of 3/);
+});
+
+it('the page marks a crash loop as a problem, and a normal start not', async () => {
+  const starting = await load(withNodes({}, { state: 'starting', healthy: false, reason: 'not checked yet' }));
+  expect(starting).toContain('▸ starting');
+  expect(starting).not.toContain('✗');
+  const looping = await load(withNodes({}, { crashLoop: true, restarts: 4, lastCrash: 'exit code 1' }));
+  expect(looping).toMatch(/with a crash loop on 1 host.*✗ crash loop.*4 restarts in 10 min, last: exit code 1/s);
+});

@@ -10,8 +10,8 @@ import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { html } from '../../front/render/html.ts';
 import { releaseText } from '../../front/render/text.ts';
 import type { Tree } from '../../front/render/tree.ts';
-import { placementText } from '../../front/services/service-text.ts';
-import { listText } from '../../front/services/words.ts';
+import { isWell, placementText } from '../../front/services/service-text.ts';
+import { crashLoopText, listText, mixedReleasesText, restartsText } from '../../front/services/words.ts';
 import { jobsSection } from '../../front/timeline/report-page.ts';
 import { failureOf, outcomeOf, updateSection, whenOf } from './sections.ts';
 import type { ServicesSnapshot } from './service-feed.ts';
@@ -28,10 +28,14 @@ const hasCode = ({ release, nodes }: ServiceView): boolean => release !== null |
 const isDegraded = (service: ServiceView): boolean =>
   hasCode(service) &&
   !service.stopped &&
-  (service.nodes.length === 0 || service.nodes.some((node) => !node.healthy && !node.onTrial));
+  (service.nodes.length === 0 ||
+    service.nodes.some((node) => !isWell(node) && !node.onTrial && node.state !== 'starting'));
 
-const healthText = ({ nodes }: ServiceView): string =>
-  `healthy on ${nodes.filter(({ healthy }) => healthy).length} of ${nodes.length} hosts`;
+function healthText(service: ServiceView): string {
+  const { nodes } = service;
+  const text = `healthy on ${nodes.filter(({ healthy }) => healthy).length} of ${nodes.length} hosts`;
+  return crashLoopText(service) ? `${text}, with a ${crashLoopText(service)}` : text;
+}
 
 /** Problems of services for the list of required actions. */
 export function serviceProblems({ list }: ServicesSnapshot): string[] {
@@ -62,9 +66,13 @@ function summary(service: ServiceView): Tree {
   const { release, stopped, deployment, notes = [] } = service;
   const health = isDegraded(service)
     ? html`<span class="bad">✗ ${healthText(service)}</span>`
-    : html`<span class="good">✓ ${healthText(service)}</span>`;
+    : service.nodes.every(isWell)
+      ? html`<span class="good">✓ ${healthText(service)}</span>`
+      : healthText(service);
+  // The health of the hosts says nothing about a committed release that they do not run.
+  const running = mixedReleasesText(service) ? `Running ${mixedReleasesText(service)}` : releaseText(release);
   const state = hasCode(service)
-    ? html`${release === null ? 'Adopted' : releaseText(release)}: ${stopped ? 'stopped' : health}`
+    ? html`${release === null ? 'Adopted' : running}: ${stopped ? 'stopped' : health}`
     : 'No release committed yet';
   const latest =
     deployment === null
@@ -76,14 +84,20 @@ function summary(service: ServiceView): Tree {
 const actionText = ({ action, target }: DeploymentSummary): string =>
   action === 'deploy' || action === 'rollback' ? `${action} ${releaseText(target)}` : action;
 
+function instanceHealth({ healthy, state, reason, crashLoop }: InstanceView): Tree {
+  if (crashLoop) return html`<span class="bad">✗ crash loop</span>`;
+  if (healthy) return html`<span class="good">✓ healthy</span>`;
+  const text = `${state}${reason === '' || reason === state ? '' : `: ${reason}`}`;
+  return state === 'starting' ? `▸ ${text}` : html`<span class="bad">✗ ${text}</span>`;
+}
+
 /** Lists at most `limit` instances. If some are left out, those that are unhealthy or on trial come first. */
 function instances({ name, nodes, stopped }: ServiceView, limit: number): Tree {
   if (nodes.length === 0) return null;
-  const isSettled = ({ healthy, onTrial }: InstanceView): number => Number(healthy && !onTrial);
-  const row = ({ nodeId, healthy, state, reason, release, onTrial, url }: InstanceView): Tree => {
-    const health = healthy
-      ? html`<span class="good">✓ healthy</span>`
-      : html`<span class="bad">✗ ${state}${reason === '' || reason === state ? '' : `: ${reason}`}</span>`;
+  const isSettled = (node: InstanceView): number => Number(isWell(node) && !node.onTrial);
+  const row = (node: InstanceView): Tree => {
+    const { nodeId, state, release, onTrial, url } = node;
+    const health = html`${instanceHealth(node)}${node.restarts ? ` (${restartsText(node)})` : ''}`;
     // The URL is not a link: cookies ignore ports, so an application on this host would receive the login cookie.
     return html`<tr><th scope="row">${nodeId}</th><td>${stopped && state === 'stopped' ? state : health}</td><td>${releaseText(release)}${onTrial ? ', on trial' : ''}</td><td>${url ?? '-'}</td></tr>`;
   };

@@ -1,9 +1,11 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { checkHealth, loopbackAddresses, probeLoopback } from './checks.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import { checkHealth, healthOf } from './checks.ts';
+import { loopbackAddresses, probeLoopback } from './probe.ts';
 
-async function ask(response: string | null, path: string | null = '/healthz', timeoutMs = 5_000) {
+async function ask(response: string | null, path: string | null = '/healthz', timeoutMs = 5_000, headers = {}) {
   let request = '';
   const server = createServer((socket) => {
     socket
@@ -16,20 +18,51 @@ async function ask(response: string | null, path: string | null = '/healthz', ti
   await once(server.listen(0, '127.0.0.1'), 'listening');
   onTestFinished(() => void server.close());
   const { port } = server.address() as AddressInfo;
-  return { seen: await probeLoopback({ host: '127.0.0.1', port, path, timeoutMs }), request };
+  const excerpt: string[] = [];
+  const onExcerpt = (lines: string[]) => excerpt.push(...lines);
+  const seen = await probeLoopback({ host: '127.0.0.1', port, path, timeoutMs, headers, onExcerpt });
+  return { seen: seen.replace(String(port), 'PORT'), request, excerpt };
 }
 
 describe('a health check', () => {
   it.each([
     ['', 'HTTP/1.0 200 OK\r\n\r\n'],
     ['', 'HTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\nHTTP/1.1 204\r\n\r\n'],
-    ['HTTP status 500', 'HTTP/1.1 500 secret\r\n\r\nHTTP/1.1 200 OK\r\n'],
-    ['HTTP status 302 (redirects are not followed)', 'HTTP/1.1 302 Found\r\nLocation: /a\r\n\r\n'],
+    ['HTTP status 500 for Host 127.0.0.1:PORT', 'HTTP/1.1 500 secret\r\n\r\nHTTP/1.1 200 OK\r\n'],
     ['the response is not HTTP', 'secret\n'],
     ['the response is not HTTP', 'x'.repeat(1_000_000)],
     ['the connection closed without a response', ''],
   ])('reports "%s" for response %#', async (seen, response) => {
     expect((await ask(response)).seen).toBe(seen);
+  });
+
+  it.each([
+    [301, 'redirects are not followed'],
+    [400, 'set health.host to a name'],
+    [403, 'health.headers'],
+  ])('names the Host and the remedy for status %i, and nothing of the response', async (status, remedy) => {
+    const response = `HTTP/1.1 ${status} secret\r\nlocation: /secret\r\n\r\nsecret`;
+    const { seen, excerpt } = await ask(response, '/', 5_000, { Host: 'shop.example.com' });
+    expect(seen).toMatch(new RegExp(`^HTTP status ${status} for Host shop.example.com; .*${remedy}`));
+    expect(seen).not.toContain('secret');
+    expect(excerpt).toEqual(['Location: /secret', 'body: secret']);
+  });
+
+  it.each([
+    ['body: hunter2', 'Transfer-Encoding: chunked\r\n\r\n3\r\nhun\r\n4;x=y\r\nter2\r\n0\r\n\r\n'],
+    ['body: ü[31m', '\r\nü\x1b[31m'],
+    [`body: ${'x'.repeat(800)}…`, `\r\n${'x'.repeat(1_000_000)}`],
+  ])('passes on the start of body %#', async (line, rest) => {
+    expect((await ask(`HTTP/1.1 500 Oops\r\n${rest}`)).excerpt).toEqual([line]);
+  });
+
+  it.each([
+    [1, undefined, /Connection: close\r\n\r\n$/],
+    [2, undefined, /\r\nX-Forwarded-Proto: https\r\n/],
+    [2, { host: 'a.example', 'x-forwarded-proto': '' }, /1\r\nhost: a.example\r\nUser-Agent[^X]*$/],
+  ])('of format %i with the headers %j sends %s', async (v, given, request) => {
+    const health = healthOf({ v, health: { kind: 'http', headers: given } } as unknown as ServiceSpec);
+    expect((await ask('', '/', 5_000, 'headers' in health ? health.headers : {})).request).toMatch(request);
   });
 
   it('accepts a silent server over TCP, but not over HTTP', async () => {

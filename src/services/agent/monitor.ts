@@ -1,21 +1,36 @@
 /** Follows the health of one instance: closely while it starts or is on trial, and cheaply while it is idle. */
 import { asClusterError } from '../../errors.ts';
-import type { Adoption, InstanceState, InstanceSummary, ServiceSpec } from '../../ports/services.ts';
+import {
+  type Adoption,
+  crashCounting,
+  type InstanceReport,
+  type InstanceState,
+  type InstanceSummary,
+  type ServiceSpec,
+} from '../../ports/services.ts';
 import { releasePath } from '../../release/store.ts';
 import { readInstalled } from '../../trial/trial-view.ts';
 import { emptyRelease } from '../base.ts';
+import type { InstanceFiles } from '../guard/deps.ts';
 import { isStopped, readRevisions } from '../guard/files.ts';
+import { readServiceRollback } from '../guard/instance.ts';
+import { orElse } from '../guard/run.ts';
 import { describeExit } from '../guard/start.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../service-host.ts';
+import type { reachOf } from '../sockets.ts';
 import { readSpec } from '../spec.ts';
-import { type CheckResult, checkHealth, type Probe } from './checks.ts';
+import { type CheckResult, checkHealth, healthOf } from './checks.ts';
 import { openTrialOf } from './hold.ts';
+import { createOutageDetector } from './outage.ts';
+import type { Probe } from './probe.ts';
 import { InstanceRotation, type RotationDeps } from './rotation.ts';
 import type { WatchFiles } from './watch-files.ts';
 
 export interface MonitorDeps extends RotationDeps {
   host: ServiceHost;
   probe: Probe;
+  /** Without it, no release is taken to listen only on loopback. */
+  reachOf?: typeof reachOf;
   /** Without it, the files of an idle instance are polled. */
   watch?: WatchFiles;
   bootId: string;
@@ -42,6 +57,8 @@ export interface InstanceStatus extends DiskFacts {
   healthyForMs: number;
   /** It is 'starting' only because this daemon has not checked it yet. */
   isUnchecked: boolean;
+  /** What the checks have shown beside the state. */
+  findings: Pick<InstanceReport, 'passingSince' | 'outageIn' | 'loopbackOnly'>;
 }
 
 /** No method throws or rejects. */
@@ -70,6 +87,8 @@ interface Checks {
   failuresInRow: number;
   seen: string;
   ownerSeenMs: number;
+  /** From where its port could be reached when the owner was last confirmed. */
+  reach: ReturnType<typeof reachOf>;
 }
 
 const never = Number.NEGATIVE_INFINITY;
@@ -99,7 +118,7 @@ const restarting = describeExit({ how: 'requested', exitCode: null, signal: null
 
 function noChecks(incarnation: string): Checks {
   const times = { lastMs: never, passingSinceMs: null, ownerSeenMs: never };
-  return { incarnation, ...times, wasHealthy: false, failuresInRow: 0, seen: unchecked };
+  return { incarnation, ...times, wasHealthy: false, failuresInRow: 0, seen: unchecked, reach: null };
 }
 
 export function createMonitor(deps: MonitorDeps, name: string): Monitor {
@@ -108,7 +127,10 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   const notes = createNotes(deps, name);
   const rotation = new InstanceRotation(deps, name);
   const watch = createWatch(deps, name, () => wake.abort());
+  const outages = createOutageDetector(() => orElse(() => readServiceRollback(filesOf(deps, name)), null));
   let checks = noChecks('');
+  /** Of the committed release. */
+  let reach: Checks['reach'] = null;
   let roundMs = pollMs;
   let crash = '';
   let watchingSinceMs = clock.nowMs();
@@ -117,6 +139,10 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   let wake = new AbortController();
   let checking: Promise<void> | null = null;
   let summary: InstanceSummary | null = null;
+  /** Their number travels with the regular heartbeats, so it is no part of `summary`. */
+  let crashes: ServiceProcess['recentCrashes'];
+
+  const hasLostReach = (of: Checks): boolean => reach === 'outside' && of.reach === 'loopback';
 
   const status = (): InstanceStatus => {
     const { stopped, ...facts } = readFacts();
@@ -128,7 +154,16 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     else if (process?.state === 'exited') crash = reason;
     const healthyForMs = state === 'healthy' ? checks.lastMs - (checks.passingSinceMs ?? checks.lastMs) : 0;
     const isUnchecked = state === 'starting' && reason === unchecked;
-    const now = { ...facts, state, reason, healthyForMs, isUnchecked };
+    if (!onTrial && !facts.isPrevious)
+      reach = state === 'stopped' || state === 'absent' ? null : (checks.reach ?? reach);
+    const outageIn = outages.explained(process);
+    const findings = {
+      ...(state === 'healthy' && checks.passingSinceMs !== null && { passingSince: checks.passingSinceMs }),
+      ...(outageIn !== undefined && { outageIn }),
+      ...(hasLostReach(checks) && ({ loopbackOnly: true } as const)),
+    };
+    const now = { ...facts, state, reason, healthyForMs, isUnchecked, findings };
+    crashes = facts.isPrevious ? undefined : process?.recentCrashes;
     rotation.observe(now);
     const before = summary;
     summary = summarise(now, rotation);
@@ -149,13 +184,19 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     const { process, onTrial } = before;
     const mine = checks;
     const ownsSocket = !onTrial && mine.failuresInRow === 0 && clock.nowMs() - mine.ownerSeenMs < ownerMs;
-    const { seen, portTaken } = await notes.timed(examine(deps, name, before, ownsSocket)).catch((thrown: unknown) => ({
-      seen: `cannot run the health check: ${asClusterError(thrown).message}`,
-      portTaken: false,
-    }));
+    const result = await notes.timed(examine(deps, name, before, ownsSocket));
+    const port = process?.port ?? null;
+    if (result.seen === '' && !ownsSocket && port !== null)
+      mine.reach = orElse(() => deps.reachOf?.(port) ?? null, null);
+    // The check passes over loopback, but a load balancer on another machine would reach no host.
+    const isCutOff = onTrial && hasLostReach(mine) && rotation.report().asked;
+    const seen =
+      result.seen ||
+      (isCutOff ? `it listens on loopback only, unlike the previous release; listen on 0.0.0.0:${port}` : '');
     noticeGap();
     const atMs = clock.nowMs();
     record(mine, seen, atMs);
+    if (process?.state === 'running' && !before.isPrevious) outages.checked(process, seen, atMs);
     // A second check must follow soon to confirm the failure.
     if (mine.failuresInRow === 1 && roundMs > pollMs) wake.abort();
     if (!ownsSocket) mine.ownerSeenMs = atMs;
@@ -164,7 +205,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     if (process === null || !after.onTrial) return;
     // The answer may have come from a process that has ended since.
     const healthy = checks === mine && after.state === 'healthy';
-    notes.write(process, watchingSinceMs, { healthy, seen: healthy ? '' : seen || after.reason, portTaken });
+    notes.write(process, watchingSinceMs, { ...result, healthy, seen: healthy ? '' : seen || after.reason });
   };
 
   const check = async (maxAgeMs: number, now?: InstanceStatus): Promise<void> => {
@@ -178,7 +219,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   return {
     rotation,
     status,
-    summary: () => summary ?? summarise(status(), rotation),
+    summary: () => ({ ...(summary ?? summarise(status(), rotation)), ...countRestarts(crashes, clock.nowMs()) }),
     check,
     lastNote: notes.last,
     expectChange() {
@@ -313,10 +354,20 @@ async function examine(
   const failed = { seen: reason || 'not running', portTaken: false };
   if (spec === null || process === null || isPrevious) return failed;
   const { port, state } = process;
-  if (state === 'running') return checkHealth(deps, { name, health: spec.health, port, ownsSocket });
-  if (!now.onTrial || port === null) return failed;
-  // Most applications exit at once if their port is taken.
-  return { ...failed, portTaken: (await deps.host.listener(name, port)).owner === 'other' };
+  try {
+    if (state === 'running') return await checkHealth(deps, { name, health: healthOf(spec), port, ownsSocket });
+    if (!now.onTrial || port === null) return failed;
+    // Most applications exit at once if their port is taken.
+    return { ...failed, portTaken: (await deps.host.listener(name, port)).owner === 'other' };
+  } catch (thrown) {
+    return { seen: `cannot run the health check: ${asClusterError(thrown).message}`, portTaken: false };
+  }
+}
+
+/** Where the guard keeps the files of a service. */
+export function filesOf({ host, bootId }: Pick<MonitorDeps, 'host' | 'bootId'>, name: string): InstanceFiles {
+  const runDir = host.runDirOf?.(name);
+  return { base: host.baseOf(name), bootId, ...(runDir === undefined ? {} : { runDir }) };
 }
 
 function record(checks: Checks, seen: string, atMs: number): void {
@@ -372,6 +423,11 @@ function intervalOf({ state, spec, onTrial, process }: InstanceStatus, { failure
   return process?.state === 'running' && failuresInRow > 0 ? every.failing : every.idle;
 }
 
+function countRestarts(crashes: ServiceProcess['recentCrashes'], nowMs: number): Partial<InstanceSummary> {
+  const restarts = crashes?.atMs.filter((atMs) => nowMs - atMs < crashCounting.windowMs).length;
+  return crashes && restarts ? { restarts, lastCrash: crashes.why.slice(0, 120) } : {};
+}
+
 function summarise(now: InstanceStatus, { lastResort }: InstanceRotation): InstanceSummary {
   const { installed, spec, state, reason, process, onTrial, secrets, adopted } = now;
   const port = spec === null ? null : (process?.port ?? spec.port);
@@ -385,5 +441,6 @@ function summarise(now: InstanceStatus, { lastResort }: InstanceRotation): Insta
     ...(secrets !== '' && { secrets }),
     ...(lastResort && { lastResort }),
     ...(adopted !== null && { adopted }),
+    ...(now.findings.outageIn !== undefined && { outageIn: now.findings.outageIn }),
   };
 }

@@ -23,6 +23,7 @@ import { sealSecret } from '../secrets/seal.ts';
 import type { ServiceHost } from '../service-host.ts';
 import { addServiceRelease, writeServiceTree } from '../testing/service-tree.ts';
 import { createServiceNode } from './node.ts';
+import type { Probe } from './probe.ts';
 import { createServiceTransfers } from './releases.ts';
 import type { WatchFiles } from './watch-files.ts';
 
@@ -53,7 +54,7 @@ function setUp() {
       restart: () => restart(service),
       watch: nothing,
       logTail: () => [],
-      readNote: () => null,
+      readNote: (): string => JSON.stringify(host.note.mock.lastCall?.[1] ?? null),
       facts: () => noFacts,
     },
   });
@@ -98,7 +99,8 @@ function setUp() {
     logger,
     bootId,
     releases,
-    probe: vi.fn(async () => ''),
+    probe: vi.fn<Probe>(async () => ''),
+    reachOf: vi.fn((): 'outside' | 'loopback' => 'outside'),
     touch: vi.fn(nothing),
     draining: vi.fn(() => false),
     storeEpoch: vi.fn(async () => 2),
@@ -515,5 +517,135 @@ describe('the release of a service', () => {
     expect(existsSync(host.baseOf('shop'))).toBe(true);
     await releases.cleanUp(async () => false);
     expect(host.names()).toEqual([]);
+  });
+});
+
+describe('a failed trial', () => {
+  const unavailable = 'HTTP status 503 for Host a';
+  const refused = 'connection refused';
+  /** Deploys version 1, whose start fails in the given way for a while, and begins the trial of version 2. */
+  async function secondTrial(warmUp = '', warmUpMs = 0) {
+    const world = setUp();
+    const { clock, probe, node } = world;
+    const answer = async (seen: string, ms: number) => {
+      probe.mockResolvedValue(seen);
+      await clock.pass(ms);
+    };
+    probe.mockResolvedValue(warmUp);
+    await world.activate();
+    await clock.pass(warmUpMs);
+    await answer('', 3_000);
+    await world.commit();
+    const begin = () =>
+      world.activate(
+        addServiceRelease(world.host.baseOf('shop'), { version: '2', port: 3000, health: { kind: 'tcp' } }),
+      );
+    return { ...world, answer, begin, rollBack: () => node.call('shop', 'rollback', fenced('shop')) };
+  }
+
+  it.each([
+    ['the old release fails in the same way and recovers', true, { fails: unavailable, old: unavailable }],
+    ['both are silent for long', true, { fails: refused, old: refused, oldMs: 8_000 }],
+    ['both are silent for a moment', false, { fails: refused, old: refused }],
+    ['the old release fails in another way', false, { fails: 'HTTP status 500 for Host a', old: unavailable }],
+    ['the old release is healthy at once', false, { fails: unavailable, old: '' }],
+    ['the old release always begins like that', false, { fails: unavailable, old: unavailable, warmUp: unavailable }],
+    ['the new release has crashed', false, { fails: unavailable, old: unavailable, crashes: 'new' }],
+    ['the old release needs a restart', false, { fails: unavailable, old: unavailable, crashes: 'old' }],
+  ])('in which %s counts as an outage: %s', async (_, isOutage, story) => {
+    const {
+      fails,
+      old,
+      oldMs = 2_000,
+      warmUp = '',
+      crashes = '',
+    } = story as { fails: string; old: string } & Record<string, never>;
+    const { answer, begin, rollBack, report, node, crash, restart } = await secondTrial(warmUp, 2_000);
+    const crashOf = async (which: string, seen: string) => {
+      if (crashes !== which) return;
+      crash();
+      await restart('shop');
+      await answer(seen, 2_000);
+    };
+    await begin();
+    await answer(fails, 2_000);
+    await crashOf('new', fails);
+    await rollBack();
+    await answer(old, oldMs);
+    await crashOf('old', old);
+    expect((await report()).outageIn).toBeUndefined();
+    await answer('', 1_000);
+    const outageIn = isOutage ? 'd-shop' : undefined;
+    expect([(await report()).outageIn, node.summaries().shop?.outageIn]).toEqual([outageIn, outageIn]);
+  });
+
+  it('has the response to its last check among its log lines, masked also where it was cut', async () => {
+    const { node, begin, rollBack, report, probe, clock } = await secondTrial();
+    const { publicKey } = await node.call('shop', 'hostKey', {});
+    const sealed = { revision: 'ab'.repeat(16), secrets: [sealSecret('shop', 'TOKEN', 'hunter2hunter2', [publicKey])] };
+    await node.call('shop', 'storeSecrets', { epoch: 2, sealed });
+    probe.mockImplementation(async ({ onExcerpt }) => {
+      onExcerpt?.(['Location: /?key=hunter2hunter2', `body: a\n${'b'.repeat(70)} hunter2h…`]);
+      return 'HTTP status 302';
+    });
+    await begin();
+    await clock.pass(1_000);
+    expect(JSON.stringify([await report(), node.summaries()])).not.toMatch(/Location|hunter/);
+    await rollBack();
+    const { logTail, lastCheck } = (await report()).lastRollback ?? {};
+    expect(logTail).toEqual(['health check: Location: /?key=***', `health check: body: a ${'b'.repeat(15)}…`]);
+    expect(lastCheck).toBe('HTTP status 302');
+  });
+
+  it.each([
+    ['outside', true, 'starting', true],
+    ['outside', false, 'healthy', true],
+    ['loopback', true, 'healthy', undefined],
+  ] as const)(
+    'on loopback only, after a release that %s reached, with a load balancer: %s, is %s',
+    async (before, isAsked, state, loopbackOnly) => {
+      const { deploy, activate, reachOf, ask, clock, report, host } = setUp();
+      reachOf.mockReturnValue(before);
+      await deploy();
+      if (isAsked) await ask();
+      reachOf.mockReturnValue('loopback');
+      await activate(addServiceRelease(host.baseOf('shop'), { version: '2', port: 3000, health: { kind: 'tcp' } }));
+      await clock.pass(1_000);
+      const now = await report();
+      expect([now.state, now.loopbackOnly]).toEqual([state, loopbackOnly]);
+      expect(await ask()).toBe(state === 'healthy' ? 'in' : 'out');
+    },
+  );
+});
+
+describe('the restarts of a committed service', () => {
+  it('are counted for ten minutes and up to a limit, without those of its trial or by hand', async () => {
+    const { activate, commit, clock, crash, restart, guard, node } = setUp();
+    const crashes = async (count: number) => {
+      for (let done = 0; done < count; done += 1) {
+        crash();
+        await restart('shop');
+      }
+      await clock.pass(3_000);
+      return node.summaries().shop;
+    };
+    await activate();
+    await crashes(1);
+    await commit();
+    afterExit(guard('shop'), { how: 'requested', exitCode: null, signal: 'SIGTERM' });
+    await restart('shop');
+    expect(await crashes(3)).toMatchObject({ state: 'healthy', restarts: 3, lastCrash: 'exit code 1' });
+    expect((await crashes(60))?.restarts).toBe(50);
+    await clock.pass(600_000);
+    expect(node.summaries().shop).not.toHaveProperty('restarts');
+  });
+
+  it('begin at zero with another release', async () => {
+    const { deploy, activate, clock, crash, host, node } = setUp();
+    await deploy();
+    crash();
+    await activate(addServiceRelease(host.baseOf('shop'), { version: '2' }));
+    await clock.pass(1_000);
+    expect(node.summaries().shop).not.toHaveProperty('restarts');
   });
 });

@@ -2,7 +2,8 @@
  * The services of one node, as its daemon sees them. A failing service never affects the node's own health.
  * - commands.ts: the leader's commands that change an instance
  * - hold.ts: one disruption at a time
- * - monitor.ts, checks.ts, watch-files.ts: the health of each instance
+ * - monitor.ts, checks.ts, probe.ts, watch-files.ts: the health of each instance
+ * - outage.ts: trials that failed because of a dependency
  * - rotation.ts: what load balancers hear about it
  * - announce.ts: extra heartbeats
  * - releases.ts: fetching, receiving and serving releases
@@ -21,7 +22,7 @@ import type { HostRequest } from '../service-host.ts';
 import { createAnnouncer, waitAtMost } from './announce.ts';
 import { type CommandDeps, createChangeCommands, createUnheldCommands, type Handlers } from './commands.ts';
 import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts';
-import { createMonitor, type Monitor, type MonitorDeps } from './monitor.ts';
+import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './monitor.ts';
 import { describeRotation } from './rotation.ts';
 
 export interface ServiceNodeDeps extends CommandDeps, Omit<MonitorDeps, 'onChange'> {
@@ -178,16 +179,18 @@ function readReport(
   service: string,
   monitor: Monitor | undefined,
 ): Omit<InstanceReport, 'heldBy'> {
-  const { host, clock, bootId } = deps;
-  const base = host.baseOf(service);
-  const runDir = host.runDirOf?.(service);
-  const options = { clock, bootId, note: monitor?.lastNote() ?? null, ...(runDir === undefined ? {} : { runDir }) };
-  const { stopped, ...onDisk } = readInstance(base, options);
+  const { base, ...files } = filesOf(deps, service);
+  const { stopped, ...onDisk } = readInstance(base, { ...files, clock: deps.clock, note: monitor?.lastNote() ?? null });
   const absent = { state: 'absent', reason: 'not deployed on this node', healthyForMs: 0, process: null } as const;
-  const { state, reason, healthyForMs, process, adopted } = monitor?.status() ?? { ...absent, adopted: null };
+  const { state, reason, healthyForMs, process, adopted, findings } = monitor?.status() ?? {
+    ...absent,
+    adopted: null,
+    findings: {},
+  };
   const release = describeRelease(base, process?.release ?? onDisk.installed);
   return {
     ...onDisk,
+    ...findings,
     state,
     reason,
     healthyForMs,

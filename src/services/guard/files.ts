@@ -70,18 +70,26 @@ export function readProcess(files: InstanceFiles): ProcessRecord | null {
     byHand: fields.byHand === true,
     portWasTaken: fields.portWasTaken === true,
     ...(isRevision(fields.secrets) ? { secrets: fields.secrets } : {}),
+    ...(isCrashes(fields.recentCrashes) ? { recentCrashes: fields.recentCrashes } : {}),
   };
   return { incarnation, release, state, why, startedAtMs, port: isCount(port) ? port : null, bootId, ...history };
+}
+
+function isCrashes(value: unknown): value is NonNullable<ServiceProcess['recentCrashes']> {
+  const { atMs, why } = (value ?? {}) as Record<string, unknown>;
+  return Array.isArray(atMs) && atMs.every(isCount) && isText(why, 500);
 }
 
 /** Parses a note of the daemon. Returns null if any field is invalid. */
 export function parseNote(text: string | null): CheckNote | null {
   if (text === null) return null;
-  const { incarnation, release, bootId, atMs, watchingSinceMs, healthy, seen, portTaken } = fieldsOf(text) ?? {};
+  const { incarnation, release, bootId, atMs, watchingSinceMs, healthy, seen, portTaken, excerpt } =
+    fieldsOf(text) ?? {};
   if (!isText(incarnation) || !isBuildHash(release) || !isText(bootId) || typeof seen !== 'string') return null;
   if (!isCount(atMs) || !isCount(watchingSinceMs) || typeof healthy !== 'boolean') return null;
   const check = { healthy, seen: seen.slice(0, 500), portTaken: portTaken === true };
-  return { incarnation, release, bootId, atMs, watchingSinceMs, ...check };
+  const lines = Array.isArray(excerpt) ? excerpt.filter((line) => typeof line === 'string').slice(0, 2) : [];
+  return { incarnation, release, bootId, atMs, watchingSinceMs, ...check, ...(lines[0] && { excerpt: lines }) };
 }
 
 const trialIn = (path: string): Trial | null => (existsSync(path) ? parseTrial(readOrEmpty(path) ?? '') : null);

@@ -125,7 +125,7 @@ export function readRollbackRecords(files: InstanceFiles): ServiceRollbackRecord
     .filter((record): record is ServiceRollbackRecord => isCount(record.starts) && Array.isArray(record.logTail));
 }
 
-function readServiceRollback(files: InstanceFiles): ServiceRollback | null {
+export function readServiceRollback(files: InstanceFiles): ServiceRollback | null {
   const records = readRollbackRecords(files);
   // A rollback switches `dist` before it moves its trial file, so the claimed trial comes first.
   const ids = [nodePaths(files.base).trialEnding, join(files.base, endedTrialFile)].map((path) => readFields(path).id);

@@ -1,6 +1,7 @@
 /** One run of the guard on a service's base directory. It never hashes a release, so it takes milliseconds. */
 import { type Disk, errno, quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { checkResponseMark } from '../../ports/services.ts';
 import type { TrialInput } from '../../trial/decision.ts';
 import type { RollbackRecord } from '../../trial/evidence.ts';
 import { type GuardDeps, type GuardResult, runGuard } from '../../trial/guard.ts';
@@ -95,7 +96,20 @@ function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFa
   const logTail = maskedTail(deps, lines, 30);
   const [lastCheck = ''] = maskedTail(deps, [seen.note?.seen ?? ''], 1);
   const excuse = findExcuse({ ...seen, cause: record.cause, facts, logTail });
-  return { ...record, logTail, excuse, starts, lastCheck };
+  const response = maskedExcerpt(deps, seen.note?.excerpt ?? []);
+  return { ...record, logTail: [...logTail, ...response].slice(-30), excuse, starts, lastCheck };
+}
+
+/** The mask misses up to this much of a secret that the end of an excerpt has cut. */
+const unmaskedChars = 64;
+
+function maskedExcerpt(deps: ServiceGuardDeps, lines: string[]): string[] {
+  const mask = createMask(lines.length > 0 ? storedValues(deps) : []);
+  return lines.map((line) => {
+    const safe = line.endsWith('…') ? `${mask(line).slice(0, -unmaskedChars - 1)}…` : mask(line);
+    const oneLine = safe.replace(/\s+/g, ' ').trim();
+    return `${checkResponseMark}${oneLine.slice(0, 300)}${oneLine.length > 300 ? '…' : ''}`;
+  });
 }
 
 /** The last lines of an application's output. Secrets are masked first, because a cut could leave a part of one. */

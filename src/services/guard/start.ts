@@ -2,7 +2,7 @@
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError } from '../../errors.ts';
-import type { ServiceSpec } from '../../ports/services.ts';
+import { crashCounting, type ServiceSpec } from '../../ports/services.ts';
 import type { GuardDeps } from '../../trial/guard.ts';
 import { progressPath, type Trial, type TrialProgress } from '../../trial/trial-file.ts';
 import { readInstalled } from '../../trial/trial-view.ts';
@@ -53,6 +53,7 @@ export function beforeStart(deps: ServiceGuardDeps): StartPlan {
   const previous = readProcess(deps);
   const { crashes, byHand, portWasTaken } =
     trialId !== '' && previous?.trialId === trialId ? previous : { crashes: 0, byHand: false, portWasTaken: false };
+  const continues = trialId === '' && previous?.release === release && (previous.secrets ?? '') === revision;
   const record: ProcessRecord = {
     incarnation: clock.randomId(16),
     release,
@@ -61,6 +62,7 @@ export function beforeStart(deps: ServiceGuardDeps): StartPlan {
     startedAtMs: clock.nowMs(),
     port,
     ...(revision === '' ? {} : { secrets: revision }),
+    ...(continues && previous.recentCrashes && { recentCrashes: previous.recentCrashes }),
     bootId,
     trialId,
     counted: (result.trial?.bootsUsed ?? 0) > usedBefore,
@@ -128,17 +130,20 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit): void {
   if (latest?.state !== 'running' || (exit.incarnation ?? latest.incarnation) !== latest.incarnation) return;
   const { how, exitCode, signal } = exit;
   const byHand = how === 'by-hand';
+  const trial = openTrial(deps.base);
+  const why = describeExit(exit).slice(0, 500);
+  const atMs = [...(latest.recentCrashes?.atMs ?? []), deps.clock.nowMs()].slice(-crashCounting.max);
   writeRunFile(deps, 'process.json', {
     ...latest,
+    ...(how === 'itself' && trial?.id !== latest.trialId && { recentCrashes: { atMs, why } }),
     state: byHand ? 'stopped' : 'exited',
-    why: describeExit(exit).slice(0, 500),
+    why,
     crashes: latest.crashes + Number(how === 'itself'),
     byHand: latest.byHand || byHand,
     portWasTaken:
       latest.portWasTaken ||
       (how === 'itself' && latest.trialId !== '' && factsOf(deps, latest.release).portTaken === true),
   } satisfies ProcessRecord);
-  const trial = openTrial(deps.base);
   if (trial?.id !== latest.trialId) return;
   if (how !== 'never-ran') {
     const lastExit = { release: latest.release, exitCode, signal, at: deps.clock.wallIso(), outside: byHand };

@@ -8,7 +8,8 @@ import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec, Rotation } from '../../ports/services.ts';
 import { readInstalled } from '../../trial/trial-view.ts';
 import { waitAtMost } from '../agent/announce.ts';
-import { checkHealth, type Probe } from '../agent/checks.ts';
+import { checkHealth, healthOf } from '../agent/checks.ts';
+import type { Probe } from '../agent/probe.ts';
 import { specOf } from '../guard/files.ts';
 import type { ServiceHost, ServiceProcess } from '../service-host.ts';
 import { askedPrecisionMs, type RotationPaths, readAsked, readVerdict, writeAsked } from './files.ts';
@@ -115,8 +116,9 @@ async function checkOnce(
   { release, port }: ServiceProcess,
   ownsSocket: boolean,
 ): Promise<boolean> {
-  const declared = specOf(host.baseOf(name), release)?.health;
-  if (declared === undefined) return false;
+  const spec = specOf(host.baseOf(name), release);
+  if (spec === null) return false;
+  const declared = healthOf(spec);
   const substitute: HealthCheckSpec = port === null ? { kind: 'process' } : { kind: 'tcp' };
   const health = declared.kind === 'exec' ? substitute : declared;
   const checker = { listener: host.listener, execCheck: async () => 'not available' };

@@ -8,7 +8,7 @@ import { createServer, type Socket } from 'node:net';
 import { listenAt } from '../../base/address.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { asClusterError } from '../../errors.ts';
-import { probeLoopback } from '../agent/checks.ts';
+import { probeLoopback } from '../agent/probe.ts';
 import { type Answer, type AnswerDeps, createAnswer } from './answers.ts';
 import { readListen } from './files.ts';
 
