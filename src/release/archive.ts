@@ -1,26 +1,32 @@
-/** Unpacks an archive into a temporary directory. */
-import { execFile } from 'node:child_process';
-import { mkdtemp } from 'node:fs/promises';
+/**
+ * Unpacks an archive into a temporary directory. It reads the archive twice, so that one which is too large writes
+ * nothing. archive-readers.ts and archive-writer.ts do the work, and archive-tar-program.ts covers rare kinds of tar.
+ */
+import { createHash } from 'node:crypto';
+import { mkdtemp, open } from 'node:fs/promises';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { errno } from '../base/files.ts';
 import { removeOnTermination } from '../base/termination.ts';
 import { ClusterError } from '../errors.ts';
+import { NeedsTarProgram, type OnEntry, readTar, readZip } from './archive-readers.ts';
+import { extractWithTar, listWithTar } from './archive-tar-program.ts';
+import { createArchiveWriter, partsOf } from './archive-writer.ts';
+import { createSizeLimit } from './size-limit.ts';
 import { removeTree } from './tree.ts';
+import { printable } from './tree-hash.js';
 
-const run = promisify(execFile);
-/** Long enough for a large release on a slow disk, in ms. */
-const extractTimeoutMs = 600_000;
-/** tar has no exit code for a full disk, only these messages. */
-const diskFullPattern = /No space left on device|Disk quota exceeded|Wrote only \d+ of \d+ bytes/;
+/** The program tar has no exit code for a full disk, only these messages. */
+const diskFullPattern = /No space left on device|Disk quota exceeded|Wrote only \d+ of \d+ bytes/i;
 
 /**
  * Unpacks a tar or zip file below TMPDIR or /var/tmp. Throws ClusterError 'disk', or 'release-invalid' with `advice`.
+ * @param bytesMax of the unpacked files. Default: no limit
  */
 export async function unpackArchive(
   file: string,
   advice: { wanted: string; next: string },
   env: NodeJS.ProcessEnv,
+  bytesMax = Number.POSITIVE_INFINITY,
 ): Promise<{ dir: string; remove(): Promise<void> }> {
   const tempRoot = env.TMPDIR || '/var/tmp';
   const dir = await mkdtemp(join(tempRoot, 'claudecluster-release-')).catch((cause: unknown) => {
@@ -34,39 +40,62 @@ export async function unpackArchive(
   });
   const cancel = removeOnTermination(dir);
   const remove = (): Promise<void> => removeTree(dir).finally(cancel);
-  const program = /\.zip$/i.test(file) ? 'unzip' : 'tar';
   try {
-    // Modes are part of the build hash; owners are not. Both programs keep all paths inside the directory.
-    const tarArguments = ['--extract', '--file', file, '--directory', dir, '--same-permissions', '--no-same-owner'];
-    // The empty password keeps unzip from asking for one.
-    await run(program, program === 'tar' ? tarArguments : ['-q', '-n', '-P', '', file, '-d', dir], {
-      timeout: extractTimeoutMs,
-      // The error messages are matched below.
-      env: { ...env, LC_ALL: 'C' },
-    });
+    await unpack(file, dir, env, bytesMax);
   } catch (cause) {
     await remove();
-    const { stderr = '', message } = cause as { stderr?: string; message: string };
-    const seen = stderr.trim().split('\n')[0] || message;
-    if (diskFullPattern.test(stderr)) {
+    if (cause instanceof ClusterError) throw cause;
+    const { message } = cause as Error;
+    const diskFull = diskFullPattern.exec(message)?.[0] ?? (errno(cause) === 'EDQUOT' ? 'EDQUOT' : undefined);
+    if (diskFull !== undefined) {
       const next = 'free disk space there, or set TMPDIR to another directory';
-      throw new ClusterError(
-        'disk',
-        `not enough disk space to unpack ${file} in ${tempRoot}`,
-        { seen: diskFullPattern.exec(stderr)?.[0] ?? seen, next },
-        cause,
-      );
+      const detail = { seen: diskFull, next };
+      throw new ClusterError('disk', `not enough disk space to unpack ${file} in ${tempRoot}`, detail, cause);
     }
-    throw new ClusterError(
-      'release-invalid',
-      `${file} cannot be unpacked`,
-      {
-        seen,
-        ...advice,
-        ...(errno(cause) === 'ENOENT' ? { next: `install ${program}, or unpack the archive yourself` } : {}),
-      },
-      cause,
-    );
+    const seen = printable(Buffer.from(message.slice(0, 300)));
+    throw new ClusterError('release-invalid', `${file} cannot be unpacked`, { seen, ...advice }, cause);
   }
   return { dir, remove };
+}
+
+async function unpack(file: string, dir: string, env: NodeJS.ProcessEnv, bytesMax: number): Promise<void> {
+  const writer = createArchiveWriter(dir);
+  try {
+    const read = await chooseReader(file);
+    const count = createCounter(file, bytesMax);
+    await read(({ path, sizeBytes }) => void count(path, sizeBytes));
+    await read(writer.onEntry);
+  } catch (thrown) {
+    if (!(thrown instanceof NeedsTarProgram)) throw thrown;
+    await listWithTar(file, env, createCounter(file, bytesMax));
+    await extractWithTar(file, dir, env);
+  } finally {
+    writer.close();
+  }
+}
+
+async function chooseReader(file: string): Promise<(onEntry: OnEntry) => Promise<void>> {
+  const handle = await open(file);
+  const { buffer } = await handle.read(Buffer.alloc(262), 0, 262, 0).finally(() => handle.close());
+  const start = buffer.toString('latin1');
+  if (start.endsWith('ustar')) return (onEntry) => readTar(file, false, onEntry);
+  if (start.startsWith('\x1f\x8b')) return (onEntry) => readTar(file, true, onEntry);
+  if (start.startsWith('PK') || /\.zip$/i.test(file)) return (onEntry) => readZip(file, onEntry);
+  throw new NeedsTarProgram();
+}
+
+/** Counts each entry with the directories that it implies. Throws as soon as the sum exceeds `bytesMax`. */
+function createCounter(file: string, bytesMax: number): (path: string, sizeBytes: number) => void {
+  const limit = createSizeLimit(bytesMax, `the content of ${file}`, 'leave the largest files out of the archive');
+  // Hashes keep the set small, however long the names are.
+  const known = new Set<string>();
+  const isNew = (parts: string[]): boolean =>
+    known.size < known.add(createHash('sha256').update(parts.join('/')).digest('binary').slice(0, 12)).size;
+  return (path, sizeBytes) => {
+    const parts = partsOf(path);
+    limit.add(parts.join('/'), sizeBytes);
+    isNew(parts);
+    for (parts.pop(); parts.length > 0 && isNew(parts); parts.pop()) limit.add('', 0);
+    limit.check();
+  };
 }

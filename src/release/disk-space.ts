@@ -17,7 +17,7 @@ export const defaultPushBytesMax = 2 * 1024 ** 3;
 /** Interval of the disk space check during a transfer. A fast disk writes a few hundred MB in that time. */
 const checkIntervalMs = 200;
 /** Minimum size counted for a file, link or directory. */
-const entryBytes = 4096;
+export const entryBytes = 4096;
 
 export interface DiskSpace {
   /** Bytes available to this process. */

@@ -49,7 +49,9 @@ it('openArchive distinguishes a full disk from an invalid archive and leaves no 
     'tar: index.js: Wrote only 4608 of 10240 bytes\\ntar: Exiting with failure status due to previous errors';
   writeFileSync(join(bin, 'tar'), `#!/bin/sh\nprintf '%s\\n' '${tarOutput}' >&2\nexit 2\n`, { mode: 0o755 });
   const PATH = `${bin}:${process.env.PATH}`;
-  await expect(openArchive(pack('release', '.'), { PATH, TMPDIR: tempRoot })).rejects.toMatchObject({
+  // The program tar reads this kind of archive.
+  writeFileSync(join(dir, 'release.tar.zst'), '(\xb5/\xfd', 'latin1');
+  await expect(openArchive(join(dir, 'release.tar.zst'), { PATH, TMPDIR: tempRoot })).rejects.toMatchObject({
     code: 'disk',
     detail: { seen: 'Wrote only 4608 of 10240 bytes', next: expect.stringContaining('TMPDIR') },
   });
