@@ -215,6 +215,15 @@ interface Settings {
   encoding: string;
 }
 
+/** Other tools take their manifest with --config. Throws ClusterError 'config' if `text` is that of a service. */
+export function refuseManifest(text: string, file: string): void {
+  if (!/^(run|unit):/m.test(text) || /^tls:/m.test(text)) return;
+  throw new ClusterError('config', `${file} is the manifest of a service, not the configuration of a cluster`, {
+    wanted: 'in --config or CLAUDECLUSTER_CONFIG, the file with the addresses of the cluster and your certificate',
+    next: '`deploy` finds claudecluster.yaml in the directory that it deploys; for another one, pass --manifest FILE',
+  });
+}
+
 function readSettings(file: string): Settings {
   let bytes: Buffer;
   try {
@@ -228,6 +237,7 @@ function readSettings(file: string): Settings {
     );
   }
   const text = decodeText(bytes);
+  refuseManifest(text, file);
   return { value: parseSettings(text, file), text, encoding: encodingOf(bytes) };
 }
 

@@ -1,4 +1,5 @@
 /** `claudecluster deploy` */
+import { Option } from 'commander';
 import { type Context, wantsColor } from '../../front/context.ts';
 import { createHeldLine } from '../../front/progress-log.ts';
 import { clean, paintAll } from '../../front/render/text.ts';
@@ -9,11 +10,22 @@ import type { PackedService } from '../../services/pack/pack.ts';
 import { isConfirmed } from '../consent.ts';
 import { optionsOf, type Register } from '../register.ts';
 import { type Attempt, changeService, type Subject } from '../services/change.ts';
-import { answerHelp, type ChangeOptions, versionHelp, withChangeFlags, withRolloutFlags } from '../services/flags.ts';
+import {
+  answerHelp,
+  type ChangeOptions,
+  manifestHelp,
+  versionHelp,
+  withChangeFlags,
+  withRolloutFlags,
+} from '../services/flags.ts';
 
 interface DeployCommandOptions extends ChangeOptions {
   version?: string;
+  manifest?: string;
+  format?: '1';
 }
+
+const formatHelp = 'pack the older format, which claudecluster 0.4.0 reads (default: the newest that all nodes read)';
 
 /** Packing and pushing are mentioned only if they take longer than this. */
 const slowUploadMs = 3000;
@@ -22,14 +34,20 @@ export const register: Register = ({ program, ctx, run }) => {
   const command = program
     .command('deploy')
     .description('roll out an application host by host; a host rolls back if it fails')
-    .argument('[DIR|ARCHIVE]', 'a directory with claudecluster.yaml, or a tar archive of one (default: this directory)')
+    .argument(
+      '[DIR|ARCHIVE]',
+      'a directory with claudecluster.yaml, or a tar or zip archive of one (default: this directory)',
+    )
     .option('--version <version>', versionHelp)
+    .option('--manifest <file>', manifestHelp)
+    .addOption(new Option('--format <number>', formatHelp).choices(['1']))
     .option('--answer <done|again>', `after a releaseCommand with an unknown result: ${answerHelp} (default: refuse)`);
   withChangeFlags(
     withRolloutFlags(command),
     'claudecluster deploy                    show the plan, ask, and deploy; proposes a missing manifest',
     'claudecluster deploy --dry-run          show the order of the hosts and any refusals',
     'claudecluster deploy --canary-for 10m   wait after the first host',
+    'claudecluster deploy .next/standalone --manifest claudecluster.yaml   a build directory',
     'claudecluster deploy shop.tar.gz --version 1.8.0 --yes --json   for scripts; the last line is the report',
     'claudecluster deploy --yes --summary summary.md                 in a pipeline',
   ).action((path: string | undefined, _: unknown, self) => {
@@ -47,14 +65,17 @@ async function upload(
   attempt: Attempt,
 ): Promise<Subject | null> {
   const { offerManifest } = await import('../services/offer-manifest.ts');
-  const manifest = await offerManifest(ctx, path, options);
-  if (manifest === null) return null;
+  const proposed = await offerManifest(ctx, path, options);
+  if (proposed === null) return null;
+  const nodes = await session.control.targets();
   const held = createHeldLine(ctx.clock, slowUploadMs);
   const print = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   const report = options.verbose ? print : async (text: string) => held.hold(() => print(text));
   await report(`packing ${clean(path)}`);
-  const request = { path, version: options.version, ...manifest, outputFile: attempt.summaryFile };
-  const packed = await packApplication(ctx, request).finally(held.drop);
+  const { version, manifest } = options;
+  const format = options.format === undefined ? undefined : 1;
+  const request = { path, version, manifest, format, ...proposed, outputFile: attempt.summaryFile } as const;
+  const packed = await packApplication(ctx, { ...request, nodes }).finally(held.drop);
   try {
     attempt.service = packed.spec.name;
     attempt.notes = packed.notes;

@@ -1,20 +1,14 @@
 /** `claudecluster services …` */
 import { checkServiceName } from '../../base/service-names.ts';
 import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
-import { formatBytes } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { type Line, line, paintAll, short, span } from '../../front/render/text.ts';
-import { noteLine } from '../../front/services/plan-text.ts';
-import { placementText, serviceDetailLines, servicesLines } from '../../front/services/service-text.ts';
-import { packApplication } from '../../front/services/upload.ts';
+import { type ExitCode, exit } from '../../front/exit-codes.ts';
+import { type Line, line, paintAll } from '../../front/render/text.ts';
+import { serviceDetailLines, servicesLines } from '../../front/services/service-text.ts';
 import { examples, optionsOf, type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { changeNamedService, changeService } from '../services/change.ts';
-import { answerHelp, type ChangeOptions, versionHelp, withChangeFlags, withRolloutFlags } from '../services/flags.ts';
+import { answerHelp, type ChangeOptions, withChangeFlags, withRolloutFlags } from '../services/flags.ts';
 import { registerAdoption } from './adopt.ts';
-
-interface CheckOptions extends GlobalOptions {
-  version?: string;
-}
+import { registerCheck } from './services-check.ts';
 
 export const register: Register = ({ program, ctx, run }) => {
   const services = withGlobals(program.command('services'))
@@ -30,15 +24,7 @@ export const register: Register = ({ program, ctx, run }) => {
     .argument('<NAME>', 'the service')
     .addHelpText('after', examples('claudecluster services show shop'))
     .action((name: string, _: unknown, self) => run(show(ctx, name, optionsOf(self))));
-  withGlobals(services.command('check'))
-    .description("validate an application's manifest and files, without a cluster")
-    .argument('[DIR|ARCHIVE]', 'default: this directory')
-    .option('--version <version>', versionHelp)
-    .addHelpText('after', examples('claudecluster services check', 'claudecluster services check ./shop --json'))
-    .addHelpText('after', exitCodesHelp)
-    .action((path: string | undefined, _: unknown, self) =>
-      run(check(ctx, path ?? '.', optionsOf<CheckOptions>(self))),
-    );
+  registerCheck(services, { program, ctx, run });
   withVia(withGlobals(services.command('create')))
     .description('create a service, so that a deployer can deploy it')
     .argument('<NAME>', 'the name in its manifest')
@@ -97,17 +83,4 @@ function answer(ctx: Context, service: string, options: ChangeOptions): Promise<
   const prepare = async () => ({ service: checkServiceName(service) });
   const words = { command: ['services', 'answer'], args: [service, options.answer] };
   return changeService(ctx, { action: 'deploy', ...words, service, prepare }, options);
-}
-
-async function check(ctx: Context, path: string, options: CheckOptions): Promise<ExitCode> {
-  const packed = await packApplication(ctx, { path, version: options.version });
-  await packed.done();
-  const { spec, sizeBytes, notes } = packed;
-  const { version, buildHash, gitCommit } = packed.version;
-  const document = { service: spec.name, target: { version, buildHash, gitCommit }, sizeBytes, spec, notes };
-  const facts = `  ${formatBytes(sizeBytes)}, release ${short(buildHash)}, for ${placementText(spec.hosts)}`;
-  return print(ctx, options, document, [
-    [span(`${spec.name} ${version} is valid.`, 'good'), span(facts, 'dim')],
-    ...notes.map(noteLine),
-  ]);
 }

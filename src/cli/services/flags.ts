@@ -70,4 +70,6 @@ export function deployOptionsOf({
 }
 
 export const answerHelp = '`done` if the command completed, or `again` to run it once more';
+export const manifestHelp = 'use this manifest, for example for a build directory (default: claudecluster.yaml in DIR)';
+
 export const versionHelp = 'the version of the release (default: from package.json or git)';

@@ -3,39 +3,49 @@ import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type Context, jsonLine } from '../../front/context.ts';
+import { type Context, jsonLine, wantsColor } from '../../front/context.ts';
 import { clean, line, paintAll } from '../../front/render/text.ts';
+import { noteLine } from '../../front/services/plan-text.ts';
 import { findManifest, manifestName } from '../../services/pack/manifest.ts';
 import { proposeManifest } from '../../services/pack/propose.ts';
 import { refuseHome } from '../../services/pack/secrets.ts';
 import type { ConsentOptions } from '../consent.ts';
 
-/**
- * Returns null if the user declines. A dry run gets the proposal as `manifestText` and saves nothing. If no proposal is
- * needed or possible, the result is empty, and packing reports any problem.
- */
-export async function offerManifest(
+/** Prints a proposal and returns it. Returns null if none is needed or possible; then packing reports any problem. */
+export async function showProposal(
   ctx: Context,
   path: string,
-  options: ConsentOptions,
-): Promise<{ manifestText?: string } | null> {
+  options: { json?: boolean; manifest?: string },
+): Promise<{ file: string; text: string } | null> {
   const dir = resolve(ctx.cwd, path);
-  if (!existsSync(dir) || !statSync(dir).isDirectory() || findManifest(dir) !== null) return {};
+  if (options.manifest !== undefined || !existsSync(dir) || !statSync(dir).isDirectory() || findManifest(dir) !== null)
+    return null;
   refuseHome(dir, ctx.env.HOME);
   const proposal = proposeManifest(dir);
-  if (proposal === null) return {};
+  if (proposal === null) return null;
   const file = join(dir, manifestName);
-  const { text, source } = proposal;
-  if (options.json) await jsonLine(ctx, { proposal: { file, source, text } });
+  const { text, source, notes } = proposal;
+  if (options.json) await jsonLine(ctx, { proposal: { file, source, text, notes } });
   else {
     const body = text
       .trimEnd()
       .split('\n')
       .map((row) => line(`  ${row}`));
-    await ctx.stdout.write(
-      paintAll([line(`There is no ${manifestName}. Proposed from ${source}:`), [], ...body, []], false),
-    );
+    const head = line(`There is no ${manifestName}. Proposed from ${source}:`);
+    await ctx.stdout.write(paintAll([head, [], ...body, [], ...notes.map(noteLine)], wantsColor(ctx)));
   }
+  return { file, text };
+}
+
+/** Returns null if the user declines. A dry run gets the proposal as `manifestText` and saves nothing. */
+export async function offerManifest(
+  ctx: Context,
+  path: string,
+  options: ConsentOptions & { manifest?: string },
+): Promise<{ manifestText?: string } | null> {
+  const proposal = await showProposal(ctx, path, options);
+  if (proposal === null) return {};
+  const { file, text } = proposal;
   if (options.dryRun) return { manifestText: text };
   if (!options.yes) {
     if (!ctx.canAsk || options.json) {

@@ -48,6 +48,14 @@ export function described<T>(description: string, field: Field<T>): Field<T> {
   return { ...field, schema: { description, ...field.schema } };
 }
 
+/** A field without a value counts as absent, as when all of its lines are commented out. */
+export function orEmpty<T>(field: Field<T>): Field<T> {
+  return {
+    schema: { anyOf: [field.schema, { type: 'null' }] },
+    read: (value, at) => ((value ?? '') === '' ? undefined : field.read(value, at)),
+  };
+}
+
 export function matching(pattern: RegExp, expected: string): Field<string> {
   return {
     schema: { type: 'string', pattern: pattern.source },

@@ -22,6 +22,7 @@ import {
   listOf,
   mapping,
   matching,
+  orEmpty,
   quantity,
   refuse,
   wholeNumber,
@@ -99,7 +100,7 @@ const httpRequest = mapping(
       'The Host header. The check still connects to this machine.',
       matching(/^([A-Za-z0-9_.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(:\d{1,5})?$/, 'a name such as shop.example.com'),
     ),
-    headers: described('Further headers. An empty value removes a default one.', headers),
+    headers: described('Further headers. An empty value removes a default one.', orEmpty(headers)),
   },
   { required: ['path'], synonyms: { url: 'path', hostname: 'host', domain: 'host', header: 'headers' } },
 );
@@ -188,7 +189,7 @@ const env: Field<Required<Pick<ServiceSpec, 'env' | 'expand'>>> = {
   },
   read(value, at) {
     const variables: { env: Record<string, string>; expand: Record<string, string> } = { env: {}, expand: {} };
-    if (value === '') return variables;
+    if ((value ?? '') === '') return variables;
     if (!isMapping(value)) return refuse(value, at, 'indented lines of the form `NAME: value`');
     const keys = Object.keys(value)
       .sort()
@@ -248,9 +249,9 @@ export const manifestFields = mapping(
       wholeNumber(specRanges.port),
     ),
     health: described('A path on `port`, a loopback URL, {path, host, headers}, or {exec: [bin/check]}.', health),
-    hosts: described('Node names, roles (`role: worker`) and labels (`zone=b`). Default: all nodes.', hosts),
+    hosts: described('Node names, roles (`role: worker`) and labels (`zone=b`). Default: all nodes.', orEmpty(hosts)),
     env: described('Variables that are not secret. Values stay as typed, except in {expand: $HOME/db}.', env),
-    requires: described('Variables that each host must set.', listOf(variableName)),
+    requires: described('Variables that each host must set.', orEmpty(listOf(variableName))),
     ready: described(
       'Time from start to healthy. After it the node rolls back. Default: 60s.',
       duration(specRanges.readyMs),
@@ -274,11 +275,17 @@ export const manifestFields = mapping(
       'systemd holds `port` during restarts, and passes it as descriptor 3. Requires an HTTP `health`.',
       yesOrNo,
     ),
-    data: described('Directories of the release that are writable and survive releases. They are not uploaded.', data),
-    writable: described('Directories of the release that it may change. The changes end with the release.', data),
+    data: described(
+      'Directories of the release that are writable and survive releases. They are not uploaded.',
+      orEmpty(data),
+    ),
+    writable: described(
+      'Directories of the release that it may change. The changes end with the release.',
+      orEmpty(data),
+    ),
     releaseCommand: described('Runs once in the cluster before the first node changes, such as a migration.', command),
     afterCommand: described('Runs once in the cluster after all nodes are committed.', command),
-    limits: described('Resource limits of each instance.', limits),
+    limits: described('Resource limits of each instance.', orEmpty(limits)),
   },
   {
     required: ['name'],

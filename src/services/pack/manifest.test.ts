@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import type { ClusterError } from '../../errors.ts';
@@ -129,6 +130,25 @@ it.each<[string, object]>([
   expect(specOf(text)).toMatchObject(fields);
   expect(invalidSpecField(specOf(text))).toBeNull();
 });
+
+it('a field whose lines are all commented out counts as absent', () => {
+  const empty = 'env:\ndata:\n  # - uploads\nhosts:\nwritable:\nrequires:\nlimits:\n';
+  expect(parseManifest(least + empty)).toEqual(parseManifest(least));
+});
+
+it('a manifest with 3,000 errors shows the first ones', () => {
+  const lines = problemsOf(least + Array.from({ length: 3000 }, (_, index) => `x${index}: 1\n`).join('')).split('\n');
+  expect([lines.length, lines.at(-1)]).toEqual([21, 'and 2980 more problems']);
+});
+
+it.each([`sh -c 'printf %s "$A"'`, `sh -c "printf %s \\"$A\\""`, `[sh, -c, 'printf %s "$A"']`])(
+  '`run: %s` gives the shell a value unchanged',
+  (command) => {
+    const env = { A: 'pa$s & "x" `y`' };
+    const [program = '', ...args] = expandArgv(parseManifest(`name: a\nrun: ${command}`).run, env);
+    expect(execFileSync(program, args, { env, encoding: 'utf8' })).toBe(env.A);
+  },
+);
 
 it('a manifest needs `run` or `unit`', () => {
   expect(problemsOf('name: a')).toContain('run: got nothing');

@@ -8,16 +8,28 @@ import type { ServiceSpec } from '../../ports/services.ts';
 import { findNestedPath, notWithUnit, specBytesMax } from '../../release/service-spec.ts';
 import { inside, isMapping, type Place, type Problem, refuse, visible } from './field-types.ts';
 import { manifestFields } from './manifest-fields.ts';
+import { readStart } from './project.ts';
 
 export const manifestName = 'claudecluster.yaml';
+export const manifestNames = [manifestName, 'claudecluster.yml'];
+const problemsShownMax = 20;
 
 /** A valid manifest with all defaults filled in. */
 export type Manifest = Omit<ServiceSpec, 'v' | 'version'>;
 
 /** The path of the manifest in `dir`, or null. */
 export function findManifest(dir: string): string | null {
-  return [manifestName, 'claudecluster.yml'].map((name) => join(dir, name)).find(existsSync) ?? null;
+  return manifestNames.map((name) => join(dir, name)).find(existsSync) ?? null;
 }
+
+/** Each command of a manifest, with the name of its field. */
+export function commandsOf({ run, releaseCommand = [], afterCommand = [], health }: Manifest): [string, string[]][] {
+  const all = { run, releaseCommand, afterCommand, 'health.exec': health.kind === 'exec' ? health.argv : [] };
+  return Object.entries(all).filter(([, argv]) => argv.length > 0);
+}
+
+/** Reads only as much as `parseManifest` needs to refuse a file that is too long. Throws errno errors. */
+export const readManifestFile = (file: string): Buffer => readStart(file, 4 * specBytesMax + 8);
 
 /** Throws ClusterError 'config'. Its `seen` has one line for each problem. */
 export function parseManifest(content: string | Uint8Array, file = manifestName): Manifest {
@@ -27,7 +39,8 @@ export function parseManifest(content: string | Uint8Array, file = manifestName)
       next: 'correct it, then run `claudecluster services check`',
     });
   const text = decodeText(typeof content === 'string' ? Buffer.from(content) : content).replace(/\r+\n?/g, '\n');
-  if (text.length > specBytesMax) throw invalid([`got ${text.length} characters, expected at most ${specBytesMax}`]);
+  if (text.length > specBytesMax || content.length > 4 * specBytesMax)
+    throw invalid([`got a longer file, expected at most ${specBytesMax} characters`]);
   const lineCounter = new LineCounter();
   const document = parseDocument(text, { lineCounter, schema: 'failsafe', prettyErrors: false, logLevel: 'error' });
   const artifact = findPasteArtifact(text) ?? [];
@@ -50,14 +63,16 @@ export function parseManifest(content: string | Uint8Array, file = manifestName)
   const problems: Problem[] = [];
   const manifest = readFields(value, { path: [], problems });
   if (manifest !== null && problems.length === 0) return manifest;
+  const more = problems.length - problemsShownMax;
   const lines = problems
+    .slice(0, problemsShownMax)
     .map((problem) => ({ ...problem, line: lineCounter.linePos(offsetOf(document, problem.path)).line }))
     .sort((one, other) => one.line - other.line)
     .map(
       ({ line, path, actual, expected }) =>
         `line ${line}: ${visible(path.join('.')) || 'manifest'}: got ${actual}, expected ${expected}`,
     );
-  throw invalid([artifact, lines].flat());
+  throw invalid([artifact, lines, more > 0 ? `and ${more} more problems` : []].flat());
 }
 
 /** Where the key or item at `path` starts, or else its nearest parent. */

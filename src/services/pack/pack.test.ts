@@ -8,10 +8,12 @@ import {
   readlinkSync,
   renameSync,
   symlinkSync,
+  truncateSync,
   writeFileSync,
 } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { basename, join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
+import { writeProject } from '../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { createCa } from '../../grpc/ca.ts';
 import { hashRelease } from '../../release/hash.ts';
@@ -19,20 +21,12 @@ import { checkServiceTree } from '../../release/service-tree.ts';
 import { linksToHostDirectory, removeTree } from '../../release/tree.ts';
 import { parseManifest } from './manifest.ts';
 import { packService, type TargetNode } from './pack.ts';
-import { proposeManifest } from './propose.ts';
 
 const root = tempDir('pack');
 afterAll(() => removeDir(root));
 const pack = (path: string, TMPDIR = root) => packService({ path, env: { PATH: process.env.PATH, TMPDIR } });
 
-function project(files: Record<string, string> = {}): string {
-  const dir = mkdtempSync(join(root, 'app-'));
-  for (const [path, text] of Object.entries({ 'claudecluster.yaml': 'name: shop\nrun: node a.js', ...files })) {
-    mkdirSync(dirname(join(dir, path)), { recursive: true });
-    writeFileSync(join(dir, path), text, { mode: text.startsWith('#!') ? 0o755 : 0o644 });
-  }
-  return dir;
-}
+const project = (files: Record<string, string> = {}): string => writeProject(root, files);
 
 it('packing skips secrets and ignored files, keeps empty directories and leaves the project as it is', async () => {
   const dir = project({
@@ -98,21 +92,6 @@ it.each([
     spec: { name },
     notes: [],
   });
-});
-
-it.each<[Record<string, string>, object]>([
-  [
-    { 'package.json': '{"name":"@a/My_Shop","scripts":{"start":"next start"}}', 'node_modules/.bin/next': '' },
-    { name: 'my-shop', run: ['node_modules/.bin/next', 'start'] },
-  ],
-  [{ Procfile: 'release: x\r\nweb: a && b\r\n' }, { run: ['sh', '-c', 'a && b'], port: 3000, releaseCommand: ['x'] }],
-  [
-    { 'pyproject.toml': '[project]\nname = "api"\n[project.scripts]\nserve = "a:b"' },
-    { name: 'api', run: ['.venv/bin/serve'] },
-  ],
-  [{ tool: '#!/bin/sh' }, { run: ['./tool'], port: null }],
-])('a valid manifest is proposed for %j', (files, manifest) => {
-  expect(parseManifest(proposeManifest(project(files))?.text ?? '')).toMatchObject(manifest);
 });
 
 it("packing refuses a cluster's key in any file, and warns about another key", async () => {
@@ -245,7 +224,7 @@ it('a release has format 1 while any node is outdated, even one outside `hosts`'
   const path = project({ 'claudecluster.yaml': 'name: a\nrun: a\nhosts: n1\ndata: var', 'var/log/.keep': '' });
   const { spec, notes } = await packService({ path, nodes: mixedNodes, env: { TMPDIR: root } });
   expect([spec.v, spec.dataDirectories]).toEqual([1, undefined]);
-  expect(notes).toEqual([expect.stringMatching(/no subdirectories.* on n2, .*package .* on n3/)]);
+  expect(notes).toEqual([expect.stringMatching(/ on n2, .*package .* on n3.*no subdirectories/)]);
   expect((await packService({ path, nodes: mixedNodes.slice(0, 1), env: { TMPDIR: root } })).spec.v).toBe(2);
 });
 
@@ -261,4 +240,51 @@ it.each([
     message: expect.stringContaining(field),
     detail: { seen: expect.stringMatching(/n2.*n3/), next: expect.stringMatching(/update.*package on n3/) },
   });
+});
+
+it('--format 1 packs the older format for current nodes too, and refuses a field of the newer one', async () => {
+  const packOld = (path: string) => packService({ path, format: 1, env: { TMPDIR: root } });
+  expect((await packOld(project())).spec.v).toBe(1);
+  await expect(packOld(project({ 'claudecluster.yaml': 'name: a\nrun: a\nwritable: b' }))).rejects.toThrow('writable');
+});
+
+it('the files that macOS adds change no release', async () => {
+  const junk = { '.DS_Store': '', 'a/._b': '', '__MACOSX/a/._b': '' };
+  const [plain, withJunk] = await Promise.all([pack(project({ 'a/b': '' })), pack(project({ 'a/b': '', ...junk }))]);
+  expect(withJunk.version.buildHash).toBe(plain.version.buildHash);
+});
+
+it('a manifest from elsewhere replaces that of the directory, also inside the release', async () => {
+  const cwd = project({ 'worker.yaml': 'name: worker\nrun: b', 'out/claudecluster.yml': 'name: other\nrun: c' });
+  const { dir, spec } = await packService({ cwd, path: 'out', manifest: 'worker.yaml', env: { TMPDIR: root } });
+  expect([spec.name, readdirSync(dir)]).toEqual(['worker', ['.claudecluster', 'claudecluster.yaml']]);
+  expect(readFileSync(join(dir, 'claudecluster.yaml'), 'utf8')).toContain('worker');
+  await expect(packService({ cwd, path: 'out', manifest: 'out' })).rejects.toMatchObject({ code: 'usage' });
+});
+
+it('a project above the limit is refused with its largest files, before anything is copied', async () => {
+  const path = project({ 'dump.sql': '', 'ignored.bin': '', '.claudeclusterignore': '*.bin' });
+  for (const name of ['dump.sql', 'ignored.bin']) truncateSync(join(path, name), 3 * 1024 ** 3);
+  await expect(pack(path, join(root, 'absent'))).rejects.toMatchObject({
+    detail: { seen: expect.stringMatching(/\n3 GiB {2}dump.sql$/), wanted: 'at most 2 GiB (pushBytesMax)' },
+  });
+});
+
+it.each<[(number | undefined)[], boolean]>([
+  [[5_000, 5_000], false],
+  [[5_000, 50_000], true],
+  [[undefined], true],
+])('voters with the limits %j accept a small project: %s', async (limits, accepted) => {
+  const nodes = limits.map(
+    (limit): TargetNode => ({ nodeId: 'n', role: 'voter', ...(limit && { pushBytesMax: limit }) }),
+  );
+  const packing = packService({ path: project({ a: '' }), nodes, env: { TMPDIR: root } });
+  expect(await packing.then(Boolean, () => false)).toBe(accepted);
+});
+
+it('a manifest of 600 MB and 200,000 ignore patterns are refused', async () => {
+  const path = project();
+  truncateSync(join(path, 'claudecluster.yaml'), 600e6);
+  await expect(pack(path)).rejects.toMatchObject({ detail: { seen: expect.stringContaining('at most 65536') } });
+  await expect(pack(project({ '.claudeclusterignore': 'a\n'.repeat(200_000) }))).rejects.toThrow('too large');
 });

@@ -1,6 +1,7 @@
 /**
- * Turns a directory or an archive into a service's release in a temporary directory. manifest.ts parses the manifest, and
- * copy-project.ts selects the files. The same files and version give the same hash, whatever their times and umask.
+ * Turns a directory or an archive into a service's release in a temporary directory. manifest.ts parses the manifest,
+ * select-files.ts lists the files and copy-project.ts copies them; the other files here look for mistakes. The same files
+ * and version give the same hash, whatever their times and umask.
  */
 import {
   chmodSync,
@@ -9,7 +10,6 @@ import {
   mkdirSync,
   mkdtempSync,
   readdirSync,
-  readFileSync,
   realpathSync,
   statSync,
   writeFileSync,
@@ -21,11 +21,11 @@ import { removeOnTermination } from '../../base/termination.ts';
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/releases.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { unpackArchive } from '../../release/archive.ts';
 import { hashRelease } from '../../release/hash.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { checkServiceTree, metadataDir, serviceStamp, specFile } from '../../release/service-tree.ts';
 import { serviceStampFile } from '../../release/tree-hash.js';
+import { notesOnCheckout } from './checkout.ts';
 import { copyProject } from './copy-project.ts';
 import {
   addDataDirectories,
@@ -35,10 +35,23 @@ import {
 } from './data-directories.ts';
 import { visible } from './field-types.ts';
 import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
-import { findManifest, type Manifest, manifestName, parseManifest } from './manifest.ts';
-import { askGit, readPackageJson, readProjectFile } from './project.ts';
+import {
+  findManifest,
+  type Manifest,
+  manifestName,
+  manifestNames,
+  parseManifest,
+  readManifestFile,
+} from './manifest.ts';
+import { notesOnManifest } from './manifest-notes.ts';
+import { preparePrograms } from './programs.ts';
+import { askGit, readPackageJson } from './project.ts';
+import { notesOnEngines, notesOnNativeModules } from './runtime-notes.ts';
 import { refuseHome } from './secrets.ts';
-import { chooseFormat, type TargetNode } from './target-nodes.ts';
+import { selectFiles } from './select-files.ts';
+import { chooseFormat, hostsOf, pushBytesMaxOf, type TargetNode } from './target-nodes.ts';
+import { checkVirtualenv, virtualenvsIn } from './virtualenv.ts';
+import { notesOnDependencies } from './workspace.ts';
 
 export type { TargetNode };
 
@@ -59,6 +72,10 @@ export interface PackOptions {
   outputFile?: string | undefined;
   /** The nodes of the cluster that the release is for. Default: unknown Linux hosts that read format 2. */
   nodes?: TargetNode[] | undefined;
+  /** Default: the newest format that all `nodes` read. */
+  format?: 1 | undefined;
+  /** The largest size of the release. Default: the limit of `nodes`, or 2 GiB without any. */
+  pushBytesMax?: number | undefined;
 }
 
 export interface PackedService {
@@ -90,11 +107,18 @@ export async function packService(options: PackOptions): Promise<PackedService> 
       next: 'use a version such as 1.8.0',
     });
   }
+  const { env = process.env, nodes = [], pushBytesMax = pushBytesMaxOf(nodes) } = options;
   const archive = statSync(path).isDirectory()
     ? null
-    : await unpackArchive(path, { wanted, next }, options.env ?? process.env);
+    : await (await import('../../release/archive.ts')).unpackArchive(path, { wanted, next }, env, pushBytesMax);
   try {
-    return await packProject(archive === null ? path : projectIn(archive.dir), { ...options, path });
+    return await packProject(archive === null ? path : projectIn(archive.dir), {
+      ...options,
+      path,
+      env,
+      nodes,
+      pushBytesMax,
+    });
   } catch (thrown) {
     if (!(thrown instanceof Error && 'syscall' in thrown)) throw thrown;
     const remedy =
@@ -110,7 +134,7 @@ export async function packService(options: PackOptions): Promise<PackedService> 
 /** An archive has the project at its top, or in its only directory. */
 function projectIn(unpacked: string): string {
   const [only, ...others] = readdirSync(unpacked, { withFileTypes: true }).filter(
-    ({ name }) => !/^(__MACOSX$|\._)/.test(name),
+    ({ name }) => !/^(__MACOSX$|\._|\.DS_Store$)/.test(name),
   );
   const project = only?.isDirectory() && others.length === 0 ? join(unpacked, only.name) : unpacked;
   // These files are read before the links are checked, so they must not lead to other files of this machine.
@@ -123,47 +147,59 @@ function projectIn(unpacked: string): string {
   return project;
 }
 
-function loadManifest(project: string, { path, manifestText }: PackOptions): Manifest {
-  if (manifestText !== undefined) return parseManifest(manifestText);
+/** `content` is present unless the manifest is a file of the project. */
+function loadManifest(project: string, options: PackOptions): { manifest: Manifest; content?: string | Buffer } {
+  const { path, cwd = '.', manifest: given, manifestText } = options;
+  if (manifestText !== undefined) return { manifest: parseManifest(manifestText), content: manifestText };
+  if (given !== undefined) {
+    const file = resolve(cwd, given);
+    if (!existsSync(file) || statSync(file).isDirectory()) {
+      const next = `pass the path of a ${manifestName}, from the working directory`;
+      throw new ClusterError('usage', `--manifest: ${file} is not a file`, { next });
+    }
+    const content = readManifestFile(file);
+    return { manifest: parseManifest(content, given), content };
+  }
   const file = findManifest(project);
-  if (file !== null) return parseManifest(readFileSync(file), basename(file));
+  if (file !== null) return { manifest: parseManifest(readManifestFile(file), basename(file)) };
   throw new ClusterError('not-found', `${path} has no ${manifestName}`, {
-    next: 'create it with two lines such as `name: shop` and `run: node server.js`',
+    next: 'create it with two lines such as `name: shop` and `run: node server.js`, or pass --manifest FILE',
   });
 }
 
-async function packProject(project: string, options: PackOptions): Promise<PackedService> {
-  const { env = process.env, manifestText } = options;
+type FullOptions = PackOptions & { env: NodeJS.ProcessEnv; nodes: TargetNode[]; pushBytesMax: number };
+
+async function packProject(project: string, options: FullOptions): Promise<PackedService> {
+  const { env, nodes, pushBytesMax: bytesMax, outputFile } = options;
+  const isArchive = project !== options.path;
   refuseHome(project, env.HOME);
-  const manifest = loadManifest(project, options);
-  const format = chooseFormat(manifest, options.nodes ?? []);
+  const { manifest, content } = loadManifest(project, options);
+  const { data = [], writable = [], unit } = manifest;
+  const format = chooseFormat(manifest, nodes, options.format);
+  const hosts = hostsOf(manifest, nodes);
+  const notes = [...format.notes, ...notesOnManifest(manifest), ...checkDataDirectories(project, data)];
+
+  const isIgnored = readIgnoreRules(project);
+  const leftOut = [...data, ...(outputFile ? [relative(project, outputFile)] : []), ...(content ? manifestNames : [])];
+  const { entries, notes: leftOutNotes } = await selectFiles(project, { isIgnored, leftOut, bytesMax });
+  const subdirectories = findDataSubdirectories(project, format.v === 2 && !unit ? data : [], isIgnored);
+  notes.push(...leftOutNotes, ...subdirectories.notes, ...notesOnCheckout(project, entries, isArchive));
+  notes.push(...virtualenvsIn(entries).flatMap((name) => checkVirtualenv(project, name, hosts)));
+
   // A repository in an archive is never asked, because its configuration can run programs.
-  const git: Git = async (...args) => (project === options.path ? askGit(project, args, env) : '');
+  const git: Git = async (...args) => (isArchive ? '' : askGit(project, args, env));
   const temporary = realpathSync(mkdtempSync(join(env.TMPDIR || '/var/tmp', 'claudecluster-service-')));
   const cancel = removeOnTermination(temporary);
   const done = (): Promise<void> => rm(temporary, { recursive: true, force: true }).finally(cancel);
   const dir = join(temporary, 'release');
   try {
-    const { data = [] } = manifest;
-    const notes = [...format.notes, ...checkDataDirectories(project, data)];
-    const createsData = format.v === 2 && manifest.unit === undefined;
-    const subdirectories = findDataSubdirectories(project, createsData ? data : [], readIgnoreRules(project));
-    notes.push(...subdirectories.notes);
-    const output = options.outputFile === undefined ? [] : [relative(project, options.outputFile)];
-    const { notes: copyNotes, secretNotes } = await copyProject(project, dir, [...data, ...output]);
-    notes.push(...copyNotes, ...secretNotes);
-    if (manifestText !== undefined && findManifest(dir) === null) addFile(dir, manifestName, manifestText);
-    for (const field of ['run', 'releaseCommand', 'afterCommand'] as const) {
-      prepareProgram(dir, field, manifest[field] ?? []);
-      if (manifest.env.PATH === undefined) notes.push(...notesOnPath(dir, field, manifest[field] ?? []));
-    }
-    if (manifest.health.kind === 'exec') prepareProgram(dir, 'health.exec', manifest.health.argv);
-    if (Object.keys(readPackageJson(dir)?.dependencies ?? {}).length > 0 && !existsSync(join(dir, 'node_modules'))) {
-      notes.push(
-        'package.json has dependencies, but the release has no node_modules. Hosts install nothing: run `npm ci` first.',
-      );
-    }
-    addWritableDirectories(dir, manifest.writable ?? []);
+    const { notes: copyNotes, secretNotes } = await copyProject(project, dir, entries, data);
+    if (content !== undefined) addFile(dir, manifestName, content);
+    addWritableDirectories(dir, writable);
+    notes.push(...copyNotes, ...secretNotes, ...preparePrograms(dir, manifest, hosts));
+    notes.push(...notesOnDependencies(isArchive ? null : project, dir), ...notesOnNativeModules(dir, entries, hosts));
+    // An adopted unit names its own Node.js.
+    if (unit === undefined) notes.push(...notesOnEngines(dir, hosts));
     const spec: ServiceSpec = {
       v: format.v,
       ...manifest,
@@ -172,22 +208,15 @@ async function packProject(project: string, options: PackOptions): Promise<Packe
     };
     // These links leave the temporary directory, so they come after every step that follows links.
     addDataDirectories(dir, spec);
-    return {
-      dir,
-      ...(await stampService(dir, spec, await git('rev-parse', 'HEAD'))),
-      spec,
-      notes,
-      secretNotes,
-      done,
-    };
+    return { dir, ...(await stampService(dir, spec, await git('rev-parse', 'HEAD'))), spec, notes, secretNotes, done };
   } catch (thrown) {
     await done();
     throw thrown;
   }
 }
 
-function addFile(dir: string, file: string, text: string): void {
-  writeFileSync(join(dir, file), text, { flag: 'wx' });
+function addFile(dir: string, file: string, content: string | Buffer): void {
+  writeFileSync(join(dir, file), content, { flag: 'wx' });
   chmodSync(join(dir, file), 0o444);
 }
 
@@ -219,31 +248,4 @@ async function chooseVersion(project: string, copy: string, git: Git): Promise<s
   return specPatterns.version.test(described)
     ? described
     : `0.0.0+${(await hashRelease(copy, 'service')).hash.slice(0, 8)}`;
-}
-
-/** npm and an activated virtual environment put their programs on the PATH. A host does not. */
-function notesOnPath(dir: string, field: string, [program = '']: string[]): string[] {
-  if (program === '' || program.includes('/')) return [];
-  const own = ['node_modules/.bin', '.venv/bin', 'venv/bin', '.']
-    .map((bin) => `${bin}/${program}`)
-    .find((path) => existsSync(join(dir, path)) && statSync(join(dir, path)).isFile());
-  return own === undefined
-    ? []
-    : [`\`${field}\` starts the host's ${visible(program)}. For the one in the release, write ${visible(own)}.`];
-}
-
-/** Checks a program that is part of the release, and makes it executable: zip files and Windows lose that mode. */
-function prepareProgram(dir: string, field: string, [program = '']: string[]): void {
-  if (!program.includes('/') || program.startsWith('/') || program.includes('$')) return;
-  const cannotRun = (seen: string, next: string): ClusterError =>
-    new ClusterError('release-invalid', `${field}: ${visible(program)} cannot run`, { seen, next });
-  const path = join(dir, program);
-  const stats = path.startsWith(`${dir}/`) ? lstatSync(path, { throwIfNoEntry: false }) : undefined;
-  if (stats === undefined || stats.isDirectory())
-    throw cannotRun('the release has no such file', `build it first, and check ${ignoreFile} and \`data\``);
-  // A link may lead to a program of the host.
-  if (!existsSync(path) || !realpathSync.native(path).startsWith(`${dir}/`) || !statSync(path).isFile()) return;
-  if (/^#![^\n]*\r\n/.test(readProjectFile(dir, program)))
-    throw cannotRun('its first line ends with CRLF', 'save it with Unix line endings');
-  chmodSync(path, 0o555);
 }

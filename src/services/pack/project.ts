@@ -1,6 +1,6 @@
 /** Reads what a project says about itself, in its files or in git. A missing or malformed source says nothing. */
 import { execFile } from 'node:child_process';
-import { statSync } from 'node:fs';
+import { closeSync, openSync, readSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
@@ -16,12 +16,28 @@ export function readProjectFile(dir: string, name: string): string {
   }
 }
 
+/** Reads at most `bytesMax` bytes, also from a pipe. Throws errno errors. */
+export function readStart(file: string, bytesMax: number): Buffer {
+  const buffer = Buffer.alloc(bytesMax);
+  const fd = openSync(file, 'r');
+  try {
+    let length = 0;
+    for (let count = 1; count > 0 && length < bytesMax; length += count)
+      count = readSync(fd, buffer, length, bytesMax - length, null);
+    return buffer.subarray(0, length);
+  } finally {
+    closeSync(fd);
+  }
+}
+
 const text = z.string().optional().catch(undefined);
 const packageSchema = z.object({
   name: text,
   version: text,
   main: text,
-  scripts: z.object({ start: text }).optional().catch(undefined),
+  scripts: z.record(z.string(), text).optional().catch(undefined),
+  engines: z.object({ node: text }).optional().catch(undefined),
+  workspaces: z.unknown().optional(),
   dependencies: z.record(z.string(), z.unknown()).optional().catch(undefined),
 });
 

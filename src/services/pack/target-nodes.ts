@@ -1,10 +1,12 @@
-/** The nodes that a release is packed for, and the format of service.json that all of them read. */
+/** What the nodes of a cluster require of a release: its format, its size, and the platforms that it must run on. */
 import { ClusterError } from '../../errors.ts';
 import type { NodeInfo, Platform } from '../../ports/membership.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { defaultPushBytesMax } from '../../release/disk-space.ts';
 import { fieldsOfFormat2 } from '../../release/service-spec.ts';
-import { namesText } from './field-types.ts';
-import type { Manifest } from './manifest.ts';
+import { findScript, matchesPlacement } from '../spec.ts';
+import { namesText, visible } from './field-types.ts';
+import { commandsOf, type Manifest } from './manifest.ts';
 
 export interface TargetNode extends Pick<NodeInfo, 'nodeId' | 'role' | 'labels'> {
   /** Absent if the node is offline or does not report it. */
@@ -15,39 +17,76 @@ export interface TargetNode extends Pick<NodeInfo, 'nodeId' | 'role' | 'labels'>
   pushBytesMax?: number;
 }
 
+/** A node that will run the service, and that has reported its platform. */
+export type Host = Platform & { nodeId: string };
+
+export const hostsOf = ({ hosts }: Manifest, nodes: TargetNode[]): Host[] =>
+  nodes.flatMap((node) =>
+    node.platform && matchesPlacement(hosts, node) ? { ...node.platform, nodeId: node.nodeId } : [],
+  );
+
+/** "Python 3.11 on n1 and n2; Python 3.13 on n3", or '' without hosts. */
+export function describeHosts(hosts: Host[], factOf: (host: Host) => string): string {
+  const namesWith = (fact: string): string[] =>
+    hosts.filter((host) => factOf(host) === fact).map(({ nodeId }) => nodeId);
+  return [...new Set(hosts.map(factOf))]
+    .slice(0, 4)
+    .map((fact) => `${visible(fact)} on ${namesText(namesWith(fact))}`)
+    .join('; ');
+}
+
+/**
+ * Any voter may lead when the push starts, so this is the largest of their limits. Older voters report none, and may
+ * have raised it. The leader enforces its own in any case.
+ */
+export function pushBytesMaxOf(nodes: TargetNode[]): number {
+  const voters = nodes.filter(({ role }) => role === 'voter');
+  const limits = voters.flatMap(({ pushBytesMax }) => pushBytesMax ?? []);
+  if (limits.length > 0) return Math.max(...limits);
+  return voters.length > 0 ? Number.POSITIVE_INFINITY : defaultPushBytesMax;
+}
+
 /**
  * Every node counts, not only those in `hosts`: any voter may lead, and labels can move the service to any node.
  * Throws ClusterError 'refused' if the manifest needs a format that a node cannot read.
  */
-export function chooseFormat(manifest: Manifest, nodes: TargetNode[]): { v: ServiceSpec['v']; notes: string[] } {
+export function chooseFormat(
+  manifest: Manifest,
+  nodes: TargetNode[],
+  requested?: 1,
+): { v: ServiceSpec['v']; notes: string[] } {
   const namesOf = (part: TargetNode['outdated']): string =>
     namesText(nodes.filter(({ outdated }) => outdated === part).map(({ nodeId }) => nodeId));
   const [releases, packages, supervisors] = [namesOf('release'), namesOf('package'), namesOf('supervisor')];
-  if (releases + packages + supervisors === '') return { v: 2, notes: [] };
-  const seen = [
-    releases && `claudecluster is older than 0.5.0 on ${releases}`,
-    packages && `the claudecluster package is older than 0.5.0 on ${packages}`,
-    supervisors && `the service supervisor is older than 0.5.0 on ${supervisors}`,
-  ];
-  const steps = [
-    releases && 'run `claudecluster update`',
-    packages && `install the current package on ${packages}`,
-    supervisors && `end \`supervise --services-of\` on ${supervisors}, which restarts the services there`,
-  ];
-  const [cause = '', remedy = ''] = [seen, steps].map((parts) => parts.filter(Boolean).join(', and '));
+  const causes = [
+    requested && ['you passed --format 1', 'omit --format'],
+    releases && [`claudecluster is older than 0.5.0 on ${releases}`, 'run `claudecluster update`'],
+    packages && [`the package is older than 0.5.0 on ${packages}`, `install the current package on ${packages}`],
+    supervisors && [
+      `the service supervisor is older than 0.5.0 on ${supervisors}`,
+      `end \`supervise --services-of\` on ${supervisors}, which restarts the services there`,
+    ],
+  ].filter((cause) => Array.isArray(cause));
+  if (causes.length === 0) return { v: 2, notes: [] };
+  const [seen = '', remedy = ''] = [0, 1].map((part) => causes.map((cause) => cause[part]).join(', and '));
   const fields = fieldsOfFormat2(manifest);
   if (fields.length > 0) {
-    throw new ClusterError('refused', `not every node supports ${namesText(fields)}`, {
-      seen: cause,
-      wanted: 'claudecluster 0.5.0 or newer on all nodes, with its package on installed hosts',
+    throw new ClusterError('refused', `the older format of releases does not support ${namesText(fields)}`, {
+      seen,
+      wanted: 'the current format, which needs claudecluster 0.5.0 and its package on all nodes',
       next: `${remedy}, or remove ${fields.length === 1 ? 'this field' : 'these fields'} from the manifest`,
     });
   }
+  const pastes = commandsOf(manifest).some(([, argv]) => argv[findScript(argv)]?.replaceAll('$$', '').includes('$'));
   const effects = [
     manifest.health.kind === 'http' && 'health checks send no X-Forwarded-Proto',
     manifest.unit === undefined && 'SIGTERM reaches all processes at once',
     manifest.unit === undefined && manifest.data !== undefined && '`data` gets no subdirectories',
+    pastes && releases + packages + supervisors !== '' && 'older hosts paste values into shell scripts',
   ].filter((text) => text !== false);
-  const effect = effects.length > 0 ? `: ${namesText(effects)}` : '';
-  return { v: 1, notes: [`This release has the older format${effect}. The cause: ${cause}. To change it, ${remedy}.`] };
+  const effect = effects.length > 0 ? ` With it, ${namesText(effects)}.` : '';
+  return {
+    v: 1,
+    notes: [`This release has the older format, because ${seen}.${effect} For the current one, ${remedy}.`],
+  };
 }

@@ -1,20 +1,58 @@
-/** Makes the copy of a Python virtual environment work in any directory. */
-import { chmodSync, lstatSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join, relative } from 'node:path';
+/** Makes the copy of a Python virtual environment work on the hosts, or says why it cannot. */
+import { chmodSync, lstatSync, readdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
+import { basename, dirname, join, relative, resolve } from 'node:path';
 import { ClusterError } from '../../errors.ts';
 import { visible } from './field-types.ts';
+import { ignoreFile } from './ignore-rules.ts';
 import { homeExplained, isInHome } from './manifest-fields.ts';
 import { readProjectFile } from './project.ts';
+import type { ProjectEntry } from './select-files.ts';
+import { describeHosts, type Host } from './target-nodes.ts';
 
-/** Throws ClusterError 'release-invalid' if no service could use the Python that the environment was created with. */
-export function checkVirtualenv(dir: string, name: string): void {
-  const home = /^home\s*=\s*(.+)$/m.exec(readProjectFile(dir, 'pyvenv.cfg'))?.[1] ?? '';
-  if (!isInHome(home)) return;
-  throw new ClusterError('release-invalid', `the virtual environment ${visible(name)} cannot run on a host`, {
-    seen: `its Python is in ${visible(home)}`,
-    wanted: `a Python in /usr: ${homeExplained}`,
-    next: 'create it again with `/usr/bin/python3 -m venv --clear`, or list it in .claudeclusterignore',
-  });
+export const virtualenvsIn = (entries: ProjectEntry[]): string[] =>
+  entries.filter(({ path }) => basename(path) === 'pyvenv.cfg').map(({ path }) => dirname(path));
+
+const minorOf = (version = ''): string | undefined => /^\d+\.\d+/.exec(version)?.[0];
+
+/** Follows the links of bin/python to the first path outside the environment. Returns null if there is none. */
+function interpreterOf(dir: string): string | null {
+  let path = join(dir, 'bin/python');
+  for (let hops = 0; hops < 10 && path.startsWith(`${dir}/`); hops += 1) {
+    if (!lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink()) return null;
+    path = resolve(dirname(path), readlinkSync(path));
+  }
+  return path;
+}
+
+/** Returns notes. Throws ClusterError 'release-invalid' if the hosts lack the Python that the environment needs. */
+export function checkVirtualenv(project: string, name: string, hosts: Host[]): string[] {
+  const dir = join(project, name);
+  const config = readProjectFile(dir, 'pyvenv.cfg');
+  const cannotRun = (seen: string, wanted: string, remedy: string): ClusterError =>
+    new ClusterError('release-invalid', `the virtual environment ${visible(name)} cannot run on a host`, {
+      seen,
+      wanted,
+      next: `${remedy}, or list it in ${ignoreFile}`,
+    });
+  const home = /^home\s*=\s*(.+)$/m.exec(config)?.[1] ?? '';
+  if (isInHome(home)) {
+    const remedy = 'create it again with `/usr/bin/python3 -m venv --clear`';
+    throw cannotRun(`its Python is in ${visible(home)}`, `a Python in /usr: ${homeExplained}`, remedy);
+  }
+  const version = minorOf(/^version(?:_info)?\s*=\s*(\S+)/m.exec(config)?.[1]);
+  const other = hosts.filter(({ python }) => minorOf(python) !== version);
+  const interpreter = interpreterOf(dir) ?? '/usr/bin/python3';
+  const isBundled = [interpreter, home].some((path) => path.startsWith(`${project}/`));
+  if (version === undefined || other.length === 0 || isBundled) return [];
+  const found = describeHosts(other, ({ python }) => (python ? `Python ${minorOf(python)}` : 'no /usr/bin/python3'));
+  // Hosts report only /usr/bin/python3. They may have another version beside it.
+  if (!/^(\/usr)?\/bin\/python3?$/.test(interpreter) || other.every(({ python }) => python === undefined))
+    return [`${visible(name)} needs Python ${version} as ${visible(interpreter)}, but the hosts report ${found}.`];
+  throw cannotRun(
+    `it was created with Python ${version}`,
+    found,
+    "create it again with the hosts' version, for example in CI or in a container",
+  );
 }
 
 /** pip names the interpreter in the first line, or in a shell preamble if its path is long or has spaces. */

@@ -1,0 +1,64 @@
+/** `claudecluster services check` */
+import { resolve } from 'node:path';
+import type { Command } from 'commander';
+import { ClusterError } from '../../errors.ts';
+import { type Context, type GlobalOptions, jsonLine, wantsColor } from '../../front/context.ts';
+import { formatBytes, parseCount } from '../../front/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
+import { paintAll, short, span } from '../../front/render/text.ts';
+import { noteLine } from '../../front/services/plan-text.ts';
+import { placementText } from '../../front/services/service-text.ts';
+import { packApplication } from '../../front/services/upload.ts';
+import { examples, optionsOf, type Registration, withGlobals } from '../register.ts';
+import { manifestHelp, versionHelp } from '../services/flags.ts';
+
+interface CheckOptions extends GlobalOptions {
+  version?: string;
+  manifest?: string;
+  pushBytesMax?: string;
+}
+
+export function registerCheck(services: Command, { ctx, run }: Registration): void {
+  withGlobals(services.command('check'))
+    .description("validate an application's manifest and files, without a cluster")
+    .argument('[DIR|ARCHIVE]', 'default: this directory')
+    .option('--version <version>', versionHelp)
+    .option('--manifest <file>', manifestHelp)
+    .option('--push-bytes-max <bytes>', "the cluster's pushBytesMax, the largest size of a release (default: 2 GiB)")
+    .addHelpText('after', examples('claudecluster services check', 'claudecluster services check ./shop --json'))
+    .addHelpText('after', exitCodesHelp)
+    .action((path: string | undefined, _: unknown, self) =>
+      run(check(ctx, path ?? '.', optionsOf<CheckOptions>(self))),
+    );
+}
+
+async function check(ctx: Context, path: string, options: CheckOptions): Promise<ExitCode> {
+  const { json, manifest, pushBytesMax: limit } = options;
+  const pushBytesMax = limit === undefined ? undefined : parseCount(limit, '--push-bytes-max');
+  if (options.config !== undefined) await refuseManifestInConfig(ctx, options.config);
+  const proposal = await (await import('../services/offer-manifest.ts')).showProposal(ctx, path, options);
+  const request = { path, version: options.version, manifest, manifestText: proposal?.text, pushBytesMax };
+  const packed = await packApplication(ctx, request);
+  await packed.done();
+  const { spec, sizeBytes, notes } = packed;
+  if (proposal !== null) {
+    if (!json) await ctx.stdout.write(paintAll(notes.map(noteLine), wantsColor(ctx)));
+    // A pipeline relies on this command to notice a manifest that is missing.
+    const next = 'save the proposal as that file, or let `claudecluster deploy` save it';
+    throw new ClusterError('release-invalid', `${proposal.file} does not exist`, { next });
+  }
+  const { version, buildHash, gitCommit } = packed.version;
+  const facts = `  ${formatBytes(sizeBytes)}, release ${short(buildHash)}, for ${placementText(spec.hosts)}`;
+  const rows = [[span(`${spec.name} ${version} is valid.`, 'good'), span(facts, 'dim')], ...notes.map(noteLine)];
+  if (json)
+    await jsonLine(ctx, { service: spec.name, target: { version, buildHash, gitCommit }, sizeBytes, spec, notes });
+  else await ctx.stdout.write(paintAll(rows, wantsColor(ctx)));
+  return exit.done;
+}
+
+/** This command reads no configuration, so it would silently check another manifest than the one that the user named. */
+async function refuseManifestInConfig({ cwd }: Context, file: string): Promise<void> {
+  const { refuseManifest } = await import('../../daemon/config.ts');
+  const { readProjectFile } = await import('../../services/pack/project.ts');
+  refuseManifest(readProjectFile('/', resolve(cwd, file)), file);
+}

@@ -1,0 +1,140 @@
+/** What a proposal knows about common servers. docs/frameworks.md has complete manifests for some of them. */
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { readPackageJson, readProjectFile } from './project.ts';
+
+export interface Framework {
+  name: string;
+  /** Its usual port. The proposed command makes it listen on PORT. */
+  port: number;
+  /** The command, for a project that names none. */
+  start?: string;
+  /** It replaces the start script of package.json too. */
+  isBuildOutput?: boolean;
+  /** Further fields of the manifest. */
+  fields?: Record<string, unknown>;
+  notes?: string[];
+}
+
+/** `line` is the project's own command, or ''. */
+type Detect = (dir: string, line: string) => Framework | null;
+
+const has = (dir: string, path: string): boolean => existsSync(join(dir, path));
+const uses = (dir: string, name: string): boolean => readPackageJson(dir)?.dependencies?.[name] !== undefined;
+const pythonIn = (dir: string): string => (has(dir, 'venv/bin') ? 'venv/bin/python' : '.venv/bin/python');
+
+const nextJs: Detect = (dir, line) => {
+  const framework = { name: 'Next.js', port: 3000, fields: { health: '/', writable: ['.next'] } };
+  // The standalone build copies package.json with its start script, but not the program that the script starts.
+  if (has(dir, '.next') && readProjectFile(dir, 'server.js').includes('__NEXT_PRIVATE_STANDALONE_CONFIG')) {
+    const notes = ['Each build replaces this directory. Keep the manifest in your project, and pass --manifest FILE.'];
+    if (!has(dir, '.next/static')) notes.push('Copy public and .next/static into it, or pages lack their assets.');
+    return { ...framework, start: 'node server.js', isBuildOutput: true, notes };
+  }
+  if (!/\bnext start\b/.test(line) && !uses(dir, 'next')) return null;
+  const smaller =
+    'The standalone build is smaller. To deploy it: claudecluster deploy .next/standalone --manifest FILE';
+  const notes = !has(dir, '.next') ? ['Run `next build` first.'] : has(dir, '.next/standalone') ? [smaller] : [];
+  return { ...framework, start: 'next start', notes };
+};
+
+const django: Detect = (dir) => {
+  const settings = /DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)/.exec(readProjectFile(dir, 'manage.py'))?.[1];
+  if (settings === undefined) return null;
+  const [project] = settings.split('.');
+  const allowed = /^ALLOWED_HOSTS\s*=\s*[[(]\s*["']\.?([\w.-]+)["']/m;
+  const host = allowed.exec(readProjectFile(dir, `${settings.replaceAll('.', '/')}.py`))?.[1];
+  const admin = /^\s*path\(\s*["']([\w/-]*)["'],\s*admin\.site\.urls/m.exec(readProjectFile(dir, `${project}/urls.py`));
+  const path = admin === null ? '/' : `/${admin[1]}login/`;
+  const hostNote = `Django answers 400 to a host outside ALLOWED_HOSTS. Name one: health: {path: ${path}, host: shop.example.com}`;
+  return {
+    name: 'Django',
+    port: 8000,
+    start: `${pythonIn(dir)} -m gunicorn ${project}.wsgi`,
+    fields: { health: host === undefined ? path : { path, host } },
+    notes: [
+      ...(host === undefined ? [hostNote] : []),
+      `To migrate the database with each release, set releaseCommand: ${pythonIn(dir)} manage.py migrate`,
+    ],
+  };
+};
+
+const flaskOrFastApi: Detect = (dir) => {
+  for (const module of ['app', 'main', 'wsgi', 'server', 'app.main']) {
+    const source = readProjectFile(dir, `${module.replace('.', '/')}.py`);
+    const [, variable, name] = /^(\w+)\s*=\s*(Flask|FastAPI)\(/m.exec(source) ?? [];
+    if (name === undefined) continue;
+    const application = `${module}:${variable}`;
+    const server = name === 'Flask' ? `gunicorn ${application}` : `uvicorn ${application} --host 0.0.0.0 --port $PORT`;
+    return { name, port: 8000, start: `${pythonIn(dir)} -m ${server}` };
+  }
+  return null;
+};
+
+const railsOrRack: Detect = (dir) => {
+  if (!has(dir, 'config.ru')) return null;
+  if (!has(dir, 'bin/rails')) return { name: 'Rack', port: 9292, start: 'bundle exec puma -e production -p $PORT' };
+  const hasCheck = readProjectFile(dir, 'config/routes.rb').includes('rails/health#show');
+  const env = { RAILS_ENV: 'production', RAILS_LOG_TO_STDOUT: 1 };
+  return {
+    name: 'Rails',
+    port: 3000,
+    start: 'bundle exec puma -C config/puma.rb',
+    fields: { ...(hasCheck && { health: '/up' }), env, writable: ['tmp'] },
+    notes: ['To migrate the database with each release, set releaseCommand: bin/rails db:migrate'],
+  };
+};
+
+const nodeRed: Detect = (dir, line) => {
+  if (!/\bnode-red\b/.test(line) && !uses(dir, 'node-red')) return null;
+  const settings = has(dir, 'settings.js') ? ' --settings settings.js' : '';
+  const start = `node-red${settings} --userDir $STATE_DIRECTORY`;
+  const notes = ['Every host runs every flow. To use one host, set `hosts`.'];
+  return { name: 'Node-RED', port: 1880, start, fields: { stopSignal: 'SIGINT' }, notes };
+};
+
+/** Their builds are Node.js servers that read PORT. */
+const builtServers = [
+  { name: 'Nuxt', file: '.output/server/index.mjs', port: 3000 },
+  { name: 'SvelteKit', file: 'build/index.js', beside: 'build/handler.js', port: 3000 },
+  { name: 'Astro', file: 'dist/server/entry.mjs', port: 4321, env: { HOST: '0.0.0.0' } },
+];
+
+const builtServer: Detect = (dir) => {
+  const found = builtServers.find(({ file, beside = file }) => has(dir, file) && has(dir, beside));
+  if (found === undefined) return null;
+  const { name, port, file, env } = found;
+  return { name, port, start: `node ${file}`, fields: { health: '/', ...(env && { env }) } };
+};
+
+/** Gradle also builds a jar without dependencies, whose name ends with -plain. */
+const springBoot: Detect = (dir) => {
+  if (
+    !['pom.xml', 'build.gradle', 'build.gradle.kts'].some((file) =>
+      /spring[\w.-]*boot/.test(readProjectFile(dir, file)),
+    )
+  )
+    return null;
+  const jars = ['target', 'build/libs']
+    .filter((output) => has(dir, `${output}/.`))
+    .flatMap((output) => readdirSync(join(dir, output)).map((name) => `${output}/${name}`));
+  const jar = jars.find((path) => /^[\w./-]+(?<!-plain|-sources|-javadoc)\.jar$/.test(path));
+  return { name: 'Spring Boot', port: 8080, ...(jar && { start: `java -jar ${jar} --server.port=$PORT` }) };
+};
+
+/** These say only that the project is a server. */
+const library: Detect = (dir, line) => {
+  // Its command line listens on loopback by default.
+  if (/\bfastify start\b/.test(line))
+    return { name: 'Fastify', port: 3000, fields: { env: { FASTIFY_ADDRESS: '0.0.0.0' } } };
+  const name = ['@nestjs/core', 'express', 'fastify', 'koa', 'hono', '@hapi/hapi'].find((one) => uses(dir, one));
+  return name === undefined ? null : { name, port: 3000 };
+};
+
+export function detectFramework(dir: string, line: string): Framework | null {
+  for (const detect of [django, railsOrRack, nextJs, nodeRed, builtServer, springBoot, flaskOrFastApi, library]) {
+    const framework = detect(dir, line);
+    if (framework !== null) return framework;
+  }
+  return null;
+}

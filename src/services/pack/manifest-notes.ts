@@ -1,0 +1,43 @@
+/** Points out variables in a valid manifest that are probably not expanded as their author expects. */
+import { expandArgv, findScript } from '../spec.ts';
+import { namesText, visible } from './field-types.ts';
+import { commandsOf, type Manifest } from './manifest.ts';
+
+/** A password hash such as $2b$10$ABC has no references. */
+const reference = /^(?!\$(?:\d|argon|scrypt|pbkdf|apr1|y\$)).*?\$(?:\{[A-Za-z_]\w*\}|[A-Z_][A-Z0-9_]+\b)/s;
+
+function notesOnValues({ env }: Manifest): string[] {
+  const names = Object.keys(env).filter((name) => reference.test(env[name] ?? ''));
+  const [first] = names;
+  if (first === undefined) return [];
+  const value = env[first] ?? '';
+  const written = visible(/^[\w$./-]+(:[\w$./-]+)*$/.test(value) ? value : JSON.stringify(value), 200);
+  const subject = names.length === 1 ? `The value of ${first} stays` : `The values of ${namesText(names)} stay`;
+  return [`${subject} as typed in \`env\`. To expand variables, write \`${first}: {expand: ${written}}\`.`];
+}
+
+function notesOnCommand(field: string, argv: string[], { env, expand, requires }: Manifest): string[] {
+  const script = argv[findScript(argv)];
+  if (script === undefined) {
+    const options = argv.find((word) => /^\$\{?\w*(OPTS|OPTIONS|ARGS|FLAGS)\}?$/.test(word));
+    const remedy = 'To split it into words, write [sh, -c, "exec …"]';
+    return options === undefined
+      ? []
+      : [`\`${field}\` passes ${options} as one argument, even if it is empty. ${remedy}.`];
+  }
+  // Format 1 expands a reference in single quotes, so a manifest may rely on that. Names such as awk's $NF do not count.
+  const known = [...Object.keys({ ...env, ...expand }), ...requires, 'PORT', 'HOME'];
+  const mentioned = [...new Set(script.match(/(?<=\$\{?)\w+/g))];
+  const quoted = mentioned
+    .filter((name) => known.includes(name) || /^[A-Z]+_[A-Z_]+$/.test(name))
+    .slice(0, 50)
+    .find((name) => String(expandArgv(argv, { [name]: '' }, 1)) !== String(expandArgv(argv, {}, 1)));
+  return quoted === undefined
+    ? []
+    : [`The script of \`${field}\` has $${quoted} in single quotes, where a shell expands nothing. Use double quotes.`];
+}
+
+export const notesOnManifest = (manifest: Manifest): string[] => [
+  ...notesOnValues(manifest),
+  ...commandsOf(manifest).flatMap(([field, argv]) => notesOnCommand(field, argv, manifest)),
+];

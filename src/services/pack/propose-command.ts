@@ -1,0 +1,45 @@
+/** Turns a line of a Procfile or of package.json, which a shell would run, into a command of a manifest. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { splitCommand } from './command-line.ts';
+import { programDirectories } from './programs.ts';
+import { readPackageJson } from './project.ts';
+
+const scriptCall =
+  /(?<=^|&& |; )((?:\w+=\S* )*)(?:npm|pnpm|yarn) (?:run(?:-script)? )?([\w:.-]+)(?: --(?= ))?(?= |;|$)/g;
+
+/** Replaces `npm start` and `npm run NAME` with their scripts, because a host may have no npm. */
+export function resolveScripts(dir: string, line: string): { line: string; notes: string[] } {
+  const scripts = new Map(Object.entries(readPackageJson(dir)?.scripts ?? {}));
+  if (!scripts.has('start') && existsSync(join(dir, 'server.js'))) scripts.set('start', 'node server.js');
+  const notes: string[] = [];
+  const resolve = (text: string): string =>
+    text.replace(scriptCall, (call, variables: string, name: string) => {
+      const script = scripts.get(name)?.trim();
+      if (!script) return call;
+      // Each script is resolved once, so scripts that call each other end.
+      scripts.delete(name);
+      const hooks = [`pre${name}`, `post${name}`].filter((hook) => scripts.has(hook));
+      notes.push(...hooks.map((hook) => `The script ${hook} of package.json is left out. Run it before you deploy.`));
+      return variables + resolve(script);
+    });
+  return { line: resolve(line), notes };
+}
+
+/** A shell splits a variable that is a whole word, such as $JAVA_OPTS, and drops it if it is empty. */
+const splitsVariable = (line: string): boolean =>
+  /(^|\s)\$\{?(?!(PORT|STATE_DIRECTORY)\b)\w+\}?(\s|$)/.test(line.replace(/"[^"]*"|'[^']*'/g, '_'));
+
+export function commandOf(dir: string, line: string): string | string[] {
+  const bins = programDirectories.filter((bin) => existsSync(join(dir, bin)));
+  const [program = ''] = line.split(/\s+/);
+  const bin = program.includes('/') ? undefined : bins.find((one) => existsSync(join(dir, one, program)));
+  const direct = bin === undefined ? line : `${bin}/${line}`;
+  if ('argv' in splitCommand(line) && !splitsVariable(line) && program !== 'exec') return direct;
+  // With `exec`, the application is the main process and gets the stop signal.
+  const isSingle = !/[;&|(\n]|^(\w+=|exec )/.test(line);
+  const path = bins.length === 0 ? '' : `PATH=${bins.join(':')}:$PATH; `;
+  const script = isSingle ? `exec ${direct}` : `${path}${line}`;
+  // A host replaces $$ in a script, and with the older format also a variable that is quoted or escaped.
+  return ['sh', '-c', /\$\$|['\\]/.test(script) ? script.split('$').join('$$') : script];
+}

@@ -1,0 +1,58 @@
+/** Warns of packages that were installed for other hosts. The application may never load them, so nothing is refused. */
+import { join } from 'node:path';
+import satisfies from 'semver/functions/satisfies.js';
+import validRange from 'semver/ranges/valid.js';
+import { type BinaryTarget, readBinaryTarget, targetText } from './binary-target.ts';
+import { namesText, visible } from './field-types.ts';
+import { readPackageJson } from './project.ts';
+import type { ProjectEntry } from './select-files.ts';
+import { describeHosts, type Host } from './target-nodes.ts';
+
+export function notesOnEngines(release: string, hosts: Host[]): string[] {
+  const range = readPackageJson(release)?.engines?.node ?? '';
+  if (validRange(range) === null) return [];
+  const other = hosts.filter(({ node }) => node !== undefined && !satisfies(node, range, { includePrerelease: true }));
+  const found = describeHosts(other, ({ node }) => `Node.js ${node}`);
+  return found === ''
+    ? []
+    : [`package.json wants Node.js ${visible(range)} (engines.node), but services get ${found}.`];
+}
+
+/** Each matches a native module of Node.js, Python or Ruby, and captures its package. */
+const nativeModules = [
+  /^(?:.*\/)?node_modules\/((?:@[^/]+\/)?[^/]+)\/.*\.node$/,
+  /^(.*)\.node$/,
+  /\/site-packages\/([^/.]+).*\.(?:so|pyd)$/,
+  /^.*\/gems\/([^/]+?)-\d[^/]*\/lib\/.*\.(?:so|bundle)$/,
+];
+/** A package such as sharp has one sibling for each platform, and any of them may fit. */
+const platformSuffix = /[-_./](darwin|linux|linuxmusl|win32|windows|freebsd|android)\b.*$/;
+/** It is for macOS only, and its users work without it. */
+const optionalPackages = ['fsevents'];
+
+/** A package needs one module for each host, among any number for other platforms. */
+export function notesOnNativeModules(release: string, entries: ProjectEntry[], hosts: Host[]): string[] {
+  const packages = new Map<string, BinaryTarget[]>();
+  for (const { path, sizeBytes } of entries) {
+    if (sizeBytes === 0 || !/\.(node|so|pyd|bundle)$/.test(path)) continue;
+    const name = nativeModules.flatMap((pattern) => pattern.exec(path)?.[1] ?? [])[0]?.replace(platformSuffix, '');
+    if (name === undefined || optionalPackages.includes(name)) continue;
+    const target = readBinaryTarget(join(release, path));
+    if (target === null) continue;
+    const targets = packages.get(name) ?? [];
+    targets.push(/musl/.test(path) ? { ...target, system: 'Linux with musl' } : target);
+    packages.set(name, targets);
+  }
+  const unfit = [...packages].flatMap(([name, targets]) => {
+    const linux = targets.filter(({ system }) => system === 'Linux');
+    const unable = hosts.filter((host) => !linux.some(({ arch }) => arch === host.arch));
+    const only = namesText([...new Set(targets.map(targetText))], 3);
+    return linux.length === 0 || unable.length > 0 ? [{ text: `${visible(name)} (only ${only})`, unable }] : [];
+  });
+  if (unfit.length === 0) return [];
+  const wanted = describeHosts([...new Set(unfit.flatMap(({ unable }) => unable))], ({ arch }) => `Linux ${arch}`);
+  const names = namesText(unfit.map(({ text }) => text));
+  return [
+    `No native module for ${wanted || 'Linux'} is in ${names}. Install the dependencies on a system like the hosts.`,
+  ];
+}
