@@ -78,18 +78,18 @@ async function resolveTarget(
   input: Input,
   progress: Progress,
 ): Promise<Target> {
-  const { path, version, service, release } = input;
+  const { path, version, manifest, service, release } = input;
   if (path !== undefined && service === undefined && release === undefined) {
-    const uploaded = await uploadService(ctx, session, { path, version }, progress.send);
+    const uploaded = await uploadService(ctx, session, { path, version, manifest }, progress.send);
     return { ...uploaded, release: uploaded.buildHash };
   }
   const isNamed =
     service !== undefined && (release !== undefined || action === 'rollback' || input.answer !== undefined);
-  if (isNamed && path === undefined && version === undefined)
+  if (isNamed && path === undefined && version === undefined && manifest === undefined)
     return { service, release, bytesTransferred: 0, notes: [] };
   throw new ClusterError('usage', 'cannot tell what to deploy', {
     seen: Object.keys(input).join(', ') || 'no arguments',
-    wanted: 'either `path` with an optional `version`, or `service` with `release` or `answer`',
+    wanted: 'either `path` with an optional `version` and `manifest`, or `service` with `release` or `answer`',
     next: 'call deploy {"path":"DIRECTORY"}; the manifest there names the service',
   });
 }

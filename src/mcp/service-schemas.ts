@@ -28,6 +28,7 @@ export const deployInput = z.strictObject({
     .optional()
     .describe('a directory or archive with claudecluster.yaml, on the machine that runs this server'),
   version: version.optional().describe('with `path`: the version. Default: from package.json or git'),
+  manifest: z.string().min(1).optional().describe('with `path`: the manifest, if it is another file'),
   service: service.optional().describe('with `release`, instead of `path`: the name of the service'),
   release: z
     .string()
