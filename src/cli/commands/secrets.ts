@@ -1,5 +1,4 @@
 /** `claudecluster secrets …`. Values are encrypted here, so no daemon sees them. */
-import { readFileSync } from 'node:fs';
 import { checkServiceName, isServiceName } from '../../base/service-names.ts';
 import { ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
@@ -104,9 +103,9 @@ function notesOn(name: string, value: string): string[] {
 
 /** Before the first deployment, only the manifest in the current directory says where the service will run. */
 async function hostsInManifest({ cwd }: Context, service: string): Promise<Placement | undefined> {
-  const { findManifest, parseManifest } = await import('../../services/pack/manifest.ts');
+  const { findManifest, parseManifest, readManifestFile } = await import('../../services/pack/manifest.ts');
   const file = findManifest(cwd);
-  const manifest = file === null ? null : parseManifest(readFileSync(file), file);
+  const manifest = file === null ? null : parseManifest(readManifestFile(file), file);
   return manifest?.name === service ? manifest.hosts : undefined;
 }
 
