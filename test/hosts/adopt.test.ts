@@ -73,7 +73,7 @@ longer(
   async () => {
     const [host, unit] = [at(0), await adopted({ ...unitOf('books', 3001), code: '/home/team/books' })];
     const fields = {
-      env: { COLOUR: 'blue', SIZE: 'large' },
+      env: { COLOUR: 'blue', SIZE: 'large', WHERE: { expand: '$CLAUDECLUSTER_NODE:$PORT $COLOUR $TOKEN' } },
       requires: ['PORT', 'TOKEN'],
       data: ['uploads'],
       releaseCommand: ['sh', '-c', 'echo `id -un` `cat VERSION` `printenv COLOUR SIZE TOKEN` | tee uploads/migrated'],
@@ -95,12 +95,16 @@ longer(
       'large',
       secret,
     ]);
+    expect([await get(unit, '/env/WHERE'), await get(unit, '/env/CLAUDECLUSTER_SERVICE')]).toEqual([
+      `host1:3001 red ${secret}`,
+      'books',
+    ]);
     expect(await host.ok(['claudecluster', 'logs', 'books'])).toMatch(/v1 +\| starting v1/);
     expect(await deployVersion(host, unit, 'v2', { data: ['images'] })).toMatchObject({
       blocked: false,
       text: expect.stringContaining('--keep images'),
     });
-    expect(await confirmed('release-to-host', 'books')).toContain('claudecluster sets SIZE, TOKEN');
+    expect(await confirmed('release-to-host', 'books')).toContain('claudecluster sets SIZE, WHERE, TOKEN');
   },
 );
 

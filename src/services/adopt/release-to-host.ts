@@ -57,7 +57,9 @@ export function planReturn(host: HostPaths, name: string): ReturnPlan | null {
   // The host has the adopted code already, or something newer from its package.
   const onHost = release === record.original && existsSync(record.code);
   const changes = onHost ? [] : planRestore(record, releasePath(base, record.original), releasePath(base, release));
-  const variables = Object.keys(readEnvFile(adoptedFiles(paths).environment).values);
+  const variables = Object.keys(readEnvFile(adoptedFiles(paths).environment).values).filter(
+    (variable) => !variable.startsWith('CLAUDECLUSTER_'),
+  );
   const notes = [
     variables.length > 0 &&
       `claudecluster sets ${variables.join(', ')}. Set these variables in the unit before its next start.`,
