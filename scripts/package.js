@@ -26,7 +26,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { gzipSync } from 'node:zlib';
 import { buildRelease } from './build.js';
-import { manualFiles } from './lib/manual.js';
+import { copyManual } from './lib/manual.js';
 import { architectures, nodeFor, runtimeHash } from './lib/runtime.js';
 import { isMain, readOptions } from './script-support.js';
 import { writeVersion } from './write-version.js';
@@ -129,7 +129,7 @@ export async function layOutDocuments(root, seconds) {
   const doc = join(root, 'usr/share/doc/claudecluster');
   const overrides = join(root, 'usr/share/lintian/overrides');
   for (const dir of [doc, overrides]) await mkdir(dir, { recursive: true });
-  for (const file of await manualFiles(repo)) await cp(join(repo, file), join(doc, file));
+  await copyManual(repo, doc);
   await copyFile(join(files, 'doc/copyright'), join(doc, 'copyright'));
   await copyFile(join(files, 'doc/lintian-overrides'), join(overrides, 'claudecluster'));
   const { version } = JSON.parse(await readFile(join(repo, 'package.json'), 'utf8'));

@@ -80,11 +80,16 @@ it('every link of the packaged manual leads to a packaged file and to one of its
   const named = pages.flatMap((page) =>
     [...read(page).matchAll(/`(contrib\/[\w./-]*)`/g)].map(([, file = '']) => ({ page, file, anchor: '' })),
   );
-  const broken = [...links, ...named].filter(
+  const alerts = 'contrib/prometheus/alerts.yaml';
+  const runbooks = [...read(alerts).matchAll(/doc\/claudecluster" }}\/([^#]+)#([\w-]+)/g)].map(
+    ([, file = '', anchor]) => ({ page: alerts, file, anchor }),
+  );
+  expect(runbooks).not.toEqual([]);
+  const broken = [...links, ...named, ...runbooks].filter(
     ({ file, anchor }) => !existsSync(join(doc, file)) || (anchor && !anchorsOf(file).includes(anchor)),
   );
   expect(broken).toEqual([]);
-  expect(links).toContainEqual({ page: 'docs/security.md', file: 'SECURITY.md', anchor: '' });
+  expect(links).toContainEqual({ page: 'security.md', file: 'SECURITY.md', anchor: '' });
 }, 60_000);
 
 describe("the tarball's rsync version check", () => {

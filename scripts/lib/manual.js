@@ -1,29 +1,36 @@
-// Selects the files of the manual that the package ships. They keep the layout of the repository, so that their links work.
-import { readdir, readFile, stat } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+// Copies the manual into the package, with every file that its pages link to.
+import { cp, mkdir, readdir, readFile, stat, writeFile } from 'node:fs/promises';
+import { dirname, join, relative } from 'node:path';
 
 const roots = ['README.md', 'CHANGELOG.md', 'docs', 'contrib'];
 /** Debian packages must not have version control files, and trying an example may leave the others behind. */
 const leftOut = ['.gitignore', '.venv', 'node_modules', '__pycache__'];
+/** Code, which stays as it is, or the path of a link. */
+const codeOrLink = /^```.*?^```|`[^`\n]*`|(?<=\]\()(?!\w+:)([^)#\s]+)/gms;
 
 /**
- * Returns the manual and every file that its pages link to, as paths from `repo`. Throws if a link leads nowhere.
+ * The pages of docs/ move to the top of `out`, because the alerts of earlier releases link to them there. All other files
+ * keep their paths. Throws if a link leads nowhere.
  * @param {string} repo
- * @returns {Promise<string[]>}
+ * @param {string} out
  */
-export async function manualFiles(repo) {
-  const files = [];
+export async function copyManual(repo, out) {
+  const packaged = (path) => join(out, path.replace(/^docs(\/|$)/, ''));
   // The loop also visits the paths that it adds.
   const paths = new Set(roots);
   for (const path of paths) {
-    if ((await stat(join(repo, path))).isDirectory()) {
-      for (const name of await readdir(join(repo, path))) if (!leftOut.includes(name)) paths.add(join(path, name));
-      continue;
-    }
-    files.push(path);
-    if (!path.endsWith('.md')) continue;
-    const prose = (await readFile(join(repo, path), 'utf8')).replace(/^```.*?^```|`[^`\n]*`/gms, '');
-    for (const [, target] of prose.matchAll(/\]\((?!\w+:)([^)#\s]+)/g)) paths.add(join(dirname(path), target));
+    const [from, to] = [join(repo, path), packaged(path)];
+    await mkdir(dirname(to), { recursive: true });
+    if ((await stat(from)).isDirectory()) {
+      for (const name of await readdir(from)) if (!leftOut.includes(name)) paths.add(join(path, name));
+    } else if (path.endsWith('.md')) {
+      const follow = (code, link) => {
+        if (link === undefined) return code;
+        const target = join(dirname(path), link);
+        paths.add(target);
+        return relative(dirname(to), packaged(target)) || '.';
+      };
+      await writeFile(to, (await readFile(from, 'utf8')).replace(codeOrLink, follow));
+    } else await cp(from, to);
   }
-  return files;
 }

@@ -199,7 +199,7 @@ export function manPage(commands: CommandInfo[], version: string, exitCodes: str
     ...entry('/etc/claudecluster/defaults.yaml', 'initial node settings, applied by init and join'),
     ...entry('/etc/claudecluster/operator/', "root's client configuration and operator certificate"),
     ...entry('/var/lib/claudecluster/', "releases and trial state; the daemon's data is in node/"),
-    ...entry('/usr/share/doc/claudecluster/', 'the manual in README.md and docs/, and examples in contrib/'),
+    ...entry('/usr/share/doc/claudecluster/', 'the manual, which begins with README.md, and examples in contrib/'),
     '.SH SEE ALSO',
     escapeRoff('systemctl(1), journalctl(1), etcdctl(1)'),
   ].join('\n')}\n`;
