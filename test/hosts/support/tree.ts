@@ -49,7 +49,8 @@ function suiteOfHosts(): string {
   throw new Error(`HOSTS_DEBIAN=${debian}: the hosts run Debian ${Object.keys(suites).join(' or ')}`);
 }
 
-const cache = process.env.CLAUDECLUSTER_HOST_CACHE ?? '/var/cache/claudecluster-test-hosts';
+/** The directory for what takes long to download or install. */
+export const cache = process.env.CLAUDECLUSTER_HOST_CACHE ?? '/var/cache/claudecluster-test-hosts';
 
 /**
  * Returns the path of the tree, and creates it if this package list has none. `more` names additional Debian packages.

@@ -1,0 +1,112 @@
+/** The steps that every application goes through, with the commands that docs/frameworks.md prints. */
+import { beforeAll, describe, expect, it } from 'vitest';
+import { useHosts } from '../../hosts/support/cluster.ts';
+import type { Host } from '../../hosts/support/host.ts';
+import { waitForState } from '../../hosts/support/services.ts';
+import { waitFor } from '../../support/wait.ts';
+import { type Client, clientOf } from './client.ts';
+import type { Project } from './project.ts';
+import { readRecipe } from './recipe.ts';
+
+export type Version = '1.0.0' | '2.0.0' | '3.0.0';
+
+export interface Application {
+  /** The heading of its section in docs/frameworks.md. */
+  section: string;
+  /** Default 1. */
+  hostCount?: number;
+  debianPackages?: string[];
+  /** Generates the project, and prepares what else the hosts need. The first host deploys. */
+  create(first: Host, all: Host[]): Promise<Project>;
+  /** Turns the project into each version. Version 3.0.0 builds, but does not work. */
+  versions: Record<Version, (project: Project) => unknown>;
+  /** The report of the failed deployment must name this cause. */
+  cause: RegExp;
+  /** A line that the application logs. */
+  logLine: RegExp;
+  /** Checks one host with real requests, after each step. */
+  expectServing(request: Client, version: Version, step: Step): Promise<void>;
+}
+
+export type Step = 'first' | 'change' | 'broken' | 'rollback' | 'reboot';
+
+export function describeLifecycle(application: Application): void {
+  const { section, hostCount = 1, debianPackages } = application;
+  const recipe = readRecipe(section);
+
+  describe(section, () => {
+    const { hosts, at, logs } = useHosts(hostCount, { also: debianPackages });
+    let project: Project;
+    let failedStep: Step | undefined;
+
+    beforeAll(async () => {
+      project = await application.create(at(0), hosts);
+      for (const { path, text, isAppended } of recipe.files)
+        project.write(path, isAppended ? project.read(path) + text : text);
+    });
+
+    /** Runs a command in the project, and prints what its user would see. */
+    async function type(argv: string[], exitCode = 0): Promise<string> {
+      const inProject = ['env', '-C', project.dirOnHost, 'sh', '-c', 'exec "$@" 2>&1', 'sh'];
+      const { code, stdout } = await at(0).run([...inProject, ...argv], { timeoutMs: 300_000 });
+      console.log(`$ ${argv.join(' ')}\n${stdout}`);
+      expect(code, stdout).toBe(exitCode);
+      // A warning about a tested recipe would teach users to ignore warnings.
+      expect(stdout).not.toMatch(/^warning:/im);
+      return stdout;
+    }
+
+    async function deploy(version: Version, exitCode?: number): Promise<string> {
+      await application.versions[version](project);
+      await project.sh(recipe.build);
+      return type([...recipe.deploy, '--version', version, '--yes'], exitCode);
+    }
+
+    const readLog = (): Promise<string> => at(0).ok(['claudecluster', 'logs', recipe.name, '--lines', '10000']);
+
+    /** Defines a test that acts, and then expects `version` on every host. Each step builds on the one before. */
+    function step(name: Step, title: string, version: Version, act: () => Promise<unknown>): void {
+      it(title, async ({ onTestFailed }) => {
+        if (failedStep !== undefined) throw new Error(`the step "${failedStep}" failed before`);
+        onTestFailed(async () => {
+          failedStep = name;
+          const log = await readLog().catch(String);
+          process.stderr.write(`${await logs()}\n${log.slice(-8_000)}\n`);
+        });
+        await act();
+        for (const host of hosts) await application.expectServing(clientOf(host, recipe.port), version, name);
+        const log = await readLog();
+        expect(log).toMatch(application.logLine);
+        // Frameworks often log a refused write and go on.
+        expect(log).not.toMatch(/EROFS|EACCES|EPERM|read-only file system|permission denied|not permitted/i);
+      });
+    }
+
+    step('first', 'serves after its first deployment', '1.0.0', async () => {
+      if (recipe.setSecrets !== undefined) await type([...recipe.setSecrets, '--yes']);
+      await deploy('1.0.0');
+    });
+
+    step('change', 'serves a change', '2.0.0', () => deploy('2.0.0'));
+
+    step('broken', 'rolls back a broken version automatically, and the report names the cause', '2.0.0', async () => {
+      const report = await deploy('3.0.0', 4);
+      expect(report).toContain('rolled back to 2.0.0');
+      expect(report).toMatch(application.cause);
+    });
+
+    step('rollback', 'serves the first version after `rollback`', '1.0.0', () =>
+      type(['claudecluster', 'rollback', recipe.name, '--yes']),
+    );
+
+    step('reboot', 'serves again after a reboot of all hosts', '1.0.0', async () => {
+      await Promise.all(hosts.map((host) => host.reboot()));
+      // The cluster may still show the state from before the reboot, so ask the hosts first.
+      for (const host of hosts) {
+        const answers = () => clientOf(host, recipe.port)('/');
+        await waitFor(`${recipe.name} to answer on ${host.name}`, answers, { timeoutMs: 90_000, everyMs: 500 });
+      }
+      await waitForState(at(0), recipe.name, 'healthy');
+    });
+  });
+}

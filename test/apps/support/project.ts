@@ -1,0 +1,88 @@
+/** An application's directory, with a shell on the machine that builds it. */
+import { execFile } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { delimiter, dirname, join } from 'node:path';
+import { promisify } from 'node:util';
+import { inject } from 'vitest';
+import { nodeFor } from '../../../scripts/lib/runtime.js';
+import type { Host } from '../../hosts/support/host.ts';
+import { cache } from '../../hosts/support/tree.ts';
+import { architecture } from './package.ts';
+
+const run = promisify(execFile);
+
+export interface Project {
+  /** Its directory, as the host that deploys it sees it. */
+  dirOnHost: string;
+  /** Runs a script in its directory. Returns standard output, and throws at the first command that fails. */
+  sh(script: string): Promise<string>;
+  read(path: string): string;
+  write(path: string, text: string): void;
+  /** Replaces the first match. Throws if there is none, because then the generator's output has changed. */
+  replace(path: string, pattern: string | RegExp, text: string): void;
+}
+
+function projectIn(dir: string, rest: Pick<Project, 'dirOnHost' | 'sh'>): Project {
+  const read = (path: string): string => readFileSync(join(dir, path), 'utf8');
+  const write = (path: string, text: string): void => {
+    mkdirSync(dirname(join(dir, path)), { recursive: true });
+    writeFileSync(join(dir, path), text);
+  };
+  return {
+    ...rest,
+    read,
+    write,
+    replace(path, pattern, text) {
+      const changed = read(path).replace(pattern, text);
+      if (changed === read(path)) throw new Error(`${path} does not contain ${pattern}:\n${changed}`);
+      write(path, changed);
+    },
+  };
+}
+
+/** Generates a project on the host, with its Debian packages. */
+export async function debianProject(host: Host, generate: string): Promise<Project> {
+  const dirOnHost = '/root/project';
+  const sh = (script: string): Promise<string> => host.ok(['env', '-C', dirOnHost, 'sh', '-ec', script]);
+  await host.ok(['mkdir', dirOnHost]);
+  await sh(generate);
+  return projectIn(join(host.root, dirOnHost), { dirOnHost, sh });
+}
+
+/** Generates a project on this machine, which reaches the npm registry. Its files are cached for each script. */
+export async function npmProject(generate: string): Promise<Project> {
+  const name = `app-${createHash('sha256').update(generate).digest('hex').slice(0, 12)}`;
+  const cached = join(cache, name);
+  if (!existsSync(cached)) {
+    const fresh = join(cache, `${name}.${process.pid}`);
+    try {
+      mkdirSync(join(fresh, 'project'), { recursive: true });
+      await shellWithHostsNode(join(fresh, 'project'), generate);
+      if (!existsSync(cached)) renameSync(join(fresh, 'project'), cached);
+    } finally {
+      rmSync(fresh, { recursive: true, force: true });
+    }
+  }
+  const dir = join(inject('packages'), name);
+  await run('cp', ['-a', cached, dir]);
+  return projectIn(dir, { dirOnHost: `/packages/${name}`, sh: (script) => shellWithHostsNode(dir, script) });
+}
+
+async function shellWithHostsNode(cwd: string, script: string): Promise<string> {
+  const path = [dirname(await nodeFor(architecture())), join(cwd, '.tools/node_modules/.bin'), process.env.PATH];
+  // Vitest and `npm run` set these for the repository.
+  const inherited = Object.entries(process.env).filter(([key]) => !/^(NODE_ENV|npm_config_local_prefix)$/.test(key));
+  const env = {
+    ...Object.fromEntries(inherited),
+    ...Object.fromEntries(['CACHE', 'CONFIG', 'DATA', 'STATE'].map((kind) => [`XDG_${kind}_HOME`, join(cache, 'xdg')])),
+    PATH: path.join(delimiter),
+    CI: 'true',
+    NEXT_TELEMETRY_DISABLED: '1',
+  };
+  return (await run('sh', ['-ec', `exec 2>&1\n${script}`], { cwd, env, maxBuffer: 1 << 26 }).catch(withOutput)).stdout;
+}
+
+function withOutput(error: Error & { stdout?: string }): never {
+  throw new Error(`${error.message}\n${error.stdout?.slice(-4_000)}`);
+}

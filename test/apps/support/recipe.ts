@@ -1,0 +1,48 @@
+/** Reads the files and commands of one application from docs/frameworks.md, so that the page shows what is tested. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { parse } from 'yaml';
+import { z } from 'zod';
+import { repoRoot } from '../../support/cli.ts';
+
+export interface Recipe {
+  /** Code blocks that begin with a comment such as `# PATH` or `# at the end of PATH`. */
+  files: { path: string; text: string; isAppended: boolean }[];
+  name: string;
+  port: number;
+  /** The commands of the `sh` block: all but claudecluster's as one script, and those as argument lists. */
+  build: string;
+  setSecrets: string[] | undefined;
+  deploy: string[];
+}
+
+/** Throws if the page has no such section, or if that lacks a manifest or a `deploy` command. */
+export function readRecipe(heading: string): Recipe {
+  const page = readFileSync(join(repoRoot, 'docs/frameworks.md'), 'utf8');
+  const section = page.split(/^## /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
+  const blocks = [...section.matchAll(/^```(\w+)\n(.*?)^```$/gms)].map(([, language, text = '']) => ({
+    language,
+    text,
+  }));
+  const files = blocks.flatMap(({ text }) => {
+    const [, atEnd, path] = /^(?:#|\/\/) (at the end of )?(\S+)\n/.exec(text) ?? [];
+    return path === undefined ? [] : [{ path, text, isAppended: atEnd !== undefined }];
+  });
+  const lines = blocks.find(({ language }) => language === 'sh')?.text.split('\n') ?? [];
+  const command = (start: string): string[] | undefined =>
+    lines
+      .find((line) => line.startsWith(`claudecluster ${start}`))
+      ?.replace(/ +#.*/, '')
+      .split(' ');
+  const manifest = files.find(({ path }) => path.endsWith('claudecluster.yaml'));
+  const deploy = command('deploy');
+  if (manifest === undefined || deploy === undefined)
+    throw new Error(`docs/frameworks.md has no section "${heading}" with a manifest and a deploy command`);
+  return {
+    files,
+    ...z.object({ name: z.string(), port: z.number() }).parse(parse(manifest.text)),
+    build: lines.filter((line) => !line.startsWith('claudecluster ')).join('\n'),
+    setSecrets: command('secrets set'),
+    deploy,
+  };
+}
