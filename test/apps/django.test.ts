@@ -78,6 +78,7 @@ describeLifecycle({
     'python3-psycopg2',
     'python3-dj-database-url',
     'python3-whitenoise',
+    'libjs-jquery',
   ],
   async create(host, all) {
     await startDatabase(host, all);

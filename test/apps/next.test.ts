@@ -14,6 +14,14 @@ export default async function News() {
   return <p>{'news of 1.0.0, rendered at ' + Date.now()}</p>;
 }`;
 
+const startupCheck = `
+export function register() {
+  if (process.env.NEXT_RUNTIME === 'nodejs' && !process.env.API_URL) {
+    console.error('Error: API_URL is not set');
+    process.exit(1);
+  }
+}`;
+
 /** Returns the time at which the page was rendered. No response may ever come from another version. */
 async function renderedAtMs(request: Client, version: Version): Promise<number> {
   const { status, headers, body } = await request('/news');
@@ -40,10 +48,9 @@ describeLifecycle({
   versions: {
     '1.0.0': (project) => project.write('app/news/page.js', newsPage),
     '2.0.0': (project) => project.replace('app/news/page.js', '1.0.0', '2.0.0'),
-    '3.0.0': (project) =>
-      project.write('instrumentation.js', "export function register() { throw new Error('no tracing endpoint'); }"),
+    '3.0.0': (project) => project.write('instrumentation.js', startupCheck),
   },
-  cause: /no tracing endpoint/,
+  cause: /API_URL is not set/,
   logLine: /Ready in/,
   async expectServing(request, version, step) {
     const first = await renderedAtMs(request, version);
