@@ -9,6 +9,11 @@ it.each([
   ],
   ['Python', 'Traceback (most recent call last):\n  File "a.py", line 1\n    x["DB"]\nKeyError: DB', 'KeyError: DB'],
   ['Go', 'panic: no database\n\ngoroutine 1 [running]:\nmain.main()\n\t/a/main.go:5 +0x25', 'panic: no database'],
+  [
+    'Ruby',
+    `/var/lib/notes/releases/${'a'.repeat(64)}/note.rb:1:in '<main>': uninitialized constant X (NameError)\nDid you mean?  Y\n\tfrom /gems/error.rb:2:in 'run'`,
+    "note.rb:1:in '<main>': uninitialized constant X (NameError)",
+  ],
   ['a shell', 'run.sh: 3: serve: not found\nbye', 'run.sh: 3: serve: not found'],
   ['coloured output', 'one\n\u001b[31mtwo\u001b[0m\u0007', 'two'],
   [

@@ -8,6 +8,7 @@ const maxLength = 200;
 const noise = [
   /^at .*[:(]/,
   /^File ".*", line \d/,
+  /^from .*:\d+:in /,
   /^(Node\.js v\d|Traceback \(|Require stack:|goroutine \d|exit status \d|npm (ERR!|error) |note: run with )/,
   /^(throw|raise) /,
   /^\(Use `node --trace-/,
@@ -19,9 +20,12 @@ const noise = [
 
 /** The most reliable sign comes first. */
 const signs = [
-  /^(Caused by: |Exception in thread ".*" )?[\w.$]*(Error|Exception)( \[\w+\])?:|^(panic|fatal error):/i,
+  /^(Caused by: |Exception in thread ".*" )?[\w.$]*(Error|Exception)( \[\w+\])?:|^(panic|fatal error):|\([\w:]*Error\)$/i,
   /\b(error|fatal|panic|exception|failed|cannot|unable|denied|refused|not found|no such|missing|not set)\b/i,
 ];
+
+/** It would take half of the line, and the report names the release already. */
+const releaseDirectory = /(file:\/\/)?\/[^\s'"]*\/releases\/[0-9a-f]{64}\//g;
 
 /** Removes colours and control characters from a line of an application. */
 export const plainOutput = (text: string): string => clean(stripVTControlCharacters(text));
@@ -33,7 +37,7 @@ export function tellingLine(output: readonly string[]): string {
     .map((text) => plainOutput(text.slice(0, 5 * maxLength)).trim())
     .filter((text) => !noise.some((pattern) => pattern.test(text)));
   const [found = lines.at(-1) ?? ''] = signs.flatMap((sign) => lines.findLast((text) => sign.test(text)) ?? []);
-  return paint(fit(line(found.replace(/^Error: /, '')), maxLength), false);
+  return paint(fit(line(found.replace(/^Error: /, '').replace(releaseDirectory, '')), maxLength), false);
 }
 
 /**
