@@ -26,3 +26,21 @@ it.each([
   expect(await client.endpoints()).toEqual(wanted);
   expect(control.status).toHaveBeenCalledTimes(reads);
 });
+
+it('all nodes count as older for packing if no voter lists its targets', async () => {
+  const fixture = await createFixture();
+  onTestFinished(fixture.close);
+  const proto = loadProto();
+  const cluster = { ...proto.cluster, ListTargets: { ...proto.cluster.ListTargets, path: '/older/Unknown' } };
+  const { address } = await fixture.serve({ control: { status: async () => fakeStatus() } });
+  const client = createControlClient({
+    addresses: [address],
+    tls: fixture.operator,
+    logger,
+    proto: { ...proto, cluster },
+  });
+  onTestFinished(client.close);
+  expect(await client.targets()).toEqual(
+    fakeStatus().nodes.map(({ nodeId, role }) => ({ nodeId, role, outdated: 'release' })),
+  );
+});

@@ -103,6 +103,10 @@ longer(
     await eventually('the note about n3', async () =>
       (await client.show('shop')).notes?.join().includes('claudecluster on n3 is too old'),
     );
+    await eventually(
+      'n3 to report the service',
+      async () => (await client.show('shop')).nodes[2]?.state === 'unhealthy',
+    );
     expect(await get(url)).toBe('shop 1.0.0');
     expect((await client.run(updateTo(old.dir), 3)).stdout).toContain('claudecluster deploy --format 1');
 
@@ -111,6 +115,8 @@ longer(
     expect(hosts.map((nodeId) => formatOn(cluster, nodeId))).toEqual([1, 1, 1]);
     expect((await client.run(['rollback', 'shop', '--yes'], 3)).stdout).toContain('claudecluster on n3 is too old');
     await client.run(updateTo(old.dir));
+    await oldClient.runsOn(second, hosts);
+    expect((await oldClient.run(['rollback', 'shop', '--yes'], 4)).stdout).toContain('invalid service release');
     await oldClient.runsOn(second, hosts);
   },
 );
