@@ -1,9 +1,10 @@
 /** Reads the entries of tar and zip files. It writes nothing, and trusts no name or size. */
 import { isUtf8 } from 'node:buffer';
-import { createReadStream } from 'node:fs';
-import { pipeline } from 'node:stream';
+import { createReadStream, readSync } from 'node:fs';
+import { open } from 'node:fs/promises';
+import { pipeline, Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
-import { crc32, createGunzip } from 'node:zlib';
+import { crc32, createGunzip, inflateRawSync } from 'node:zlib';
 import { Parser } from 'tar/parse';
 import type { ReadEntry } from 'tar/read-entry';
 import yauzl from 'yauzl';
@@ -35,6 +36,7 @@ const tarKinds: Partial<Record<ReadEntry['type'], ArchiveEntry['kind']>> = {
 /** Headers, padding and extended attributes around one entry. More than this is an attempt to waste time. */
 const framingBytesMax = 16 * 1024 ** 2;
 const linkBytesMax = 4096;
+const chunkBytes = 256 * 1024;
 
 /** Throws NeedsTarProgram, an Error for a damaged file, and the errors of `onEntry`. */
 export async function readTar(file: string, isGzip: boolean, onEntry: OnEntry): Promise<void> {
@@ -58,9 +60,9 @@ export async function readTar(file: string, isGzip: boolean, onEntry: OnEntry): 
     if (receive !== undefined) entry.on('end', () => receive(null)).on('data', receive);
     entry.resume();
   });
-  const source = createReadStream(file);
+  const source = createReadStream(file, { highWaterMark: chunkBytes });
   // The loop reads on after the last entry, because the checksum of gzip follows it.
-  for await (const chunk of isGzip ? pipeline(source, createGunzip({ chunkSize: 1 << 18 }), () => {}) : source) {
+  for await (const chunk of isGzip ? pipeline(source, createGunzip({ chunkSize: chunkBytes }), () => {}) : source) {
     if (!hasEnded) parser.write(chunk);
     allowedBytes -= chunk.length;
     if (allowedBytes < 0) throw new Error('it has data that belongs to no file');
@@ -74,26 +76,78 @@ function nameInZip({ fileNameRaw, generalPurposeBitFlag: flags, extraFields }: y
   return yauzl.getFileNameLowLevel(isUtf8(fileNameRaw) ? flags | 0x800 : flags, fileNameRaw, extraFields, false);
 }
 
+/** Reads without the thread pool. With thousands of small files, waiting for it takes most of the time. */
+class DirectReader extends yauzl.RandomAccessReader {
+  private readonly fd: number;
+
+  constructor(fd: number) {
+    super();
+    this.fd = fd;
+  }
+
+  override _readStreamForRange(start: number, end: number): Readable {
+    const { fd } = this;
+    function* chunks(): Generator<Buffer> {
+      for (let at = start; at < end; at += chunkBytes) {
+        const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, end - at));
+        yield chunk.subarray(0, readSync(fd, chunk, 0, chunk.length, at));
+      }
+    }
+    return Readable.from(chunks());
+  }
+
+  override read(
+    into: Buffer,
+    offset: number,
+    length: number,
+    at: number,
+    done: (error: Error | null, count?: number) => void,
+  ): void {
+    try {
+      setImmediate(done, null, readSync(this.fd, into, offset, length, at));
+    } catch (thrown) {
+      setImmediate(done, thrown as Error);
+    }
+  }
+}
+
+/** Neither way yields more than the declared size. */
+async function contentOf(zip: yauzl.ZipFile, entry: yauzl.Entry): Promise<AsyncIterable<Buffer> | Buffer[]> {
+  const { compressionMethod, compressedSize, uncompressedSize } = entry;
+  const isSmall = compressionMethod === 8 && Math.max(compressedSize, uncompressedSize) <= chunkBytes;
+  if (!isSmall) return zip.openReadStreamPromise(entry);
+  const chunks = await (await zip.openReadStreamPromise(entry, { decodeFileData: false })).toArray();
+  return [inflateRawSync(Buffer.concat(chunks), { maxOutputLength: Math.max(1, uncompressedSize) })];
+}
+
 /** Throws an Error for a damaged or encrypted file, and the errors of `onEntry`. */
 export async function readZip(file: string, onEntry: OnEntry): Promise<void> {
-  const zip = await yauzl.openPromise(file, { decodeStrings: false });
-  for await (const entry of zip.eachEntry()) {
-    const [path, sizeBytes, attributes] = [nameInZip(entry), entry.uncompressedSize, entry.externalFileAttributes];
-    if (entry.isEncrypted()) throw new Error('it is encrypted');
-    const unixMode = attributes >>> 16;
-    const isLink = (unixMode & 0o170000) === 0o120000 && sizeBytes <= linkBytesMax;
-    const isDirectory = path.endsWith('/') || (unixMode & 0o170000) === 0o040000 || (attributes & 0x10) !== 0;
-    const kind = isLink ? 'symlink' : isDirectory ? 'directory' : 'file';
-    const target = isLink ? String(await buffer(await zip.openReadStreamPromise(entry))) : '';
-    const receive = onEntry({ path, kind, mode: unixMode & 0o777 || 0o644, sizeBytes, target });
-    if (receive === undefined) continue;
-    let checksum = 0;
-    // The library stops at the declared size, but does not compare the checksum.
-    for await (const chunk of await zip.openReadStreamPromise(entry)) {
-      checksum = crc32(chunk, checksum);
-      receive(chunk);
-    }
-    receive(null);
-    if (checksum !== entry.crc32) throw new Error(`${path} has a wrong checksum`);
+  const handle = await open(file);
+  try {
+    const { size } = await handle.stat();
+    const zip = await yauzl.fromRandomAccessReaderPromise(new DirectReader(handle.fd), size, { decodeStrings: false });
+    for await (const entry of zip.eachEntry()) await readZipEntry(zip, entry, onEntry);
+  } finally {
+    await handle.close();
   }
+}
+
+async function readZipEntry(zip: yauzl.ZipFile, entry: yauzl.Entry, onEntry: OnEntry): Promise<void> {
+  const [path, sizeBytes, attributes] = [nameInZip(entry), entry.uncompressedSize, entry.externalFileAttributes];
+  if (entry.isEncrypted()) throw new Error('it is encrypted');
+  const unixMode = attributes >>> 16;
+  const isLink = (unixMode & 0o170000) === 0o120000 && sizeBytes <= linkBytesMax;
+  const isDirectory = path.endsWith('/') || (unixMode & 0o170000) === 0o040000 || (attributes & 0x10) !== 0;
+  const kind = isLink ? 'symlink' : isDirectory ? 'directory' : 'file';
+  const target = isLink ? String(await buffer(await zip.openReadStreamPromise(entry))) : '';
+  const receive = onEntry({ path, kind, mode: unixMode & 0o777 || 0o644, sizeBytes, target });
+  if (receive === undefined) return;
+  // The library does not compare the checksum.
+  let checksum = 0;
+  for await (const chunk of await contentOf(zip, entry)) {
+    checksum = crc32(chunk, checksum);
+    receive(chunk);
+  }
+  receive(null);
+  if (checksum !== entry.crc32) throw new Error(`${path} has a wrong checksum`);
 }

@@ -3,7 +3,7 @@
  * nothing. archive-readers.ts and archive-writer.ts do the work, and archive-tar-program.ts covers rare kinds of tar.
  */
 import { createHash } from 'node:crypto';
-import { mkdtemp, open } from 'node:fs/promises';
+import { mkdtemp, open, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errno } from '../base/files.ts';
 import { removeOnTermination } from '../base/termination.ts';
@@ -39,7 +39,11 @@ export async function unpackArchive(
     );
   });
   const cancel = removeOnTermination(dir);
-  const remove = (): Promise<void> => removeTree(dir).finally(cancel);
+  // `rm` is faster, but fails on a directory that the program tar has made read-only.
+  const remove = (): Promise<void> =>
+    rm(dir, { recursive: true, force: true })
+      .catch(() => removeTree(dir))
+      .finally(cancel);
   try {
     await unpack(file, dir, env, bytesMax);
   } catch (cause) {
