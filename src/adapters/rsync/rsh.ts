@@ -26,14 +26,16 @@ interface Streams {
 }
 
 const failed = 4;
-/** Time for the server to report its result after rsync has closed, in ms. After a push it verifies the tree first. */
+/**
+ * Time for the server to report its result after rsync has closed or failed, in ms. After a push it first verifies the
+ * tree, or removes one that it has refused.
+ */
 const graceMs: Record<Direction, number> = { pull: 3_000, push: 60_000 };
 /**
  * A failing rsync sends SIGUSR1 to its children, on which Node.js opens its debugger unless there is a listener.
- * Usually the server has aborted and is about to report why, so the remote shell waits `rsyncFailedGraceMs` for that.
+ * Usually the server has aborted and is about to report why, so the remote shell waits `graceMs` for that.
  */
 export const rsyncFailedSignal = 'SIGUSR1';
-const rsyncFailedGraceMs = 3_000;
 const stopSignals = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
 
 /** Waits until rsync has all of the server's output. The process must not exit earlier. */
@@ -44,7 +46,6 @@ async function drained(output: Readable, stdout: Writable): Promise<void> {
 
 async function bridge(pipe: BytePipe, { stdin, stdout, stderr, signals }: Streams, endMs: number): Promise<number> {
   let timer: NodeJS.Timeout | undefined;
-  let rsyncFailedTimer: NodeJS.Timeout | undefined;
   let giveUp = (): void => {};
   const gaveUp = new Promise<never>((_, reject) => {
     giveUp = () => {
@@ -57,9 +58,6 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr, signals }: Stream
   const closing = (): void => {
     timer ??= setTimeout(giveUp, endMs);
   };
-  const awaitReason = (): void => {
-    rsyncFailedTimer ??= setTimeout(giveUp, rsyncFailedGraceMs);
-  };
   const unread = (): void => {
     pipe.output.unpipe(stdout);
     pipe.output.resume();
@@ -69,8 +67,9 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr, signals }: Stream
   pipe.input.on('error', () => {});
   pipe.output.on('error', () => {});
   stdin.on('error', closing).on('end', closing);
-  stdout.on('error', unread);
-  signals.on(rsyncFailedSignal, awaitReason);
+  // `pipe` pauses its source when the target closes. The server's result would then wait behind unread output.
+  stdout.on('error', unread).on('close', unread);
+  signals.on(rsyncFailedSignal, closing);
   for (const signal of stopSignals) signals.on(signal, giveUp);
   stdin.pipe(pipe.input);
   // stdout stays open; its buffer is flushed before the process exits.
@@ -82,8 +81,8 @@ async function bridge(pipe: BytePipe, { stdin, stdout, stderr, signals }: Stream
     return exitCode;
   } finally {
     clearTimeout(timer);
-    clearTimeout(rsyncFailedTimer);
-    signals.off(rsyncFailedSignal, awaitReason);
+    signals.off(rsyncFailedSignal, closing);
+    stdout.off('close', unread);
     stdin.unpipe(pipe.input);
     stdin.off('error', closing).off('end', closing);
     for (const signal of stopSignals) signals.off(signal, giveUp);
