@@ -5,6 +5,7 @@
 #      claudecluster operator create ci --role app-deployer --service shop
 # 3. Store the content of that file as the secret CLAUDECLUSTER_CONFIG of the environment "production".
 # 4. Set the variables CLAUDECLUSTER_DEB_URL and CLAUDECLUSTER_DEB_SHA256 to your copy of the package.
+# 5. Set NODE_VERSION below to what `node --version` prints on the hosts. A host without Node.js uses 24, from the package.
 #
 # The runner has to reach one voter, directly or through HTTPS_PROXY.
 name: deploy
@@ -19,10 +20,15 @@ on:
         type: boolean
         default: false
 
-# Cancelling a run would not stop its deployment, and the cluster refuses a second one.
+# Cancelling a run would not stop its deployment, and the cluster refuses a second one. Without `queue`, a push would
+# cancel the run that waits, which may be a rollback.
 concurrency:
   group: deploy-shop
   cancel-in-progress: false
+  queue: max
+
+env:
+  NODE_VERSION: 24
 
 permissions:
   contents: read
@@ -40,6 +46,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          lfs: ${{ !inputs.rollback }}
+          submodules: ${{ inputs.rollback && 'false' || 'recursive' }}
 
       - name: Install the claudecluster client
         working-directory: ${{ runner.temp }}
@@ -50,6 +58,12 @@ jobs:
           curl -fsSL --retry 3 -o client.deb "$URL"
           echo "$SHA256  client.deb" | sha256sum --check
           dpkg-deb --fsys-tarfile client.deb | sudo tar -x -C / ./usr/bin/claudecluster ./usr/lib/claudecluster
+
+      # Native modules work only with the version of Node.js that they were installed for.
+      - uses: actions/setup-node@v5
+        if: ${{ !inputs.rollback }}
+        with:
+          node-version: ${{ env.NODE_VERSION }}
 
       # Hosts build nothing. Replace this with your build, for their system and architecture.
       - name: Build

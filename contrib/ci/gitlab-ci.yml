@@ -6,18 +6,27 @@
 # 3. Store that file as the protected variable CLAUDECLUSTER_CONFIG of type File, for the environment "production".
 # 4. Set the variables CLAUDECLUSTER_DEB_URL and CLAUDECLUSTER_DEB_SHA256 to your copy of the package.
 # 5. For the comment, set COMMENT_TOKEN to an access token with the scope "api", protected and for the same environment.
+# 6. Set NODE_VERSION below to what `node --version` prints on the hosts. A host without Node.js uses 24, from the package.
 #
 # The runner has to reach one voter, directly or through HTTPS_PROXY.
 stages: [build, deploy]
 
+variables:
+  NODE_VERSION: "24"
+  GIT_SUBMODULE_STRATEGY: recursive
+
 workflow:
+  # By default a push cancels the waiting jobs of older pipelines, which may include a rollback.
+  auto_cancel:
+    on_new_commit: none
   rules:
     - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
 
 # Hosts build nothing. Replace this with your build, for their system and architecture. It gets no credentials.
 build:
   stage: build
-  image: node:22-bookworm
+  # Native modules work only with the version of Node.js that they were installed for.
+  image: node:${NODE_VERSION}-bookworm
   script:
     - npm ci --omit=dev
   artifacts:
@@ -55,6 +64,8 @@ deploy:
 
 rollback:
   extends: .cluster
+  # GitLab refuses a deployment job of an older pipeline as outdated. With this action, the job is not one.
+  environment: {name: production, action: access}
   when: manual
   needs: []
   script:
