@@ -16,6 +16,7 @@ import { hostDirectories } from '../../release/tree-hash.js';
 import { visible } from './field-types.ts';
 import { ignoreFile } from './ignore-rules.ts';
 import { homeExplained, isInHome } from './manifest-fields.ts';
+import { readPackageJson } from './project.ts';
 import { findPrivateKey, isNamedLikeSecret } from './secrets.ts';
 import { cannotUpload, entriesPerTurn, type ProjectEntry } from './select-files.ts';
 import { relocateVirtualenv, virtualenvsIn } from './virtualenv.ts';
@@ -36,14 +37,15 @@ export async function copyProject(
 ): Promise<{ notes: string[]; secretNotes: string[] }> {
   const from = realpathSync(project);
   const secretNotes: string[] = [];
+  const links: string[] = [];
 
   const inCopy = (path: string): string | null => {
     const root = [from, project].find((dir) => isBelow(dir, resolve(path)));
     return root === undefined ? null : join(to, relative(root, path));
   };
 
-  /** Hashing checks the chains of links afterwards. */
-  const portableTarget = (path: string): string => {
+  /** Returns null for a link that is left out. Hashing checks the chains of links afterwards. */
+  const portableTarget = (path: string): string | null => {
     const written = readlinkSync(join(from, path));
     if (!isAbsolute(written) && !isBelow('..', join(dirname(path), written))) return written;
     const target = resolve(from, dirname(path), written);
@@ -51,6 +53,8 @@ export async function copyProject(
     if (copy !== null) return relative(dirname(join(to, path)), copy) || '.';
     const onHost = target.replace(/^\/(s?bin|lib|lib64)\//, '/usr/$1/');
     if (isAbsolute(written) && hostDirectories.some((dir) => isBelow(dir, onHost))) return onHost;
+    // `pnpm deploy` before version 10, and with --legacy, leaves an unused link to the package's source.
+    if (path === `node_modules/.pnpm/node_modules/${readPackageJson(from)?.name}`) return null;
     const workspace = path.includes('node_modules/') ? findWorkspace(from) : null;
     if (workspace !== null && isBelow(workspace.root, target)) {
       throw new ClusterError(
@@ -89,7 +93,13 @@ export async function copyProject(
 
   const copyEntry = ({ path, kind, sizeBytes }: ProjectEntry): void => {
     const copy = join(to, path);
-    if (kind === 'link') return void symlinkSync(portableTarget(path), copy);
+    if (kind === 'link') {
+      const target = portableTarget(path);
+      if (target === null) return;
+      symlinkSync(target, copy);
+      links.push(path);
+      return;
+    }
     if (kind === 'directory') mkdirSync(copy);
     else {
       if (isNamedLikeSecret(path))
@@ -108,10 +118,9 @@ export async function copyProject(
   for (const dir of virtualenvsIn(entries)) relocateVirtualenv(join(to, dir), inCopy);
   const leadsToData = (path: string): boolean =>
     data.some((dir) => isBelow(dir, join(dirname(path), readlinkSync(join(to, path)))));
-  const broken = entries.filter(
-    ({ path, kind }) =>
-      kind === 'link' && !existsSync(join(to, path)) && !leadsToData(path) && existsSync(join(from, path)),
+  const broken = links.filter(
+    (path) => !existsSync(join(to, path)) && !leadsToData(path) && existsSync(join(from, path)),
   );
-  const notes = broken.slice(0, 5).map(({ path }) => `The target of the link ${visible(path)} is not uploaded.`);
+  const notes = broken.slice(0, 5).map((path) => `The target of the link ${visible(path)} is not uploaded.`);
   return { notes, secretNotes };
 }

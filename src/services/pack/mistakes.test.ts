@@ -59,8 +59,8 @@ it('without a cluster, a program for Linux may have any architecture', async () 
 
 it.each<[string, string, string, RegExp]>([
   ['version = 3.11.9', '/usr/bin/python3', 'n2', /^$/],
-  ['version = 3.11.9', '/usr/bin/python3', 'n1, n2', /^refused.*with Python 3\.11 \| Python 3\.13 on n1 \|/],
-  ['version_info = 3.1.0.final.0', '/usr/bin/python3', 'n2', /^refused.*3\.1 .*3\.11/],
+  ['version = 3.11.9', '/usr/bin/python3', 'n1, n2', /^refused.*with Python 3\.11\.9 \| Python 3\.13 on n1 \|/],
+  ['version_info = 3.1.0.final.0', '/usr/bin/python3', 'n2', /^refused.*3\.1\.0 .*3\.11/],
   [
     'version = 3.12.1',
     '/usr/bin/python3.12',
@@ -93,9 +93,9 @@ it('a note names only the packages that have no native module for a host', async
     'node_modules/@next/swc-linux-x64-musl/a.node': binaries.x64,
     'v/lib/python3.13/site-packages/psycopg2/_psycopg.cpython-313-aarch64-linux-gnu.so': binaries.arm64,
   });
-  const named = 'sqlite3 (only macOS arm64), @next/swc (only Linux with musl x64) and psycopg2 (only Linux arm64).';
-  expect(await verdictOn(dir)).toContain(`for Linux x64 on n1 is in ${named}`);
-  expect(await verdictOn(dir, [])).toMatch(/for Linux is in sqlite3 [^,]* and @next\/swc \(.*?\)\. /);
+  const named = 'sqlite3 (only macOS arm64), @next/swc (only Linux with musl x64) and psycopg2 (only Linux arm64)';
+  expect(await verdictOn(dir)).toContain(`${named} have no native module for Linux x64 on n1.`);
+  expect(await verdictOn(dir, [])).toMatch(/^sqlite3 [^,]* and @next\/swc \([^)]*\) have .* for Linux\. /);
 });
 
 it('notes name Git LFS pointers and empty submodules, also in a subdirectory of the repository', async () => {
@@ -124,6 +124,14 @@ it('one package of a workspace gets the root or `pnpm deploy` as the remedy', as
   const pnpm = project('', { ...api, 'pnpm-workspace.yaml': '' });
   symlinkSync('../../node_modules/pg', join(pnpm, 'api/node_modules/pg'));
   expect(await verdictOn(join(pnpm, 'api'))).toMatch(/^refused.*`pnpm --filter api deploy --prod DIR`, or .* root/);
+});
+
+it('the result of `pnpm deploy` is packed without its link back to the workspace', async () => {
+  const files = { 'out/claudecluster.yaml': 'name: a\nrun: a', 'out/package.json': '{"name":"api"}' };
+  const out = join(project('', { ...files, 'pnpm-workspace.yaml': '', 'api/a.js': '' }), 'out');
+  mkdirSync(join(out, 'node_modules/.pnpm/node_modules'), { recursive: true });
+  symlinkSync('../../../../api', join(out, 'node_modules/.pnpm/node_modules/api'));
+  expect(await verdictOn(out)).toBe('');
 });
 
 it.each<[string, RegExp]>([

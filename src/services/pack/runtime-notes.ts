@@ -51,8 +51,6 @@ export function notesOnNativeModules(release: string, entries: ProjectEntry[], h
   });
   if (unfit.length === 0) return [];
   const wanted = describeHosts([...new Set(unfit.flatMap(({ unable }) => unable))], ({ arch }) => `Linux ${arch}`);
-  const names = namesText(unfit.map(({ text }) => text));
-  return [
-    `No native module for ${wanted || 'Linux'} is in ${names}. Install the dependencies on a system like the hosts.`,
-  ];
+  const subject = `${namesText(unfit.map(({ text }) => text))} ${unfit.length === 1 ? 'has' : 'have'}`;
+  return [`${subject} no native module for ${wanted || 'Linux'}. Install the dependencies on a system like the hosts.`];
 }

@@ -39,7 +39,8 @@ export function checkVirtualenv(project: string, name: string, hosts: Host[]): s
     const remedy = 'create it again with `/usr/bin/python3 -m venv --clear`';
     throw cannotRun(`its Python is in ${visible(home)}`, `a Python in /usr: ${homeExplained}`, remedy);
   }
-  const version = minorOf(/^version(?:_info)?\s*=\s*(\S+)/m.exec(config)?.[1]);
+  const created = /^version(?:_info)?\s*=\s*(\d+(?:\.\d+){1,2})/m.exec(config)?.[1];
+  const version = minorOf(created);
   const other = hosts.filter(({ python }) => minorOf(python) !== version);
   const interpreter = interpreterOf(dir) ?? '/usr/bin/python3';
   const isBundled = [interpreter, home].some((path) => path.startsWith(`${project}/`));
@@ -49,7 +50,7 @@ export function checkVirtualenv(project: string, name: string, hosts: Host[]): s
   if (!/^(\/usr)?\/bin\/python3?$/.test(interpreter) || other.every(({ python }) => python === undefined))
     return [`${visible(name)} needs Python ${version} as ${visible(interpreter)}, but the hosts report ${found}.`];
   throw cannotRun(
-    `it was created with Python ${version}`,
+    `it was created with Python ${created}`,
     found,
     "create it again with the hosts' version, for example in CI or in a container",
   );
