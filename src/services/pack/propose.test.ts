@@ -36,7 +36,7 @@ it.each<[string, Files, object]>([
   ['Next.js on a fixed port', packageJson({ start: 'next start -p 4000' }), { port: 4000 }],
   [
     'the standalone build of Next.js',
-    { ...next, 'server.js': 'process.env.__NEXT_PRIVATE_STANDALONE_CONFIG = 1' },
+    { ...next, 'server.js': 'parseInt(process.env.PORT, 10) || 3000; env.__NEXT_PRIVATE_STANDALONE_CONFIG = 1' },
     { run: ['node', 'server.js'], port: 3000, writable: ['.next'] },
   ],
   [
@@ -91,6 +91,7 @@ it.each<[string, Files, object]>([
     { 'pyproject.toml': '[project]\nname = "api"\n[project.scripts]\nserve = "a:b"' },
     { name: 'api', run: ['.venv/bin/serve'] },
   ],
+  ['a default port in Python', { Procfile: 'web: python3 a.py', 'a.py': 'get("PORT", "5001")' }, { port: 5001 }],
   ['a single executable', { 'my tool': '#!/bin/sh' }, { run: ['./my tool'], port: null }],
 ])('a valid manifest is proposed for %s', (_, files, manifest) => {
   expect(parseManifest(propose(files).text)).toMatchObject(manifest);

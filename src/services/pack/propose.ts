@@ -73,6 +73,10 @@ export function proposeManifest(dir: string): Proposal | null {
   };
 }
 
+/** `PORT || 80`, `parseInt(env.PORT, 10) ?? 80`, `get("PORT", 80)` or `listen(80)`. */
+const portInCode =
+  /\bPORT(?:["'\]]*(?:, ?10)?\)?\s*(?:\|\||\?\?|:-)|["'],(?! ?10\)))\s*["']?(\d{2,5})\b|\.listen\(\s*(\d{2,5})\b/;
+
 /** Prefers a port that the command or its script names. Returns undefined if nothing suggests that it listens. */
 function findPort(dir: string, line: string, usual: number | undefined): number | undefined {
   const texts = [
@@ -80,9 +84,7 @@ function findPort(dir: string, line: string, usual: number | undefined): number 
     ...line.split(/\s+/).flatMap((word) => [word, `${word}.js`].map((file) => readProjectFile(dir, file))),
   ];
   const inLine = /(?:\bPORT=|(?:--port|\s-p)[= ]|(?:--bind|\s-b)[= ]\S*:)(\d{2,5})\b/.exec(line)?.[1];
-  const inCode = /\bPORT\b["')\]]*\s*(?:\|\||\?\?|,|:-)\s*["']?(\d{2,5})\b|\.listen\(\s*(\d{2,5})\b/.exec(
-    texts.join('\n'),
-  );
+  const inCode = portInCode.exec(texts.join('\n'));
   const named = Number(inLine ?? inCode?.[1] ?? inCode?.[2]);
   if (named > 0 && named < 65_536) return named;
   return usual ?? (texts.some((text) => /\bPORT\b/.test(text)) ? 3000 : undefined);
