@@ -1,4 +1,5 @@
 /** The steps that every application goes through, with the commands that docs/frameworks.md prints. */
+import { rm } from 'node:fs/promises';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { useHosts } from '../../hosts/support/cluster.ts';
 import type { Host } from '../../hosts/support/host.ts';
@@ -43,6 +44,8 @@ export function describeLifecycle(application: Application): void {
       project = await application.create(at(0), hosts);
       for (const { path, text, isAppended } of recipe.files)
         project.write(path, isAppended ? project.read(path) + text : text);
+      // This takes seconds, which would count against vitest's limit for the global teardown.
+      return () => rm(project.dir, { recursive: true, force: true });
     });
 
     /** Runs a command in the project, and prints what its user would see. */

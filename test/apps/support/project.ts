@@ -13,6 +13,8 @@ import { architecture } from './package.ts';
 const run = promisify(execFile);
 
 export interface Project {
+  /** Its directory, as this process sees it. */
+  dir: string;
   /** Its directory, as the host that deploys it sees it. */
   dirOnHost: string;
   /** Runs a script in its directory. Returns standard output, and throws at the first command that fails. */
@@ -31,6 +33,7 @@ function projectIn(dir: string, rest: Pick<Project, 'dirOnHost' | 'sh'>): Projec
   };
   return {
     ...rest,
+    dir,
     read,
     write,
     replace(path, pattern, text) {
