@@ -30,6 +30,7 @@ import {
   type ServiceRollbackRecord,
   trialClock,
 } from './instance.ts';
+import { shortenStackTraces } from './stack-traces.ts';
 
 /** Disk errors do not throw. Unless `reason` is 'start', the caller restarts the service after a rollback. */
 export function runServiceGuard(
@@ -93,7 +94,7 @@ function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFa
   const facts = { ...factsOf(deps, trial.release, trial.secrets), ...(writeFailed ? { diskFull: true } : {}) };
   // Reading the log takes seconds, in which the note ages and another guard may start the next process.
   const lines = starts === 0 ? [] : orElse(() => deps.unit.logTail(trial.release), []);
-  const logTail = maskedTail(deps, lines, 30);
+  const logTail = maskedTail(deps, shortenStackTraces(lines), 30);
   const [lastCheck = ''] = maskedTail(deps, [seen.note?.seen ?? ''], 1);
   const excuse = findExcuse({ ...seen, cause: record.cause, facts, logTail });
   const response = maskedExcerpt(deps, seen.note?.excerpt ?? []);

@@ -11,6 +11,7 @@ import { createData, linkData } from '../data.ts';
 import { defaultPath, nodeVariables, pruneBytecode, serviceEnvironment } from '../environment.ts';
 import type { ServiceGuardDeps } from '../guard/deps.ts';
 import { openTrial } from '../guard/instance.ts';
+import { logTailLines } from '../guard/stack-traces.ts';
 import { afterExit, beforeStart, describeExit, type StartPlan } from '../guard/start.ts';
 import { createMask } from '../secrets/mask.ts';
 import { copyOf, ensureCopy } from '../writable.ts';
@@ -213,7 +214,7 @@ export class Runner {
     const { spec } = planned;
     const prepared = await this.prepare(release, planned);
     const onLines = (lines: string[]): void => {
-      tail.lines = [...tail.lines, ...lines].slice(-30);
+      tail.lines = [...tail.lines, ...lines].slice(-logTailLines);
       prepared.onLines(lines);
     };
     const options = { ...prepared, onLines };

@@ -16,6 +16,7 @@ import { envFacts } from '../env-file.ts';
 import type { ServiceGuardDeps, ServiceReleases, UnitFacts } from '../guard/deps.ts';
 import { readProcess } from '../guard/files.ts';
 import { openTrial } from '../guard/instance.ts';
+import { logTailLines } from '../guard/stack-traces.ts';
 import { afterExit, beforeStart, type StartPlan } from '../guard/start.ts';
 import { ensureCopy } from '../writable.ts';
 import { writeCredential } from './credentials.ts';
@@ -87,7 +88,7 @@ export function createSystemdGuard(
       refresh: () => refresh(guard),
       logTail(release) {
         const source = { journal: createJournal(journalTimeoutMs), events, nowMs: Date.now() };
-        return readServiceLog(source, { service, release, limit: 50 }).lines.map((line) => line.text);
+        return readServiceLog(source, { service, release, limit: logTailLines }).lines.map((line) => line.text);
       },
       // The owner of the daemon's directory is the daemon's user. Looking it up by name would start a process.
       readNote: () => readSmall(paths.note, statSync(host.own), noteBytesMax),
