@@ -85,13 +85,16 @@ export interface ErrorDetail {
   voters?: string[];
   /** The nodeIds of those nodes, if known. The client accepts no other node at these addresses. */
   voterIds?: string[];
-  /** The quorum is lost: nodeIds of the voters that do not respond. */
+  /** A voter's store does not respond. It has the voters that do not respond either, if the quorum is lost. */
   silentVoters?: string[];
   /** The leader and its gRPC address, for a request that only the leader can handle. */
   leader?: { nodeId: string; address: string };
   /** The refusing node's generation of the cluster (members/generation.ts), for a caller that has since been removed. */
   founding?: string;
 }
+
+/** Whether a running voter has reported that its store does not respond. */
+export const isStoreOutage = ({ detail }: { detail: ErrorDetail }): boolean => detail.silentVoters !== undefined;
 
 export class ClusterError extends Error {
   readonly code: ErrorCode;

@@ -47,7 +47,7 @@ export const serviceMutants: Mutant[] = [
   ]),
   mutant('stragglers are not brought up to date', 'convergence', [
     'cluster/deployments/drift.ts',
-    "catchUp('deploy', isBehind) ??",
+    'deploy(isBehind) ??',
     '',
   ]),
   mutant('an instance stops before its drain has ended', 'drain', [planRotation, ' && rotation.forMs >= drainMs', '']),
@@ -74,7 +74,7 @@ export const serviceMutants: Mutant[] = [
   ]),
   mutant('an unknown result needs no answer', 'job once', [
     'cluster/deployments/refusals.ts',
-    ', ...refuseUnanswered(input)',
+    '...refuseUnanswered(input),',
     '',
   ]),
   mutant('a job that a shutdown ends with code 0 has succeeded', 'job order', [

@@ -183,7 +183,8 @@ function compose(world: World, daemon: Daemon): void {
     clock,
     updater,
     heartbeatMs,
-    otherVoters: null,
+    // Only older releases read this.
+    ...{ otherVoters: null },
     controlAt: () => {
       throw new ClusterError('not-leader', 'ask the leader');
     },

@@ -55,6 +55,7 @@ export async function connectSession(file: string, deps: SessionDeps, via?: stri
     control,
     services: control.services,
     endpoints: control.endpoints,
+    survey: control.survey,
     serviceLogs,
     watch: (updateId, after, signal, onReconnect) =>
       watchResilient(control, updateId, signal, { clock, after, onLost: ({ message }) => onReconnect(message) }),

@@ -1,7 +1,7 @@
 /** How a client reaches the nodes: directly, through the voter of `--via`, or only through its configured addresses. */
 import { connectThrough, proxyAddress, proxyFor } from '../base/proxy.ts';
 import type { ClientConfig } from '../daemon/config.ts';
-import { ClusterError } from '../errors.ts';
+import { asClusterError, ClusterError, isStoreOutage } from '../errors.ts';
 import { type ChannelProxy, type ChannelSettings, createChannel } from '../grpc/channel.ts';
 import { type ControlClient, createControlClient } from '../grpc/control-client.ts';
 import type { Proto } from '../grpc/proto.ts';
@@ -44,7 +44,11 @@ function routeDirectly({ config: { addresses, nodes }, tls, proto }: RoutingDeps
 async function routeVia(deps: RoutingDeps, via: string): Promise<Routing> {
   const { tls, proto, warn } = deps;
   const direct = routeDirectly(deps);
-  const { nodes } = await direct.control.endpoints().finally(direct.close);
+  const withoutStore = async (thrown: unknown) => {
+    if (!isStoreOutage(asClusterError(thrown))) throw thrown;
+    return direct.control.survey().catch(() => Promise.reject(thrown));
+  };
+  const { nodes } = await direct.control.endpoints().catch(withoutStore).finally(direct.close);
   const node = nodes.find(({ nodeId }) => nodeId === via);
   if (node === undefined) {
     const seen = nodes.map(({ nodeId }) => nodeId).join(', ');

@@ -2,6 +2,7 @@
 
 import type { Control } from '../cluster/control/control-api.ts';
 import type { Endpoints } from '../cluster/control/endpoints.ts';
+import type { Survey } from '../cluster/control/survey.ts';
 import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import type { UpdateEvent } from '../cluster/update/record.ts';
 import type { AuditLine } from '../host/audit/line.ts';
@@ -33,6 +34,8 @@ export interface Session {
   services: ServiceControl;
   /** The leader and the nodes that this client may connect to. Unlike `control.status`, it works for every role. */
   endpoints(): Promise<Endpoints>;
+  /** What the hosts themselves report. Call it after an error that `isStoreOutage`. */
+  survey(): Promise<Survey>;
   /**
    * Streams the events of an update ('' = the running or latest one) after number `after`, across leader changes and
    * reconnects. Ends after the 'ended' event, or when `signal` aborts. `onReconnect` receives the reason for each

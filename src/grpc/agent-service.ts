@@ -47,6 +47,8 @@ export interface AgentDeps {
   tasks: TaskRegistry;
   /** `forNode` is true if another node asks, as the leader does twice a second during an update. */
   health: (forNode: boolean) => Promise<NodeHealth> | NodeHealth;
+  /** The summaries of its services. Default: they are not reported. */
+  instances?: () => object;
   /** Begins or ends the drain; throws 'stale-epoch' for a former leader (P6). */
   drain: (request: DrainRequestMessage) => Promise<DrainReplyMessage> | DrainReplyMessage;
   /** Returns at most `count` of the latest changes that users made on this node. */
@@ -90,8 +92,9 @@ function executeTask(deps: AgentDeps): unknown {
 }
 
 function healthCheck(deps: AgentDeps): unknown {
-  return unary<HealthCheckRequestMessage, HealthCheckReplyMessage>(deps.logger, async (_, caller) => {
-    const health = await deps.health(caller.role === 'node');
+  return unary<HealthCheckRequestMessage, HealthCheckReplyMessage>(deps.logger, async (request, caller) => {
+    const services = request.withServices ? { services: deps.instances?.() } : {};
+    const health = { ...(await deps.health(caller.role === 'node')), ...services };
     return {
       healthy: health.healthy,
       reasons: health.reasons,

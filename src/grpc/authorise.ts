@@ -64,6 +64,7 @@ export const methodRoles: ReadonlyMap<string, readonly Role[]> = new Map([
   [`/${clusterServiceName}/ChangeLabels`, ['operator']],
   [`/${clusterServiceName}/ListEndpoints`, ['app-deployer']],
   [`/${clusterServiceName}/ListTargets`, serviceDeployers],
+  [`/${clusterServiceName}/SurveyHosts`, [...userRoles, 'app-deployer']],
   [`/${workerServiceName}/Attach`, nodes],
   [`/${workerServiceName}/Ask`, nodes],
   ['/grpc.health.v1.Health/Check', clusterReaders],

@@ -37,6 +37,8 @@ export interface Channel {
     method: MethodDefinition<Request, Reply>,
     limits: CallLimits,
   ): Promise<ClientDuplexStream<Request, Reply>>;
+  /** Resolves when an attempt to connect has ended. Throws if the host does not respond in time. */
+  connect(): Promise<void>;
   /** Fails every active call with 'unavailable' and closes the connection. */
   close(): void;
 }
@@ -73,6 +75,7 @@ export function createChannel(address: string, tls: Tls, settings: ChannelSettin
 
   return {
     address,
+    connect: () => ready({ timeoutMs: connectTimeoutMs }),
     unary: async (method, request, limits) => {
       await ready(limits);
       return new Promise((resolve, reject) => {

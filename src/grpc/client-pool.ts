@@ -112,7 +112,7 @@ export class GrpcClientPool implements ClientPool {
     return {
       executeTask: (task, options = {}) => this.#executeTask(channel, task, options.signal),
       executeTaskStream: (task, output) => this.#executeTaskStream(channel, task, output),
-      healthCheck: (timeoutMs) => this.#healthCheck(channel(), timeoutMs),
+      healthCheck: (timeoutMs, detail) => this.#healthCheck(channel(), timeoutMs, detail !== undefined),
       lastChanges: async (count) => {
         const { json } = await channel().unary(
           this.#proto.agent.ListChanges,
@@ -170,8 +170,8 @@ export class GrpcClientPool implements ClientPool {
     return this.#options.callTimeoutMs ?? defaultCallTimeoutMs;
   }
 
-  async #healthCheck(channel: Channel, timeoutMs: number): Promise<NodeHealth> {
-    const reply = await channel.unary(this.#proto.agent.HealthCheck, {}, { timeoutMs });
+  async #healthCheck(channel: Channel, timeoutMs: number, withServices: boolean): Promise<NodeHealth> {
+    const reply = await channel.unary(this.#proto.agent.HealthCheck, { withServices }, { timeoutMs });
     return readNodeHealth(reply.json, channel.address);
   }
 

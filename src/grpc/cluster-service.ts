@@ -3,6 +3,7 @@ import { Metadata, type UntypedServiceImplementation } from '@grpc/grpc-js';
 import { checkHashPrefix } from '../base/build-hash.ts';
 import { withSignals } from '../base/signals.ts';
 import type { Control, ControlAction, StartRequest } from '../cluster/control/control-api.ts';
+import type { Survey } from '../cluster/control/survey.ts';
 import { parseUpdateOptions } from '../cluster/control/update-options.ts';
 import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import { notificationRequestSchema } from '../cluster/notifications/request.ts';
@@ -126,8 +127,9 @@ export function createClusterService(
   stopping: AbortSignal,
   addressOf: NodeAddressLookup,
   services: ServiceControl,
+  survey?: () => Promise<Survey>,
 ): UntypedServiceImplementation {
-  const scope = createNodeScope(control, services);
+  const scope = createNodeScope({ ...control, survey }, services);
   return {
     GetStatus: unary<StatusRequestMessage, DocumentMessage>(logger, async ({ endpointsOnly }, caller) => {
       if (!endpointsOnly) return document(await control.status(), caller);
@@ -138,6 +140,9 @@ export function createClusterService(
       document(await scope.endpoints(caller)),
     ),
     ListTargets: unary<StatusRequestMessage, DocumentMessage>(logger, async () => document(await control.targets())),
+    SurveyHosts: unary<StatusRequestMessage, DocumentMessage>(logger, async (_, caller) =>
+      document(await scope.survey(caller), caller),
+    ),
     PlanUpdate: unary<UpdateRequestMessage, DocumentMessage>(logger, async (request, caller) =>
       document(await control.plan(startRequest(request, caller))),
     ),

@@ -4,6 +4,7 @@ import type { MethodDefinition } from '@grpc/grpc-js';
 import { linkSignals } from '../base/signals.ts';
 import type { Control, StartRequest } from '../cluster/control/control-api.ts';
 import { type Endpoints, endpointsOf } from '../cluster/control/endpoints.ts';
+import type { Survey } from '../cluster/control/survey.ts';
 import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import type { NotificationResponse } from '../cluster/notifications/request.ts';
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
@@ -15,6 +16,7 @@ import {
   readNotifications,
   readReleaseRows,
   readStatusEndpoints,
+  readSurvey,
   readTargets,
   readUpdateEvent,
   readUpdatePlan,
@@ -50,6 +52,8 @@ export interface ControlClient extends Control, Pick<FailoverClient, 'entry'> {
   services: ServiceControl;
   /** Unlike `status`, it works for every role. */
   endpoints(): Promise<Endpoints>;
+  /** Asks the voter that has just reported an outage of its store. */
+  survey(): Promise<Survey>;
   /** Like Control.watch. `onOpen` is called when the node accepts the watch, before any event. */
   watch(updateId: string, after: number, signal: AbortSignal, onOpen?: () => void): AsyncIterable<UpdateEvent>;
   close(): void;
@@ -126,6 +130,13 @@ export function createControlClient(options: ControlClientOptions): ControlClien
     services: createServiceClient({ ...options, failover, proto, status, endpoints, callTimeoutMs, planTimeoutMs }),
     endpoints,
     targets,
+    survey: () =>
+      failover.askLeader({
+        method: proto.cluster.SurveyHosts,
+        request: {},
+        read: readSurvey,
+        timeoutMs: callTimeoutMs,
+      }),
     entry: failover.entry,
     status,
     plan: (request) => ask(proto.cluster.PlanUpdate, updateRequest(request), readUpdatePlan, planTimeoutMs),

@@ -6,6 +6,7 @@ import { z } from 'zod';
 import type { ReleaseRow, UpdateSummary } from '../cluster/control/control-api.ts';
 import type { Endpoints, StatusEndpoints } from '../cluster/control/endpoints.ts';
 import type { ClusterStatus } from '../cluster/control/status.ts';
+import type { Survey } from '../cluster/control/survey.ts';
 import type {
   DeployPlan,
   Recipient,
@@ -181,5 +182,9 @@ export const readTargets = reader<TargetNode[]>(
     }),
   ),
   'a list of nodes',
+);
+export const readSurvey = reader<Survey>(
+  z.looseObject({ nodes: endpoints.shape.nodes, services: z.array(serviceView) }),
+  'a survey of the hosts',
 );
 export const readEndpoints = reader<Endpoints>(endpoints, 'a list of nodes');

@@ -4,7 +4,7 @@
  */
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { isAddress } from '../base/address.ts';
-import { asClusterError, ClusterError } from '../errors.ts';
+import { asClusterError, ClusterError, isStoreOutage } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
 import { type Channel, type ChannelSettings, createChannel } from './channel.ts';
 import { fromStatus, isUnknownCall } from './errors.ts';
@@ -50,7 +50,7 @@ function allFailedError(errors: { address: string; error: ClusterError }[]): Clu
   const [only] = errors;
   if (errors.length === 1 && only !== undefined) return only.error;
   // A running voter's report of a lost quorum is more useful than the connection errors.
-  const lostQuorum = errors.find(({ error }) => error.detail.silentVoters !== undefined);
+  const lostQuorum = errors.find(({ error }) => isStoreOutage(error));
   if (lostQuorum !== undefined) return lostQuorum.error;
   const knowsLeader = errors.some(({ error }) => namesLeader(error));
   return new ClusterError('unavailable', `cannot reach ${knowsLeader ? 'the leader' : 'any node'} of the cluster`, {
@@ -89,6 +89,27 @@ export async function askLeaderOnce<Request, T>(
 
 /** Maximum number of attempts while the leadership keeps moving. */
 const maxLeaderAttempts = 4;
+
+/** After a sign of an outage, a request waits for all hosts that are switched off at once instead of one by one. */
+function createDialer(channels: readonly Channel[]) {
+  const attempts = new Map<Channel, Promise<void>>();
+  const dial = (channel: Channel): Promise<void> => {
+    const attempt = attempts.get(channel) ?? channel.connect();
+    attempts.set(channel, attempt);
+    return attempt;
+  };
+  const dialAll = (): void => {
+    for (const channel of channels) dial(channel).catch(() => {});
+  };
+  return {
+    dialAll,
+    connect: (channel: Channel): Promise<void> =>
+      dial(channel).catch((thrown: unknown) => {
+        dialAll();
+        throw thrown;
+      }),
+  };
+}
 
 /** Connects on the first request. Throws ClusterError 'usage' for invalid addresses. */
 export function createFailoverClient(options: FailoverOptions): FailoverClient {
@@ -138,12 +159,18 @@ export function createFailoverClient(options: FailoverOptions): FailoverClient {
   const ask: FailoverClient['ask'] = async (question) => {
     const errors: { address: string; error: ClusterError }[] = [];
     const asked = new Set<Channel>();
+    const dialer = createDialer(channels);
     for (;;) {
       const channel = order().find((one) => !asked.has(one));
-      if (channel === undefined)
+      if (channel === undefined) {
+        // The next request goes to the voter that runs.
+        const running = [...asked][errors.findIndex(({ error }) => isStoreOutage(error))];
+        if (running !== undefined) at = channels.indexOf(running);
         throw errors.find(({ error }) => isUnknownCall(error))?.error ?? allFailedError(errors);
+      }
       asked.add(channel);
       try {
+        await dialer.connect(channel);
         return await askOne(channel, question);
       } catch (thrown) {
         const error = asClusterError(thrown);
@@ -151,6 +178,7 @@ export function createFailoverClient(options: FailoverOptions): FailoverClient {
         if (!shouldFailOver(error) && !isUnknownCall(error)) throw error;
         options.logger?.debug({ address: channel.address, error: error.message }, 'asking another node');
         errors.push({ address: channel.address, error });
+        if (isStoreOutage(error)) dialer.dialAll();
         learn(error);
         await follow(error);
       }

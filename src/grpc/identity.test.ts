@@ -76,7 +76,7 @@ describe('a page session', () => {
     expect(refusedTo(session)).toEqual([
       ...['Transfer', 'TransferService', 'ReadServiceLog', 'StartUpdate', 'SetQuarantine', 'OpenSession'],
       ...['CheckCertificate', 'Tunnel', 'PlanDeployment', 'StartDeployment', 'ListSecrets', 'ListLabels'],
-      'ListTargets',
+      ...['ListTargets', 'SurveyHosts'],
       // These methods are for monitoring tools, not for the page.
       ...['Check', 'Watch', 'List', 'ServerReflectionInfo', 'ServerReflectionInfo'],
     ]);
@@ -191,6 +191,7 @@ describe('authorise', () => {
       `${cluster}/ListServices`,
       `${cluster}/GetService`,
       `${cluster}/ListLabels`,
+      `${cluster}/SurveyHosts`,
     ]);
     const denied = [...methodRoles.keys()].filter((path) => !may('operator', path));
     const worker = '/claudecluster.v1.WorkerService';
@@ -225,6 +226,7 @@ describe('authorise', () => {
         'ChangeLabels',
         'ListEndpoints',
         'ListTargets',
+        'SurveyHosts',
       ].map((name) => `${cluster}/${name}`),
     ]);
   });

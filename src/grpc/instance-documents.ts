@@ -112,6 +112,7 @@ const results: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['result']
     passingSince: z.number().exactOptional(),
     outageIn: word.exactOptional(),
     loopbackOnly: z.literal(true).exactOptional(),
+    localRollback: clipped(64).exactOptional(),
   }),
   facts: z.object({
     missing: z.array(word).max(1000),
@@ -119,6 +120,10 @@ const results: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['result']
     envProblem: sentence,
     assignsPorts: z.boolean(),
     diskAvailableBytes: z.number(),
+    secrets: z
+      .array(z.tuple([secretName, word]))
+      .max(maxSecrets)
+      .exactOptional(),
     data: z
       .array(sentence)
       .transform((paths) => paths.slice(0, 1000))

@@ -8,6 +8,7 @@ import {
 } from '@grpc/grpc-js';
 import { rateLimitedWarn } from '../base/rate-limited-warn.ts';
 import type { Control } from '../cluster/control/control-api.ts';
+import type { Survey } from '../cluster/control/survey.ts';
 import type { ServiceControl } from '../cluster/deployments/service-api.ts';
 import type { Audit } from '../host/audit/audit.ts';
 import type { Logger } from '../ports/logger.ts';
@@ -53,6 +54,8 @@ export interface GrpcServerDeps {
   agent: UntypedServiceImplementation;
   control: Control;
   services: ServiceControl;
+  /** On voters. */
+  survey?: () => Promise<Survey>;
   /** Resolves the destinations of tunnels. */
   addressOf: NodeAddressLookup;
   /** Handlers of WorkerService (createWorkerService): on voters. */
@@ -129,7 +132,7 @@ export async function createGrpcServer(deps: GrpcServerDeps): Promise<GrpcServer
   ]);
   server.addService(proto.agent, deps.agent);
   server.addService(proto.cluster, {
-    ...createClusterService(deps.control, deps.logger, stopping.signal, deps.addressOf, deps.services),
+    ...createClusterService(deps.control, deps.logger, stopping.signal, deps.addressOf, deps.services, deps.survey),
     ...createDeploymentHandlers(deps.services, deps.logger),
   });
   if (deps.workers) server.addService(proto.worker, deps.workers);

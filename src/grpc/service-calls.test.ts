@@ -200,6 +200,7 @@ it("the leader's commands and their results lose no field, and the audit log get
       {
         ...fakeReport,
         startsAtBoot: true,
+        localRollback: fence.updateId,
         passingSince: 5,
         outageIn: 'd1',
         loopbackOnly: true,
@@ -210,7 +211,15 @@ it("the leader's commands and their results lose no field, and the audit log get
     ],
     facts: [
       { requires: ['A'] },
-      { missing: [], envFile: '', envProblem: '', assignsPorts: true, diskAvailableBytes: 1, data: ['/uploads'] },
+      {
+        missing: [],
+        envFile: '',
+        envProblem: '',
+        assignsPorts: true,
+        diskAvailableBytes: 1,
+        data: ['/uploads'],
+        secrets: [['TOKEN', hash]],
+      },
     ],
     stage: [{ release: hash, from: { nodeId: 'n2', address: 'n2:1' }, timeoutMs: 1 }, { bytesTransferred: 1 }],
     hold: [{ ...fence, held: true, drainMs: 5000 }, null],

@@ -62,6 +62,7 @@ export const deployRequestSchema = z
         again: z.boolean().exactOptional(),
         answer: z.enum(['done', 'again']).exactOptional(),
         keepData: z.boolean().exactOptional(),
+        acceptOld: z.boolean().exactOptional(),
       })
       .exactOptional(),
     planHash: z.string().refine(isHashPrefix, '8 to 64 lower-case hex digits').exactOptional(),
@@ -78,6 +79,11 @@ export const deployRequestSchema = z
   .refine(({ action, secrets }) => (action === 'secrets') === (secrets !== undefined), {
     path: ['secrets'],
     message: "required for the action 'secrets', and not allowed for others",
+  })
+  // Only operators change secrets, so no other role can accept old ones.
+  .refine(({ action, options }) => action === 'secrets' || options?.acceptOld === undefined, {
+    path: ['options', 'acceptOld'],
+    message: "allowed only for the action 'secrets'",
   });
 
 export const recipientsRequestSchema = z.object({

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { auditInMemory } from '../../test/support/audit.ts';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { endpointsOf } from '../cluster/control/endpoints.ts';
+import type { ServiceView } from '../cluster/deployments/service-api.ts';
 import type { Deployment } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import { fakeStatus } from '../front/testing/documents.ts';
@@ -40,7 +41,7 @@ const table: Row[] = [
   ...each('ApproveNode ChangeMembers ListNotices ChangeNotices CheckCertificate CreateService', ''),
   ...each('ListSecrets ListRecipients ListLabels ChangeLabels', ''),
   ...each('HealthCheck GetStatus ListUpdates ListReleases Attach Ask', 'worker'),
-  ...each('ListEndpoints ListTargets', 'ci'),
+  ...each('ListEndpoints ListTargets SurveyHosts', 'ci'),
   ['ListServices', {}, 'ci worker'],
   ['GetService', { service: 'shop' }, 'ci worker'],
   ['GetService', { service: 'shop-admin' }, 'worker'],
@@ -154,6 +155,25 @@ it.each(table)('%s %j is allowed for [%s], and a denial is audited', async (meth
     const entries = audited.splice(0);
     if (outcome === 'denied') expect(entries.at(-1)).toMatchObject({ method, outcome });
   }
+});
+
+it('without a store an app-deployer still sees and reaches only the voters and the hosts of its services', async () => {
+  const outage = new ClusterError('unavailable', 'quorum lost', { silentVoters: ['n4'] });
+  const nodeOf = (nodeId: string, role: 'voter' | 'worker') => ({
+    nodeId,
+    role,
+    address: '',
+    status: 'active' as const,
+  });
+  const on = (name: string, nodeId: string) => ({ name, nodes: [{ nodeId }] }) as ServiceView;
+  const nodes = [nodeOf('n1', 'voter'), nodeOf('n2', 'worker'), nodeOf('n3', 'worker')];
+  const survey = async () => ({ nodes, services: [on('shop', 'n2'), on('blog', 'n3')] });
+  const fail = () => Promise.reject(outage);
+  const scope = createNodeScope({ endpoints: fail, survey }, { show: fail });
+  const caller = { clusterId: 'c1', role: 'app-deployer', name: 'ci', services: ['shop'] } as Identity;
+  await scope.needTunnel(caller, 'n2');
+  await expect(scope.needTunnel(caller, 'n3')).rejects.toMatchObject({ code: 'denied' });
+  expect(await scope.survey(caller)).toEqual({ nodes: nodes.slice(0, 2), services: [on('shop', 'n2')] });
 });
 
 it('an app-deployer sees only its services, their hosts and the voters', async () => {

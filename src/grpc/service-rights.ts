@@ -5,8 +5,9 @@
 import { serviceOfId } from '../base/service-names.ts';
 import type { Control, ControlAction } from '../cluster/control/control-api.ts';
 import type { Endpoints } from '../cluster/control/endpoints.ts';
+import type { Survey } from '../cluster/control/survey.ts';
 import type { DeployRequest, ServiceControl } from '../cluster/deployments/service-api.ts';
-import { asClusterError, ClusterError } from '../errors.ts';
+import { asClusterError, ClusterError, isStoreOutage } from '../errors.ts';
 import type { Identity, Role } from './identity.ts';
 
 const actionRoles: Record<DeployRequest['action'], readonly Role[]> = {
@@ -92,6 +93,8 @@ export async function needControl(
 /** The nodes that an app-deployer sees and reaches: the voters, and the hosts of its services. */
 export interface NodeScope {
   endpoints(caller: Identity): Promise<Endpoints>;
+  /** Without the store, the hosts of a service are those that report it. */
+  survey(caller: Identity): Promise<Survey>;
   needTunnel(caller: Identity, nodeId: string): Promise<void>;
 }
 
@@ -99,11 +102,11 @@ export interface NodeScope {
 const freshMs = 10_000;
 
 export function createNodeScope(
-  control: Pick<Control, 'endpoints'>,
+  control: Pick<Control, 'endpoints'> & { survey?: (() => Promise<Survey>) | undefined },
   services: Pick<ServiceControl, 'show'>,
   nowMs = () => performance.now(),
 ): NodeScope {
-  const recent = new Map<string, { found: Endpoints; atMs: number }>();
+  const recent = new Map<string, { found: Pick<Endpoints, 'nodes'>; atMs: number }>();
   const hostsOf = async (service: string): Promise<string[]> => {
     try {
       const { nodes, releases } = await services.show(service);
@@ -114,22 +117,37 @@ export function createNodeScope(
       throw thrown;
     }
   };
+  const narrow = (own: readonly string[], all: Endpoints['nodes'], hosts: Set<string>): Endpoints['nodes'] => {
+    const nodes = all.filter((one) => one.role === 'voter' || hosts.has(one.nodeId));
+    for (const [key, { atMs }] of recent) if (nowMs() - atMs >= freshMs) recent.delete(key);
+    recent.set(String(own), { found: { nodes }, atMs: nowMs() });
+    return nodes;
+  };
+  const survey: NodeScope['survey'] = async (caller) => {
+    if (control.survey === undefined) throw new ClusterError('unavailable', 'only a voter asks the other hosts');
+    const all = await control.survey();
+    if (caller.role !== 'app-deployer') return all;
+    const own = all.services.filter(({ name }) => mayUseService(caller, name));
+    const hosts = new Set(own.flatMap(({ nodes }) => nodes.map(({ nodeId }) => nodeId)));
+    return { services: own, nodes: narrow(caller.services ?? [], all.nodes, hosts) };
+  };
   const endpoints: NodeScope['endpoints'] = async ({ services: own = [] }) => {
     const [{ leader, nodes }, lists] = await Promise.all([control.endpoints(), Promise.all(own.map(hostsOf))]);
-    const hosts = new Set(lists.flat());
-    const found = { leader, nodes: nodes.filter((one) => one.role === 'voter' || hosts.has(one.nodeId)) };
-    for (const [key, { atMs }] of recent) if (nowMs() - atMs >= freshMs) recent.delete(key);
-    recent.set(String(own), { found, atMs: nowMs() });
-    return found;
+    return { leader, nodes: narrow(own, nodes, new Set(lists.flat())) };
   };
   return {
     endpoints,
+    survey,
     async needTunnel(caller, nodeId) {
       if (caller.role !== 'app-deployer') return;
-      const has = ({ nodes }: Endpoints): boolean => nodes.some((node) => node.nodeId === nodeId);
+      const has = ({ nodes }: Pick<Endpoints, 'nodes'>): boolean => nodes.some((node) => node.nodeId === nodeId);
       const last = recent.get(String(caller.services));
       if (last !== undefined && nowMs() - last.atMs < freshMs && has(last.found)) return;
-      if (!has(await endpoints(caller))) throw outOfScope(caller, `connect to ${nodeId}`);
+      const found = await endpoints(caller).catch((thrown: unknown) => {
+        if (isStoreOutage(asClusterError(thrown))) return survey(caller);
+        throw thrown;
+      });
+      if (!has(found)) throw outOfScope(caller, `connect to ${nodeId}`);
     },
   };
 }

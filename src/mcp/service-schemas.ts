@@ -79,7 +79,13 @@ export const servicesInput = z.strictObject({
   service: service.optional().describe('only this service, with its releases and deployments. Default: all'),
 });
 
+const partial = z
+  .looseObject({ reason: z.string(), unreachable: z.array(z.string()) })
+  .optional()
+  .describe('present without a quorum: the result has only what the responding hosts know');
+
 export const servicesOutput = z.looseObject({
+  partial,
   services: z.array(
     z.looseObject({
       name: z.string(),
@@ -115,6 +121,7 @@ export const logsInput = z.strictObject({
 });
 
 export const logsOutput = z.looseObject({
+  partial,
   service: z.string(),
   failure: z
     .looseObject({ nodeId: z.string(), seen: z.string(), lines: z.array(z.string()).describe(output) })

@@ -5,7 +5,7 @@ import type { ServiceView } from '../cluster/deployments/service-api.ts';
 import type { Context } from '../front/context.ts';
 import { line, span } from '../front/render/text.ts';
 import { collectLogs, logLine } from '../front/services/logs.ts';
-import { serviceDetailLines, servicesLines } from '../front/services/service-text.ts';
+import { detailLines, listLines, partialText, readService, readServices } from '../front/services/partial.ts';
 import type { Session } from '../front/session.ts';
 import { runDeployment } from './deploy-tool.ts';
 import { toolResult } from './results.ts';
@@ -84,7 +84,7 @@ const maxListedInstances = 20;
 const maxLineLength = 2_000;
 const maxLogLength = 100_000;
 
-async function listServices({ services }: Session, name: string | undefined): Promise<CallToolResult> {
+async function listServices(session: Session, name: string | undefined): Promise<CallToolResult> {
   const outputOf = (view: ServiceView, limit: number) => ({
     ...view,
     instances: view.nodes.length,
@@ -92,11 +92,14 @@ async function listServices({ services }: Session, name: string | undefined): Pr
     nodes: view.nodes.toSorted((one, other) => Number(one.healthy) - Number(other.healthy)).slice(0, limit),
   });
   if (name !== undefined) {
-    const detail = await services.show(name);
-    return toolResult(serviceDetailLines(detail), { services: [outputOf(detail, detail.nodes.length)] });
+    const found = await readService(session, name);
+    const { partial, ...detail } = found;
+    const services = [outputOf(detail, detail.nodes.length)];
+    return toolResult(detailLines(found), { services, ...(partial && { partial }) });
   }
-  const views = await services.list();
-  return toolResult(servicesLines(views), { services: views.map((view) => outputOf(view, maxListedInstances)) });
+  const found = await readServices(session);
+  const services = found.services.map((view) => outputOf(view, maxListedInstances));
+  return toolResult(listLines(found), { ...found, services });
 }
 
 async function readLogs(session: Session, input: z.infer<typeof logsInput>): Promise<CallToolResult> {
@@ -105,6 +108,7 @@ async function readLogs(session: Session, input: z.infer<typeof logsInput>): Pro
     failure,
     lines: all,
     unreachable,
+    partial,
   } = await collectLogs(session, {
     service,
     limit,
@@ -123,6 +127,7 @@ async function readLogs(session: Session, input: z.infer<typeof logsInput>): Pro
     lines.unshift({ ...one, text });
   }
   const rows = [
+    ...(partial ? [line(partialText(partial))] : []),
     ...(failure === null
       ? []
       : [
@@ -135,5 +140,6 @@ async function readLogs(session: Session, input: z.infer<typeof logsInput>): Pro
     ...unreachable.map(({ nodeId, why }) => line(`Cannot read the log on ${nodeId}: ${why}`)),
   ];
   const hasNothing = failure === null && lines.length === 0;
-  return toolResult(rows, { service, failure, lines, truncated, unreachable }, hasNothing && unreachable.length > 0);
+  const result = { service, failure, lines, truncated, unreachable, ...(partial && { partial }) };
+  return toolResult(rows, result, hasNothing && unreachable.length > 0);
 }

@@ -29,6 +29,7 @@ const summarySchema = z.object({
   restarts: z.int().min(0).max(crashCounting.max).optional().catch(undefined),
   lastCrash: text(120).optional().catch(undefined),
   outageIn: text(100).optional().catch(undefined),
+  localRollback: text(64).optional().catch(undefined),
 });
 
 /** It never fails: an invalid entry must hide neither the node nor its other instances (P11). */

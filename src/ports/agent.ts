@@ -78,6 +78,8 @@ export interface NextEtcd {
 
 /** The response to HealthCheck: the node's own view of its state. */
 export interface NodeHealth {
+  /** Only on request: its instances as in its heartbeat, not validated. Absent in older releases. */
+  services?: unknown;
   nodeId: string;
   service: string;
   incarnation: string;
@@ -149,7 +151,7 @@ export interface TaskResult {
 /** One node's agent. Methods throw ClusterError: 'unavailable' when the node does not answer, 'draining', 'denied', … */
 export interface AgentClient {
   executeTask(task: Task, options?: { signal?: AbortSignal }): Promise<TaskResult>;
-  healthCheck(timeoutMs: number): Promise<NodeHealth>;
+  healthCheck(timeoutMs: number, detail?: 'with services'): Promise<NodeHealth>;
   drain(draining: boolean, updateId: string, epoch: number): Promise<{ runningTasks: number }>;
 }
 

@@ -166,6 +166,8 @@ export interface InstanceSummary {
   lastCrash?: string;
   /** The deployment whose trial failed here while a dependency was probably down. */
   outageIn?: string;
+  /** The id of the `rollback --local` that chose the installed release. */
+  localRollback?: string;
 }
 
 /** A cause of failure that does not count against a release. */
@@ -220,6 +222,8 @@ export interface InstanceReport {
   outageIn?: string;
   /** The release on trial listens only on loopback, and other machines could connect to the one before it. */
   loopbackOnly?: true;
+  /** As in `InstanceSummary`. */
+  localRollback?: string;
 }
 
 /** A verified release on a node's disk. */
@@ -243,6 +247,8 @@ export interface HostFacts {
   diskAvailableBytes: number;
   /** The paths of the service's `data` directories on this host, of any release. */
   data?: string[];
+  /** The committed secrets, as pairs of name and digest of the ciphertext. */
+  secrets?: [string, string][];
 }
 
 /** Names the deployment and the leadership that a command belongs to (P6). */

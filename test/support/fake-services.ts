@@ -28,6 +28,7 @@ import type {
   ServiceSpec,
 } from '../../src/ports/services.ts';
 import { emptyRelease, emptyReleaseRef } from '../../src/services/base.ts';
+import { secretDigest } from '../../src/services/secrets/revisions.ts';
 import { steppedClock } from './stepped-clock.ts';
 
 interface Instance {
@@ -41,6 +42,7 @@ interface Instance {
   secrets: { installed: string; committed: string; stored: Set<string> };
   drainsSinceMs: number | null;
   lastResort: boolean;
+  localRollback?: { id: string; release: string };
 }
 
 type Commands = { [C in InstanceCommand]: (request: InstanceCommands[C]['request']) => unknown };
@@ -67,6 +69,8 @@ class FakeHost {
   /** By deployment and kind. A job runs until the test ends it. */
   readonly jobs = new Map<string, JobStatus & { kind: JobKind; secrets?: string }>();
   readonly instances = new Map<string, Instance>();
+  /** The digests of each stored revision. */
+  private readonly digests = new Map<string, [string, string][]>();
   private readonly publicKey = randomBytes(32).toString('base64url');
   private readonly clock: Clock;
   private readonly releases: Map<string, ServiceRelease>;
@@ -117,6 +121,7 @@ class FakeHost {
       rotation: this.rotationOf(one),
       ...(running + committed === '' ? {} : { secrets: { installed: running, running, committed } }),
       ...(this.adopted === undefined ? {} : { adopted: this.adopted }),
+      ...(one.localRollback?.release === installed && { localRollback: one.localRollback.id }),
     };
   }
 
@@ -129,6 +134,7 @@ class FakeHost {
       report: () => this.report(service),
       facts: ({ requires }) => ({
         ...this.facts,
+        secrets: this.digests.get(one.secrets.committed) ?? [],
         missing: [...this.facts.missing, ...requires.filter((name) => this.unset.has(name))],
       }),
       inspect: ({ release }) => this.releases.get(release),
@@ -150,6 +156,10 @@ class FakeHost {
       storeSecrets: ({ sealed }) => {
         const missing = sealed.secrets.filter((secret) => !(this.publicKey in secret.keys)).map(({ name }) => name);
         if (missing.length === 0) one.secrets.stored.add(sealed.revision);
+        this.digests.set(
+          sealed.revision,
+          sealed.secrets.map((secret) => [secret.name, secretDigest(secret)]),
+        );
         return { missing };
       },
       shareSecrets: ({ sealed }) => ({
@@ -193,11 +203,12 @@ class FakeHost {
 
   node(nodeId: string): NodeInfo {
     const services = [...this.instances.keys()].map((name) => {
-      const { installed, release, state, trial, secrets, adopted, outageIn } = this.report(name);
+      const { installed, release, state, trial, secrets, adopted, outageIn, localRollback } = this.report(name);
       const more = {
         secrets: secrets?.installed,
         adopted,
         outageIn,
+        localRollback,
         lastResort: this.instance(name).lastResort || undefined,
       };
       return [

@@ -187,6 +187,7 @@ export async function createFixture(): Promise<Fixture> {
         tls: options.tls ?? node,
         agent,
         control: fakeControl(options.control),
+        survey: async () => ({ nodes: [], services: [] }),
         services: {
           list: no,
           show: no,

@@ -5,6 +5,7 @@ import { parseCount, parseDuration } from '../../front/duration.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { jsonForTerminal, line, paintAll } from '../../front/render/text.ts';
 import { type CollectedLogs, collectLogs, followLogs, type LogRequest, logLine } from '../../front/services/logs.ts';
+import { partialText } from '../../front/services/partial.ts';
 import { versionText } from '../../front/services/words.ts';
 import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';
 
@@ -67,8 +68,9 @@ async function logs(ctx: Context, service: string, options: LogsOptions): Promis
   return exit.done;
 }
 
-function printJson(ctx: Context, { failure, lines, unreachable }: CollectedLogs): Promise<void> {
+function printJson(ctx: Context, { failure, lines, unreachable, partial }: CollectedLogs): Promise<void> {
   const documents = [
+    ...(partial ? [{ partial }] : []),
     ...(failure ? [{ failure }] : []),
     ...lines,
     ...unreachable.map((host) => ({ unreachable: host })),
@@ -77,7 +79,7 @@ function printJson(ctx: Context, { failure, lines, unreachable }: CollectedLogs)
 }
 
 /** Standard output gets only log lines, each with its host and release. */
-async function printText(ctx: Context, { failure, lines, unreachable }: CollectedLogs): Promise<void> {
+async function printText(ctx: Context, { failure, lines, unreachable, partial }: CollectedLogs): Promise<void> {
   const remark = (text: string): Promise<void> => ctx.stderr.write(paintAll([line(text)], false));
   if (failure !== null) {
     const { nodeId, release, seen } = failure;
@@ -88,5 +90,6 @@ async function printText(ctx: Context, { failure, lines, unreachable }: Collecte
     if (lines.length > 0) await remark('');
   }
   await ctx.stdout.write(paintAll(lines.map(logLine), wantsColor(ctx)));
+  if (partial !== undefined) await remark(partialText(partial));
   for (const { nodeId, why } of unreachable) await remark(`warning: no log from ${nodeId}: ${why}`);
 }

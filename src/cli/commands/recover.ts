@@ -67,7 +67,7 @@ async function runRecovery(ctx: Context, options: RecoverOptions): Promise<ExitC
       : { ...unfinished, ...(unfinished.phase === 'making' ? { from } : {}) };
   if (!(await confirmRecovery(ctx, deps, recovery, options))) return exit.done;
   const done = await recover(ctx, deps, recovery, source);
-  if (options.json) await jsonLine(ctx, done);
+  if (options.json) await jsonLine(ctx, { ...done, notes: [secretsNote.join('\n')] });
   else await ctx.stdout.write(recoveryInstructions(deps, done).join('\n'));
   const failure = ctx.stdout.failure();
   if (failure !== null) {
@@ -185,6 +185,13 @@ async function confirmRecovery(
   return false;
 }
 
+const secretsNote = [
+  'Secrets that were changed after this data was saved have their old values in the store, and their new ones on the hosts.',
+  'Deployments of such a service are refused until you set them again or accept the old values:',
+  '  claudecluster secrets set NAME KEY',
+  '  claudecluster secrets accept NAME',
+];
+
 function recoveryInstructions({ paths }: RecoverDeps, done: Recovered): string[] {
   const { clusterId, nodeId, address, aside, newHost, others, token, recoveryKey } = done;
   const at = hostAndPort(address).host;
@@ -209,6 +216,8 @@ function recoveryInstructions({ paths }: RecoverDeps, done: Recovered): string[]
         ]
       : ['Workers and client configurations keep working.']),
     'Former voters that return stop serving requests once they reach this host.',
+    '',
+    ...secretsNote,
     '',
     'The cluster has a new root CA. Store its recovery key and root key outside the cluster; the old keys are obsolete:',
     `  ${recoveryKey}`,

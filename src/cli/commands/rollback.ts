@@ -8,12 +8,17 @@ export const register: Register = ({ program, ctx, run }) => {
     .command('rollback')
     .description('return a service to an earlier release, with the same checks')
     .argument('<NAME>', 'the service')
-    .argument('[VERSION]', 'a version or a release hash from `services show` (default: the previous release)');
+    .argument('[VERSION]', 'a version or a release hash from `services show` (default: the previous release)')
+    .option('--local', 'only on this host, as root; needs neither quorum nor daemon (default: on all hosts)');
   withChangeFlags(
     withRolloutFlags(command),
     'claudecluster rollback shop',
     'claudecluster rollback shop 1.7.2 --yes',
-  ).action((name: string, version: string | undefined, _: unknown, self) =>
-    run(changeNamedService(ctx, 'rollback', name, optionsOf<ChangeOptions>(self), version)),
-  );
+    'sudo claudecluster rollback shop --local    Ctrl-C returns to the release that ran before',
+  ).action((name: string, version: string | undefined, _: unknown, self) => {
+    const options = optionsOf<ChangeOptions>(self);
+    if (!options.local) return run(changeNamedService(ctx, 'rollback', name, options, version));
+    const loaded = import('../services/local-rollback.ts');
+    return run(loaded.then(({ rollBackLocally }) => rollBackLocally(ctx, name, version, options)));
+  });
 };

@@ -19,6 +19,8 @@ interface SetOptions extends ChangeOptions {
   raw?: boolean;
 }
 
+const acceptOldHelp = 'after `recover`: the stored values of other secrets may replace newer ones (default: refuse)';
+
 export const register: Register = ({ program, ctx, run }) => {
   const secrets = withGlobals(program.command('secrets'))
     .description('set, list and remove the encrypted variables of a service')
@@ -32,7 +34,8 @@ export const register: Register = ({ program, ctx, run }) => {
     .argument('[KEY...]', 'the name of one variable')
     .allowUnknownOption()
     .option('--from <file>', 'set all variables of a .env file, or - for standard input (default: set one KEY)')
-    .option('--raw', 'keep every byte (default: drop a byte order mark, CR before LF, and the end of a single line)');
+    .option('--raw', 'keep every byte (default: drop a byte order mark, CR before LF, and the end of a single line)')
+    .option('--accept-old', acceptOldHelp);
   withChangeFlags(
     setCommand,
     'claudecluster secrets set shop DATABASE_URL               ask for the value',
@@ -50,9 +53,14 @@ export const register: Register = ({ program, ctx, run }) => {
     .description('delete secrets, and restart the service host by host')
     .argument('<NAME>', 'the service')
     .argument('<KEY...>', 'the names of the variables')
+    .option('--accept-old', acceptOldHelp)
     .action((name: string, names: string[], _: unknown, self) =>
       run(remove(ctx, name, names, optionsOf<ChangeOptions>(self))),
     );
+  withChangeFlags(secrets.command('accept'), 'claudecluster secrets accept shop')
+    .description('after `recover`: replace newer secrets on the hosts with the stored ones')
+    .argument('<NAME>', 'the service')
+    .action((name: string, _: unknown, self) => run(accept(ctx, name, optionsOf<ChangeOptions>(self))));
 };
 
 /** Throws ClusterError 'usage' without quoting any argument. */
@@ -114,6 +122,15 @@ async function remove(ctx: Context, service: string, names: string[], options: C
   for (const name of names) checkSecretName(name);
   const prepare = async (): Promise<Subject> => ({ service, secrets: { set: [], remove: [...new Set(names)] } });
   return changeService(ctx, { action: 'secrets', args: ['remove', service, ...names], service, prepare }, options);
+}
+
+function accept(ctx: Context, service: string, options: ChangeOptions): Promise<ExitCode> {
+  const prepare = async (): Promise<Subject> => ({
+    service: checkServiceName(service),
+    secrets: { set: [], remove: [] },
+  });
+  const change = { action: 'secrets' as const, args: ['accept', service], service, prepare };
+  return changeService(ctx, change, { ...options, acceptOld: true });
 }
 
 async function list(ctx: Context, service: string, options: GlobalOptions): Promise<ExitCode> {

@@ -3,7 +3,7 @@ import { checkServiceName } from '../../base/service-names.ts';
 import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
 import { type ExitCode, exit } from '../../front/exit-codes.ts';
 import { type Line, line, paintAll } from '../../front/render/text.ts';
-import { serviceDetailLines, servicesLines } from '../../front/services/service-text.ts';
+import { detailLines, listLines, readService, readServices } from '../../front/services/partial.ts';
 import { examples, optionsOf, type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { changeNamedService, changeService } from '../services/change.ts';
 import { answerHelp, type ChangeOptions, withChangeFlags, withRolloutFlags } from '../services/flags.ts';
@@ -63,14 +63,14 @@ async function print(ctx: Context, { json }: GlobalOptions, document: object, ro
 }
 
 async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
-  const services = await withSession(ctx, options, (session) => session.services.list());
-  return print(ctx, options, { services }, servicesLines(services));
+  const found = await withSession(ctx, options, readServices);
+  return print(ctx, options, found, listLines(found));
 }
 
 async function show(ctx: Context, name: string, options: GlobalOptions): Promise<ExitCode> {
   checkServiceName(name);
-  const detail = await withSession(ctx, options, ({ services }) => services.show(name));
-  return print(ctx, options, detail, serviceDetailLines(detail));
+  const detail = await withSession(ctx, options, (session) => readService(session, name));
+  return print(ctx, options, detail, detailLines(detail));
 }
 
 async function create(ctx: Context, name: string, options: GlobalOptions): Promise<ExitCode> {

@@ -6,15 +6,21 @@ import { createAudit } from '../../host/audit/audit.ts';
 import { calledByDaemon } from '../../host/tasks/request.ts';
 import { loadNodeCommandDeps } from './node-command-deps.ts';
 
-/**
- * Runs a node command between two audit entries. A rollback does not wait for its entry to be written.
- * @param verb the command name
- * @param what its argument or reason
- */
+interface ManualCommand<T> {
+  verb: string;
+  /** Its argument or reason. */
+  what: string;
+  /** Default: `node VERB`. */
+  method?: string;
+  /** For a command that returns its failure. Default: 'done'. */
+  outcomeOf?(result: T): string;
+}
+
+/** Runs a node command between two audit entries. A rollback does not wait for its entry to be written. */
 export async function withAuditEntries<T>(
   ctx: Context,
   options: GlobalOptions,
-  { verb, what }: { verb: string; what: string },
+  { verb, what, method = `node ${verb}`, outcomeOf }: ManualCommand<T>,
   work: () => Promise<T>,
 ): Promise<T> {
   if (ctx.env[calledByDaemon] !== undefined) return work(); // The daemon has already logged the call.
@@ -24,14 +30,14 @@ export async function withAuditEntries<T>(
     void ctx.stderr.write(`${message}: ${JSON.stringify(fields)}\n`);
   const audit = createAudit({ ...config.audit, dir, lock, clock: ctx.clock, logger: { warn } });
   const event = {
-    ...{ who: ctx.user, fingerprint: '', peer: 'this host', method: `node ${verb}`, what },
+    ...{ who: ctx.user, fingerprint: '', peer: 'this host', method, what },
     call: ctx.clock.randomId(6),
   };
   if (verb === 'rollback') audit.note({ ...event, outcome: 'begun' });
   else await audit.write({ ...event, outcome: 'begun' });
   try {
     const done = await work();
-    audit.note({ ...event, outcome: 'done' });
+    audit.note({ ...event, outcome: outcomeOf?.(done) ?? 'done' });
     return done;
   } catch (thrown) {
     const { code, message } = asClusterError(thrown);

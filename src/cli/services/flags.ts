@@ -14,6 +14,7 @@ export interface ChangeOptions extends ConsentOptions, Record<string, unknown> {
   again?: boolean;
   answer?: string;
   keepData?: boolean;
+  acceptOld?: boolean;
   summary?: string;
 }
 
@@ -53,6 +54,7 @@ export function deployOptionsOf({
   again,
   answer,
   keepData,
+  acceptOld,
 }: ChangeOptions): DeployOptions {
   if (answer !== undefined && answer !== 'done' && answer !== 'again') {
     throw new ClusterError('usage', 'invalid answer', {
@@ -66,6 +68,7 @@ export function deployOptionsOf({
     ...(again ? { again } : {}),
     ...(answer ? { answer } : {}),
     ...(keepData ? { keepData } : {}),
+    ...(acceptOld ? { acceptOld } : {}),
   };
 }
 

@@ -12,6 +12,7 @@ import type {
   SessionOwner,
   SessionRequest,
 } from '../../members/client-requests.ts';
+import type { ClientPool } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Membership } from '../../ports/membership.ts';
 import type { Raft } from '../../ports/raft.ts';
@@ -27,12 +28,13 @@ import type { RollingUpdater } from '../updater.ts';
 import { withGap, withGaps } from '../write-gaps.ts';
 import type { Control, ControlAction, StartRequest } from './control-api.ts';
 import { endpointsOf } from './endpoints.ts';
-import { explainStoreOutage, type LostQuorumDeps } from './lost-quorum.ts';
 import { listReleases, readStatus } from './read-status.ts';
 import { readTargets } from './targets.ts';
 import { getUpdate, resolveId, watchUpdate } from './watch-update.ts';
 
-export interface ControlDeps extends LostQuorumDeps {
+export interface ControlDeps {
+  selfNodeId: string;
+  clientPool: ClientPool;
   clusterId: string;
   store: Store;
   journal: Journal;
@@ -82,18 +84,13 @@ export function createControl(deps: ControlDeps): Control {
     return record;
   };
 
-  const explain = async (thrown: unknown): Promise<never> => {
-    throw await explainStoreOutage(deps, asClusterError(thrown));
-  };
-
   return {
-    status: () => readStatus(deps).catch(explain),
+    status: () => readStatus(deps),
     endpoints: async () => {
-      const reads = Promise.all([deps.raft.leadership(), deps.membership.getAllNodes()]);
-      const [cluster, nodes] = await reads.catch(explain);
+      const [cluster, nodes] = await Promise.all([deps.raft.leadership(), deps.membership.getAllNodes()]);
       return endpointsOf({ cluster, nodes });
     },
-    targets: () => readTargets(deps).catch(explain),
+    targets: () => readTargets(deps),
     plan,
     start,
     watch: (updateId, after, signal) => watchUpdate(deps, updateId, after, signal),

@@ -1,14 +1,15 @@
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { ClusterError } from '../../errors.ts';
 import type { ClientPool } from '../../ports/agent.ts';
-import { explainStoreOutage } from './lost-quorum.ts';
+import { explainOutages } from './lost-quorum.ts';
 
-const asked = new ClusterError('unavailable', 'the store does not answer', {
+const unanswered = new ClusterError('unavailable', 'the store does not answer', {
   seen: '4 DEADLINE_EXCEEDED: Deadline exceeded after 0.005s, Waiting for LB pick',
 });
+const refusing = new ClusterError('unavailable', 'refuses connections');
 
-/** The error of n1, whose store does not respond, given these responses of the other voters. */
-function explained(answers: Record<string, ClusterError | string>): Promise<ClusterError> {
+/** Calls n1, whose API fails, given these responses of the other voters. */
+async function callN1(answers: Record<string, ClusterError | string>, { isSuspect = false, hasStore = false } = {}) {
   const clientPool = {
     getConnection: (_: string, nodeId: string) => ({
       healthCheck: async () => {
@@ -18,26 +19,45 @@ function explained(answers: Record<string, ClusterError | string>): Promise<Clus
       },
     }),
   } as unknown as ClientPool;
-  const otherVoters = () => Object.keys(answers).map((nodeId) => ({ nodeId, address: `${nodeId}:7420` }));
-  return explainStoreOutage({ selfNodeId: 'n1', clientPool, otherVoters }, asked);
+  const start = vi.fn((): Promise<never> => Promise.reject(unanswered));
+  const deps = {
+    selfNodeId: 'n1',
+    clientPool,
+    otherVoters: () => Object.keys(answers).map((nodeId) => ({ nodeId, address: `${nodeId}:7420` })),
+    store: { get: () => (hasStore ? Promise.resolve(null) : new Promise<never>(() => {})) },
+    clock: { sleep: () => new Promise<void>((done) => setImmediate(done)) },
+    isStoreSuspect: () => isSuspect,
+  };
+  const error = await explainOutages(deps, { start })
+    .start()
+    .catch((thrown: ClusterError) => thrown);
+  return { error, wasStarted: start.mock.calls.length > 0 };
 }
 
-const refusing = new ClusterError('unavailable', 'refuses connections');
-
-it('a voter without a quorum names the voters that do not respond, and says how the cluster continues', async () => {
-  const { code, message, detail } = await explained({ n2: refusing, n3: refusing });
+it('a voter without a quorum names the voters that do not respond, how the cluster continues, and what works', async () => {
+  const { code, message, detail } = (await callN1({ n2: refusing, n3: refusing })).error;
   expect([code, message]).toEqual(['unavailable', 'quorum lost: 1 of 3 voters responds']);
   expect(detail).toMatchObject({
     seen: 'n2 does not respond: refuses connections\nn3 does not respond: refuses connections',
-    next: expect.stringMatching(/^start claudecluster on 1 of n2, n3: .*\n.* on n1: claudecluster recover/),
+    next: expect.stringMatching(/^start claudecluster on 1 of n2, n3: .*recover.*claudecluster logs.*NAME --local$/s),
     silentVoters: ['n2', 'n3'],
   });
 });
 
 it('no lost quorum is reported while enough voters respond, and their own reasons are shown', async () => {
-  const { message, detail } = await explained({ n2: refusing, n3: 'etcd does not run: exit code 1' });
-  expect([message, detail.silentVoters]).toEqual(['the store does not answer', undefined]);
+  const { message, detail } = (await callN1({ n2: refusing, n3: 'etcd does not run: exit code 1' })).error;
+  expect([message, detail.silentVoters]).toEqual(['the store is not responding', []]);
   expect(detail.seen).toBe('n2: refuses connections\nn3: etcd does not run: exit code 1');
   const denied = new ClusterError('denied', 'a certificate of another cluster');
-  expect((await explained({ n2: denied, n3: denied })).detail.silentVoters).toBeUndefined();
+  expect((await callN1({ n2: denied, n3: denied })).error.detail.silentVoters).toEqual([]);
+});
+
+it('a call is not started while the quorum is known to be lost, but is while the store is only slow', async () => {
+  expect((await callN1({ n2: refusing, n3: refusing }, { isSuspect: true })).wasStarted).toBe(false);
+  expect((await callN1({ n2: refusing, n3: 'slow' }, { isSuspect: true })).wasStarted).toBe(true);
+});
+
+it('an error keeps its text while the store responds, even if no other daemon does', async () => {
+  const { error } = await callN1({ n2: refusing, n3: refusing }, { isSuspect: true, hasStore: true });
+  expect(error).toBe(unanswered);
 });

@@ -1,10 +1,13 @@
 /**
- * Explains why a voter's store does not respond: whether the quorum is lost, and which voters are down. Needs no store.
+ * Explains why a voter's store does not respond: whether the quorum is lost, and which voters are down.
  */
+import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { ClientPool } from '../../ports/agent.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Store } from '../../ports/store.ts';
 
-/** Timeout of a health check, ms. It is short because the caller has already waited for the store. */
+/** Timeout of a health check and of a test read, ms. It is short because a user is waiting. */
 const healthTimeoutMs = 1_000;
 
 interface Voter {
@@ -12,20 +15,73 @@ interface Voter {
   address: string;
 }
 
-export interface LostQuorumDeps {
+export interface OutageDeps {
   selfNodeId: string;
   clientPool: ClientPool;
   /** The last known other voters. null with external etcd, whose quorum does not depend on the voters. */
   otherVoters: (() => readonly Voter[]) | null;
+  store: Pick<Store, 'get'>;
+  clock: Pick<Clock, 'sleep'>;
+  /** The voter's own periodic reads have failed lately. */
+  isStoreSuspect(): boolean;
 }
 
+const stillWorks = [
+  'services keep running, and `claudecluster services` and `claudecluster logs NAME` show what the responding hosts know',
+  'to roll a service back on one host, run there as root: claudecluster rollback NAME --local',
+];
+
 /**
- * Returns the error to report for a read that failed with `error`. If too few voters respond for a quorum, it names the
- * missing ones. Never throws.
+ * Returns `api` with calls that name a lost quorum instead of failing with the store's own error. While the quorum is
+ * known to be lost they are not started, so they fail within a second and change nothing later.
  */
-export async function explainStoreOutage(deps: LostQuorumDeps, error: ClusterError): Promise<ClusterError> {
+export function explainOutages<T extends object>(deps: OutageDeps, api: T): T {
+  const explain = async (thrown: unknown): Promise<never> => {
+    const isUnavailable = asClusterError(thrown).code === 'unavailable';
+    throw (isUnavailable ? await findOutage(deps) : null) ?? thrown;
+  };
+  const refuseWithoutQuorum = async (): Promise<void> => {
+    const outage = deps.isStoreSuspect() ? await findOutage(deps) : null;
+    if (outage?.detail.silentVoters?.length) throw outage;
+  };
+  const wrap = (name: string, call: (...args: unknown[]) => unknown) =>
+    name === 'watch'
+      ? async function* (...args: unknown[]) {
+          try {
+            yield* call(...args) as AsyncIterable<unknown>;
+          } catch (thrown) {
+            await explain(thrown);
+          }
+        }
+      : async (...args: unknown[]) => {
+          await refuseWithoutQuorum();
+          return (call(...args) as Promise<unknown>).catch(explain);
+        };
+  return Object.fromEntries(Object.entries(api).map(([name, call]) => [name, wrap(name, call)])) as T;
+}
+
+/** Returns null if the store responds. Never rejects. */
+async function findOutage(deps: OutageDeps): Promise<ClusterError | null> {
+  const explained = explainStoreOutage(deps);
+  const read = deps.store.get(keys.epoch).then(
+    () => true,
+    () => false,
+  );
+  const responds = await Promise.race([read, deps.clock.sleep(healthTimeoutMs).then(() => false)]);
+  return responds ? null : explained;
+}
+
+/** Returns the error for a store that does not respond. It names the missing voters if the quorum is lost. */
+async function explainStoreOutage(deps: OutageDeps): Promise<ClusterError> {
   const { selfNodeId: nodeId, clientPool, otherVoters } = deps;
-  if (error.code !== 'unavailable' || otherVoters === null) return error;
+  const storeIsDown = (seen: string, check: string): ClusterError =>
+    new ClusterError('unavailable', 'the store is not responding', {
+      nodeId,
+      ...(seen && { seen }),
+      next: [`try again in a few seconds; if it still fails, ${check}`, ...stillWorks].join('\n'),
+      silentVoters: [],
+    });
+  if (otherVoters === null) return storeIsDown('', 'check the quorum of the external etcd, and the connection to it');
   const ask = async (one: Voter): Promise<{ nodeId: string; isSilent: boolean; seen: string }> => {
     try {
       const { healthy, reasons } = await clientPool.getConnection(one.address, one.nodeId).healthCheck(healthTimeoutMs);
@@ -42,9 +98,7 @@ export async function explainStoreOutage(deps: LostQuorumDeps, error: ClusterErr
   const quorum = Math.floor(voters / 2) + 1;
   const responding = voters - unresponsive.length;
   if (responding >= quorum) {
-    const seen = others.map((one) => `${one.nodeId}: ${one.seen}`).join('\n') || error.detail.seen;
-    const next = `try again in a few seconds; if it still fails, see log/etcd.log of ${nodeId}`;
-    return new ClusterError(error.code, error.message, { ...error.detail, nodeId, ...(seen && { seen }), next }, error);
+    return storeIsDown(others.map((one) => `${one.nodeId}: ${one.seen}`).join('\n'), `see log/etcd.log of ${nodeId}`);
   }
   const names = unresponsive.map((one) => one.nodeId);
   const detail = {
@@ -54,6 +108,7 @@ export async function explainStoreOutage(deps: LostQuorumDeps, error: ClusterErr
     next: [
       `start claudecluster on ${quorum - responding} of ${names.join(', ')}: the cluster then continues automatically`,
       `if they are permanently lost, run as root on ${nodeId}: claudecluster recover --from-survivor`,
+      ...stillWorks,
     ].join('\n'),
     silentVoters: names,
   };
@@ -61,6 +116,5 @@ export async function explainStoreOutage(deps: LostQuorumDeps, error: ClusterErr
     'unavailable',
     `quorum lost: ${responding} of ${voters} voters ${responding === 1 ? 'responds' : 'respond'}`,
     detail,
-    error,
   );
 }

@@ -14,6 +14,7 @@ import { generationOfEpoch } from '../complete-recovery.ts';
 import { summarise } from '../journal/journal.ts';
 import { releaseFailureKinds } from '../update/change.ts';
 import type { ReleaseSettings, UpdateRecord } from '../update/record.ts';
+import { type LocalRollback, withRollbacks } from './local-rollbacks.ts';
 import { createPrefixReader } from './prefix-reader.ts';
 import type { DeploymentSummary } from './service-api.ts';
 import { defaultTiming, deploymentOf, isDone } from './tasks.ts';
@@ -69,6 +70,8 @@ export interface Definition {
   keepData?: true;
   /** The hosts that run the service under a unit of their own. It is never empty. */
   adopted?: AdoptedHost[];
+  /** At most one for each node. */
+  localRollbacks?: LocalRollback[];
 }
 
 /** The target of a deployment that needs no release. */
@@ -119,6 +122,7 @@ const schema = z.looseObject({
   adopted: z
     .array(z.looseObject({ nodeId: z.string(), unit: z.string(), original: z.string(), asRoot: z.boolean() }))
     .optional(),
+  localRollbacks: z.array(z.looseObject({ nodeId: z.string(), id: z.string() })).optional(),
 }) as unknown as z.ZodType<Definition>;
 
 /** Returns an empty definition. One that replaces a tombstone still knows the releases on offline hosts. */
@@ -207,7 +211,7 @@ export function definitionAtBegin(stored: Definition | null, record: UpdateRecor
 export function definitionAtEnd(before: Definition, record: UpdateRecord): Definition {
   const next: Definition = { ...afterJobs(before, record), running: null, last: summariseDeployment(record) };
   next.installedOn = installedAfter(before, record);
-  const { action, hosts, later = [], keepData, secrets, isOriginal } = deploymentOf(record);
+  const { action, hosts, later = [], keepData, secrets, isOriginal, localRollbacks } = deploymentOf(record);
   if (action === 'restart') return next;
   // A rollback skips a host without starting or stopping it.
   const reached = record.tasks.filter((task) => (action === 'rollback' ? task.phase === 'committed' : isDone(task)));
@@ -220,8 +224,11 @@ export function definitionAtEnd(before: Definition, record: UpdateRecord): Defin
     next.adopted = next.adopted.map((host) => ({ ...host, deployed: true }));
   if (action === 'secrets') return afterSecrets(next, record);
   const generation = generationOfEpoch(record.epoch);
-  if (next.secrets !== undefined && (secrets !== undefined || action === 'remove'))
+  // A host that was offline may have newer secrets than a recovered store, so only a full round confirms them.
+  if (next.secrets !== undefined && (action === 'remove' || (secrets !== undefined && later.length === 0)))
     next.secrets = { revision: secrets?.revision ?? '', generation };
+  if ((action === 'deploy' || action === 'rollback') && (before.localRollbacks ?? localRollbacks) !== undefined)
+    next.localRollbacks = withRollbacks(before.localRollbacks, localRollbacks).map((one) => ({ ...one, ended: true }));
   if (keepData === true) next.keepData = true;
   else delete next.keepData;
 

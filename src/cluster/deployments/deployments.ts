@@ -13,6 +13,7 @@
  *   service-journal.ts, definition.ts      keep the service's records, and what should run where
  *   drift.ts, reconcile.ts                 bring hosts up to date between deployments
  *   unblock.ts                             lifts a block that an outage of a dependency caused
+ *   local-rollbacks.ts                     leaves hosts alone that root has rolled back
  *   views.ts, route.ts                     serve clients (service-api.ts)
  */
 import { checkServiceName, isServiceName } from '../../base/service-names.ts';

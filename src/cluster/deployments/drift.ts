@@ -6,12 +6,15 @@ import type { Deployment } from '../update/record.ts';
 import { adoptedHostsOf, manageable, scopeOf } from './adopted.ts';
 import { type Definition, findRelease } from './definition.ts';
 import { hasInstance, isOnline, summaryOf } from './deps.ts';
+import { isRolledBackLocally, type LocalRollback, unrecordedRollbacks } from './local-rollbacks.ts';
 
 export type Correction =
   /** A deployment for these nodes alone. */
   | { kind: 'catch-up'; action: Deployment['action']; nodes: NodeInfo[] }
   /** The definition takes over the release that these nodes have committed. */
   | { kind: 'follow'; release: string; nodes: NodeInfo[] }
+  /** The definition records these local rollbacks. */
+  | { kind: 'record'; localRollbacks: LocalRollback[] }
   /** These nodes delete the releases of a removed service. */
   | { kind: 'clean'; nodes: NodeInfo[] };
 
@@ -88,6 +91,8 @@ function correctHosts({ definition, members, generation, mayTry }: DriftInput): 
     const nodes = definition.removedAt === null ? [] : free.filter((node) => summaryOf(node, name)?.state === 'absent');
     return catchUp('remove', has) ?? (nodes.length === 0 ? null : { kind: 'clean', nodes });
   }
+  const localRollbacks = unrecordedRollbacks(definition, free);
+  if (localRollbacks.length > 0) return { kind: 'record', localRollbacks };
   if (definition.stopped)
     return catchUp('stop', (node) => has(node) && !isStopped(node) && missed.includes(node.nodeId));
 
@@ -103,8 +108,7 @@ function correctHosts({ definition, members, generation, mayTry }: DriftInput): 
   };
   const placed = members.filter((node) => isOnline(node) && matchesPlacement(hosts, node));
   const othersServe = placed.every(has) && placed.some((node) => summaryOf(node, name)?.state === 'healthy');
-  return (
-    catchUp('deploy', isBehind) ??
-    catchUp('deploy', (node) => othersServe && has(node) && !matchesPlacement(hosts, node))
-  );
+  const deploy = (which: (node: NodeInfo) => boolean): Correction | null =>
+    catchUp('deploy', (node) => which(node) && !isRolledBackLocally(definition, node));
+  return deploy(isBehind) ?? deploy((node) => othersServe && has(node) && !matchesPlacement(hosts, node));
 }

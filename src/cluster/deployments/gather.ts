@@ -6,6 +6,7 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import type { HostFacts, JobStatus, Labels } from '../../ports/services.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import type { Journal } from '../journal/journal.ts';
+import { findNewerSecrets } from '../secrets/recovered.ts';
 import { changeSecrets, readSecrets, type SecretSet } from '../secrets/sets.ts';
 import { refusal } from '../update/refusals.ts';
 import type { Refusal } from '../update/request.ts';
@@ -95,7 +96,9 @@ export async function gather(
   if (isUsersDeploy(input)) input.unansweredJob = await askAboutJob(deps, input);
   for (const { buildHash } of request.action === 'secrets' ? await journal.quarantined() : [])
     input.unblocks.push(findRelease(definition, buildHash)?.version.version ?? buildHash.slice(0, 12));
-  return askHosts(deps, { ...input, ...found, blocked: await journal.quarantine(found.target.version.buildHash) });
+  const blocked = await journal.quarantine(found.target.version.buildHash);
+  const asked = await askHosts(deps, { ...input, ...found, blocked });
+  return { ...asked, newerSecrets: await findNewerSecrets(deps, asked) };
 }
 
 /** A change of secrets gets a new revision. Every other deployment has the committed one. */
@@ -104,11 +107,13 @@ async function chooseSecrets(
   input: DeployInput,
   stored: Definition | null,
 ): Promise<SecretSet | null> {
-  const { service, action, by, secrets: change = { set: [], remove: [] } } = input.request;
+  const { service, action, by, options, secrets: change = { set: [], remove: [] } } = input.request;
   const committed = stored?.secrets;
   if (action === 'secrets') {
     const before = await readSecrets(store, service, committed?.revision ?? '');
-    return changeSecrets(before, change, { service, revision: clock.randomId(16), by, at: clock.wallIso() });
+    const revision = clock.randomId(16);
+    if (options?.acceptOld && change.set.length + change.remove.length === 0) return { ...before, revision };
+    return changeSecrets(before, change, { service, revision, by, at: clock.wallIso() });
   }
   if (committed === undefined || action === 'stop' || action === 'remove') return null;
   return readSecrets(store, service, committed.revision);

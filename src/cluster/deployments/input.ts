@@ -8,6 +8,7 @@ import type { Refusal } from '../update/request.ts';
 import type { Scope } from './adopted.ts';
 import type { Definition, KnownRelease } from './definition.ts';
 import { summaryOf } from './deps.ts';
+import { keepsRelease } from './local-rollbacks.ts';
 import type { DeployRequest, PlannedHost } from './service-api.ts';
 
 /** Everything that the plan of a deployment depends on. gather.ts collects it. */
@@ -25,6 +26,8 @@ export interface DeployInput {
   hosts: Placement;
   /** The secrets that the hosts get, or null if they keep what they have. */
   secrets: SecretSet | null;
+  /** After a recovery: the revisions that may be newer than the stored one, by nodeId. */
+  newerSecrets?: Map<string, string>;
   /** What its host now reports about the unanswered `releaseCommand`, if it responds. */
   unansweredJob: JobStatus | null;
   blocked: QuarantineEntry | null;
@@ -50,7 +53,11 @@ export const scopeOfInput = ({ definition, target, hosts, reports, request }: De
 });
 
 /** Returns the buildHash that the target has on a host. Adopted code never leaves its host. */
-export function releaseFor({ target }: DeployInput, report: InstanceReport | undefined): string {
+export function releaseFor(input: DeployInput, report: InstanceReport | undefined): string {
+  const { target, definition, request } = input;
+  const endsLocalRollbacks = isUsersDeploy(input) || request.action === 'rollback';
+  if (!endsLocalRollbacks && definition && report && keepsRelease(definition, report.installed, report.localRollback))
+    return report.installed;
   return (target.isOriginal === true ? report?.adopted?.original : undefined) ?? target.version.buildHash;
 }
 

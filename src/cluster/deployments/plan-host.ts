@@ -16,6 +16,7 @@ import {
   type UpdateRecord,
 } from '../update/record.ts';
 import { type WaitReason, waitReason } from '../update/waits.ts';
+import { yieldToLocalRollback } from './local-rollbacks.ts';
 import { hasStarted } from './observe.ts';
 import { drainMsOf, drainStep, needsLastResort, waitForDrain } from './plan-rotation.ts';
 import {
@@ -113,6 +114,8 @@ function planActivation(host: Host): Step {
   const { observation, record, task, report, timer } = host;
   const { nodeId, address } = task;
   const { heldBy } = report;
+  const overtaken = yieldToLocalRollback(record, task, report);
+  if (overtaken !== null) return fail(overtaken);
   const drain = drainStep(observation, record, task);
   if (heldBy !== null && heldBy.updateId !== record.id) {
     const isLeftOver = heldBy.service === record.service;

@@ -5,6 +5,7 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import type { InstanceReport } from '../../ports/services.ts';
 import { emptyRelease, emptyReleaseRef } from '../../services/base.ts';
 import { matchesPlacement } from '../../services/spec.ts';
+import { revisionBefore } from '../secrets/recovered.ts';
 import { servicesProtocol } from '../update/features.ts';
 import { commitMarginMs, defaultOptions, type UpdateOptions } from '../update/options.ts';
 import { newRecord, newTask, type UpdateStart } from '../update/preflight.ts';
@@ -21,6 +22,7 @@ import { manageable } from './adopted.ts';
 import { findRelease, refOf } from './definition.ts';
 import { hasInstance, isOnline, summaryOf } from './deps.ts';
 import { type DeployInput, jobsOf, lacksSecrets, migratedByOf, releaseFor, scopeOfInput } from './input.ts';
+import { plannedRollbacks } from './local-rollbacks.ts';
 import { notesOf } from './notes.ts';
 import { refuseDeployment } from './refusals.ts';
 import type { DeployPlan, PlannedHost } from './service-api.ts';
@@ -229,7 +231,7 @@ export function newDeployment(
 }
 
 function optionalPartsOf(input: DeployInput, { action, jobs, rotation, order }: DeployPlan): Partial<Deployment> {
-  const parts: Partial<Deployment> = {};
+  const parts: Partial<Deployment> = plannedRollbacks(input.reports);
   const migratedBy = migratedByOf(input);
   if (migratedBy !== undefined) parts.migratedBy = migratedBy;
   if (rotation !== undefined) parts.rotation = rotation;
@@ -243,7 +245,7 @@ function optionalPartsOf(input: DeployInput, { action, jobs, rotation, order }: 
   if (jobs?.includes('afterCommand')) parts.behind = offlineHosts(input, order);
   // A restart has no trial, so it keeps the secrets of the host.
   if (input.secrets !== null && action !== 'restart')
-    parts.secrets = { revision: input.secrets.revision, before: input.definition?.secrets?.revision ?? '' };
+    parts.secrets = { revision: input.secrets.revision, before: revisionBefore(input) };
   if (input.target.isOriginal === true) parts.isOriginal = true;
   if (action === 'remove' && input.request.options?.keepData === true) parts.keepData = true;
   return parts;

@@ -21,6 +21,7 @@ import { concurrency, hasInstance, isOnline, pollReports, readMembers, summaryOf
 import { type Correction, findCorrection } from './drift.ts';
 import { type GatherDeps, gather, inspectTimeoutMs } from './gather.ts';
 import type { DeployInput } from './input.ts';
+import { withRollbacks } from './local-rollbacks.ts';
 import { preflight } from './preflight.ts';
 import { changedAdoptions, recordAdoptions } from './record-adoptions.ts';
 
@@ -138,6 +139,14 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
           { service: name, release: next.current },
           'service is managed with the release on most of its hosts',
         );
+        return null;
+      }
+      if (correction.kind === 'record') {
+        // Each node waits for its next turn, so that none can keep the leader writing.
+        for (const { nodeId } of correction.localRollbacks) triedMs.set(nodeId, clock.nowMs());
+        const localRollbacks = withRollbacks(definition.localRollbacks, correction.localRollbacks);
+        await write(epoch, unchanged, [definitionOp({ ...definition, localRollbacks })]);
+        logger.warn({ service: name, hosts: correction.localRollbacks }, 'hosts were rolled back locally');
         return null;
       }
       for (const { nodeId } of correction.nodes) triedMs.set(nodeId, clock.nowMs());

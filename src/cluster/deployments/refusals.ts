@@ -1,6 +1,7 @@
 /** Every reason why a deployment cannot begin, each with its remedy (P8). Pure. */
 import type { NodeInfo } from '../../ports/membership.ts';
 import { matchesPlacement } from '../../services/spec.ts';
+import { refuseOldSecrets } from '../secrets/recovered.ts';
 import { servicesProtocol } from '../update/features.ts';
 import { refusal } from '../update/refusals.ts';
 import type { Refusal } from '../update/request.ts';
@@ -58,7 +59,12 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     return [refusal('update-running', null, seen, `no other deployment of ${request.service}`, next)];
   }
   if (input.obstacles.length > 0) return input.obstacles;
-  const first = [...refuseAdopted(input, order), ...refuseUnanswered(input), ...refuseFormat(input, order)];
+  const first = [
+    ...refuseAdopted(input, order),
+    ...refuseUnanswered(input),
+    ...refuseFormat(input, order),
+    ...refuseOldSecrets(input),
+  ];
   if (first.length > 0 || request.action === 'remove') return first;
   if (request.action === 'stop') return refuseNoChange(input, order);
   const does = new Map(order.map((one) => [one.nodeId, one.does]));

@@ -141,7 +141,6 @@ describe('a change of secrets', () => {
     world.elect('h1', 1_000_001);
     await world.clock.pass(10_000);
     expect(revisionsOn(world)).toEqual([revision]);
-    expect((await world.plan(world.upload('2'))).notes).toEqual(['the stored secrets replace those on h1, h2, h3']);
   });
 
   it('never reaches a node that only claims to run the service (P9)', async () => {

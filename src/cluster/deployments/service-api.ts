@@ -20,6 +20,8 @@ export interface DeployOptions {
   answer?: 'done' | 'again';
   /** For 'remove': the `data` directories stay on the hosts. Default false. */
   keepData?: boolean;
+  /** For 'secrets' after a recovery: the stored secrets may replace newer ones on the hosts. Default false. */
+  acceptOld?: boolean;
 }
 
 export interface SecretsChange {
@@ -105,6 +107,8 @@ export interface InstanceView {
   /** It has crashed so often that it counts as failing, even while it passes its checks. */
   crashLoop?: true;
   adopted?: Adoption;
+  /** `rollback --local` chose its release, which stays until the next `deploy` or `rollback`. */
+  rolledBackLocally?: true;
 }
 
 export interface ServiceView {

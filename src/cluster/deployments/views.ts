@@ -10,6 +10,7 @@ import { type Definition, findRelease, refOf, summariseDeployment } from './defi
 import { hasInstance, isOnline, readMembers, summaryOf } from './deps.ts';
 import { formatNotes } from './format.ts';
 import type { GatherDeps } from './gather.ts';
+import { isRolledBackLocally, localRollbackNotes } from './local-rollbacks.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from './service-api.ts';
 import { serviceStore } from './service-journal.ts';
 import { answerAdvice, nameSome } from './tasks.ts';
@@ -47,13 +48,14 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
   return { ...viewOf(definition, members, running), releases, deployments: records.map(summariseDeployment) };
 }
 
-function viewOf(definition: Definition, members: NodeInfo[], running: UpdateRecord | null): ServiceView {
+export function viewOf(definition: Definition, members: NodeInfo[], running: UpdateRecord | null): ServiceView {
   const { name, hosts, stopped, last } = definition;
   const current = findRelease(definition, definition.current);
   const included = new Set(manageable(scopeOf(definition), members));
   const notes = [
     ...adoptionNotes(scopeOf(definition), members),
     ...formatNotes(definition, members),
+    ...localRollbackNotes(definition, members),
     ...(running === null ? notesOf(definition, members) : []),
   ];
   const isPlaced = (node: NodeInfo): boolean =>
@@ -124,5 +126,6 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     ...(restarts > 0 && { restarts, lastCrash }),
     ...(restarts >= crashCounting.loop && state !== 'stopped' && { crashLoop: true }),
     ...(adopted === undefined ? {} : { adopted }),
+    ...(isRolledBackLocally(definition, node) && { rolledBackLocally: true }),
   };
 }

@@ -103,6 +103,8 @@ export interface Deployment {
   served?: string[];
   /** For 'remove': the `data` directories stay on the hosts. */
   keepData?: true;
+  /** The local rollbacks that hosts reported at the start. */
+  localRollbacks?: { nodeId: string; id: string }[];
 }
 
 export type RotationTiming = Required<Pick<ServiceSpec, 'drainMs' | 'settleMs'>>;

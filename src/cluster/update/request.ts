@@ -99,6 +99,7 @@ export type RefusalCode =
   | 'stopped'
   | 'unanswered'
   | 'no-question'
+  | 'old-secrets'
   | 'job-running'
   | 'adopted'
   | 'not-adopted';

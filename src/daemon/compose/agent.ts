@@ -98,6 +98,7 @@ export function composeAgent(
         nextEtcd,
         heldBy: services.heldBy,
       }),
+    instances: services.summaries,
     drain: async ({ draining, epoch }) => {
       await nodeSocket.admit(Number(epoch)); // P6
       const runningTasks = tasks.drain(draining);

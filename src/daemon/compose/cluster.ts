@@ -8,6 +8,8 @@ import { answerClusterQueries } from '../../cluster/answer-queries.ts';
 import { type Backups, createBackups } from '../../cluster/backups.ts';
 import { createControl } from '../../cluster/control/control.ts';
 import type { Control } from '../../cluster/control/control-api.ts';
+import { explainOutages, type OutageDeps } from '../../cluster/control/lost-quorum.ts';
+import { type KnownAddress, type Survey, surveyHosts } from '../../cluster/control/survey.ts';
 import { createDeployments, type Deployments } from '../../cluster/deployments/deployments.ts';
 import { createJournal, type Journal } from '../../cluster/journal/journal.ts';
 import { createLeadership, type LeadershipHandle } from '../../cluster/leadership/leadership.ts';
@@ -27,11 +29,10 @@ import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import { runNotificationHook } from '../../host/hooks.ts';
 import { localReleases } from '../../host/local-releases.ts';
 import { knownClusterId } from '../../members/bootstrap-files.ts';
-import { type OtherVoter, readOtherVoters } from '../../members/generation.ts';
+import { readOtherVoters } from '../../members/generation.ts';
 import { createHeartbeat, type Heartbeat } from '../../members/heartbeat.ts';
 import { createMembership, type LiveMembership } from '../../members/membership.ts';
 import { approveMember } from '../../members/registration.ts';
-import type { NodeInfo } from '../../ports/membership.ts';
 import type { Store } from '../../ports/store.ts';
 import type { Delivery } from '../../ports/webhooks.ts';
 import { releasePath } from '../../release/store.ts';
@@ -55,6 +56,9 @@ export interface ClusterParts {
   /** Answers the cluster queries of a node. */
   answers(nodeId: string): ClusterQueries;
   backups: Backups;
+  /** These two need no store. */
+  knownNodes(): KnownAddress[];
+  survey(): Promise<Survey>;
 }
 
 export interface ClusterDeps {
@@ -124,10 +128,35 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
     selfNodeId: nodeId,
     heartbeatMs,
   });
-  const control = deployments.route(composeControl(context, deps, { raft, journal, updater }));
+  const knownNodes = (): KnownAddress[] => lastKnownNodes(context, membership);
+  const outages: OutageDeps = {
+    store,
+    clock,
+    clientPool,
+    selfNodeId: nodeId,
+    isStoreSuspect: () => (membership.lastView().ageMs ?? Number.POSITIVE_INFINITY) > heartbeatMs + 1_000,
+    otherVoters: usesExternalEtcd(config)
+      ? null
+      : () => knownNodes().filter((one) => one.role === 'voter' && one.nodeId !== nodeId),
+  };
+  // The check of a certificate needs no store.
+  const { checkCertificate, ...stored } = deployments.route(composeControl(context, deps, { raft, journal, updater }));
   const answers = (caller: string): ClusterQueries =>
     withDeployments(answerClusterQueries({ store, raft, clock, journal }, caller), deployments);
-  return { leadership, raft, journal, updater, control, backups, deployments, answers };
+  return {
+    ...{ leadership, raft, journal, updater, backups, answers, knownNodes },
+    control: { ...explainOutages(outages, stored), checkCertificate },
+    deployments: { ...deployments, control: explainOutages(outages, deployments.control) },
+    survey: () => surveyHosts({ clientPool, clock, knownNodes }),
+  };
+}
+
+/** A start without a quorum has no membership view, so it uses the voters that the previous run saw. */
+function lastKnownNodes({ config, boot }: NodeContext, membership: LiveMembership): KnownAddress[] {
+  const { nodes } = membership.lastView();
+  if (nodes.length > 0) return nodes.filter(({ status }) => status !== 'pending_approval');
+  const voters = [{ nodeId: config.nodeId, address: config.advertise }, ...readOtherVoters(boot.data)];
+  return voters.map((one) => ({ ...one, role: 'voter' }));
 }
 
 /** Answers the queries about a service from its own records. */
@@ -151,11 +180,6 @@ function composeControl(
   parts: Pick<ClusterParts, 'raft' | 'journal' | 'updater'>,
 ): Control {
   const { store } = stores;
-  /** A start without a quorum has no membership view, so it uses the voters that the previous run saw. */
-  const otherVoters = (seen: readonly NodeInfo[]): readonly OtherVoter[] =>
-    seen.length === 0
-      ? readOtherVoters(boot.data)
-      : seen.filter((one) => one.role === 'voter' && one.nodeId !== config.nodeId);
   return createControl({
     ...parts,
     clusterId: knownClusterId(boot) ?? '',
@@ -165,7 +189,6 @@ function composeControl(
     clientPool,
     clock,
     heartbeatMs: config.heartbeatMs,
-    otherVoters: usesExternalEtcd(config) ? null : () => otherVoters(presence.membership.lastView().nodes),
     controlAt: isInstalled(config)
       ? null
       : ({ nodeId, address }) =>

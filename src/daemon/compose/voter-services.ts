@@ -97,8 +97,11 @@ export function composeVoterServices(
       const facts = { leads: raft.isLeader, control, journal, store, probe, deployments };
       void serveMetrics(context, presence, facts, context.ending.signal);
       void serveVoterPage(context, { control, services: deployments.control }, context.ending.signal);
-      const addressOf = async (id: string): Promise<string | null> =>
-        (await membership.getAllNodes()).find((one) => one.nodeId === id)?.address || null;
+      // A known node is found without the store, so that logs can be relayed without a quorum.
+      const addressOf = async (id: string): Promise<string | null> => {
+        const isWanted = (one: { nodeId: string }): boolean => one.nodeId === id;
+        return (core.knownNodes().find(isWanted) ?? (await membership.getAllNodes()).find(isWanted))?.address || null;
+      };
       return createGrpcServer({
         listen,
         tls,
@@ -107,6 +110,7 @@ export function composeVoterServices(
         control,
         services: deployments.control,
         addressOf: addressOf,
+        survey: core.survey,
         workers,
         rights,
         revoked,

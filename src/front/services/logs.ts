@@ -8,6 +8,7 @@ import type { ReleaseRef } from '../../ports/releases.ts';
 import type { LogLine, LogQuery } from '../../ports/services.ts';
 import { type Line, releaseText, short, span } from '../render/text.ts';
 import type { NodeEndpoint, Session } from '../session.ts';
+import { locateService, type PartialView } from './partial.ts';
 import { plainOutput, withoutRepeats } from './telling-line.ts';
 import { listText } from './words.ts';
 
@@ -40,6 +41,8 @@ export interface CollectedLogs {
   /** Oldest first, by the hosts' own clocks. */
   lines: HostLogLine[];
   unreachable: { nodeId: string; why: string }[];
+  /** Present if the store does not respond, so that only the responding hosts of the service are known. */
+  partial?: PartialView;
 }
 
 /** Throws ClusterError 'not-found' or 'denied'. A host that does not respond is only named in the result. */
@@ -88,7 +91,7 @@ export async function followLogs(
   let refreshAtMs = startedMs + refreshMs;
   const refresh = async (): Promise<void> => {
     refreshAtMs = Number.POSITIVE_INFINITY;
-    // The known hosts still serve their logs while the cluster has no quorum.
+    // The known hosts still serve their logs while no voter responds.
     const found = await findHosts(session, request).catch(() => null);
     for (const host of found?.hosts ?? []) known.set(host.nodeId, host);
     refreshAtMs = clock.nowMs() + refreshMs;
@@ -126,6 +129,7 @@ async function readLatest(session: Session, request: LogRequest) {
   const query = { service, ...(release === undefined ? {} : { release }) };
   const latest = { ...query, limit: Math.max(1, limit), ...(sinceMs === undefined ? {} : { sinceMs }) };
   const logs: CollectedLogs = { failure: failureOf(detail, request, release), lines: [], unreachable: [] };
+  if (detail.partial !== undefined) logs.partial = detail.partial;
   const cursors = new Map<string, string>();
   const read = async (host: Host): Promise<void> => {
     try {
@@ -177,11 +181,8 @@ async function readPage(
 async function findHosts(
   session: Session,
   { service, nodes: named = [] }: LogRequest,
-): Promise<{ detail: ServiceDetail; hosts: Host[] }> {
-  const [detail, { nodes }] = await Promise.all([
-    session.services.show(checkServiceName(service)),
-    session.endpoints(),
-  ]);
+): Promise<{ detail: ServiceDetail & Pick<CollectedLogs, 'partial'>; hosts: Host[] }> {
+  const [detail, nodes] = await locateService(session, checkServiceName(service));
   const unknown = named.find((name) => !nodes.some(({ nodeId }) => nodeId === name));
   if (unknown !== undefined) {
     const wanted = `one of ${listText(nodes.map(({ nodeId }) => nodeId))}`;

@@ -16,6 +16,7 @@ import { isStopped, readRevisions } from '../guard/files.ts';
 import { readServiceRollback } from '../guard/instance.ts';
 import { orElse } from '../guard/run.ts';
 import { describeExit } from '../guard/start.ts';
+import { readLocalRollback } from '../local-rollback/mark.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../service-host.ts';
 import type { reachOf } from '../sockets.ts';
 import { readSpec } from '../spec.ts';
@@ -49,6 +50,7 @@ interface DiskFacts {
   /** The process has another release or other secrets than the installed ones. */
   isPrevious: boolean;
   adopted: Adoption | null;
+  localRollback?: string | undefined;
 }
 
 export interface InstanceStatus extends DiskFacts {
@@ -315,6 +317,7 @@ function createFactsReader({ host, logger }: MonitorDeps, name: string) {
   let spec: ServiceSpec | null = null;
   let logged = '';
   let secrets = '';
+  let localRollback: string | undefined;
   /** The revision changes only with a trial, and a committed trial has replaced the process. */
   let secretsReadFor: string | null = null;
   return (): DiskFacts & { stopped: boolean } => {
@@ -324,7 +327,7 @@ function createFactsReader({ host, logger }: MonitorDeps, name: string) {
     const factsWith = (spec: ServiceSpec | null, stopped: boolean) => {
       const hasOtherSecrets = spec !== null && (process?.secrets ?? '') !== secrets;
       const isPrevious = process !== null && (process.release !== installed || hasOtherSecrets);
-      return { process, installed, spec, onTrial, secrets, isPrevious, adopted, stopped };
+      return { process, installed, spec, onTrial, secrets, isPrevious, adopted, localRollback, stopped };
     };
     try {
       process = host.process(name);
@@ -332,7 +335,10 @@ function createFactsReader({ host, logger }: MonitorDeps, name: string) {
       if (now !== installed) [installed, spec] = [now, null];
       if (now !== emptyRelease) spec ??= readSpec(releasePath(base, now));
       const incarnation = process?.incarnation ?? '';
-      if (onTrial || secretsReadFor !== incarnation) secrets = readRevisions(base).installed;
+      if (onTrial || secretsReadFor !== incarnation) {
+        secrets = readRevisions(base).installed;
+        localRollback = readLocalRollback(base, installed);
+      }
       secretsReadFor = onTrial ? null : incarnation;
       return factsWith(spec, process === null && spec !== null && isStopped(base));
     } catch (thrown) {
@@ -440,6 +446,7 @@ function summarise(now: InstanceStatus, { lastResort }: InstanceRotation): Insta
     ...(onTrial ? { onTrial } : {}),
     ...(secrets !== '' && { secrets }),
     ...(lastResort && { lastResort }),
+    ...(now.localRollback && { localRollback: now.localRollback }),
     ...(adopted !== null && { adopted }),
     ...(now.findings.outageIn !== undefined && { outageIn: now.findings.outageIn }),
   };

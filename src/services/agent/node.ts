@@ -17,7 +17,10 @@ import { readServiceVersion } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { releaseRef } from '../../release/version.ts';
 import { emptyRelease, emptyReleaseRef } from '../base.ts';
+import { readRevisions } from '../guard/files.ts';
 import { readInstance } from '../guard/instance.ts';
+import { readLocalRollback } from '../local-rollback/mark.ts';
+import { digestsOf } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
 import { createAnnouncer, waitAtMost } from './announce.ts';
 import { type CommandDeps, createChangeCommands, createUnheldCommands, type Handlers } from './commands.ts';
@@ -101,7 +104,10 @@ export function createServiceNode(deps: ServiceNodeDeps): ServiceNode {
       if (report.trial === null) await announcer.flush();
       return report;
     },
-    facts: (service, { requires }) => host.facts(service, requires),
+    async facts(service, { requires }) {
+      const secrets = digestsOf(host.baseOf(service), readRevisions(host.baseOf(service)).committed);
+      return { ...(await host.facts(service, requires)), ...(secrets.length > 0 && { secrets }) };
+    },
     inspect: releases.inspect,
     async stage(service, asked, signal) {
       if (asked.release === emptyRelease) return { bytesTransferred: 0 };
@@ -187,6 +193,7 @@ function readReport(
     adopted: null,
     findings: {},
   };
+  const localRollback = readLocalRollback(base, onDisk.installed);
   const release = describeRelease(base, process?.release ?? onDisk.installed);
   return {
     ...onDisk,
@@ -199,6 +206,7 @@ function readReport(
     port: process?.port ?? null,
     rotation: monitor?.rotation.report() ?? describeRotation(deps, service),
     ...(adopted !== null && { adopted }),
+    ...(localRollback && { localRollback }),
     ...(state === 'stopped' && !stopped && { startsAtBoot: true }),
   };
 }

@@ -1,4 +1,5 @@
 /** The revisions of a service's secrets on one host: `data/secrets/REVISION.json`, encrypted for this host alone. */
+import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { type Disk, quietly } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
@@ -25,6 +26,14 @@ export function readRevision(base: string, revision: string): SealedSecret[] | n
   if (revision === '') return [];
   const fields = isRevision(revision) ? readNumbered(dirOf(base), revision)?.fields : null;
   return isSealedSecrets(fields) ? fields.secrets : null;
+}
+
+/** Identifies one setting of a secret. It hashes the ciphertext, so it says nothing about the value. */
+export const secretDigest = ({ box }: SealedSecret): string => createHash('sha256').update(box).digest('hex');
+
+/** Returns pairs of name and digest. A missing or corrupt revision has none. */
+export function digestsOf(base: string, revision: string): [string, string][] {
+  return (readRevision(base, revision) ?? []).map((secret) => [secret.name, secretDigest(secret)]);
 }
 
 /** Stores a revision, and removes old ones except those `inUse`. Throws errno errors. */

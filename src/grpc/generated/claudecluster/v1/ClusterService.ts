@@ -350,6 +350,21 @@ export interface ClusterServiceClient extends grpc.Client {
   startUpdate(argument: _claudecluster_v1_UpdateRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
+   * From protocol 4. Asks the hosts which services they run, and needs no quorum (src/cluster/control/survey.ts).
+   */
+  SurveyHosts(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  SurveyHosts(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  SurveyHosts(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  SurveyHosts(argument: _claudecluster_v1_StatusRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * From protocol 4. Asks the hosts which services they run, and needs no quorum (src/cluster/control/survey.ts).
+   */
+  surveyHosts(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  surveyHosts(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  surveyHosts(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  surveyHosts(argument: _claudecluster_v1_StatusRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  /**
    * Relays bytes to and from the gRPC address of a node that the client cannot reach.
    * TLS is end-to-end, so that node sees the client's own certificate. Served by voters.
    */
@@ -482,6 +497,11 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   StartUpdate: grpc.handleUnaryCall<_claudecluster_v1_UpdateRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
+   * From protocol 4. Asks the hosts which services they run, and needs no quorum (src/cluster/control/survey.ts).
+   */
+  SurveyHosts: grpc.handleUnaryCall<_claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentInput>;
+  
+  /**
    * Relays bytes to and from the gRPC address of a node that the client cannot reach.
    * TLS is end-to-end, so that node sees the client's own certificate. Served by voters.
    */
@@ -520,6 +540,7 @@ export interface ClusterServiceDefinition extends grpc.ServiceDefinition {
   SetQuarantine: MethodDefinition<_claudecluster_v1_QuarantineRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_QuarantineRequestMessage, _claudecluster_v1_DocumentMessage>
   StartDeployment: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   StartUpdate: MethodDefinition<_claudecluster_v1_UpdateRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_UpdateRequestMessage, _claudecluster_v1_DocumentMessage>
+  SurveyHosts: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
   Tunnel: MethodDefinition<_claudecluster_v1_TunnelChunkInput, _claudecluster_v1_TunnelChunkInput, _claudecluster_v1_TunnelChunkMessage, _claudecluster_v1_TunnelChunkMessage>
   WatchUpdate: MethodDefinition<_claudecluster_v1_WatchRequestInput, _claudecluster_v1_UpdateEventInput, _claudecluster_v1_WatchRequestMessage, _claudecluster_v1_UpdateEventMessage>
 }

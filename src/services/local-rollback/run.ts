@@ -1,0 +1,116 @@
+/**
+ * Carries out a local rollback. It takes the place of the leader and the daemon: it sends their requests to the guard,
+ * and checks the health itself. So the target is on trial like any release, and the guard returns to the committed
+ * one if the target fails, or if this process or the host dies before the commit (P2, P3).
+ */
+import { asClusterError } from '../../errors.ts';
+import { readEpoch } from '../../host/epoch.ts';
+import type { InstanceState, ServiceRollback } from '../../ports/services.ts';
+import { releasePath } from '../../release/store.ts';
+import { openTrialOf } from '../agent/hold.ts';
+import { createMonitor, type InstanceStatus, type Monitor, type MonitorDeps } from '../agent/monitor.ts';
+import { readInstance } from '../guard/instance.ts';
+import type { HostRequest } from '../service-host.ts';
+import { readSpec } from '../spec.ts';
+import type { LocalPlan } from './plan.ts';
+
+export interface LocalResult {
+  /** 'failed': the target is installed but not healthy, or its trial has not ended. */
+  outcome: 'committed' | 'rolled-back' | 'failed';
+  /** What the host runs now. `reason` is '' if it is healthy. */
+  instance: { version: string; state: InstanceState; reason: string };
+  /** Why the target was rolled back, with its last lines. */
+  failure: { seen: string; evidence: string[] } | null;
+}
+
+interface Run extends Omit<MonitorDeps, 'onChange'> {
+  plan: LocalPlan;
+  /** Names the trial. It is also the id of the mark (mark.ts), which must be on the disk already. */
+  id: string;
+  /** Rolls the trial back. */
+  interrupted: AbortSignal;
+}
+
+const pollMs = 200;
+const bootsMax = 3;
+/** The time for the guard's own work, such as hashing the release before the commit. */
+const marginMs = 60_000;
+
+/** Throws ClusterError if the guard refuses a request or does not respond. */
+export async function runLocalRollback(run: Run): Promise<LocalResult> {
+  const { plan, host, clock, bootId, id } = run;
+  const { service, target, knownGood, endsTrial } = plan;
+  const base = host.baseOf(service);
+  const monitor = createMonitor({ ...run, onChange: () => {} }, service);
+  const over = new AbortController();
+  const epoch = readEpoch(base);
+  const request = (change: HostRequest): Promise<void> => host.request(service, change).finally(monitor.expectChange);
+  const { stopMs = 0, readyMs = 0, soakMs = 0 } = readSpec(releasePath(base, target.buildHash)) ?? {};
+  const trialMs = stopMs + readyMs + soakMs + marginMs;
+  let seen: string | null = null;
+  try {
+    void monitor.run(over.signal);
+    if (endsTrial !== null) await request({ verb: 'rollback', updateId: endsTrial, epoch });
+    if (target.buildHash !== knownGood) {
+      const trial = { release: target.buildHash, trialMs, healthTimeoutMs: readyMs, bootsMax };
+      await request({ verb: 'activate', updateId: id, epoch, ...trial });
+      const commit = (incarnation: string) => request({ verb: 'commit', updateId: id, epoch, incarnation });
+      seen = await soakAndCommit(run, monitor, trialMs, commit).catch((thrown) => asClusterError(thrown).message);
+      if (openTrialOf(base) === id) await request({ verb: 'rollback', updateId: id, epoch });
+    }
+    const { state, reason, spec, installed, onTrial } = await untilStarted(run, monitor);
+    const instance = { version: spec?.version ?? 'unknown', state, reason };
+    const runDir = host.runDirOf?.(service);
+    const { lastRollback } = readInstance(base, { clock, bootId, ...(runDir && { runDir }) });
+    if (lastRollback?.updateId === id) {
+      const failure = { seen: seen ?? describeRollback(lastRollback), evidence: lastRollback.logTail };
+      return { outcome: 'rolled-back', instance, failure };
+    }
+    const isDone = installed === target.buildHash && !onTrial && state !== 'unhealthy' && state !== 'starting';
+    return { outcome: isDone ? 'committed' : 'failed', instance, failure: null };
+  } finally {
+    over.abort();
+  }
+}
+
+/** Returns why the trial must be rolled back, or null if it has ended. One process must stay healthy (P4). */
+async function soakAndCommit(
+  { plan, host, clock, id, interrupted }: Run,
+  monitor: Monitor,
+  trialMs: number,
+  commit: (incarnation: string) => Promise<void>,
+): Promise<string | null> {
+  const untilMs = clock.nowMs() + trialMs + (monitor.status().spec?.stopMs ?? 0);
+  let passed: string | undefined;
+  while (openTrialOf(host.baseOf(plan.service)) === id) {
+    const { state, reason, process, healthyForMs, spec, onTrial, installed } = monitor.status();
+    if (!onTrial || installed !== plan.target.buildHash) return null;
+    if (interrupted.aborted) return 'the command was interrupted';
+    if (clock.nowMs() >= untilMs) return `did not become healthy (last: ${reason})`;
+    if (state === 'healthy') passed ??= process?.incarnation;
+    if (passed !== undefined) {
+      if (state !== 'healthy' || process?.incarnation !== passed)
+        return `did not stay healthy: ${reason || 'it ended'}`;
+      if (healthyForMs >= (spec?.soakMs ?? 0)) await commit(passed);
+    }
+    await clock.sleep(pollMs, interrupted);
+  }
+  return null;
+}
+
+/** Waits until the installed release is healthy or has failed. */
+async function untilStarted({ clock, interrupted }: Run, monitor: Monitor): Promise<InstanceStatus> {
+  const { stopMs = 0, readyMs = 0 } = monitor.status().spec ?? {};
+  const untilMs = clock.nowMs() + stopMs + readyMs + marginMs;
+  for (; ; await clock.sleep(pollMs, interrupted)) {
+    const now = monitor.status();
+    const isStarting = now.state === 'starting' || now.onTrial;
+    if (!isStarting || interrupted.aborted || clock.nowMs() >= untilMs) return now;
+  }
+}
+
+function describeRollback({ excuse, cause, why, lastCheck, exitCode, signal }: ServiceRollback): string {
+  const exit = signal ?? (exitCode === null ? '' : `exit code ${exitCode}`);
+  const last = cause === 'boots' ? exit : lastCheck;
+  return excuse?.seen ?? `${why}${last && ` (last: ${last})`}`;
+}
