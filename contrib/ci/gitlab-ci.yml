@@ -65,7 +65,7 @@ deploy:
 rollback:
   extends: .cluster
   # GitLab refuses a deployment job of an older pipeline as outdated. With this action, the job is not one.
-  environment: {name: production, action: access}
+  environment: { name: production, action: access }
   when: manual
   needs: []
   script:

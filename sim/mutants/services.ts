@@ -39,7 +39,7 @@ export const serviceMutants: Mutant[] = [
     ['cluster/journal/journal.ts', 'keys.byHand, keys.quarantined(buildHash)]', 'keys.byHand]'],
     ['cluster/deployments/gather.ts', 'await journal.quarantine(found.target.version.buildHash)', 'null'],
   ),
-  mutant('the leader ignores excuses', 'blame', [planHost, 'last.excuse === null ||', 'true ||']),
+  mutant('the leader ignores excuses', 'blame', [planHost, 'if (last.excuse === null)', 'if (true)']),
   mutant("claudecluster's update does not see the host hold", 'one disruption', [
     'services/agent/node.ts',
     'heldBy: hold.deployment,',

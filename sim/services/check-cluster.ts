@@ -115,6 +115,8 @@ export class SimClusterChecker implements ClusterChecker {
     world.count('blocked');
     if (!this.suspects.has(release))
       world.violate('blame', `${service} ${world.label(release)} is blocked, but it never failed by its own fault`);
+    // The leader lifts this block when the rollback target recovers from the outage.
+    if (world.outages.has(service)) this.forgiven.add(release);
     this.blocked.set(release, (this.running.get(service) ?? this.ended.at(-1))?.id ?? '');
   }
 
@@ -139,7 +141,7 @@ export class SimClusterChecker implements ClusterChecker {
           `${name} is recorded with ${world.label(to)}, but has ${world.label(checker.committed)}`,
         );
     }
-    if (deployment?.action === 'remove' && outcome === 'committed') {
+    if ((deployment?.action === 'remove' || deployment?.action === 'secrets') && outcome === 'committed') {
       for (const hash of this.blocked.keys()) if (world.release(hash).spec.name === service) this.blocked.delete(hash);
     }
     // The rest of the transaction follows the record.

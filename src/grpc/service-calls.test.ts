@@ -204,6 +204,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         passingSince: 5,
         outageIn: 'd1',
         loopbackOnly: true,
+        changed: [{ release: fakeReport.installed, why: 'server.js' }],
         rotation: { state: 'draining', forMs: 1.5, listens: true, asked: true },
         secrets: { installed: revision, running: '', committed: '' },
         adopted: { unit: 'shop.service', code: '/srv', user: 'www', asRoot: true, original: hash, bypassed: 'edited' },
