@@ -23,7 +23,8 @@
  *   update/record.ts, update/observation.ts, update/options.ts, update/waits.ts, update/features.ts
  *
  * They also use cluster state that outlives the update:
- *   journal/quarantine.ts, journal/committed-release.ts, journal/agreed-protocol.ts, leadership/leader-state.ts
+ *   journal/quarantine.ts, journal/committed-release.ts, journal/agreed-protocol.ts, journal/service-formats.ts,
+ *   leadership/leader-state.ts
  *
  * Other subsystems are only consulted (voter-hold.ts, backups.ts, voters/) or run between updates (reconcilers/).
  * Only deployments use update/change-job.ts.

@@ -69,7 +69,7 @@ function doubtsAbout(written: string, value: string): string[] {
       'seems to refer to a variable or command, but is stored as written; single quotes silence this note',
     asSystemd.problem === '' &&
       asSystemd.values.VALUE !== value &&
-      'is read as dotenv reads comments, quotes and backslashes; claudecluster 0.4.0 stored another value',
+      'is read as dotenv reads comments, quotes and backslashes; claudecluster 0.4.0 read this line differently',
     /\n(export )?[A-Z][A-Z0-9_]*=(?![=\n])/.test(written) &&
       'includes later lines that look like variables; check its closing quote',
     /^[\u2018-\u201f]|[\p{Cf}\u00a0]/u.test(value) &&
