@@ -68,7 +68,8 @@ export function resolveCommand(command: string[], { cwd, spec, env }: Launch): s
 
 /**
  * systemd and Node.js pass a socket as standard output, and Linux cannot open a socket as /dev/stdout. So the program
- * gets a pipe, and `cat` passes its output on. `cat` is not its child, and ends only when the pipe has no writer left.
+ * gets a pipe, and `cat` passes its output on. `cat` is not its child, has none of its variables, and ends only when
+ * the pipe has no writer left.
  * A here-document is the only pipe that a POSIX shell can keep open across `exec`.
  */
 const pipeOutput = `exec 2>&1 4<<END
@@ -76,7 +77,7 @@ const pipeOutput = `exec 2>&1 4<<END
 END
 if [ -p /dev/fd/4 ] && read -r _ <&4; then
   exec 5>/dev/fd/4
-  (trap '' TERM INT QUIT HUP USR1 USR2; /bin/cat <&4 4<&- 5>&- &) && exec >&5 2>&5
+  (trap '' TERM INT QUIT HUP USR1 USR2; /usr/bin/env -i /bin/cat <&4 4<&- 5>&- &) && exec >&5 2>&5
 fi
 exec 4<&- 5>&-`;
 
