@@ -100,3 +100,11 @@ export interface Transfer {
    */
   serve(request: ServeRequest): Promise<ServeResult>;
 }
+
+/** How far packing, an upload or staging has come. A transfer counts only the missing contents, before compression. */
+export interface Progress {
+  files: number;
+  filesTotal: number;
+  bytes: number;
+  bytesTotal: number;
+}

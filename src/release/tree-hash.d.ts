@@ -41,6 +41,11 @@ export function sum(
   entries: (Omit<TreeEntry, 'content'> & { digest?: Buffer; target: Buffer | null })[],
   treeKind?: TreeKind,
 ): TreeHash;
+export function recordOf(path: Buffer, entry: Omit<TreeEntry, 'path'>): Buffer;
+export function hashRecords(records: Buffer, treeKind: TreeKind): string;
+export function checkServiceLinks(links: { path: Buffer; kind: 'link'; target: Buffer }[]): void;
+/** Runs synchronous steps, with a turn of the event loop every few milliseconds. */
+export function inSlices<T>(steps: Generator<unknown, T>): Promise<T>;
 export function hashTreeSync(dir: string): TreeHash;
 
 /** Hashes one file, without following a link. Throws errno errors. */

@@ -194,6 +194,9 @@ function refuseLinksThatLeave(entries, rules) {
   }
 }
 
+/** Throws TreeError if one of the links of a service's release leaves it. */
+export const checkServiceLinks = (links) => refuseLinksThatLeave(links, rulesOf.service);
+
 /** Never follows a link, never waits on a fifo. */
 const toRead = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
@@ -220,22 +223,25 @@ export function digestFile(full) {
   return inSlices(digestInSteps(full, Buffer.allocUnsafe(chunkBytes)));
 }
 
-/** Contents are prefixed with their lengths, so different trees never feed the same bytes to the hash. */
-function addEntry(hash, entry) {
-  const head = Buffer.alloc(5);
-  head.write({ dir: 'd', file: 'f', link: 'l' }[entry.kind], 0, 'latin1');
-  head.writeUInt32BE(entry.path.length, 1);
-  hash.update(head).update(entry.path);
-  if (entry.kind === 'file') {
-    const facts = Buffer.alloc(12);
-    facts.writeUInt32BE(entry.mode, 0);
-    facts.writeBigUInt64BE(BigInt(entry.size), 4);
-    hash.update(facts).update(entry.digest);
-  } else if (entry.kind === 'link') {
-    const length = Buffer.alloc(4);
-    length.writeUInt32BE(entry.target.length, 0);
-    hash.update(length).update(entry.target);
-  }
+/**
+ * What the hash covers of one entry. Contents are prefixed with their lengths, so different trees never feed the same
+ * bytes to the hash.
+ */
+export function recordOf(path, { kind, mode, size, content }) {
+  const factsBytes = { dir: 0, file: 12, link: 4 }[kind];
+  const record = Buffer.allocUnsafe(5 + path.length + factsBytes + content.length / 2);
+  record.write(kind[0], 0, 'latin1');
+  record.writeUInt32BE(path.length, 1);
+  const at = 5 + path.copy(record, 5);
+  if (kind === 'file') record.writeBigUInt64BE(BigInt(size), record.writeUInt32BE(mode, at));
+  else if (kind === 'link') record.writeUInt32BE(content.length / 2, at);
+  record.write(content, at + factsBytes, 'hex');
+  return record;
+}
+
+/** Computes the hash from the records of all entries, in the order of their paths. */
+export function hashRecords(records, treeKind) {
+  return createHash('sha256').update(rulesOf[treeKind].prefix).update(records).digest('hex');
 }
 
 function refuseNoDirectory(dir, stats) {
@@ -260,22 +266,17 @@ function inOrder(entries, rules = rulesOf.daemon) {
  * @param {object[]} entries
  */
 export function sum(entries, treeKind = 'daemon') {
-  const hash = createHash('sha256').update(rulesOf[treeKind].prefix);
-  let totalBytes = 0;
-  for (const entry of entries) {
-    addEntry(hash, entry);
-    totalBytes += entry.size;
-  }
+  const listed = entries.map(({ path, kind, mode, size, digest, target }) => ({
+    path,
+    kind,
+    mode: kind === 'file' ? mode : 0,
+    size,
+    content: kind === 'file' ? digest.toString('hex') : kind === 'link' ? target.toString('hex') : '',
+  }));
   return {
-    hash: hash.digest('hex'),
-    totalBytes,
-    entries: entries.map(({ path, kind, mode, size, digest, target }) => ({
-      path,
-      kind,
-      mode: kind === 'file' ? mode : 0,
-      size,
-      content: kind === 'file' ? digest.toString('hex') : kind === 'link' ? target.toString('hex') : '',
-    })),
+    hash: hashRecords(Buffer.concat(listed.map((entry) => recordOf(entry.path, entry))), treeKind),
+    totalBytes: listed.reduce((total, { size }) => total + size, 0),
+    entries: listed,
   };
 }
 
@@ -310,7 +311,7 @@ export function hashServiceTree(dir) {
  * The thread pool costs more than reading does, so files are read synchronously, with a turn of the event loop every few
  * milliseconds.
  */
-async function inSlices(steps) {
+export async function inSlices(steps) {
   let sinceMs = performance.now();
   for (;;) {
     const { done, value } = steps.next();

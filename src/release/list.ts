@@ -1,0 +1,185 @@
+/**
+ * The release of a service as a list of its directories, links and files (ADR 54). Root's programs use this file, so it
+ * uses only Node.js builtins.
+ *
+ * The encoding is a header, the records that the tree's hash covers, the stamp, and one time for each record.
+ */
+import { ClusterError } from '../errors.ts';
+import { serviceDepthMax } from './service-tree.ts';
+import {
+  checkServiceLinks,
+  hashRecords,
+  printable,
+  recordOf,
+  serviceStampFile,
+  type TreeEntry,
+  TreeError,
+  type TreeHash,
+} from './tree-hash.js';
+
+export interface ListEntry extends Omit<TreeEntry, 'path'> {
+  /** One character for each byte of the relative path, so that paths sort as bytes and can be keys. See `listPath`. */
+  path: string;
+  /** A file's modification time in seconds, which the hash does not cover. 0 until the leader assigns it. */
+  mtimeS: number;
+}
+
+export interface ReleaseList {
+  hash: string;
+  /** Sorted by path, without the stamp. */
+  entries: ListEntry[];
+  /** The content of the stamp. */
+  stamp: Buffer;
+  /** The sum of the files' sizes. */
+  totalBytes: number;
+  /** The entries as the hash covers them. */
+  records: Buffer;
+}
+
+/** A release that can be sent, wherever its contents are. */
+export interface ReleaseSource {
+  list: ReleaseList;
+  /** Returns the content of a file of the list, or the place on this disk that has it. */
+  locate(entry: ListEntry): { content: Buffer } | { file: string | Buffer };
+}
+
+const magic = Buffer.from('claudecluster list 1\n');
+const headerBytes = magic.length + 8;
+const timeBytes = 4;
+const stampBytesMax = 64 * 1024;
+/** The kernel's limits, less the room for the release's own directory. */
+const [nameBytesMax, pathBytesMax, targetBytesMax] = [255, 3_900, 4_095];
+const kinds: Record<number, ListEntry['kind']> = { 100: 'dir', 102: 'file', 108: 'link' };
+const notAscii = /[\u0080-\uffff]/;
+
+/** Converts a relative path with `/` to the form that a list has. */
+export const listPath = (text: string): string => (notAscii.test(text) ? Buffer.from(text).toString('latin1') : text);
+
+/** Formats a path of a list for people. */
+export const shownPath = (path: string): string => printable(Buffer.from(path.slice(0, 200), 'latin1'));
+
+/** The place of a path of a list in the directory `root`. */
+export function pathIn(root: string, path: string): string | Buffer {
+  return notAscii.test(path)
+    ? Buffer.concat([Buffer.from(`${root}/`), Buffer.from(path, 'latin1')])
+    : `${root}/${path}`;
+}
+
+function invalid(seen: string): ClusterError {
+  const next = 'deploy it again with `claudecluster deploy`';
+  return new ClusterError('release-invalid', `invalid list of a release: ${seen}`, { seen, next });
+}
+
+/** Sorts the entries and names the release. Throws like `checkList`. */
+export function createList(entries: ListEntry[], stampOf: (hash: string) => Buffer): ReleaseList {
+  entries.sort((one, other) => (one.path < other.path ? -1 : 1));
+  const records = Buffer.concat(entries.map(({ path, ...entry }) => recordOf(Buffer.from(path, 'latin1'), entry)));
+  const hash = hashRecords(records, 'service');
+  const totalBytes = entries.reduce((sum, { size }) => sum + size, 0);
+  return checkList({ hash, entries, stamp: stampOf(hash), totalBytes, records });
+}
+
+export function encodeList({ entries, records, stamp }: ReleaseList): Buffer {
+  const lengths = Buffer.alloc(headerBytes - magic.length);
+  lengths.writeUInt32BE(records.length, 0);
+  lengths.writeUInt32BE(stamp.length, 4);
+  const times = Buffer.alloc(entries.length * timeBytes);
+  for (const [index, { mtimeS }] of entries.entries()) times.writeUInt32BE(mtimeS, index * timeBytes);
+  return Buffer.concat([magic, lengths, records, stamp, times]);
+}
+
+/**
+ * Decodes the list of the release `hash`. A list from another process also needs `checkList`. Throws ClusterError
+ * 'release-invalid', or 'verify-failed' if it has another hash.
+ */
+export function decodeList(bytes: Buffer, hash: string): ReleaseList {
+  if (bytes.length < headerBytes || !magic.equals(bytes.subarray(0, magic.length))) throw invalid('unknown format');
+  const stampAt = headerBytes + bytes.readUInt32BE(magic.length);
+  const timesAt = stampAt + bytes.readUInt32BE(magic.length + 4);
+  if (timesAt > bytes.length || timesAt - stampAt > stampBytesMax) throw invalid('it is incomplete');
+  const records = bytes.subarray(headerBytes, stampAt);
+  const seen = hashRecords(records, 'service');
+  if (seen !== hash) {
+    const detail = { seen, wanted: hash, next: 'deploy it again with `claudecluster deploy`' };
+    throw new ClusterError('verify-failed', `the list does not match release ${hash.slice(0, 12)}`, detail);
+  }
+  const entries = decodeRecords(records);
+  if (bytes.length - timesAt !== entries.length * timeBytes) throw invalid('its times do not match its entries');
+  let totalBytes = 0;
+  entries.forEach((entry, index) => {
+    entry.mtimeS = bytes.readUInt32BE(timesAt + index * timeBytes);
+    totalBytes += entry.size;
+  });
+  return { hash, entries, stamp: bytes.subarray(stampAt, timesAt), totalBytes, records };
+}
+
+function decodeRecords(records: Buffer): ListEntry[] {
+  const entries: ListEntry[] = [];
+  let at = 0;
+  /** Returns where the next `length` bytes begin. */
+  const take = (length: number): number => {
+    if (length > records.length - at) throw invalid('an entry is incomplete');
+    at += length;
+    return at - length;
+  };
+  const number = (): number => records.readUInt32BE(take(4));
+  const text = (encoding: 'latin1' | 'hex', length: number): string => records.toString(encoding, take(length), at);
+  while (at < records.length) {
+    const kind = kinds[records.readUInt8(take(1))];
+    if (kind === undefined) throw invalid('an entry has an unknown kind');
+    const entry = { path: text('latin1', number()), kind, mode: 0, size: 0, content: '', mtimeS: 0 };
+    if (kind === 'link') entry.content = text('hex', number());
+    if (kind === 'file') {
+      entry.mode = number();
+      entry.size = number() * 2 ** 32 + number();
+      entry.content = text('hex', 32);
+    }
+    entries.push(entry);
+  }
+  return entries;
+}
+
+/**
+ * Refuses a list that describes no tree, or one that root must not create. A matching hash does not prove this, because
+ * the sender chose the hash. Throws ClusterError 'release-invalid'.
+ */
+export function checkList(list: ReleaseList): ReleaseList {
+  const depths = new Map([['', 0]]);
+  const links: { path: Buffer; kind: 'link'; target: Buffer }[] = [];
+  let previous = '';
+  for (const { path, kind, mode, size, content } of list.entries) {
+    const refuse = (why: string): ClusterError => invalid(`${shownPath(path)} ${why}`);
+    const slash = path.lastIndexOf('/');
+    const name = path.slice(slash + 1);
+    if (slash === 0 || name === '' || name === '.' || name === '..' || name.includes('\0'))
+      throw refuse('is not a plain relative path');
+    if (name.length > nameBytesMax || path.length > pathBytesMax) throw refuse('is too long');
+    if (path <= previous) throw refuse('is listed twice or out of order');
+    // Each directory has passed these checks, so they hold for the whole path.
+    const depth = depths.get(slash < 0 ? '' : path.slice(0, slash));
+    if (depth === undefined) throw refuse('is not in a listed directory');
+    if (depth > serviceDepthMax) throw refuse('is nested too deeply');
+    if (path === serviceStampFile) throw refuse('is reserved for the stamp');
+    if ((mode & ~0o755) !== 0) throw refuse(`has the mode ${mode.toString(8)}`);
+    if (!Number.isSafeInteger(size)) throw refuse('is too large');
+    if (kind === 'dir') depths.set(path, depth + 1);
+    if (kind === 'link') {
+      const target = Buffer.from(content, 'hex');
+      if (target.length === 0 || target.length > targetBytesMax || target.includes(0))
+        throw refuse('has an invalid target');
+      links.push({ path: Buffer.from(path, 'latin1'), kind, target });
+    }
+    previous = path;
+  }
+  try {
+    checkServiceLinks(links);
+  } catch (thrown) {
+    throw thrown instanceof TreeError ? new ClusterError(thrown.code, thrown.message, thrown.detail, thrown) : thrown;
+  }
+  return list;
+}
+
+/** The list in the form that hashing a tree returns. */
+export function treeOf({ hash, totalBytes, entries }: ReleaseList): TreeHash {
+  return { hash, totalBytes, entries: entries.map((entry) => ({ ...entry, path: Buffer.from(entry.path, 'latin1') })) };
+}
