@@ -21,6 +21,7 @@ import { removeOnTermination } from '../../base/termination.ts';
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/releases.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import type { Progress } from '../../ports/transfer.ts';
 import { hashRelease } from '../../release/hash.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { checkServiceTree, metadataDir, serviceStamp, specFile } from '../../release/service-tree.ts';
@@ -76,6 +77,8 @@ export interface PackOptions {
   format?: 1 | undefined;
   /** The largest size of the release. Default: the limit of `nodes`, or 2 GiB without any. */
   pushBytesMax?: number | undefined;
+  /** Called for each file, so it must be cheap. The totals are 0 until all files are listed. */
+  onProgress?: ((progress: Progress) => void) | undefined;
 }
 
 export interface PackedService {
