@@ -10,7 +10,6 @@ import {
   checkServiceLinks,
   hashRecords,
   printable,
-  recordOf,
   serviceStampFile,
   type TreeEntry,
   TreeError,
@@ -70,10 +69,28 @@ function invalid(seen: string): ClusterError {
   return new ClusterError('release-invalid', `invalid list of a release: ${seen}`, { seen, next });
 }
 
+/** Sorts the entries, and returns what `recordOf` does for each. One buffer for all is several times faster. */
+export function encodeRecords(entries: ListEntry[]): Buffer {
+  entries.sort((one, other) => (one.path < other.path ? -1 : 1));
+  const records = Buffer.alloc(
+    entries.reduce((sum, { path, content }) => sum + 17 + path.length + content.length / 2, 0),
+  );
+  let at = 0;
+  for (const { path, kind, mode, size, content } of entries) {
+    at = records.writeUInt32BE(path.length, records.writeUInt8(kind.charCodeAt(0), at));
+    at += records.write(path, at, 'latin1');
+    if (kind === 'dir') continue;
+    at = records.writeUInt32BE(kind === 'link' ? content.length / 2 : mode, at);
+    if (kind === 'file')
+      at = records.writeUInt32BE(size % 2 ** 32, records.writeUInt32BE(Math.floor(size / 2 ** 32), at));
+    at += records.write(content, at, 'hex');
+  }
+  return records.subarray(0, at);
+}
+
 /** Sorts the entries and names the release. Throws like `checkList`. */
 export function createList(entries: ListEntry[], stampOf: (hash: string) => Buffer): ReleaseList {
-  entries.sort((one, other) => (one.path < other.path ? -1 : 1));
-  const records = Buffer.concat(entries.map(({ path, ...entry }) => recordOf(Buffer.from(path, 'latin1'), entry)));
+  const records = encodeRecords(entries);
   const hash = hashRecords(records, 'service');
   const totalBytes = entries.reduce((sum, { size }) => sum + size, 0);
   return checkList({ hash, entries, stamp: stampOf(hash), totalBytes, records });
