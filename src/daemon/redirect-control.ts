@@ -74,6 +74,7 @@ function redirectingControl(redirectError: () => ClusterError): Control & Servic
     list: refuse,
     show: refuse,
     create: refuse,
+    staging: refuse,
     secrets: refuse,
     recipients: refuse,
     labels: refuse,

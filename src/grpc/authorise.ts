@@ -58,6 +58,7 @@ export const methodRoles: ReadonlyMap<string, readonly Role[]> = new Map([
   [`/${clusterServiceName}/CreateService`, ['operator']],
   [`/${clusterServiceName}/PlanDeployment`, serviceDeployers],
   [`/${clusterServiceName}/StartDeployment`, serviceDeployers],
+  [`/${clusterServiceName}/GetStaging`, [...userRoles, 'app-deployer']],
   [`/${clusterServiceName}/ListSecrets`, deployers],
   [`/${clusterServiceName}/ListRecipients`, ['operator']],
   [`/${clusterServiceName}/ListLabels`, userRoles],

@@ -43,6 +43,9 @@ export function createDeploymentHandlers(services: ServiceControl, logger: Logge
     ),
     PlanDeployment: redacted<DocumentMessage>((request, caller) => services.plan(deployRequest(request, caller))),
     StartDeployment: redacted<DocumentMessage>((request, caller) => services.start(deployRequest(request, caller))),
+    GetStaging: redacted<ServiceRequestMessage>(({ service }, caller) =>
+      services.staging(needService(caller, checkServiceName(service))),
+    ),
     ListSecrets: redacted<ServiceRequestMessage>(({ service }) => services.secrets(checkServiceName(service))),
     ListRecipients: redacted<DocumentMessage>(({ json }) => {
       const { service, hosts } = parseRequest(json, recipientsRequestSchema, 'recipients', maxRequestLength);

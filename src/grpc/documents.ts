@@ -13,6 +13,7 @@ import type {
   SecretsView,
   ServiceDetail,
   ServiceView,
+  StagingView,
 } from '../cluster/deployments/service-api.ts';
 import { type ClusterNotification, notificationSchema } from '../cluster/notifications/notification.ts';
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
@@ -111,6 +112,9 @@ const serviceView = z.looseObject({
   deployment: updateSummaries.element.nullable(),
 });
 const serviceDetail = serviceView.extend({ releases: z.array(releaseRef), deployments: updateSummaries });
+const count = z.int().nonnegative();
+export const progressSchema = z.object({ files: count, filesTotal: count, bytes: count, bytesTotal: count });
+const stagingView = z.looseObject({ hosts: count, hostsTotal: count, progress: progressSchema.nullable() });
 const secretsView = z.looseObject({
   secrets: z.array(z.looseObject({ name: z.string(), setAt: z.string(), setBy: z.string() })),
 });
@@ -162,6 +166,7 @@ export const readReleaseRows = reader<ReleaseRow[]>(releaseRows, 'a list of rele
 export const readDeployPlan = reader<DeployPlan>(deployPlan, "a deployment's plan");
 export const readServiceViews = reader<ServiceView[]>(z.array(serviceView), 'a list of services');
 export const readServiceDetail = reader<ServiceDetail>(serviceDetail, 'a service');
+export const readStaging = reader<StagingView | null>(stagingView.nullable(), 'the progress of staging');
 export const readSecretsView = reader<SecretsView>(secretsView, 'a list of secrets');
 export const readRecipients = reader<Recipient[]>(recipients, 'a list of host keys');
 export const readLabels = reader<Labels>(labels, "a node's labels");

@@ -75,8 +75,8 @@ describe('a page session', () => {
     expect(refusedTo(own)).toEqual([]);
     expect(refusedTo(session)).toEqual([
       ...['Transfer', 'TransferService', 'ReadServiceLog', 'StartUpdate', 'SetQuarantine', 'OpenSession'],
-      ...['CheckCertificate', 'Tunnel', 'PlanDeployment', 'StartDeployment', 'ListSecrets', 'ListLabels'],
-      ...['ListTargets', 'SurveyHosts'],
+      ...['CheckCertificate', 'Tunnel', 'PlanDeployment', 'StartDeployment', 'GetStaging', 'ListSecrets'],
+      ...['ListLabels', 'ListTargets', 'SurveyHosts'],
       // These methods are for monitoring tools, not for the page.
       ...['Check', 'Watch', 'List', 'ServerReflectionInfo', 'ServerReflectionInfo'],
     ]);
@@ -190,6 +190,7 @@ describe('authorise', () => {
       `${cluster}/CheckCertificate`,
       `${cluster}/ListServices`,
       `${cluster}/GetService`,
+      `${cluster}/GetStaging`,
       `${cluster}/ListLabels`,
       `${cluster}/SurveyHosts`,
     ]);
@@ -220,6 +221,7 @@ describe('authorise', () => {
         'CreateService',
         'PlanDeployment',
         'StartDeployment',
+        'GetStaging',
         'ListSecrets',
         'ListRecipients',
         'ListLabels',

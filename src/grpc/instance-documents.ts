@@ -4,10 +4,16 @@
  */
 import { z } from 'zod';
 import { isBuildHash } from '../base/build-hash.ts';
-import type { InstanceCommand, InstanceCommands, LogPage, ServiceSpec } from '../ports/services.ts';
+import {
+  type InstanceCommand,
+  type InstanceCommands,
+  type LogPage,
+  maxCompared,
+  type ServiceSpec,
+} from '../ports/services.ts';
 import { invalidSpecField, specBytesMax } from '../release/service-spec.ts';
 import { isWrappedKey, maxSecrets } from '../services/secrets/format.ts';
-import { parseDocument } from './documents.ts';
+import { parseDocument, progressSchema } from './documents.ts';
 import { maxCursorLength, maxLogLines, publicKey, revision, secretName } from './service-requests.ts';
 
 /** A long text is cut instead of refused, so that a talkative application cannot make its node look unreachable. */
@@ -113,6 +119,7 @@ const results: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['result']
     outageIn: word.exactOptional(),
     loopbackOnly: z.literal(true).exactOptional(),
     localRollback: clipped(64).exactOptional(),
+    staging: progressSchema.exactOptional(),
   }),
   facts: z.object({
     missing: z.array(word).max(1000),
@@ -139,6 +146,11 @@ const results: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['result']
     spec,
     sizeBytes: count,
     inodes: count,
+    changes: z
+      .array(z.object({ from: hash, missingBytes: count, addedBytes: count }))
+      .max(maxCompared)
+      .exactOptional(),
+    writableBytes: count.exactOptional(),
   }),
   stage: z.object({ bytesTransferred: count }),
   hold: z.null(),

@@ -13,6 +13,7 @@ import {
   readSecretsView,
   readServiceDetail,
   readServiceViews,
+  readStaging,
   readUpdateRecord,
 } from './documents.ts';
 import { isUnknownCall, olderNodesError } from './errors.ts';
@@ -56,7 +57,7 @@ export function rememberRefusal<T>(read: () => Promise<T>, nowMs = () => perform
 export function createServiceClient(deps: ServiceClientDeps): ServiceControl {
   const { failover, callTimeoutMs: timeoutMs, planTimeoutMs } = deps;
   const { ListServices, GetService, CreateService, PlanDeployment, StartDeployment } = deps.proto.cluster;
-  const { ListSecrets, ListRecipients, ListLabels, ChangeLabels } = deps.proto.cluster;
+  const { GetStaging, ListSecrets, ListRecipients, ListLabels, ChangeLabels } = deps.proto.cluster;
   const olderReleases = new Set<string>();
   const explain = async (thrown: unknown): Promise<never> => {
     const error = asClusterError(thrown);
@@ -82,6 +83,7 @@ export function createServiceClient(deps: ServiceClientDeps): ServiceControl {
       const next = `check with \`claudecluster services show ${request.service}\` whether the deployment started before you try again`;
       return askLeaderOnce(failover, { method: StartDeployment, ...question }, next).catch(explain);
     },
+    staging: (service) => failover.ask({ method: GetStaging, request: { service }, read: readStaging, timeoutMs }),
     secrets: (service) => ask({ method: ListSecrets, request: { service }, read: readSecretsView, timeoutMs }),
     recipients: (service, hosts) =>
       ask({

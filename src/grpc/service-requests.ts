@@ -4,7 +4,13 @@ import { addressPattern } from '../base/address.ts';
 import { isBuildHash, isHashPrefix } from '../base/build-hash.ts';
 import { isServiceName, serviceNameRule, serviceOfId } from '../base/service-names.ts';
 import { ClusterError } from '../errors.ts';
-import type { InstanceCommand, InstanceCommands, SealedSecret, SealedSecrets } from '../ports/services.ts';
+import {
+  type InstanceCommand,
+  type InstanceCommands,
+  maxCompared,
+  type SealedSecret,
+  type SealedSecrets,
+} from '../ports/services.ts';
 import { labelsMax, specPatterns } from '../release/service-spec.ts';
 import {
   isPublicKey,
@@ -120,7 +126,7 @@ export const logQuerySchema = z.object({
 const commandSchemas: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['request']> } = {
   report: z.object({}),
   facts: z.object({ requires: z.array(z.string().regex(specPatterns.variable)) }),
-  inspect: z.object({ release }),
+  inspect: z.object({ release, compareWith: z.array(release).max(maxCompared).exactOptional() }),
   stage: z.object({
     release,
     from: z.object({ nodeId: z.string().regex(nodeIdPattern), address: z.string().max(300).regex(addressPattern) }),

@@ -45,6 +45,8 @@ const table: Row[] = [
   ['ListServices', {}, 'ci worker'],
   ['GetService', { service: 'shop' }, 'ci worker'],
   ['GetService', { service: 'shop-admin' }, 'worker'],
+  ['GetStaging', { service: 'shop' }, 'ci'],
+  ['GetStaging', { service: 'shop-admin' }, ''],
   ['Transfer', transfer('PULL'), 'worker'],
   ['Transfer', transfer('PUSH'), ''],
   ['TransferService', transfer('PUSH', 'shop'), 'ci'],

@@ -4,6 +4,7 @@
  */
 import type { RollbackView, TrialView } from './agent.ts';
 import type { ReleaseRef, VersionInfo } from './releases.ts';
+import type { Progress } from './transfer.ts';
 
 export type HealthCheckSpec =
   /** The process only has to stay up. */
@@ -224,7 +225,21 @@ export interface InstanceReport {
   loopbackOnly?: true;
   /** As in `InstanceSummary`. */
   localRollback?: string;
+  /** Present while the node fetches a release of the service. */
+  staging?: Progress;
 }
+
+/** What a release costs a host that has the release `from`. */
+export interface ReleaseChange {
+  from: string;
+  /** The contents that it must fetch, before compression. */
+  missingBytes: number;
+  /** The disk space of the directories, and of the files that it cannot link. */
+  addedBytes: number;
+}
+
+/** One `inspect` compares a release with at most this many others. */
+export const maxCompared = 4;
 
 /** A verified release on a node's disk. */
 export interface ServiceRelease {
@@ -232,6 +247,10 @@ export interface ServiceRelease {
   spec: ServiceSpec;
   sizeBytes: number;
   inodes: number;
+  /** For those releases in `compareWith` whose list the node has. */
+  changes?: ReleaseChange[];
+  /** With `compareWith`: the disk space of a copy of its `writable` directories. */
+  writableBytes?: number;
 }
 
 /** What preflight needs to know about a host. */
@@ -263,7 +282,7 @@ export interface InstanceCommands {
   report: { request: object; result: InstanceReport };
   facts: { request: { requires: string[] }; result: HostFacts };
   /** Verifies a release (P7). Throws 'not-found' or 'verify-failed'. */
-  inspect: { request: { release: string }; result: ServiceRelease };
+  inspect: { request: { release: string; compareWith?: string[] }; result: ServiceRelease };
   /** Fetches a release, or verifies the copy on disk. */
   stage: {
     request: { release: string; from: { nodeId: string; address: string }; timeoutMs: number };

@@ -194,6 +194,7 @@ export async function createFixture(): Promise<Fixture> {
           create: no,
           plan: no,
           start: no,
+          staging: no,
           secrets: no,
           recipients: no,
           labels: no,

@@ -14,6 +14,7 @@ import { generationOfEpoch } from '../complete-recovery.ts';
 import { summarise } from '../journal/journal.ts';
 import { releaseFailureKinds } from '../update/change.ts';
 import type { ReleaseSettings, UpdateRecord } from '../update/record.ts';
+import { type Pace, paceAfter, paceSchema } from './estimate.ts';
 import { type LocalRollback, withRollbacks } from './local-rollbacks.ts';
 import { createPrefixReader } from './prefix-reader.ts';
 import type { DeploymentSummary } from './service-api.ts';
@@ -72,6 +73,8 @@ export interface Definition {
   adopted?: AdoptedHost[];
   /** At most one for each node. */
   localRollbacks?: LocalRollback[];
+  /** For the estimate of the next deployment. */
+  pace?: Pace;
 }
 
 /** The target of a deployment that needs no release. */
@@ -123,6 +126,7 @@ const schema = z.looseObject({
     .array(z.looseObject({ nodeId: z.string(), unit: z.string(), original: z.string(), asRoot: z.boolean() }))
     .optional(),
   localRollbacks: z.array(z.looseObject({ nodeId: z.string(), id: z.string() })).optional(),
+  pace: paceSchema.optional().catch(undefined),
 }) as unknown as z.ZodType<Definition>;
 
 /** Returns an empty definition. One that replaces a tombstone still knows the releases on offline hosts. */
@@ -211,6 +215,8 @@ export function definitionAtBegin(stored: Definition | null, record: UpdateRecor
 export function definitionAtEnd(before: Definition, record: UpdateRecord): Definition {
   const next: Definition = { ...afterJobs(before, record), running: null, last: summariseDeployment(record) };
   next.installedOn = installedAfter(before, record);
+  const pace = paceAfter(before.pace, record);
+  if (pace !== undefined) next.pace = pace;
   const { action, hosts, later = [], keepData, secrets, isOriginal, localRollbacks } = deploymentOf(record);
   if (action === 'restart') return next;
   // A rollback skips a host without starting or stopping it.

@@ -19,8 +19,9 @@ import { createInstanceObserver, untilDueMs } from './observe.ts';
 import { deploymentRules } from './plan.ts';
 import { newDeployment, preflight } from './preflight.ts';
 import { createReconciler, type Snapshot } from './reconcile.ts';
-import type { DeployRequest } from './service-api.ts';
+import type { DeployRequest, StagingView } from './service-api.ts';
 import { sharedOps } from './service-journal.ts';
+import { createStagingTracker } from './staging.ts';
 import { createUnblocker } from './unblock.ts';
 
 export interface Deployer {
@@ -28,6 +29,7 @@ export interface Deployer {
   start(request: DeployRequest): Promise<UpdateRecord>;
   /** Begins any work that is due, in the background. */
   tend(definition: Definition | null, snapshot: Snapshot, signal: AbortSignal): void;
+  staging(): Promise<StagingView | null>;
   isIdle(): boolean;
   wake(): void;
 }
@@ -39,10 +41,11 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   const { clock, raft } = deps;
   const journal = deps.journalOf(service);
   const logger = deps.logger.child({ service });
+  const staging = createStagingTracker(deps, service);
   const subject = {
     rules: deploymentRules,
     observe: createInstanceObserver(deps, service),
-    execute: createInstanceExecutor(deps),
+    execute: staging.following(createInstanceExecutor(deps)),
     dueInMs: untilDueMs,
   };
   // A user's deployment ends a straggler's at any moment. The loop then gets the ended record, and stops.
@@ -165,6 +168,10 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
       if (change !== null) void spawn('last-resort', () => lastResort.apply(change, snapshot.epoch).then(() => false));
       const outages = unblocker.due(definition, snapshot.members);
       if (outages.length > 0) void spawn('unblock', () => unblocker.apply(outages, snapshot.epoch).then(() => false));
+    },
+    async staging() {
+      const record = await journal.current();
+      return record && staging.view(record);
     },
     isIdle,
     wake: () => drive.wake(),

@@ -3,7 +3,8 @@ import pMap from 'p-map';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { asClusterError, isTransient } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import type { HostFacts, JobStatus, Labels } from '../../ports/services.ts';
+import { type HostFacts, type JobStatus, type Labels, maxCompared } from '../../ports/services.ts';
+import { emptyRelease } from '../../services/base.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import type { Journal } from '../journal/journal.ts';
 import { findNewerSecrets } from '../secrets/recovered.ts';
@@ -158,17 +159,24 @@ function refuseCaller(
 
 async function inspectUpload(
   deps: GatherDeps,
-  { request, members, self }: DeployInput,
-): Promise<Pick<DeployInput, 'target' | 'hosts' | 'sources'> | Refusal> {
+  { request, members, self, definition }: DeployInput,
+): Promise<Pick<DeployInput, 'target' | 'comparison' | 'hosts' | 'sources'> | Refusal> {
   const { service, release = '' } = request;
   const invalid = (seen: string, next = 'upload it again with `claudecluster deploy`'): Refusal =>
     refusal('release-invalid', self, seen, `a verified release of ${service}`, next);
   const leader = members.find(({ nodeId }) => nodeId === self);
   if (!isBuildHash(release) || leader === undefined) return invalid('the request names no release on the leader');
+  // The latest release may have failed, and still be on the hosts.
+  const onHosts = [
+    definition?.current,
+    definition?.releases[0]?.version.buildHash,
+    ...members.map((node) => summaryOf(node, service)?.release),
+  ].filter((hash): hash is string => isBuildHash(hash) && hash !== emptyRelease && hash !== release);
+  const asked = { release, compareWith: [...new Set(onHosts)].slice(0, maxCompared) };
   try {
-    const found = await deps.agents(leader).call(service, 'inspect', { release }, { timeoutMs: inspectTimeoutMs });
+    const found = await deps.agents(leader).call(service, 'inspect', asked, { timeoutMs: inspectTimeoutMs });
     if (found.spec.name !== service) return invalid(`a release of ${found.spec.name}`);
-    return { target: asKnownRelease(found), hosts: found.spec.hosts, sources: [self] };
+    return { target: asKnownRelease(found), comparison: found, hosts: found.spec.hosts, sources: [self] };
   } catch (thrown) {
     const error = asClusterError(thrown);
     if (isTransient(error.code)) throw error;

@@ -1,6 +1,14 @@
 /** The input of preflight, and the conclusions from it that the plan, its notes and its refusals share. Pure. */
 import type { NodeInfo } from '../../ports/membership.ts';
-import type { HostFacts, InstanceReport, JobKind, JobStatus, Placement } from '../../ports/services.ts';
+import type {
+  HostFacts,
+  InstanceReport,
+  JobKind,
+  JobStatus,
+  Placement,
+  ReleaseChange,
+  ServiceRelease,
+} from '../../ports/services.ts';
 import type { QuarantineEntry } from '../journal/quarantine.ts';
 import type { SecretSet } from '../secrets/sets.ts';
 import type { UpdateRecord } from '../update/record.ts';
@@ -23,6 +31,8 @@ export interface DeployInput {
   others: Definition[];
   running: UpdateRecord | null;
   target: KnownRelease;
+  /** For an upload: how it differs from the releases that the hosts have. */
+  comparison?: Pick<ServiceRelease, 'changes' | 'writableBytes'>;
   hosts: Placement;
   /** The secrets that the hosts get, or null if they keep what they have. */
   secrets: SecretSet | null;
@@ -59,6 +69,12 @@ export function releaseFor(input: DeployInput, report: InstanceReport | undefine
   if (!endsLocalRollbacks && definition && report && keepsRelease(definition, report.installed, report.localRollback))
     return report.installed;
   return (target.isOriginal === true ? report?.adopted?.original : undefined) ?? target.version.buildHash;
+}
+
+/** Returns the smallest known change from a release on the host's disk to the target. */
+export function changeOn({ comparison }: DeployInput, report: InstanceReport | undefined): ReleaseChange | undefined {
+  const changes = comparison?.changes?.filter(({ from }) => report?.staged.includes(from)) ?? [];
+  return changes.sort((one, two) => one.addedBytes - two.addedBytes)[0];
 }
 
 /** Whether the host has committed other secrets than it should have. */

@@ -21,6 +21,7 @@ import { refusal } from '../update/refusals.ts';
 import { manageable } from './adopted.ts';
 import { findRelease, refOf } from './definition.ts';
 import { hasInstance, isOnline, summaryOf } from './deps.ts';
+import { bytesToSend, expectedMsOf } from './estimate.ts';
 import { type DeployInput, jobsOf, lacksSecrets, migratedByOf, releaseFor, scopeOfInput } from './input.ts';
 import { plannedRollbacks } from './local-rollbacks.ts';
 import { notesOf } from './notes.ts';
@@ -28,8 +29,6 @@ import { refuseDeployment } from './refusals.ts';
 import type { DeployPlan, PlannedHost } from './service-api.ts';
 import { allowsRevert, defaultTiming, limitsOf, staysStopped } from './tasks.ts';
 
-/** The assumed time to stop and start an instance, for the estimate, ms. */
-const typicalRestartMs = 2_000;
 /** The defaults if a load balancer asks for readiness. */
 const balanced: RotationTiming = { drainMs: 5_000, settleMs: 10_000 };
 /** Bounds `Deployment.serving` and `passingSince`. */
@@ -53,7 +52,6 @@ export function preflight(input: DeployInput): DeployPlan {
   const deletes = deletesOf(input);
   const ends = action === 'stop' || action === 'remove';
   const healthy = (hosts: PlannedHost[]): number => hosts.filter(({ state }) => state === 'healthy').length;
-  const retiring = order.filter(({ does }) => does === 'retire').length;
   const staying = changed.length + healthy(order.filter(({ does }) => does === 'nothing'));
   // Health is not part of the hash: instances that crash in a loop must not invalidate the plan of their fix.
   const hashed = [
@@ -68,7 +66,6 @@ export function preflight(input: DeployInput): DeployPlan {
     deletes,
     options.keepData ?? false,
   ];
-  const { drainMs = 0, settleMs = 0 } = (healthy(order) > 1 ? rotation : undefined) ?? {};
   const servingAtOnce = rotation === undefined ? atOnce : Math.max(1, Math.min(atOnce, healthy(order) - 1));
   const plan: DeployPlan = {
     service,
@@ -80,11 +77,8 @@ export function preflight(input: DeployInput): DeployPlan {
     atOnce,
     keepServing: ends ? 0 : Math.min(staying, healthy(order) - Math.min(servingAtOnce, healthy(changed))),
     sizeBytes: target.settings.sizeBytes,
-    expectedMs:
-      Math.ceil(changed.length / atOnce) *
-        (drainMs + typicalRestartMs + (ends ? 0 : Math.max(target.settings.soakMs, settleMs))) +
-      retiring * (drainMs + typicalRestartMs) +
-      (changed.length + retiring > 1 ? (options.canaryMs ?? 0) : 0),
+    sendBytes: bytesToSend(input, changed).reduce((sum, bytes) => sum + bytes, 0),
+    expectedMs: expectedMsOf(input, { order, atOnce, jobs }, healthy(order) > 1 ? rotation : undefined),
     refusals: refuseDeployment(input, order),
     notes: [],
     ...(deletes.length > 0 ? { deletes } : {}),
@@ -230,8 +224,10 @@ export function newDeployment(
   };
 }
 
-function optionalPartsOf(input: DeployInput, { action, jobs, rotation, order }: DeployPlan): Partial<Deployment> {
+function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployment> {
+  const { action, jobs, rotation, order, sendBytes } = plan;
   const parts: Partial<Deployment> = plannedRollbacks(input.reports);
+  if (sendBytes) parts.sendBytes = sendBytes;
   const migratedBy = migratedByOf(input);
   if (migratedBy !== undefined) parts.migratedBy = migratedBy;
   if (rotation !== undefined) parts.rotation = rotation;

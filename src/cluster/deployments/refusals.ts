@@ -1,6 +1,8 @@
 /** Every reason why a deployment cannot begin, each with its remedy (P8). Pure. */
 import type { NodeInfo } from '../../ports/membership.ts';
+import { emptyRelease } from '../../services/base.ts';
 import { matchesPlacement } from '../../services/spec.ts';
+import { outdatedPart } from '../control/targets.ts';
 import { refuseOldSecrets } from '../secrets/recovered.ts';
 import { servicesProtocol } from '../update/features.ts';
 import { refusal } from '../update/refusals.ts';
@@ -8,13 +10,13 @@ import type { Refusal } from '../update/request.ts';
 import { type Definition, findRelease } from './definition.ts';
 import { hasInstance, summaryOf } from './deps.ts';
 import { refuseFormat } from './format.ts';
-import { type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from './input.ts';
+import { changeOn, type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from './input.ts';
 import type { PlannedHost } from './service-api.ts';
 import { answerAdvice, nameSome } from './tasks.ts';
 
 /** The first contract of the host package that runs services. */
 const servicesContract = 2;
-/** A release needs this multiple of its size. On an installed host, root also copies it before the upload is removed. */
+/** Files take this multiple of their size on a disk. */
 const diskFactor = 1.2;
 
 /** Any voter may become the leader and any node may have to run the service, so all members count (P11). */
@@ -219,7 +221,7 @@ function refusePlacement({ request, hosts, members, stragglers }: DeployInput, o
 
 function refuseHost(input: DeployInput, node: NodeInfo): Refusal[] {
   const { nodeId } = node;
-  const { settings, isOriginal } = input.target;
+  const { isOriginal } = input.target;
   const { action, service } = input.request;
   const report = input.reports.get(nodeId);
   const isOnDisk = report?.staged.includes(releaseFor(input, report)) === true;
@@ -243,7 +245,7 @@ function refuseHost(input: DeployInput, node: NodeInfo): Refusal[] {
         `add ${missing.join(', ')} to ${envFile} on ${nodeId}, or run \`claudecluster secrets set ${service} ${missing[0]}\``,
       ),
     );
-  const needed = Math.ceil(settings.sizeBytes * (diskFactor + (node.host === undefined ? 0 : 1)));
+  const needed = Math.ceil(diskNeeded(input, node));
   if (diskAvailableBytes < needed && !isOnDisk) {
     found.push(
       refusal(
@@ -256,6 +258,20 @@ function refuseHost(input: DeployInput, node: NodeInfo): Refusal[] {
     );
   }
   return found;
+}
+
+/** The bytes that a host needs while it stages. The host checks its real need again, before anything changes. */
+function diskNeeded(input: DeployInput, node: NodeInfo): number {
+  const { sizeBytes } = input.target.settings;
+  const { writableBytes = 0 } = input.comparison ?? {};
+  const report = input.reports.get(node.nodeId);
+  // In `dev up`, a release with `writable` runs from a second copy.
+  if (node.host === undefined) return diskFactor * sizeBytes * (writableBytes > 0 ? 2 : 1);
+  // Root copies what has arrived in the inbox, and removes it only then.
+  const sharesFiles = outdatedPart(node) === undefined && report?.staged.some((hash) => hash !== emptyRelease);
+  if (!sharesFiles) return (1 + diskFactor) * sizeBytes + writableBytes;
+  const { missingBytes = 0, addedBytes = 0 } = changeOn(input, report) ?? {};
+  return missingBytes + (report?.adopted?.asRoot ? diskFactor * sizeBytes : addedBytes) + writableBytes;
 }
 
 function refusePort({ target, others }: DeployInput, node: NodeInfo): Refusal[] {

@@ -4,6 +4,7 @@
  */
 import type { ReleaseRef } from '../../ports/releases.ts';
 import type { Adoption, InstanceState, JobKind, Labels, Placement, SealedSecret } from '../../ports/services.ts';
+import type { Progress } from '../../ports/transfer.ts';
 import type { UpdateSummary } from '../control/control-api.ts';
 import type { Deployment, Failure, RotationTiming, UpdateRecord } from '../update/record.ts';
 import type { Refusal } from '../update/request.ts';
@@ -79,6 +80,8 @@ export interface DeployPlan {
   /** How many healthy instances keep serving at any time. */
   keepServing: number;
   sizeBytes: number;
+  /** The contents that the hosts lack, added up, before compression. Older leaders do not report it. */
+  sendBytes?: number;
   expectedMs: number;
   refusals: Refusal[];
   /** Warnings, such as the interruption on a single host. */
@@ -143,7 +146,18 @@ export interface ServiceDetail extends ServiceView {
   deployments: DeploymentSummary[];
 }
 
-/** All methods throw ClusterError. Only the leader serves `plan`, `start` and `recipients`; other voters throw 'not-leader'. */
+export interface StagingView {
+  /** The hosts that have ended their staging, and all hosts that change. */
+  hosts: number;
+  hostsTotal: number;
+  /** The sum for all hosts, or null if none has reported a transfer. */
+  progress: Progress | null;
+}
+
+/**
+ * All methods throw ClusterError. Only the leader serves `plan`, `start`, `staging` and `recipients`; other voters throw
+ * 'not-leader'.
+ */
 export interface ServiceControl {
   list(): Promise<ServiceView[]>;
   /** Throws 'not-found'. */
@@ -153,6 +167,8 @@ export interface ServiceControl {
   plan(request: DeployRequest): Promise<DeployPlan>;
   /** Throws 'refused' or 'update-running'. */
   start(request: DeployRequest): Promise<UpdateRecord>;
+  /** Returns null without a running deployment. */
+  staging(name: string): Promise<StagingView | null>;
   secrets(name: string): Promise<SecretsView>;
   /** `hosts` applies until the service's first deployment. */
   recipients(name: string, hosts?: Placement): Promise<Recipient[]>;

@@ -79,6 +79,8 @@ export interface Deployment {
   timingBefore?: ReleaseTiming;
   /** Nodes that had the target on disk at the start. */
   sources?: string[];
+  /** The contents that the other hosts lacked, added up. */
+  sendBytes?: number;
   /** Nodes that were offline at the start. */
   later?: string[];
   /** Nodes whose tasks a revert dropped before they began. */

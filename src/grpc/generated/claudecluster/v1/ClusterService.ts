@@ -124,6 +124,21 @@ export interface ClusterServiceClient extends grpc.Client {
   getService(argument: _claudecluster_v1_ServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   getService(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
+  /**
+   * How far the hosts of the service's running deployment are with staging. Only the leader answers.
+   */
+  GetStaging(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  GetStaging(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  GetStaging(argument: _claudecluster_v1_ServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  GetStaging(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * How far the hosts of the service's running deployment are with staging. Only the leader answers.
+   */
+  getStaging(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  getStaging(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  getStaging(argument: _claudecluster_v1_ServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  getStaging(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
   GetStatus(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   GetStatus(argument: _claudecluster_v1_StatusRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   GetStatus(argument: _claudecluster_v1_StatusRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -426,6 +441,11 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   
   GetService: grpc.handleUnaryCall<_claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentInput>;
   
+  /**
+   * How far the hosts of the service's running deployment are with staging. Only the leader answers.
+   */
+  GetStaging: grpc.handleUnaryCall<_claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentInput>;
+  
   GetStatus: grpc.handleUnaryCall<_claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentInput>;
   
   GetUpdate: grpc.handleUnaryCall<_claudecluster_v1_GetUpdateRequestMessage, _claudecluster_v1_DocumentInput>;
@@ -523,6 +543,7 @@ export interface ClusterServiceDefinition extends grpc.ServiceDefinition {
   ControlUpdate: MethodDefinition<_claudecluster_v1_ControlRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ControlRequestMessage, _claudecluster_v1_DocumentMessage>
   CreateService: MethodDefinition<_claudecluster_v1_CreateServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_CreateServiceRequestMessage, _claudecluster_v1_DocumentMessage>
   GetService: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
+  GetStaging: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
   GetStatus: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
   GetUpdate: MethodDefinition<_claudecluster_v1_GetUpdateRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_GetUpdateRequestMessage, _claudecluster_v1_DocumentMessage>
   ListEndpoints: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
