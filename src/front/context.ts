@@ -41,6 +41,8 @@ export interface Context {
   env: Record<string, string | undefined>;
   cwd: string;
   clock: Clock;
+  /** The time since this process started, without its waits for the user's answers, ms. */
+  commandMs(): number;
   /** The user name that is recorded with requests. */
   user: string;
   /** The file that runs: dist/index.js, or src/cli/main.ts in development. */
@@ -183,7 +185,7 @@ export async function deliver(output: Output, text: string, { what, undo, undone
   });
 }
 
-/** True if stdout is a terminal and colours are not disabled. */
-export function wantsColor(ctx: Context): boolean {
-  return ctx.stdout.isTty && !ctx.env.NO_COLOR && ctx.env.TERM !== 'dumb';
+/** True if the output is a terminal and colours are not disabled. */
+export function wantsColor(ctx: Context, output = ctx.stdout): boolean {
+  return output.isTty && !ctx.env.NO_COLOR && ctx.env.TERM !== 'dumb';
 }

@@ -16,7 +16,7 @@ const hideCursor = '\u001b[?25l';
 const showCursor = '\u001b[?25h';
 
 /** `color` enables styles. Lines are cut to the terminal's width, not wrapped, so callers put long details last. */
-export function createLiveScreen(output: Output, color: boolean): LiveScreen {
+export function createLiveScreen(output: Output, color: boolean, cursor: 'hidden' | 'visible' = 'hidden'): LiveScreen {
   let hidden = false;
   let taken = Promise.resolve();
   const stream = {
@@ -27,8 +27,8 @@ export function createLiveScreen(output: Output, color: boolean): LiveScreen {
       return output.rows();
     },
     write(text: string) {
-      taken = output.write(Buffer.from(hidden ? text : `${hideCursor}${text}`));
-      hidden = true;
+      taken = output.write(Buffer.from(hidden || cursor === 'visible' ? text : `${hideCursor}${text}`));
+      hidden = cursor === 'hidden';
       return true;
     },
   };

@@ -63,14 +63,14 @@ export interface HeldLine {
 }
 
 /** Prints the latest omitted line when the log has been silent for a while, so that a stuck step is visible. */
-export function createHeldLine(clock: Pick<Clock, 'sleep'>, afterMs = silenceMs): HeldLine {
+export function createHeldLine(clock: Pick<Clock, 'sleep'>): HeldLine {
   let held: { print: () => Promise<void>; timer: AbortController } | null = null;
   const drop = (): void => {
     held?.timer.abort();
     held = null;
   };
   const printLater = async (signal: AbortSignal): Promise<void> => {
-    await clock.sleep(afterMs, signal);
+    await clock.sleep(silenceMs, signal);
     if (signal.aborted) return;
     const due = held;
     drop();

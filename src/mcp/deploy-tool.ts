@@ -42,13 +42,15 @@ export async function runDeployment(call: ToolCall, action: Action, input: Input
     const planned = shownPlan(await session.services.plan(start));
     const plan = { ...planned, notes: [...notes, ...planned.notes] };
     if (input.dryRun || input.plan === undefined || plan.refusals.length > 0 || plan.unchanged) {
-      return planResult(plan, start, input, unstartedDeployReport(start, plan, bytes, elapsedMs()));
+      const report = { ...unstartedDeployReport(start, plan, bytes, elapsedMs()), commandMs: elapsedMs() };
+      return planResult(plan, start, input, report);
     }
     if (request.mcpReq.signal.aborted) throw new ClusterError('usage', 'the call was cancelled: nothing was started');
     const record = await session.services.start(start);
     return await followStarted(call, progress, record, {
       running: () => ({
         ...deployReportOf(record, bytes, elapsedMs()),
+        commandMs: elapsedMs(),
         outcome: null,
         dryRun: false,
         plan,
@@ -80,7 +82,7 @@ async function resolveTarget(
 ): Promise<Target> {
   const { path, version, manifest, service, release } = input;
   if (path !== undefined && service === undefined && release === undefined) {
-    const uploaded = await uploadService(ctx, session, { path, version, manifest }, progress.send);
+    const uploaded = await uploadService(ctx, session, { path, version, manifest }, progress.send, progress.meter);
     return { ...uploaded, release: uploaded.buildHash };
   }
   const isNamed =
@@ -117,9 +119,11 @@ function planResult(plan: ShownPlan, start: DeployRequest, input: Input, report:
   return toolResult([...rows, [], message], { ...planOnly, next });
 }
 
+/** `plan` is null if another call began the deployment. */
 function endedResult(record: UpdateRecord, plan: DeployPlan | null, bytes: number, elapsedMs: number): CallToolResult {
-  const output = { ...deployReportOf(record, bytes, elapsedMs), dryRun: false, plan, running: false };
-  return toolResult(deployResultLines(record), output, exitOfRecord(record) !== exit.done);
+  const time = plan === null ? {} : { commandMs: elapsedMs };
+  const output = { ...deployReportOf(record, bytes, elapsedMs), ...time, dryRun: false, plan, running: false };
+  return toolResult(deployResultLines(record, time), output, exitOfRecord(record) !== exit.done);
 }
 
 /** The result of a finished deployment, for a client that did not wait for it. */

@@ -5,6 +5,9 @@ import type { ServerContext } from '@modelcontextprotocol/server';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { Context } from '../front/context.ts';
 import { applyEvent, eventText, startView, type View, waitingText } from '../front/live-view.ts';
+import { createMeter, type Meter } from '../front/meter.ts';
+import { readingText } from '../front/render/meter.ts';
+import { withStaging } from '../front/services/staging.ts';
 import type { Session } from '../front/session.ts';
 import { type Followed, followUpdate } from '../front/update-flow.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -18,6 +21,8 @@ export interface Progress {
   send(message: string): Promise<void>;
   /** Sets the keep-alive message, which is sent after five seconds without progress. */
   whenQuiet(message: () => string): void;
+  /** Sends the figures of a long step every two seconds. It is absent if the client requested no progress. */
+  meter?: Meter;
   end(): void;
 }
 
@@ -35,8 +40,10 @@ export function createProgress(clock: Clock, request: ServerContext): Progress {
     const params = { progressToken: token, progress: count, message };
     await request.mcpReq.notify({ method: 'notifications/progress', params }).catch(() => undefined);
   };
+  const meter = createMeter(clock, { everyMs: 2_000, show: (reading) => send(readingText(reading)) });
   return {
     send,
+    ...(token !== undefined && { meter }),
     whenQuiet(message) {
       const isRunning = quietMessage !== null;
       quietMessage = message;
@@ -73,7 +80,8 @@ export async function followWithProgress(
 ): Promise<Watched> {
   let view: View = startView(record.id, record, ctx.clock.nowMs());
   progress.whenQuiet(() => waitingText(view, ctx.clock.nowMs()) || `${nameOf(record)} is running`);
-  const followed = await followUpdate(ctx, session, record.id, after, signal, {
+  const metered = progress.meter === undefined ? session : withStaging(session, record, progress.meter);
+  const followed = await followUpdate(ctx, metered, record.id, after, signal, {
     event: async (event) => {
       view = applyEvent(view, event, ctx.clock.nowMs());
       await progress.send(eventText(event));

@@ -53,6 +53,7 @@ export const rollbackInput = z.strictObject({
 export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).extend({
   service: z.string(),
   target: release.nullable(),
+  commandMs: z.number().optional().describe('the time of the whole call, with packing and upload'),
   unchanged: z.boolean().optional().describe('true: the release already runs, so nothing was started'),
   jobs: z
     .record(
@@ -68,6 +69,7 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
       isNew: z.boolean(),
       order: z.array(z.looseObject({ nodeId: z.string(), state: z.string(), does: z.string() })),
       keepServing: z.number().describe('how many healthy instances keep serving at any time'),
+      sendBytes: z.number().optional().describe('the contents that the hosts lack, added up'),
       expectedMs: z.number(),
       refusals: z.array(refusal).describe('empty if the deployment can start'),
       notes: z.array(z.string()),

@@ -77,7 +77,7 @@ describe('deploy', () => {
     expect(world.out().split('\n')).toEqual([
       'shop is new. It will run on n1, n2 and n3.  1.9.0, 2.1 MB, about 40s',
       ...hosts.map((name) => `${name}  ✓ healthy after 0.8s, stable for 10s`),
-      'shop 1.9.0 runs on 3 of 3 hosts.  Took 30s',
+      'shop 1.9.0 runs on 3 of 3 hosts.  Took 42s',
       '',
     ]);
     expect(world.start.mock.calls).toMatchObject([[{ service: 'shop', planHash: fakeDeployPlan().planHash }]]);

@@ -1,10 +1,9 @@
 /** `claudecluster deploy` */
 import { Option } from 'commander';
 import { type Context, wantsColor } from '../../front/context.ts';
-import { createHeldLine } from '../../front/progress-log.ts';
 import { clean, paintAll } from '../../front/render/text.ts';
 import { noteLine } from '../../front/services/plan-text.ts';
-import { packApplication, pushApplication } from '../../front/services/upload.ts';
+import { packWithProgress, pushApplication } from '../../front/services/upload.ts';
 import type { Session } from '../../front/session.ts';
 import type { PackedService } from '../../services/pack/pack.ts';
 import { isConfirmed } from '../consent.ts';
@@ -26,9 +25,6 @@ interface DeployCommandOptions extends ChangeOptions {
 }
 
 const formatHelp = 'pack the older format, which claudecluster 0.4.0 reads (default: the newest that all nodes read)';
-
-/** Packing and pushing are mentioned only if they take longer than this. */
-const slowUploadMs = 3000;
 
 export const register: Register = ({ program, ctx, run }) => {
   const command = program
@@ -68,19 +64,17 @@ async function upload(
   const proposed = await offerManifest(ctx, path, options);
   if (proposed === null) return null;
   const nodes = await session.control.targets();
-  const held = createHeldLine(ctx.clock, slowUploadMs);
-  const print = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
-  const report = options.verbose ? print : async (text: string) => held.hold(() => print(text));
+  const report = async (text: string): Promise<void> => (options.verbose ? ctx.stderr.write(`${text}\n`) : undefined);
   await report(`packing ${clean(path)}`);
   const { version, manifest } = options;
   const format = options.format === undefined ? undefined : 1;
   const request = { path, version, manifest, format, ...proposed, outputFile: attempt.summaryFile } as const;
-  const packed = await packApplication(ctx, { ...request, nodes }).finally(held.drop);
+  const packed = await packWithProgress(ctx, { ...request, nodes }, attempt.meter);
   try {
     attempt.service = packed.spec.name;
     attempt.notes = packed.notes;
     if (!(await confirmUpload(ctx, packed, options))) return null;
-    attempt.pushedBytes = await pushApplication(ctx, session, packed, report).finally(held.drop);
+    attempt.pushedBytes = await pushApplication(ctx, session, packed, report, attempt.meter);
     return { service: packed.spec.name, release: packed.version.buildHash };
   } finally {
     await packed.done();

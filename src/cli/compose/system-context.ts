@@ -17,23 +17,31 @@ export function systemContext(process: NodeJS.Process, exitProcess: (code: numbe
   let ignoreSecond = false;
   const stdout = outputOf(process.stdout, () => controller.abort('stdout cannot be written'));
   const stderr = outputOf(process.stderr, () => undefined);
+  let waitedMs = 0;
+  const waitFor = <T>(answer: Promise<T>): Promise<T> => {
+    const sinceMs = systemClock.nowMs();
+    return answer.finally(() => {
+      waitedMs += systemClock.nowMs() - sinceMs;
+    });
+  };
   return {
     stdout,
     stderr,
     env: process.env,
     cwd: process.cwd(),
     clock: systemClock,
+    commandMs: () => Math.round(process.uptime() * 1000) - waitedMs,
     user: whoAmI(process),
     bundle,
     program: [process.execPath, ...process.execArgv, bundle],
     canAsk: Boolean(process.stdout.isTTY && process.stdin.isTTY),
-    ask: (question) => ask(process, question),
+    ask: (question) => waitFor(ask(process, question)),
     async readInput(prompt, verbatim = false) {
       const read =
         verbatim && process.stdin.isTTY
           ? (await import('../read-pasted.ts')).readPasted
           : (await import('../secret-input.ts')).readInput;
-      return read(process.stdin, stderr, prompt);
+      return waitFor(read(process.stdin, stderr, prompt));
     },
     yieldToServices: () => setPriority(Math.max(nodeCommandNice, getPriority())),
     interrupts(second = 'leave') {

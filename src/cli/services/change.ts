@@ -4,6 +4,7 @@ import type { DeployRequest } from '../../cluster/deployments/service-api.ts';
 import { asClusterError } from '../../errors.ts';
 import { type Context, jsonLine, wantsColor, withSession } from '../../front/context.ts';
 import { type ExitCode, exit, exitOfError, exitOfPlan } from '../../front/exit-codes.ts';
+import { createMeter, displayOnStderr, type Meter } from '../../front/meter.ts';
 import { line, paintAll } from '../../front/render/text.ts';
 import { shownPlan } from '../../front/services/plan.ts';
 import { deployPlanLines } from '../../front/services/plan-text.ts';
@@ -31,6 +32,7 @@ const wording: Record<Action, { command: string[]; noun: string; question: strin
 export interface Attempt extends SummaryInput {
   startedMs: number;
   pushedBytes: number;
+  meter: Meter;
   /** Warnings from packing. Text output has shown them before the upload. */
   notes: string[];
   /** The absolute path of `--summary`. */
@@ -73,6 +75,7 @@ export async function changeService(ctx: Context, change: Change, options: Chang
     service,
     startedMs: ctx.clock.nowMs(),
     pushedBytes: 0,
+    meter: createMeter(ctx.clock, displayOnStderr(ctx, options.verbose)),
     notes: [],
     plan: null,
     record: null,
@@ -101,12 +104,17 @@ export async function changeService(ctx: Context, change: Change, options: Chang
     await jsonLine(ctx, { ...unstartedReport(ctx, attempt), outcome: isRefusal ? 'refused' : 'failed', error });
     return code;
   } finally {
-    if (attempt.summaryFile !== undefined) await writeSummary(ctx, attempt.summaryFile, attempt);
+    if (attempt.summaryFile !== undefined)
+      await writeSummary(ctx, attempt.summaryFile, { ...attempt, commandMs: attempt.commandMs ?? ctx.commandMs() });
   }
 }
 
-function unstartedReport({ clock }: Context, attempt: Attempt): DeployReport {
-  return unstartedDeployReport(attempt, attempt.plan, attempt.pushedBytes, clock.nowMs() - attempt.startedMs);
+function unstartedReport(ctx: Context, attempt: Attempt): DeployReport {
+  const elapsedMs = ctx.clock.nowMs() - attempt.startedMs;
+  return {
+    ...unstartedDeployReport(attempt, attempt.plan, attempt.pushedBytes, elapsedMs),
+    commandMs: ctx.commandMs(),
+  };
 }
 
 async function cancel(ctx: Context): Promise<ExitCode> {
@@ -122,7 +130,7 @@ async function planAndStart(
   attempt: Attempt,
 ): Promise<ExitCode> {
   const { json = false, verbose = false, dryRun = false } = options;
-  const planned = shownPlan(await session.services.plan(request));
+  const planned = shownPlan(await attempt.meter.during({ verb: 'planning' }, () => session.services.plan(request)));
   const plan = { ...planned, notes: [...attempt.notes, ...planned.notes] };
   attempt.plan = plan;
   if (json) await jsonLine(ctx, dryRun ? plan : { plan });
@@ -139,7 +147,8 @@ async function planAndStart(
   if (asks && !(await ctx.ask(`${wording[request.action].question} [y/N] `))) return cancel(ctx);
   // From here on Ctrl-C stops only the view. An answer at the prompt confirms only the plan that was shown.
   ctx.interrupts();
-  const record = await session.services.start(asks ? { ...request, planHash: plan.planHash } : request);
+  const confirmed = asks ? { ...request, planHash: plan.planHash } : request;
+  const record = await attempt.meter.during({ verb: 'starting' }, () => session.services.start(confirmed));
   attempt.record = record;
   const { startedMs, pushedBytes } = attempt;
   if (!options.detach)
@@ -151,12 +160,12 @@ async function planAndStart(
       startedMs,
       json,
       verbose,
-      onEnded: (ended) => {
-        attempt.record = ended;
-      },
+      commandMs: ctx.commandMs,
+      onEnded: (ended, commandMs) => Object.assign(attempt, { record: ended, commandMs }),
     });
   const next = `claudecluster updates watch ${record.id}`;
-  if (json) await jsonLine(ctx, { ...deployReportOf(record, pushedBytes, ctx.clock.nowMs() - startedMs), next });
+  const report = deployReportOf(record, pushedBytes, ctx.clock.nowMs() - startedMs);
+  if (json) await jsonLine(ctx, { ...report, commandMs: ctx.commandMs(), next });
   else await ctx.stdout.write(paintAll([line(`Started. Watch it: ${next}`)], false));
   return exit.done;
 }

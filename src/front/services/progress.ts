@@ -13,29 +13,31 @@ import { type Context, jsonLine, wantsColor } from '../context.ts';
 import { type ExitCode, exitOfRecord } from '../exit-codes.ts';
 import { alreadyEnded, type FollowRequest, redrawMs, reportDetached, showJson, showLog } from '../follow.ts';
 import { disconnectWarningMs, eventText, wholeSeconds } from '../live-view.ts';
+import { barTiming, besideDisplay, createMeter, type Display, displayOnStderr } from '../meter.ts';
 import { createHeldLine } from '../progress-log.ts';
+import { type Reading, readingLine } from '../render/meter.ts';
 import { type Line, line, paintAll, span } from '../render/text.ts';
 import type { Session } from '../session.ts';
 import { type Followed, followUpdate } from '../update-flow.ts';
 import { isJobOpen, jobStateLine, jobsOf, outputLines } from './job-text.ts';
 import { deployReportOf, withDroppedTasks } from './result.ts';
 import { deployResultLines, isUntouched, labelled, labelWidth, taskLines } from './result-text.ts';
+import { withStaging } from './staging.ts';
 import { hostsText, secondsText } from './words.ts';
 
 interface DeploymentRequest extends FollowRequest {
   record: UpdateRecord;
-  /** Receives the final record. */
-  onEnded?(record: UpdateRecord): void;
+  /** Returns the time of the whole command, if that command began the deployment. */
+  commandMs?(): number;
+  /** Receives the final record, and the time that the report names. */
+  onEnded?(record: UpdateRecord, commandMs: number | undefined): void;
 }
 
 /** Returns the exit code. An interrupt ends only the view. */
 export async function showDeployment(ctx: Context, session: Session, request: DeploymentRequest): Promise<ExitCode> {
   const signal = ctx.interrupts();
   const printed = new Set<string>();
-  const show = request.json ? showJson : request.verbose ? showLog : null;
-  const followed =
-    alreadyEnded(request) ??
-    (await (show?.(ctx, session, request, signal) ?? showHosts(ctx, session, request, signal, printed)));
+  const followed = alreadyEnded(request) ?? (await follow(ctx, session, request, signal, printed));
   if (followed.kind === 'lost' && followed.why.code === 'operator-needed') throw followed.why;
   const record = followed.kind === 'ended' ? withDroppedTasks(followed.record, request.record) : request.record;
   const report = deployReportOf(record, request.pushedBytes, ctx.clock.nowMs() - request.startedMs);
@@ -43,16 +45,43 @@ export async function showDeployment(ctx: Context, session: Session, request: De
     const { service, action, target } = report;
     return reportDetached(ctx, request, followed, { service, action, target, nodes: [] });
   }
-  request.onEnded?.(record);
-  if (request.json) await jsonLine(ctx, report);
+  // The current health says nothing about a deployment that ended earlier. The result is complete without it.
+  const isNew = !request.json && request.record.outcome === null;
+  const now = isNew ? await session.services.show(record.service).catch(() => null) : null;
+  const commandMs = request.commandMs?.();
+  request.onEnded?.(record, commandMs);
+  if (request.json) await jsonLine(ctx, { ...report, commandMs });
   else {
-    // The current health says nothing about a deployment that ended earlier. The result is complete without it.
-    const now = request.record.outcome === null ? await session.services.show(record.service).catch(() => null) : null;
-    const rest = record.tasks.filter((task) => !printed.has(keyOf(task)));
+    const tasks = record.tasks.filter((task) => !printed.has(keyOf(task)));
     const jobs = request.verbose ? [] : jobsOf(record).filter(({ kind }) => !printed.has(kind));
-    await ctx.stdout.write(paintAll(deployResultLines(record, now, rest, jobs), wantsColor(ctx)));
+    await ctx.stdout.write(paintAll(deployResultLines(record, { now, tasks, jobs, commandMs }), wantsColor(ctx)));
   }
   return exitOfRecord(record);
+}
+
+function follow(
+  ctx: Context,
+  session: Session,
+  request: DeploymentRequest,
+  signal: AbortSignal,
+  printed: Set<string>,
+): Promise<Followed> {
+  const metered = (display: Display): Session => withStaging(session, request.record, createMeter(ctx.clock, display));
+  const display = displayOnStderr(ctx, request.verbose);
+  const show = request.json ? showJson : request.verbose ? showLog : null;
+  if (show !== null) return show(besideDisplay(ctx, display), metered(display), request, signal);
+  const view: HostsView = { printed, staging: null };
+  if (!ctx.stdout.isTty || display.hide === undefined)
+    return showHosts(besideDisplay(ctx, display), metered(display), request, signal, view);
+  // Two live views on one terminal would erase each other, so the bar becomes a line below the hosts.
+  const keep = async (staging: Reading | null = null): Promise<void> => void Object.assign(view, { staging });
+  return showHosts(ctx, metered({ ...barTiming, show: keep, hide: keep }), request, signal, view);
+}
+
+interface HostsView {
+  /** The keys of the tasks and the jobs whose result is printed. */
+  printed: Set<string>;
+  staging: Reading | null;
 }
 
 const keyOf = ({ nodeId, direction, phase }: NodeTask): string => `${nodeId} ${direction} ${phase}`;
@@ -60,15 +89,16 @@ const keyOf = ({ nodeId, direction, phase }: NodeTask): string => `${nodeId} ${d
 /** The record grows with the hosts, so it is read less often in a large cluster. */
 const readPauseMsPerHost = 5;
 
-/** Prints the result of each task and job when it has one, and adds its key to `printed`. */
+/** Prints the result of each task and job when it has one. */
 async function showHosts(
   ctx: Context,
   session: Session,
   request: DeploymentRequest,
   signal: AbortSignal,
-  printed: Set<string>,
+  view: HostsView,
 ): Promise<Followed> {
   const { clock, stdout } = ctx;
+  const { printed } = view;
   const screen = stdout.isTty ? (await import('../live-screen.ts')).createLiveScreen(stdout, wantsColor(ctx)) : null;
   const ended = new AbortController();
   const remarks = createRemarks(ctx, request.record);
@@ -126,7 +156,8 @@ async function showHosts(
       await printResults();
       const isLost = lost !== null && clock.nowMs() - lost.sinceMs >= disconnectWarningMs;
       const warning = isLost ? [line(`no response from the cluster: ${lost?.why}`, 'warn')] : [];
-      await screen?.draw([...busyLines(record, ageMs, stdout.rows() - 4), ...warning]);
+      const bar = view.staging === null ? [] : [readingLine(view.staging, stdout.columns())];
+      await screen?.draw([...busyLines(record, ageMs, stdout.rows() - 4 - bar.length), ...bar, ...warning]);
       await clock.sleep(redrawMs, ended.signal);
     }
   };

@@ -11,17 +11,19 @@ import { deployReportOf, droppedHosts } from './result.ts';
 import { plainOutput, tellingLine } from './telling-line.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
-/**
- * @param now the service right after the deployment.
- * @param tasks the tasks that get lines of their own; by default all
- * @param jobs likewise
- */
-export function deployResultLines(
-  record: UpdateRecord,
-  now: ServiceView | null = null,
-  tasks = record.tasks,
-  jobs = jobsOf(record),
-): Line[] {
+interface ResultOptions {
+  /** The service right after the deployment. */
+  now?: ServiceView | null;
+  /** The tasks and the jobs that get lines of their own. Default: all. */
+  tasks?: NodeTask[];
+  jobs?: Job[];
+  /** The time of the whole command. Default: that of the record. */
+  commandMs?: number | undefined;
+}
+
+export function deployResultLines(record: UpdateRecord, options: ResultOptions = {}): Line[] {
+  const { now = null, tasks = record.tasks, jobs = jobsOf(record) } = options;
+  const { commandMs = Date.parse(record.endedAt) - Date.parse(record.startedAt) } = options;
   const width = labelWidth(record);
   const linesOf = (kind: Job['kind']): Line[] => jobs.flatMap((job) => (job.kind === kind ? jobLines(job, width) : []));
   return [
@@ -29,7 +31,7 @@ export function deployResultLines(
     ...tasks.flatMap((task) => taskLines(record, task, width)),
     ...linesOf('afterCommand'),
     ...(record.outcome === null ? [] : untouchedLines(record, width)),
-    ...summaryLines(record, now),
+    ...summaryLines(record, now, commandMs),
   ];
 }
 
@@ -148,10 +150,10 @@ function untouchedLines(record: UpdateRecord, width: number): Line[] {
   ];
 }
 
-function summaryLines(record: UpdateRecord, now: ServiceView | null): Line[] {
+function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: number): Line[] {
   const { service, outcome, operatorMust } = record;
   if (outcome === null) return [line(`The deployment of ${service} is still in progress.`, 'warn')];
-  const took = span(`  Took ${secondsText(Date.parse(record.endedAt) - Date.parse(record.startedAt))}`, 'dim');
+  const took = span(`  Took ${secondsText(commandMs)}`, 'dim');
   const rows = outcome === 'committed' ? [[span(successText(record, now), 'good'), took]] : [];
   if (record.failure?.kind === 'job') rows.push(...jobFailureLines(record, record.failure));
   else if (outcome !== 'committed') rows.push(...setbackLines(record));

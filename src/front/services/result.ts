@@ -14,6 +14,8 @@ export interface DeployReport
   action: Deployment['action'];
   /** This deployment blocked its target. */
   blocked: boolean;
+  /** The time of the whole command that began it, without the waits for the user's answers. */
+  commandMs?: number;
 }
 
 export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: number): DeployReport {

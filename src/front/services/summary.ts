@@ -19,6 +19,8 @@ export interface SummaryInput {
   plan: ShownPlan | null;
   record: UpdateRecord | null;
   error: ClusterError | null;
+  /** The time of the whole command. Default: that of the record. */
+  commandMs?: number | undefined;
 }
 
 /** GitHub takes comments of 65,536 characters, and a summary has at most five blocks. */
@@ -27,12 +29,12 @@ const maxLineLength = 600;
 const maxListedHosts = 20;
 
 export function summaryMarkdown(input: SummaryInput): string {
-  const { service, plan, record, error } = input;
+  const { service, plan, record, error, commandMs } = input;
   const target = realRelease(record?.target ?? plan?.target ?? null);
   const subject = service === null ? '' : `: ${code(`${service} ${target ? versionText(target) : ''}`)}`;
   const parts = [`### ${headline(input)}${subject}`];
   if (error !== null) parts.push(block(errorLines(error)));
-  if (record !== null) parts.push(...recordParts(record, plan?.notes ?? []));
+  if (record !== null) parts.push(...recordParts(record, plan?.notes ?? [], commandMs));
   else if (plan !== null && error === null)
     parts.push(block(deployPlanLines(plan, { detailed: plan.refusals.length === 0 })));
   return `${parts.join('\n\n')}\n`;
@@ -54,7 +56,7 @@ function headline({ action, plan, record, error }: SummaryInput): string {
   return record.tasks.some(({ failure }) => failure !== null) ? `⚠️ ${done}, but not on all hosts` : `✅ ${done}`;
 }
 
-function recordParts(record: UpdateRecord, notes: string[]): string[] {
+function recordParts(record: UpdateRecord, notes: string[], commandMs: number | undefined): string[] {
   const { id, failure, tasks, operatorMust } = record;
   if (record.outcome === null) return [`Watch it: ${code(`claudecluster updates watch ${id}`)}`];
   const listed = tasks.length > maxListedHosts ? tasks.filter((task) => task.failure !== null) : tasks;
@@ -64,7 +66,7 @@ function recordParts(record: UpdateRecord, notes: string[]): string[] {
     // A code span wraps, so the cause and the remedy are readable without scrolling.
     ...(failure === null ? [] : [`**Cause:** ${code(`${failure.nodeId} ${paint(failureLine(failure), false)}`)}`]),
     ...(operatorMust === null ? [] : [`**Next:** ${code(operatorMust)}`]),
-    block(deployResultLines(record, null, listed, withoutOutput)),
+    block(deployResultLines(record, { tasks: listed, jobs: withoutOutput, commandMs })),
     ...(failure === null || failure.kind === 'job' ? [] : details('Last output', outputLines(failure.evidence), true)),
     ...jobs.flatMap(({ kind, lines, lineCount, state }) =>
       details(`Output of ${kind}`, outputLines(lines, lineCount - lines.length), state !== 'succeeded'),

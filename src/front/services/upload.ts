@@ -2,6 +2,7 @@
 import { ClusterError } from '../../errors.ts';
 import type { PackedService, PackOptions } from '../../services/pack/pack.ts';
 import type { Context } from '../context.ts';
+import type { Meter } from '../meter.ts';
 import { clean } from '../render/text.ts';
 import type { Session } from '../session.ts';
 import { pushToLeader } from '../update-flow.ts';
@@ -20,18 +21,35 @@ export async function packApplication(
   }
 }
 
+/** `packApplication` with its progress on the meter. */
+export function packWithProgress(
+  ctx: Pick<Context, 'cwd'>,
+  request: Omit<PackOptions, 'cwd' | 'env'>,
+  meter: Meter,
+): Promise<PackedService> {
+  const step = { verb: 'packing', subject: request.path === '.' ? '' : request.path };
+  return meter.during(step, (onProgress) => packApplication(ctx, { ...request, onProgress }));
+}
+
 /** Returns the bytes transferred. Throws ClusterError 'denied', 'transfer-failed', … No service is changed. */
 export function pushApplication(
   ctx: Pick<Context, 'clock'>,
   session: Session,
   { dir, spec, version }: PackedService,
   report: (text: string) => Promise<void>,
+  meter: Meter,
 ): Promise<number> {
   return pushToLeader(ctx, session, report, {
     name: clean(`${spec.name} ${version.version}`),
-    send: async (leader) => (await session.push(leader, dir, version.buildHash, spec.name)).bytesTransferred,
+    send: (leader) =>
+      meter.during(
+        { verb: 'uploading', subject: `to ${leader.nodeId}`, afterwards: 'verifying' },
+        async () => (await session.push(leader, dir, version.buildHash, spec.name)).bytesTransferred,
+      ),
   });
 }
+
+const noMeter: Meter = { during: (_, work) => work(() => undefined) };
 
 /** Packs and pushes without a question in between. Throws like both steps. */
 export async function uploadService(
@@ -39,12 +57,13 @@ export async function uploadService(
   session: Session,
   request: Pick<PackOptions, 'path' | 'version' | 'manifest'>,
   report: (text: string) => Promise<void>,
+  meter = noMeter,
 ): Promise<{ service: string; buildHash: string; bytesTransferred: number; notes: string[] }> {
   await report(`packing ${clean(request.path)}`);
-  const packed = await packApplication(ctx, { ...request, nodes: await session.control.targets() });
+  const packed = await packWithProgress(ctx, { ...request, nodes: await session.control.targets() }, meter);
   try {
     for (const note of packed.secretNotes) await report(note);
-    const bytesTransferred = await pushApplication(ctx, session, packed, report);
+    const bytesTransferred = await pushApplication(ctx, session, packed, report, meter);
     return { service: packed.spec.name, buildHash: packed.version.buildHash, bytesTransferred, notes: packed.notes };
   } finally {
     await packed.done();

@@ -101,6 +101,7 @@ export function fakeWorld(
     env: { CLAUDECLUSTER_CONFIG: '/etc/claudecluster.yaml', NO_COLOR: '1' },
     cwd: '/',
     clock: fakeClock(),
+    commandMs: () => 42_000,
     user: 'op@host',
     bundle: '/opt/claudecluster/index.js',
     program: ['/usr/bin/node', '/opt/claudecluster/index.js'],
