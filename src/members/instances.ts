@@ -1,5 +1,6 @@
 /** The instances of services in a node's record: how they are read, how large they get, and what they prevent. */
 import { z } from 'zod';
+import { isBuildHash } from '../base/build-hash.ts';
 import { isServiceName } from '../base/service-names.ts';
 import { ClusterError } from '../errors.ts';
 import { crashCounting, type InstanceSummary } from '../ports/services.ts';
@@ -30,6 +31,8 @@ const summarySchema = z.object({
   lastCrash: text(120).optional().catch(undefined),
   outageIn: text(100).optional().catch(undefined),
   localRollback: text(64).optional().catch(undefined),
+  damaged: z.array(z.string().refine(isBuildHash)).max(8).optional().catch(undefined),
+  damage: text(200).optional().catch(undefined),
 });
 
 /** It never fails: an invalid entry must hide neither the node nor its other instances (P11). */
@@ -57,7 +60,7 @@ export function servicesField(instances: Instances, recordBytes: number): { serv
   if (bytesOf(instances) <= leftBytes) return { services: instances };
   const services: Instances = {};
   entries.sort(([, one], [, two]) => Number(one.state === 'absent') - Number(two.state === 'absent'));
-  for (const [name, { reason: _, lastCrash: _why, ...summary }] of entries) {
+  for (const [name, { reason: _, lastCrash: _why, damage: _how, ...summary }] of entries) {
     leftBytes -= bytesOf({ [name]: summary });
     if (leftBytes >= 0) services[name] = summary;
   }

@@ -35,6 +35,7 @@ export async function createHost() {
   const clock = jumpingClock();
   const restart = vi.fn(async () => {});
   const verify = vi.fn((hash: string) => verifyRelease(base, hash));
+  const hash = vi.fn((release: string) => verifyRelease(base, release));
   const prune = vi.fn(async () => {});
   const readNote = (): string =>
     JSON.stringify({
@@ -58,7 +59,7 @@ export async function createHost() {
     disk: { ...disk, fsyncDir: () => {} },
     keyFile: join(dir, 'secrets/host.key'),
     unit: { restart, watch: async () => {}, logTail: () => world.log, readNote, facts: () => world.facts },
-    releases: { verify, import: verify, prune, removeAll: () => removeTree(base) },
+    releases: { verify, hash, import: verify, prune, removeAll: () => removeTree(base) },
   };
   const activate = (release: string, updateId = 'd-2', secrets?: string) =>
     applyRequest(deps, {
@@ -98,6 +99,7 @@ export async function createHost() {
     v2,
     restart,
     verify,
+    hash,
     prune,
     activate,
     commit,

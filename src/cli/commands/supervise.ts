@@ -13,6 +13,7 @@ import { examples, optionsOf, type Register, withGlobals } from '../register.ts'
 interface SuperviseOptions extends GlobalOptions {
   takeOver?: boolean;
   servicesOf?: string;
+  hash?: string;
 }
 
 export const register: Register = ({ program, ctx, run }) => {
@@ -21,13 +22,14 @@ export const register: Register = ({ program, ctx, run }) => {
     // Only a supervisor passes this flag, to its successor (docs/adr/0018). Other releases depend on its name.
     .addOption(new Option('--take-over', 'take over from the supervisor that started this one').hideHelp())
     .addOption(new Option('--services-of <base>', 'supervise the services of a node instead of its daemon').hideHelp())
+    .addOption(new Option('--hash <service>', 'with --services-of: hash the releases of a service').hideHelp())
     .addHelpText('after', examples('claudecluster supervise --config /srv/node/config.yaml'))
     .addHelpText('after', '\nOn SIGTERM or SIGINT the supervisor stops the daemon and exits. Logs go to stderr.')
     .action((_, self) => run(supervise(ctx, optionsOf<SuperviseOptions>(self))));
 };
 
 export async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitCode> {
-  if (options.servicesOf !== undefined) return superviseServices(ctx, options.servicesOf);
+  if (options.servicesOf !== undefined) return superviseServices(ctx, options.servicesOf, options.hash);
   const [{ loadNodeConfig }, { runSupervisor }, { predecessorOf }, { convertDist }, { importerOf }] = await Promise.all(
     [
       import('../../daemon/config.ts'),
@@ -67,13 +69,18 @@ export async function supervise(ctx: Context, options: SuperviseOptions): Promis
   return exit.done;
 }
 
-async function superviseServices(ctx: Context, base: string): Promise<ExitCode> {
+async function superviseServices(ctx: Context, base: string, toHash: string | undefined): Promise<ExitCode> {
   const [{ runServiceSupervisor }, { stderrDestination }, { pino }] = await Promise.all([
     import('../../services/supervisor/supervise.ts'),
     import('../../base/stderr.ts'),
     import('pino'),
   ]);
   const logger = pino({ base: null }, stderrDestination());
+  if (toHash !== undefined) {
+    const { hashService } = await import('../../services/supervisor/hourly-hash.ts');
+    await hashService({ base, clock: ctx.clock, logger }, toHash);
+    return exit.done;
+  }
   await runServiceSupervisor({
     base,
     program: ctx.program,

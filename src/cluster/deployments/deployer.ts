@@ -19,6 +19,7 @@ import { createInstanceObserver, untilDueMs } from './observe.ts';
 import { deploymentRules } from './plan.ts';
 import { newDeployment, preflight } from './preflight.ts';
 import { createReconciler, type Snapshot } from './reconcile.ts';
+import { createRepairer } from './repair.ts';
 import type { DeployRequest, StagingView } from './service-api.ts';
 import { sharedOps } from './service-journal.ts';
 import { createStagingTracker } from './staging.ts';
@@ -34,7 +35,7 @@ export interface Deployer {
   wake(): void;
 }
 
-type Work = 'drive' | 'reconcile' | 'last-resort' | 'unblock';
+type Work = 'drive' | 'reconcile' | 'last-resort' | 'unblock' | 'repair';
 
 /** @param onChange called when a deployment has begun or ended */
 export function createDeployer(deps: GatherDeps, service: string, onChange: () => void): Deployer {
@@ -59,6 +60,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   const reconciler = createReconciler(deps, service);
   const lastResort = createLastResortKeeper(deps, service);
   const unblocker = createUnblocker(deps, service);
+  const repairer = createRepairer(deps, service);
   const stalls = createStallLogger(logger);
   const background = new Set<Work>();
   let queue: Promise<unknown> = Promise.resolve();
@@ -150,6 +152,8 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   };
 
   const isIdle = (): boolean => background.size === 0 && queued === 0;
+  /** A repair may take minutes, and must not delay a straggler. */
+  const mayReconcile = (): boolean => queued === 0 && [...background].every((kind) => kind === 'repair');
 
   return {
     start(request) {
@@ -163,11 +167,14 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     },
     tend(definition, snapshot, signal) {
       if (definition?.running != null) void spawn('drive', () => run(snapshot.epoch, signal));
-      else if (isIdle() && reconciler.isDue(definition, snapshot)) void spawn('reconcile', () => reconcile(snapshot));
+      else if (mayReconcile() && reconciler.isDue(definition, snapshot))
+        void spawn('reconcile', () => reconcile(snapshot));
       const change = lastResort.due(definition, snapshot.members);
       if (change !== null) void spawn('last-resort', () => lastResort.apply(change, snapshot.epoch).then(() => false));
       const outages = unblocker.due(definition, snapshot.members);
       if (outages.length > 0) void spawn('unblock', () => unblocker.apply(outages, snapshot.epoch).then(() => false));
+      const damaged = repairer.due(definition, snapshot.members);
+      if (damaged.length > 0) void spawn('repair', () => repairer.apply(damaged, snapshot.members).then(() => false));
     },
     async staging() {
       const record = await journal.current();

@@ -14,6 +14,7 @@
  *   service-journal.ts, definition.ts      keep the service's records, and what should run where
  *   drift.ts, reconcile.ts                 bring hosts up to date between deployments
  *   unblock.ts                             lifts a block that an outage of a dependency caused
+ *   repair.ts                              stages damaged releases again
  *   local-rollbacks.ts                     leaves hosts alone that root has rolled back
  *   views.ts, route.ts                     serve clients (service-api.ts)
  */

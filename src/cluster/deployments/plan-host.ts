@@ -207,6 +207,19 @@ function planRollingBack(host: Host): Step {
   if (hasCommitted(host)) return commit(host); // The response to the commit was lost (P5).
   const failure = reportedFailure(host);
   if (failure === null) return fail(recorded);
+  if (report.lastRollback?.verifying && failure.kind !== 'operator') {
+    // Hashing the release takes no longer than staging it did.
+    const hashMs = record.options.stageTimeoutMs;
+    if (timer('rollback') >= hashMs || record.requested === 'abort')
+      return { kind: 'rolledBack', nodeId, failure: excusedByDamage(record, failure, undefined) };
+    return wait(
+      host,
+      'rollback',
+      waitReason('rollback', nodeId),
+      'rolled back; hashing the release that failed',
+      hashMs,
+    );
+  }
   const isBack = report.state === 'stopped' || (!runsTarget(record, task, report) && !isDown(report.state));
   if (isBack || isDown(task.stateBefore)) return { kind: 'rolledBack', nodeId, failure };
   if (!isOverdue && record.requested !== 'abort') return waitOn(report.reason || 'not started yet');
@@ -235,6 +248,7 @@ function reportedFailure(host: Host): Failure | null {
     evidence: lines.map((line) => line.slice(0, evidenceLimits.lineLength)),
   };
   if (asked?.kind === 'operator') return failure;
+  if (last.damage !== undefined) return excusedByDamage(record, failure, last.damage);
   if (last.excuse === null) return report.outageIn === record.id ? excusedByOutage(record, failure) : failure;
   return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
 }
@@ -242,6 +256,14 @@ function reportedFailure(host: Host): Failure | null {
 function excusedByOutage(record: UpdateRecord, failure: Failure): Failure {
   const seen = `${failure.seen}; the previous release failed in the same way and then recovered, so a dependency was probably down`;
   const next = `check what ${record.service} depends on, such as its database, then run ${commandOf(record)} again`;
+  return { ...failure, kind: 'unknown', seen, next, excused: true };
+}
+
+/** @param damage undefined if the host has not hashed its copy */
+function excusedByDamage(record: UpdateRecord, failure: Failure, damage: string | undefined): Failure {
+  const finding = damage === undefined ? 'was not verified afterwards' : `was damaged: ${damage.slice(0, 300)}`;
+  const seen = `${failure.seen}; this host's copy of the release ${finding}`;
+  const next = `run ${commandOf(record)} again${damage === undefined ? '' : ', and check the disk of that host'}`;
   return { ...failure, kind: 'unknown', seen, next, excused: true };
 }
 

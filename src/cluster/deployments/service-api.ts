@@ -112,6 +112,9 @@ export interface InstanceView {
   adopted?: Adoption;
   /** `rollback --local` chose its release, which stays until the next `deploy` or `rollback`. */
   rolledBackLocally?: true;
+  /** The buildHashes of its damaged releases until they are repaired, and how the first of them differs. */
+  damaged?: string[];
+  damage?: string;
 }
 
 export interface ServiceView {

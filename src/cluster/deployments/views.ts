@@ -11,6 +11,7 @@ import { hasInstance, isOnline, readMembers, summaryOf } from './deps.ts';
 import { formatNotes } from './format.ts';
 import type { GatherDeps } from './gather.ts';
 import { isRolledBackLocally, localRollbackNotes } from './local-rollbacks.ts';
+import { damageNotes } from './repair.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from './service-api.ts';
 import { serviceStore } from './service-journal.ts';
 import { answerAdvice, nameSome } from './tasks.ts';
@@ -56,6 +57,7 @@ export function viewOf(definition: Definition, members: NodeInfo[], running: Upd
     ...adoptionNotes(scopeOf(definition), members),
     ...formatNotes(definition, members),
     ...localRollbackNotes(definition, members),
+    ...damageNotes(definition, members),
     ...(running === null ? notesOf(definition, members) : []),
   ];
   const isPlaced = (node: NodeInfo): boolean =>
@@ -114,6 +116,8 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     adopted,
     restarts = 0,
     lastCrash = '',
+    damaged,
+    damage = '',
   } = summary;
   return {
     nodeId,
@@ -125,6 +129,7 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     onTrial,
     ...(restarts > 0 && { restarts, lastCrash }),
     ...(restarts >= crashCounting.loop && state !== 'stopped' && { crashLoop: true }),
+    ...(damaged !== undefined && { damaged, damage }),
     ...(adopted === undefined ? {} : { adopted }),
     ...(isRolledBackLocally(definition, node) && { rolledBackLocally: true }),
   };

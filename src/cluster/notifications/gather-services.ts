@@ -22,6 +22,7 @@ import {
   deploymentStarted,
   guardBypassed,
   healthChanged,
+  releaseDamaged,
 } from './service-drafts.ts';
 
 export interface ServiceGatherDeps {
@@ -44,6 +45,8 @@ const reportedSchema = z.object({
   bypassed: z.array(z.tuple([z.string(), z.string()])).optional(),
   /** The release whose crash loop was reported. */
   crashLoop: z.string().optional(),
+  /** The nodes whose damaged release was reported. */
+  damaged: z.array(z.string()).optional(),
 });
 type Reported = z.infer<typeof reportedSchema>;
 
@@ -87,6 +90,15 @@ function readCrashLoop(view: ServiceView, before: Reported['crashLoop']) {
   if (view.nodes.some(({ restarts, release }) => restarts !== undefined && release?.buildHash === before))
     return { release: before, drafts: [] };
   return { release: view.nodes.find(({ crashLoop }) => crashLoop)?.release?.buildHash, drafts: crashLoopBegan(view) };
+}
+
+/** Damage is reported once for each node, and again only after a repair. An offline node says nothing about it. */
+function readDamage({ name, nodes }: ServiceView, before: Reported['damaged']) {
+  const reported = new Set(before);
+  const now = nodes.filter(({ nodeId, damaged, state }) => damaged || (state === 'offline' && reported.has(nodeId)));
+  const changed = now.filter(({ nodeId }) => !reported.has(nodeId));
+  const nodeIds = now.length === 0 ? undefined : now.map(({ nodeId }) => nodeId).sort();
+  return { nodeIds, drafts: releaseDamaged(name, changed) };
 }
 
 /** Reads the deployments that began or ended since `before`. @param latest the id in the list of services, or '' */
@@ -165,6 +177,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
     const newPause = pause !== null && before.paused !== running ? [pause] : [];
     const guards = readBypasses(view, before.bypassed);
     const loop = readCrashLoop(view, before.crashLoop);
+    const damage = readDamage(view, before.damaged);
     const after = {
       running,
       ended,
@@ -172,6 +185,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
       paused: pause?.subject,
       bypassed: guards.bypassed,
       crashLoop: loop.release,
+      damaged: damage.nodeIds,
     };
     if (JSON.stringify(after) === JSON.stringify(before)) return;
     await save(view.name, stored?.modRevision ?? 0, after, [
@@ -180,6 +194,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
       ...health.drafts,
       ...guards.drafts,
       ...loop.drafts,
+      ...damage.drafts,
     ]);
   };
 

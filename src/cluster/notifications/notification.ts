@@ -28,6 +28,7 @@ export const notificationTypes = [
   'service.recovered',
   'service.crash-loop',
   'service.guard-bypassed',
+  'service.damaged',
   'test',
 ] as const;
 export type NotificationType = (typeof notificationTypes)[number];

@@ -123,6 +123,14 @@ export function guardBypassed(service: string, changed: readonly InstanceView[])
   ];
 }
 
+/** Returns one notification for all `changed` instances, or none if there are none. An application can name files. */
+export function releaseDamaged(service: string, changed: readonly InstanceView[]): NotificationDraft[] {
+  if (changed.length === 0) return [];
+  const { hosts, nodeIds } = nameHosts(changed);
+  const text = `a release of ${service} is damaged on ${hosts}. The leader repairs it if another host has an intact copy. Check: claudecluster services show ${service}`;
+  return [{ type: 'service.damaged', subject: service, text, data: { service, nodeIds, count: changed.length } }];
+}
+
 function nameHosts(instances: readonly InstanceView[]): { hosts: string; nodeIds: string } {
   const named = instances.slice(0, namedHosts).map(({ nodeId }) => nodeId);
   const more = instances.length > namedHosts ? ` and ${instances.length - namedHosts} more` : '';

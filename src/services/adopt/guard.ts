@@ -46,6 +46,7 @@ export function withAdoption(packaged: SystemdGuard): SystemdGuard {
     ...packaged,
     units: { service: record.unit, start: adoptedStartUnit(service) },
     follow: () => followUnit(guard),
+    readOnlyReleases: !record.asRoot,
     releases: {
       ...releases,
       prune: (protect) => releases.prune([...protect, record.original]).then(() => pruneViews(base)),

@@ -11,6 +11,7 @@ import {
 import { releasePath } from '../../release/store.ts';
 import { readInstalled } from '../../trial/trial-view.ts';
 import { emptyRelease } from '../base.ts';
+import { summariseDamage } from '../guard/damage.ts';
 import type { InstanceFiles } from '../guard/deps.ts';
 import { isStopped, readRevisions } from '../guard/files.ts';
 import { readServiceRollback } from '../guard/instance.ts';
@@ -168,7 +169,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     crashes = facts.isPrevious ? undefined : process?.recentCrashes;
     rotation.observe(now);
     const before = summary;
-    summary = summarise(now, rotation);
+    summary = { ...summarise(now, rotation), ...summariseDamage(deps.host.baseOf(name)) };
     if (JSON.stringify(before) !== JSON.stringify(summary)) deps.onChange();
     if (before?.state !== state) logger.info({ service: name, state, reason }, 'service state changed');
     return now;

@@ -49,7 +49,13 @@ function setUp() {
     bootId,
     disk: createDisk(),
     keyFile: join(base, 'key', 'host.key'),
-    releases: { verify: nothing, import: nothing, prune: nothing, removeAll: () => removeTree(baseOf(service)) },
+    releases: {
+      verify: nothing,
+      hash: nothing,
+      import: nothing,
+      prune: nothing,
+      removeAll: () => removeTree(baseOf(service)),
+    },
     unit: {
       restart: () => restart(service),
       watch: nothing,

@@ -8,6 +8,7 @@
  * - watch.ts: the deadline watcher
  * - run.ts: one run of the guard, with the evidence of a rollback
  * - excuse.ts: failures that do not count against a release
+ * - verify.ts, damage.ts: damaged releases
  * - files.ts, instance.ts: the state on disk, and the daemon's view of it
  */
 import type { Disk } from '../../base/files.ts';
@@ -66,8 +67,10 @@ export interface ServiceUnit {
 
 /** The slow operations on a service's releases. All throw ClusterError. */
 export interface ServiceReleases {
-  /** Hashes releases/<hash> (P7). */
+  /** Checks releases/<hash> before it is used (P7). With `readOnlyReleases` it may compare only what `lstat` shows. */
   verify(hash: string): Promise<unknown>;
+  /** Hashes every file of releases/<hash>. */
+  hash(hash: string): Promise<unknown>;
   /** Ensures that releases/<hash> is an intact copy of the release in the inbox. */
   import(hash: string): Promise<unknown>;
   /** Removes old releases, except those in use and those in `protect`. */
@@ -90,6 +93,8 @@ export interface ServiceGuardDeps extends InstanceFiles {
   disk: Disk;
   unit: ServiceUnit;
   releases: ServiceReleases;
+  /** The application cannot change its releases, so their damage can excuse a failed trial. Default false. */
+  readOnlyReleases?: boolean;
   /** The host's private key, outside the base directory. Default: secrets are refused. */
   keyFile?: string;
 }

@@ -11,6 +11,7 @@ import { endedTrialFile, isCount, parseTrial, type Trial } from '../../trial/tri
 import { readInstalled, readLastRollback, readTrialView } from '../../trial/trial-view.ts';
 import { emptyRelease } from '../base.ts';
 import type { CheckNote } from '../service-host.ts';
+import { readVerdict } from './damage.ts';
 import type { InstanceFiles, UnitFacts } from './deps.ts';
 import { diskFullExcuse, type ExcuseInput, findExcuse } from './excuse.ts';
 import { isStopped, readFields, readProcess, readProgress, readRevisions, runFile, specOf } from './files.ts';
@@ -131,8 +132,8 @@ export function readServiceRollback(files: InstanceFiles): ServiceRollback | nul
   const ids = [nodePaths(files.base).trialEnding, join(files.base, endedTrialFile)].map((path) => readFields(path).id);
   const [record] = [ids[0], '', ids[1]].flatMap((id) => records.filter((one) => one.trialId === id));
   if (record !== undefined) {
-    const { trialId: _id, epoch: _epoch, ...rollback } = record;
-    return rollback;
+    const { trialId, epoch: _epoch, ...rollback } = record;
+    return { ...rollback, ...readVerdict(files.base, trialId) };
   }
   const bare = readLastRollback(files.base);
   return bare === null ? null : { excuse: diskFullExcuse, starts: 0, lastCheck: '', ...bare };

@@ -26,6 +26,7 @@ import { hasInstalledSecrets, isStopped, readFields, readProcess, readRevisions,
 import { openTrial } from './instance.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
 import { markHealthy, runServiceGuard } from './run.ts';
+import { hashBeforeImport, isMismatch, verifyForUse } from './verify.ts';
 
 type Request<V> = HostRequest & { verb: V };
 
@@ -86,7 +87,7 @@ async function withCommands(
     probation: false,
     quorumCheck: async () => {},
     storeEpoch: async () => epoch,
-    verifyRelease: (_base, hash) => verify(deps, hash),
+    verifyRelease: (_base, hash) => verifyForUse(deps, hash),
     prune: () => prune(deps),
     guard(forced) {
       const result = runServiceGuard(deps, 'verb', forced);
@@ -110,16 +111,11 @@ async function withCommands(
   }
 }
 
-async function verify(deps: ServiceGuardDeps, release: string): Promise<void> {
-  if (release === emptyRelease) return;
-  await deps.releases.verify(release);
-  quietly(() => unmarkDamaged(deps.base, release, deps.disk));
-}
-
 async function importRelease(deps: ServiceGuardDeps, release: string): Promise<void> {
   requireBuildHash(release);
   createServiceBase(deps.base, deps.disk);
   if (release === emptyRelease) return;
+  await hashBeforeImport(deps);
   await deps.releases.import(release);
   quietly(() => unmarkDamaged(deps.base, release, deps.disk));
   // A node that only stores releases for others never commits one.
@@ -177,7 +173,7 @@ async function commitRelease(
     });
   };
   const verifyRelease = async (_base: string, hash: string): Promise<void> => {
-    await verify(deps, hash);
+    await verifyForUse(deps, hash);
     await deps.unit.refresh?.().catch(() => {});
   };
   // The request itself says that this incarnation is healthy.
@@ -187,8 +183,12 @@ async function commitRelease(
     const { changed } = await commit({ ...commands, beforeCommit, verifyRelease }, request);
     if (!changed) refuseIfRolledBack(deps, request.updateId);
   } catch (thrown) {
-    const { code, message: seen } = asClusterError(thrown);
-    if (code !== 'verify-failed' && code !== 'release-invalid') throw thrown;
+    if (!isMismatch(thrown)) throw thrown;
+    const { message: seen } = asClusterError(thrown);
+    if (deps.readOnlyReleases) {
+      guard(commands, { cause: 'boots', why: 'its files changed during the trial' });
+      throw new ClusterError('refused', `the release of ${deps.service} is damaged on this node`, { seen }, thrown);
+    }
     const next = 'releases are read-only, so write to $STATE_DIRECTORY instead';
     guard(commands, { cause: 'boots', why: `it wrote into its own release (${seen}); ${next}` });
     throw new ClusterError('refused', `${deps.service} wrote into its own release`, { seen, next }, thrown);

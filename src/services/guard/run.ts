@@ -1,18 +1,20 @@
 /** One run of the guard on a service's base directory. It never hashes a release, so it takes milliseconds. */
 import { type Disk, errno, quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { checkResponseMark } from '../../ports/services.ts';
+import { checkResponseMark, type Excuse } from '../../ports/services.ts';
 import type { TrialInput } from '../../trial/decision.ts';
 import type { RollbackRecord } from '../../trial/evidence.ts';
 import { type GuardDeps, type GuardResult, runGuard } from '../../trial/guard.ts';
 import { readDamage } from '../../trial/release-integrity.ts';
+import type { Trial } from '../../trial/trial-file.ts';
 import { readHealthyMarker } from '../../trial/trial-view.ts';
 import { emptyRelease } from '../base.ts';
 import { createMask } from '../secrets/mask.ts';
 import { readRevision, storedValues } from '../secrets/revisions.ts';
 import type { CheckNote, ServiceProcess } from '../service-host.ts';
+import { unverifiedFile } from './damage.ts';
 import type { ServiceGuardDeps, UnitFacts } from './deps.ts';
-import { findExcuse } from './excuse.ts';
+import { diskFullExcuse, findExcuse } from './excuse.ts';
 import {
   hasInstalledSecrets,
   parseNote,
@@ -96,9 +98,21 @@ function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFa
   const lines = starts === 0 ? [] : orElse(() => deps.unit.logTail(trial.release), []);
   const logTail = maskedTail(deps, shortenStackTraces(lines), 30);
   const [lastCheck = ''] = maskedTail(deps, [seen.note?.seen ?? ''], 1);
-  const excuse = findExcuse({ ...seen, cause: record.cause, facts, logTail });
+  const excuse = findExcuse({ ...seen, cause: record.cause, facts, logTail }) ?? requestHash(deps, trial);
   const response = maskedExcerpt(deps, seen.note?.excerpt ?? []);
   return { ...record, logTail: [...logTail, ...response].slice(-30), excuse, starts, lastCheck };
+}
+
+/**
+ * Has the watcher hash the release before it is blamed. Returns an excuse if the disk refuses that. A release that can
+ * change its files was hashed at the switch, and later damage counts against it.
+ */
+function requestHash({ base, disk, readOnlyReleases }: ServiceGuardDeps, { id, release }: Trial): Excuse | null {
+  if (!readOnlyReleases || release === emptyRelease) return null;
+  return orElse(() => {
+    writeJsonAtomic(unverifiedFile(base), { v: 1, trialId: id, release }, disk);
+    return null;
+  }, diskFullExcuse);
 }
 
 /** The mask misses up to this much of a secret that the end of an excerpt has cut. */

@@ -1,17 +1,13 @@
 /** The deadline watcher of one service. It needs no daemon, no leader and nothing of the release on trial (P3). */
-import { quietly } from '../../base/files.ts';
 import { asClusterError } from '../../errors.ts';
-import { committedHere } from '../../release/committed.ts';
 import { checkDueInMs } from '../../trial/check-due.ts';
 import type { GuardResult } from '../../trial/guard.ts';
-import { completeReleases, markDamaged, unmarkDamaged } from '../../trial/release-integrity.ts';
-import type { Trial } from '../../trial/trial-file.ts';
 import { readInstalled } from '../../trial/trial-view.ts';
-import { emptyRelease } from '../base.ts';
 import type { ServiceGuardDeps } from './deps.ts';
 import { hasInstalledSecrets, readProcess } from './files.ts';
 import { openTrial, trialClock } from './instance.ts';
 import { acceptNote, runServiceGuard } from './run.ts';
+import { hashFailedRelease, hasUnverifiedTrial, verifyRollbackTargets } from './verify.ts';
 
 export interface WatchOptions {
   signal?: AbortSignal;
@@ -21,7 +17,13 @@ export interface WatchOptions {
   log?(line: string): void;
 }
 
-/** Returns when no trial is open and the service has been told to run the installed release. It retries after errors. */
+/** The pause before a release is hashed again because the result could not be recorded, ms. */
+const hashAgainMs = 30_000;
+
+/**
+ * Returns when no trial is open, the service has been told to run the installed release, and a release that failed has
+ * been hashed. It retries after errors.
+ */
 export async function watchTrial(
   deps: ServiceGuardDeps,
   { signal, pollMs = 500, log }: WatchOptions = {},
@@ -34,6 +36,17 @@ export async function watchTrial(
   const poll = createPoll(deps, report);
   let verifiedFor = '';
   let verifying = 0;
+  let isHashing = false;
+  const hashFailed = async (): Promise<void> => {
+    isHashing = true;
+    try {
+      for (const line of await hashFailedRelease(deps)) report(line);
+    } catch (thrown) {
+      report(`${asClusterError(thrown).message}; retrying`);
+      await deps.clock.sleep(hashAgainMs, signal);
+    }
+    isHashing = false;
+  };
   while (!signal?.aborted) {
     const trial = openTrial(deps.base);
     if (trial !== null && trial.id !== verifiedFor) {
@@ -46,7 +59,11 @@ export async function watchTrial(
       report(`${asClusterError(thrown).message}; retrying`);
       return pollMs;
     });
-    if (dueInMs === null && verifying === 0 && openTrial(deps.base) === null) return;
+    if (dueInMs === null && !isHashing && openTrial(deps.base) === null) {
+      // The rollback and its restart come first (P3).
+      if (hasUnverifiedTrial(deps.base)) void hashFailed();
+      else if (verifying === 0) return;
+    }
     await deps.clock.sleep(Math.min(pollMs, dueInMs || pollMs), signal);
   }
 }
@@ -89,21 +106,5 @@ function nextCheckInMs(deps: ServiceGuardDeps): number | null {
   } catch {
     // The guard decides from what it can read.
     return 0;
-  }
-}
-
-/** Hashes the rollback target, and its substitutes if it is damaged (P7). Never rejects. */
-async function verifyRollbackTargets({ base, clock, disk, releases }: ServiceGuardDeps, trial: Trial): Promise<void> {
-  if (trial.knownGood === emptyRelease) return;
-  const usable = completeReleases(base).filter((hash) => hash !== emptyRelease && hash !== trial.release);
-  for (const release of new Set([trial.knownGood, ...committedHere(base)].filter((hash) => usable.includes(hash)))) {
-    try {
-      await releases.verify(release);
-      return quietly(() => unmarkDamaged(base, release, disk));
-    } catch (thrown) {
-      const { code, message: why } = asClusterError(thrown);
-      if (code !== 'verify-failed' && code !== 'release-invalid') return;
-      quietly(() => markDamaged(base, { release, why, at: clock.wallIso() }, disk));
-    }
   }
 }

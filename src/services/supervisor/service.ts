@@ -92,6 +92,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     keyFile: supervisorPaths(deps.base).keyFile,
     releases: {
       verify,
+      hash: verify,
       // The daemon fetches releases directly into the base directory.
       import: verify,
       prune: (protect) => prune(base, keep, protect).then(() => pruneCopies(base)),

@@ -3,6 +3,7 @@
  * supervisor, so services keep running while those are updated, even to a release that knows no services.
  * - host.ts, control.ts, protocol.ts: how the daemon and `dev` reach it
  * - service.ts, runner.ts, jobs.ts: one service
+ * - hourly-hash.ts: the regular verification of releases
  * - launch.ts, processes.ts, ports.ts, held-socket.ts, log-files.ts: what systemd provides on an installed host
  */
 import { spawn } from 'node:child_process';
@@ -21,6 +22,7 @@ import { rotationDirOf } from '../readiness/files.ts';
 import { runReadiness } from '../readiness/server.ts';
 import { endLeftovers, hasNodeSupervisor, supervisorActivity, supervisorArgv } from './control.ts';
 import { createSupervisedHost } from './host.ts';
+import { createHashSchedule, hashInBackground } from './hourly-hash.ts';
 import { serviceNames, supervisorPaths } from './layout.ts';
 import { type ProcessRow, scanProcesses } from './processes.ts';
 import { messageLengthMax, messageSchema, requestTimeoutMs } from './protocol.ts';
@@ -118,10 +120,9 @@ async function answer(line: string, serviceOf: (name: string) => SupervisedServi
 }
 
 /** Enforces the limits of all services with one timer. Returns why supervision ends. */
-async function monitor(
-  { base, clock, signal }: ServiceSupervisorDeps,
-  services: Map<string, SupervisedService>,
-): Promise<string> {
+async function monitor(deps: ServiceSupervisorDeps, services: Map<string, SupervisedService>): Promise<string> {
+  const { base, clock, signal } = deps;
+  const hashIfDue = createHashSchedule(clock, (service) => hashInBackground(deps, service));
   const paths = supervisorPaths(base);
   const holdsLock = (): boolean => lockHolder(paths.lock)?.pid === process.pid;
   const baseCheck = createBaseCheck({ base, nowMs: clock.nowMs, isOurs: holdsLock });
@@ -141,6 +142,7 @@ async function monitor(
     const thorough = poll % pollsPerScan === 0;
     for (const { runner } of services.values()) runner.enforceLimits(scanOnce, thorough);
     if (thorough) rotateLog(paths.log, 2 * 1024 * 1024);
+    if (thorough) hashIfDue(services.keys());
     await clock.sleep(pollMs, signal);
   }
   return 'signal';

@@ -36,7 +36,7 @@ async function started(name: string, spec: Partial<ServiceSpec> = {}) {
   const guard = createSystemdGuard(
     host,
     paths,
-    { verify: done, import: done, prune: done, removeAll: done },
+    { verify: done, hash: done, import: done, prune: done, removeAll: done },
     async ([verb = '']) => {
       calls.push(verb);
       return `MainPID=42 ActiveState=inactive ${unit.properties}`.replaceAll(' ', '\n');

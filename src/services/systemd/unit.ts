@@ -58,7 +58,13 @@ const noStatus = { exitCode: null, signal: null };
 const tooSlow = (): Promise<never> =>
   Promise.reject(new ClusterError('internal', 'a start must not wait for work on releases'));
 /** For a program that only follows starts and exits. */
-export const noReleaseWork: ServiceReleases = { verify: tooSlow, import: tooSlow, prune: tooSlow, removeAll: tooSlow };
+export const noReleaseWork: ServiceReleases = {
+  verify: tooSlow,
+  hash: tooSlow,
+  import: tooSlow,
+  prune: tooSlow,
+  removeAll: tooSlow,
+};
 
 /** Throws errno errors if /run is not writable. */
 export function createSystemdGuard(
@@ -77,6 +83,7 @@ export function createSystemdGuard(
     paths,
     disk,
     releases,
+    readOnlyReleases: true,
     keyFile: hostKeyFile(host),
     bootId: readBootId(),
     clock: rootClock,
