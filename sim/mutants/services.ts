@@ -13,6 +13,7 @@ const mutant = (name: string, promise: string, ...changes: Change[]): Mutant => 
 const planHost = 'cluster/deployments/plan-host.ts';
 const planRotation = 'cluster/deployments/plan-rotation.ts';
 const jobs = 'services/guard/jobs.ts';
+const verify = 'services/guard/verify.ts';
 const commands = 'services/agent/commands.ts';
 
 export const serviceMutants: Mutant[] = [
@@ -91,6 +92,22 @@ export const serviceMutants: Mutant[] = [
     'cluster/deployments/drift.ts',
     'othersServe && has(node)',
     'has(node)',
+  ]),
+  mutant('a failed release is blamed before it is hashed', 'blame', [
+    planHost,
+    'report.lastRollback?.verifying &&',
+    'false &&',
+  ]),
+  mutant('a release excuses itself by writing into its files', 'P10', [
+    'services/guard/run.ts',
+    '!readOnlyReleases ||',
+    '',
+  ]),
+  mutant('lstat overrules a known damage', 'P7', [verify, 'if (isSuspect && deps.readOnlyReleases)', 'if (false)']),
+  mutant('a damaged release is not repaired', 'convergence', [
+    'cluster/deployments/deployer.ts',
+    'damaged.length > 0',
+    'false',
   ]),
   mutant('the output of a job is not masked', 'no plain text', [jobs, 'maskedTail(deps, lines, keptLines)', 'lines']),
   mutant('hosts with old secrets are not brought up to date', 'convergence', [

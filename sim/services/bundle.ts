@@ -61,7 +61,7 @@ const shortcuts: Replacement[] = [
   {
     file: 'src/services/agent/monitor.ts',
     old: 'JSON.stringify(before) !== JSON.stringify(summary)',
-    new: ['release', 'version', 'state', 'reason', 'port', 'onTrial', 'secrets', 'lastResort']
+    new: ['release', 'version', 'state', 'reason', 'port', 'onTrial', 'secrets', 'lastResort', 'damaged?.join()']
       .map((field) => `before?.${field} !== summary.${field}`)
       .join(' || '),
   },

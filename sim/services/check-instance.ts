@@ -1,6 +1,8 @@
-/** Checks P2, P3, P4 and the host hold for one instance. It reads the disk and the processes, never a report. */
+/** Checks P2, P3, P4, P7 and the host hold for one instance. It reads the disk and the processes, never a report. */
+import { committedHere } from '../../src/release/committed.ts';
 import { emptyRelease } from '../../src/services/base.ts';
 import type { HostRequest } from '../../src/services/service-host.ts';
+import { readDamage } from '../../src/trial/release-integrity.ts';
 import type { Trial } from '../../src/trial/trial-file.ts';
 import { readBack } from '../world/texts.ts';
 import { timing } from './releases.ts';
@@ -16,6 +18,7 @@ export class SimInstanceChecker implements InstanceChecker {
   revision = '';
   trial: Trial | null = null;
   request: HostRequest | null = null;
+  private requested = { atMs: 0, knewOfDamage: false };
   private readonly instance: Instance;
   private installed: string | null = null;
   private switchedAtMs = 0;
@@ -28,6 +31,12 @@ export class SimInstanceChecker implements InstanceChecker {
 
   constructor(instance: Instance) {
     this.instance = instance;
+  }
+
+  begins(request: HostRequest): void {
+    const { world, base } = this.instance;
+    this.request = request;
+    this.requested = { atMs: this.nowMs, knewOfDamage: world.copies !== 'intact' && readDamage(base).length > 0 };
   }
 
   diskChanged(change: string, path: string): void {
@@ -71,7 +80,7 @@ export class SimInstanceChecker implements InstanceChecker {
     if (release === this.trial?.release) {
       if (++this.limits.starts > this.trial.bootsMax)
         this.violate('P3', `started ${this.limits.starts} times on trial`);
-      if (app?.flaw && release !== this.committed) world.checker.suspects.add(release);
+      if (app?.flaw && !app.isDamaged && release !== this.committed) world.checker.suspects.add(release);
     } else if (release !== this.committed) {
       this.violate('P2', `starts ${world.label(release)}, which is neither committed nor on trial`);
     }
@@ -135,12 +144,21 @@ export class SimInstanceChecker implements InstanceChecker {
       this.violate('one disruption', `is disrupted together with ${other?.service ?? 'claudecluster'}`);
   }
 
+  /** The request must have seen all earlier damage that `lstat` shows, and all that the host knew of. */
+  private requireVerified(release: string, action: string): void {
+    const { copies, world } = this.instance;
+    const { atMs, knewOfDamage } = this.requested;
+    if (copies.damageOf(release).some(({ sinceMs, isHidden }) => sinceMs < atMs && (!isHidden || knewOfDamage)))
+      this.violate('P7', `${action} a damaged ${world.label(release)}`);
+  }
+
   private commit({ release, secrets = this.revision }: Trial): void {
     const { app, world, name } = this.instance;
     world.trace.line(`${name} commits ${world.label(release)}`);
     if ((app?.release.hash ?? emptyRelease) !== release) this.violate('P4', 'commits a release that is not running');
     if (app !== null && this.nowMs > this.checks.provedUntilMs) this.violate('P4', 'commits without a whole soak');
     if (app !== null && !this.hasSecrets(secrets)) this.violate('P4', 'commits secrets that are not in use');
+    this.requireVerified(release, 'commits');
     this.beforeCommit = { committed: this.committed, revision: this.revision };
     this.revision = secrets;
     this.committed = release;
@@ -164,6 +182,15 @@ export class SimInstanceChecker implements InstanceChecker {
       this.violate('P2', 'has no complete release at dist');
     const onDisk = this.trialOnDisk();
     this.trial = onDisk?.release === installed ? onDisk : null;
+    // A rollback passes over a target that the host knows to be damaged.
+    const isSubstitute = this.trial === null && instance.copies.everDamaged.has(this.committed);
+    if (
+      isSubstitute &&
+      (before !== null || isBoot) &&
+      installed !== null &&
+      committedHere(instance.base).includes(installed)
+    )
+      this.committed = installed;
     if ((this.trial?.knownGood ?? installed ?? emptyRelease) !== this.committed) {
       this.violate('P2', `has ${world.label(installed)} at dist, without a way to ${world.label(this.committed)}`);
     }
@@ -173,6 +200,7 @@ export class SimInstanceChecker implements InstanceChecker {
     this.limits = { sinceMs: this.nowMs, starts: 0, wasHealthy: false };
     this.checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };
     this.requireFreeHost();
+    this.requireVerified(this.trial.release, 'switches to');
     world.checker.trialBegins(instance, this.trial);
   }
 }

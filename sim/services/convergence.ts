@@ -3,6 +3,7 @@ import { type Definition, maxAttempts } from '../../src/cluster/deployments/defi
 import { emptyRelease } from '../../src/services/base.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { isWrongPassword } from './check-secrets.ts';
+import { findUnrepaired, hasLostRelease } from './damage.ts';
 import type { Instance, World } from './types.ts';
 
 /** Returns the first thing that is not at rest, or ''. */
@@ -11,7 +12,7 @@ export function findUnsettled(world: World): string {
   if (world.unfinished > 0) return 'a user or an update of claudecluster still waits';
   for (const host of world.hosts) {
     for (const instance of host.instances) {
-      const problem = findDrift(instance, world.definition(instance.service));
+      const problem = findUnrepaired(instance) || findDrift(instance, world.definition(instance.service));
       if (problem !== '') return `${instance.name} ${problem}`;
     }
     if (host.daemon?.node.heldBy() !== null) return `${host.id} is still held`;
@@ -31,6 +32,7 @@ function findDrift(instance: Instance, definition: Definition | null): string {
   const current = definition.current ?? emptyRelease;
   if (decided !== undefined && decided.target.buildHash !== current) return 'has a definition that no user deployed';
 
+  if (hasLostRelease(world, service)) return '';
   // After an abort or repeated failures, the leader leaves the host to the operator. A record must show the failure.
   const failed = records.filter(
     ({ failure, tasks }) => failure !== null || tasks.some((task) => task.failure !== null),

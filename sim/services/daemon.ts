@@ -11,6 +11,7 @@ import type { InstanceSummary, ServiceAgent } from '../../src/ports/services.ts'
 import { createServiceNode, type ServiceNode, type ServiceNodeDeps } from '../../src/services/agent/node.ts';
 import type { ProbeRequest } from '../../src/services/agent/probe.ts';
 import { createRotationFiles } from '../../src/services/readiness/files.ts';
+import { readDamage } from '../../src/trial/release-integrity.ts';
 import { unavailable } from '../world/network.ts';
 import { clockOf } from '../world/ports.ts';
 import { isInternalErrorLog } from '../world/product-messages.ts';
@@ -179,13 +180,16 @@ export class SimDaemon implements Daemon {
   private transfers(): ServiceNodeDeps['releases'] {
     const { world, host, proc } = this;
     const find = (on: Host, service: string, hash: string) => {
-      if (on.instance(service).has(hash)) return world.release(hash);
+      if (on.instance(service).copies.isIntact(hash)) return world.release(hash);
+      if (on.instance(service).has(hash)) throw new ClusterError('verify-failed', `the copy of ${on.id} is damaged`);
       throw new ClusterError('not-found', `${on.id} lacks the release`);
     };
     return {
       inspect: async (service, { release }) => find(host, service, release),
       async stage(service, { release, from }) {
-        if (host.instance(service).has(release)) return { bytesTransferred: 0 };
+        const { copies, base } = host.instance(service);
+        const isMarked = world.copies !== 'intact' && readDamage(base).some((one) => one.release === release);
+        if (!isMarked && copies.isIntact(release)) return { bytesTransferred: 0 };
         const source = world.host(from.nodeId);
         if (!source.daemon?.isConnected()) throw unavailable(`${source.id} does not respond`);
         source.daemon.uploads.delete(service);

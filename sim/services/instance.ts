@@ -1,6 +1,5 @@
 /** One service on one host: the real guard, between models of the service manager and of the application. */
 import { createDisk, switchLink } from '../../src/base/files.ts';
-import { ClusterError } from '../../src/errors.ts';
 import { noteCommitted } from '../../src/release/committed.ts';
 import { createServiceBase } from '../../src/services/base.ts';
 import type { ServiceGuardDeps, UnitFacts } from '../../src/services/guard/deps.ts';
@@ -9,15 +8,23 @@ import { applyRequest } from '../../src/services/guard/requests.ts';
 import { afterExit, beforeStart, type ServiceExit } from '../../src/services/guard/start.ts';
 import { watchTrial } from '../../src/services/guard/watch.ts';
 import type { CheckNote, HostRequest } from '../../src/services/service-host.ts';
-import { errnoError, type SimDisk } from '../world/disk.ts';
-import { removeDir } from '../world/fs-shim.ts';
+import type { SimDisk } from '../world/disk.ts';
 import { clockOf } from '../world/ports.ts';
 import { type Event, nobody, type Proc } from '../world/scheduler.ts';
 import { SimInstanceChecker } from './check-instance.ts';
 import { isWrongPassword } from './check-secrets.ts';
+import { SimCopies } from './copies.ts';
 import { SimJobRunner } from './jobs.ts';
 import type { Release } from './releases.ts';
-import { type App, type Host, type Instance, type InstanceChecker, required, type World } from './types.ts';
+import {
+  type App,
+  type Copies,
+  type Host,
+  type Instance,
+  type InstanceChecker,
+  required,
+  type World,
+} from './types.ts';
 
 const disk = createDisk();
 
@@ -30,6 +37,7 @@ export class SimInstance implements Instance {
   readonly runDir: string;
   readonly disk: SimDisk;
   readonly checker: InstanceChecker;
+  readonly copies: Copies = new SimCopies(this);
   app: App | null = null;
   note: CheckNote | null = null;
   portWanted = false;
@@ -68,7 +76,7 @@ export class SimInstance implements Instance {
 
   provision(previous: Release, current: Release): void {
     createServiceBase(this.base, disk);
-    for (const { hash } of [previous, current]) this.import(hash);
+    for (const { hash } of [previous, current]) this.copies.add(hash);
     noteCommitted(this.base, current.hash, '', disk);
     this.checker.committed = current.hash;
     switchLink(`${this.base}/dist`, `releases/${current.hash}`, disk);
@@ -116,6 +124,10 @@ export class SimInstance implements Instance {
     });
   }
 
+  inBackground(work: (guard: ServiceGuardDeps) => Promise<unknown>): void {
+    this.world.sched.after(this.proc, 0, () => void work(this.guard));
+  }
+
   byHand(action: 'stop' | 'start' | 'restart'): void {
     if (!this.host.isUp || !this.exists() || (action === 'start' && !this.stoppedByHand)) return;
     this.stoppedByHand = action === 'stop';
@@ -151,20 +163,12 @@ export class SimInstance implements Instance {
   }
 
   private async apply(request: HostRequest): Promise<void> {
-    this.checker.request = request;
+    this.checker.begins(request);
     try {
       await applyRequest(this.guard, request);
     } finally {
       this.checker.request = null;
     }
-  }
-
-  private import(hash: string): void {
-    if (this.has(hash)) return;
-    if (this.disk.full) throw errnoError('ENOSPC', hash);
-    const { dir, name } = this.disk.parent(`/${this.service}/releases/${hash}`);
-    this.disk.setNames([{ dir, name, node: this.world.release(hash).tree }], this.world.sched.now());
-    disk.fsyncDir(`${this.base}/releases`);
   }
 
   private schedule(ms: number, act: () => void): void {
@@ -202,13 +206,17 @@ export class SimInstance implements Instance {
   private launch(release: Release, password: string | undefined): void {
     const { random, sched } = this.world;
     const ownFlaw = (release.onlyOn ?? this.host.id) === this.host.id ? release.flaw : null;
-    const flaw = isWrongPassword(password) ? random.pick(['crashes', 'never listens'] as const) : ownFlaw;
+    const usualFlaw = isWrongPassword(password) ? random.pick(['crashes', 'never listens'] as const) : ownFlaw;
+    const isDamaged = usualFlaw === null && this.copies.damageOf(release.hash).some(({ isFatal }) => isFatal);
+    const flaw = isDamaged ? 'crashes' : usualFlaw;
+    if (this.world.copies === 'writable' && ownFlaw === 'crashes' && release.hash !== this.checker.committed)
+      this.copies.spoil(release.hash, { isHidden: true, isFatal: false });
     const crashes = flaw === 'crashes' || this.portWanted;
     const startMs = sched.now() === 0 ? 0 : random.pick([5, 20, 50, 100, 100, 700]);
     const lifeMs = startMs + random.int(100, release.spec.soakMs + 700);
     const listensAtMs = crashes || flaw === 'never listens' ? Infinity : sched.now() + startMs;
     const failsAtMs = flaw === 'healthy, then failing' ? sched.now() + lifeMs : Infinity;
-    this.app = { release, flaw, password, listensAtMs, failsAtMs, stopping: null };
+    this.app = { release, flaw, isDamaged, password, listensAtMs, failsAtMs, stopping: null };
     if (password !== undefined) this.output.set(release.hash, [`connecting with ${password}`]);
     if (this.portWanted && flaw !== 'crashes') this.output.set(release.hash, ['address already in use']);
     if (!crashes && flaw !== 'healthy, then dead') return;
@@ -249,16 +257,8 @@ export class SimInstance implements Instance {
         readNote: () => this.note && JSON.stringify(this.note),
         facts: () => this.facts(),
       },
-      releases: {
-        verify: (hash) =>
-          world.sched.later(proc, world.random.pick([2, 5, 10, 150]), () => {
-            if (!this.has(hash)) throw new ClusterError('not-found', `${this.name} lacks the release`);
-          }),
-        import: async (hash) => this.import(hash),
-        // A story has fewer releases than a host keeps.
-        prune: async () => {},
-        removeAll: async () => removeDir(base),
-      },
+      releases: this.copies.port(proc),
+      readOnlyReleases: world.copies !== 'writable',
     };
   }
 }

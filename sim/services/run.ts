@@ -3,6 +3,7 @@ import '../world/abort.ts';
 import { runSeeds } from '../seeds.ts';
 import type { RunResult } from '../world/world.ts';
 import { findUnsettled } from './convergence.ts';
+import { planDamage } from './damage.ts';
 import { planFaults } from './faults.ts';
 import { startStory } from './story.ts';
 import { SimWorld } from './world.ts';
@@ -19,6 +20,7 @@ function runSeed(seed: number, keepLines: boolean): RunResult {
   process.on('unhandledRejection', onRejection);
   startStory(world);
   planFaults(world);
+  planDamage(world);
   let unsettled = 'nothing has run';
   const tick = (): void => {
     world.tick();

@@ -204,6 +204,10 @@ function send(world: World, asked: UserRequest): Promise<void> {
   return atLeader(world, `${action} ${service} ${password ?? JSON.stringify(options ?? {})}`, async (leader) => {
     if (release !== undefined) {
       leader.uploads.add(service);
+      if (world.copies === 'damaged') {
+        world.reach('upload', leader.host.instance(service));
+        await world.sched.later(leader.proc, 50, () => {});
+      }
       await leader.host.instance(service).request(leader.proc, { verb: 'import', release });
       leader.node.rescan();
     }

@@ -6,7 +6,7 @@ import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { NodeRole } from '../../src/ports/membership.ts';
 import type { InstanceCommand, InstanceSummary, JobKind, Labels, Rotation } from '../../src/ports/services.ts';
 import type { ServiceNode } from '../../src/services/agent/node.ts';
-import type { JobPlan, ServiceGuardDeps, UnitFacts } from '../../src/services/guard/deps.ts';
+import type { JobPlan, ServiceGuardDeps, ServiceReleases, UnitFacts } from '../../src/services/guard/deps.ts';
 import type { ServiceExit } from '../../src/services/guard/start.ts';
 import type { CheckNote, HostRequest } from '../../src/services/service-host.ts';
 import type { Trial } from '../../src/trial/trial-file.ts';
@@ -20,8 +20,8 @@ import type { Violation } from '../world/types.ts';
 import type { Features } from './features.ts';
 import type { Flaw, Release } from './releases.ts';
 
-/** The leader sends a command, a process on trial starts or passes its first check, or a job or a drain begins. */
-export type Moment = InstanceCommand | 'start' | 'healthy' | 'job runs' | 'draining';
+/** The leader sends a command, a process on trial starts or passes its first check, or other work begins. */
+export type Moment = InstanceCommand | 'start' | 'healthy' | 'job runs' | 'draining' | 'upload' | 'import';
 
 /** For the action 'secrets', `password` is the new plain text. Without it, the user removes the secret. */
 export type UserRequest = DeployRequest & { password?: string };
@@ -33,6 +33,10 @@ export interface World {
   readonly net: Network;
   readonly store: SimStore;
   readonly features: Features;
+  /** 'damaged': a fault hits the files of releases. 'writable': applications can change them, as in `dev up`. */
+  readonly copies: 'intact' | 'damaged' | 'writable';
+  /** For the durations of hashes and imports. */
+  readonly slowWork: Random;
   readonly checker: ClusterChecker;
   readonly rotation: RotationChecker;
   readonly jobs: JobChecker;
@@ -122,11 +126,32 @@ export interface Daemon {
 export interface App {
   release: Release;
   flaw: Flaw | null;
+  /** The flaw is one of this host's copy. */
+  isDamaged: boolean;
   password: string | undefined;
   listensAtMs: number;
   failsAtMs: number;
   /** Why it is stopping, or null. */
   stopping: ServiceExit['how'] | null;
+}
+
+export interface FileDamage {
+  /** The file has its size and its time, so only a hash shows the damage. */
+  isHidden: boolean;
+  /** The application crashes at its start. */
+  isFatal: boolean;
+  sinceMs: number;
+}
+
+export interface Copies {
+  readonly everDamaged: Set<string>;
+  all(): string[];
+  damageOf(hash: string): FileDamage[];
+  isIntact(hash: string): boolean;
+  /** `file` is the hash of a release, or 'shared'. */
+  spoil(file: string, damage: Omit<FileDamage, 'sinceMs'>): void;
+  add(hash: string): void;
+  port(proc: Proc): ServiceReleases;
 }
 
 export interface Instance {
@@ -138,6 +163,7 @@ export interface Instance {
   readonly runDir: string;
   readonly disk: SimDisk;
   readonly checker: InstanceChecker;
+  readonly copies: Copies;
   app: App | null;
   note: CheckNote | null;
   /** Another program takes the port as soon as it is free. */
@@ -154,6 +180,8 @@ export interface Instance {
   request(caller: Proc, request: HostRequest): Promise<void>;
   /** Runs `work` in the same queue. */
   enqueue<T>(caller: Proc, work: (guard: ServiceGuardDeps) => Promise<T>): Promise<T>;
+  /** Runs `work` outside that queue. */
+  inBackground(work: (guard: ServiceGuardDeps) => Promise<unknown>): void;
   /** `systemctl stop`, `start` or `restart`. */
   byHand(action: 'stop' | 'start' | 'restart'): void;
   portOwner(): 'service' | 'other' | 'nobody';
@@ -170,6 +198,7 @@ export interface InstanceChecker {
   trial: Trial | null;
   /** The request that the guard is carrying out. */
   request: HostRequest | null;
+  begins(request: HostRequest): void;
   diskChanged(change: string, path: string): void;
   booted(): void;
   touchedByHand(): void;

@@ -44,6 +44,8 @@ export class SimWorld implements World {
   readonly net: Network;
   readonly store: SimStore;
   readonly features: Features;
+  readonly copies: World['copies'];
+  readonly slowWork: Random;
   readonly checker: ClusterChecker;
   readonly rotation: RotationChecker = new SimRotationChecker(this);
   readonly jobs: JobChecker = new SimJobChecker(this);
@@ -73,6 +75,8 @@ export class SimWorld implements World {
     group.start('store');
     this.random = random;
     this.features = pickFeatures(random.fork('features'));
+    this.slowWork = random.fork('copies');
+    this.copies = this.slowWork.chance(0.15) ? this.slowWork.pick(['damaged', 'damaged', 'writable']) : 'intact';
     this.trace = trace;
     this.sched = sched;
     this.net = net;
