@@ -70,6 +70,8 @@ const rollback = z.object({
   excuse,
   starts: count,
   lastCheck: sentence,
+  verifying: z.literal(true).exactOptional(),
+  damage: sentence.exactOptional(),
 });
 
 const rotation = z.object({

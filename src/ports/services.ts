@@ -169,6 +169,9 @@ export interface InstanceSummary {
   outageIn?: string;
   /** The id of the `rollback --local` that chose the installed release. */
   localRollback?: string;
+  /** The buildHashes of the damaged releases that need a repair, and how the first of them differs. */
+  damaged?: string[];
+  damage?: string;
 }
 
 /** A cause of failure that does not count against a release. */
@@ -186,6 +189,10 @@ export interface ServiceRollback extends RollbackView {
   starts: number;
   /** The last failed health check, or '' if there was none. */
   lastCheck: string;
+  /** The host has not hashed the release since the rollback, so it must not be blamed yet. */
+  verifying?: true;
+  /** How the host's copy differed. It is no `Excuse`, because released leaders refuse a code that they do not know. */
+  damage?: string;
 }
 
 /** A node's own, current view of its instance of one service. */

@@ -2,6 +2,7 @@
  * Root's work on the releases of one service. Exit codes: 0 success, 1 failure (the reason is logged), 2 usage.
  * - `service-helper.js serve NAME` serves the pending requests, and records the result of a job that has ended.
  * - `service-helper.js watch NAME` watches the deadlines of the open trial.
+ * - `service-helper.js verify NAME` hashes the installed release and the rollback targets, and marks damaged ones.
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
@@ -30,6 +31,7 @@ import { settleJob } from '../jobs.ts';
 import { type ServicePaths, servicePaths, servicesOf } from '../paths.ts';
 import { parseQueueRequest, type QueueRequest, queueRequestBytesMax, type VariablesAnswer } from '../request.ts';
 import { createSystemdGuard, type SystemdGuard } from '../unit.ts';
+import { verifyService } from '../verify.ts';
 
 const host = hostPaths();
 const log = createRootLog(host.nodeConfig, rootClock.wallIso);
@@ -37,6 +39,7 @@ const log = createRootLog(host.nodeConfig, rootClock.wallIso);
 function createReleases({ name, base, inbox, events, runDir, state }: ServicePaths): ServiceReleases {
   return {
     verify: (hash) => verifyRelease(base, hash).then(() => ensureCopy(base, hash, 'writable')),
+    hash: (hash) => verifyRelease(base, hash),
     async import(hash) {
       const { diskReserveBytes: reserveBytes, pushBytesMax } = readReleaseRules(host.nodeConfig);
       const users = { owner: lookUpUser(daemonUser), receiver: lookUpUser(receivingUser).uid };
@@ -92,10 +95,11 @@ async function work(guard: SystemdGuard, request: QueueRequest): Promise<object>
 }
 
 async function main([command, name]: string[]): Promise<number> {
-  if (name === undefined || (command !== 'serve' && command !== 'watch')) {
-    process.stderr.write('usage: service-helper.js serve|watch NAME\n');
+  if (name === undefined || (command !== 'serve' && command !== 'watch' && command !== 'verify')) {
+    process.stderr.write('usage: service-helper.js serve|watch|verify NAME\n');
     return 2;
   }
+  if (command === 'verify') return verifyService(servicePaths(host, name).base, log).then(() => 0);
   // Drop root's supplementary groups, so that they do not apply while acting as the daemon's user.
   process.setgroups?.([]);
   const paths = servicePaths(host, name);
