@@ -12,6 +12,10 @@ export interface TracedProcess {
   startMs: number;
   endMs: number;
   cpuMs: number;
+  /** The kernel's high-water mark of its resident memory, which also covers the time between two samples. */
+  peakBytes: number;
+  /** The path of its cgroup (version 2), which names its test host and its systemd unit. */
+  cgroup: string;
 }
 
 const sampleMs = 20;
@@ -50,8 +54,10 @@ export function traceProcesses(roots?: number[]): () => TracedProcess[] {
     const endMs = nowMs() - beganMs;
     const startMs = usedBefore.has(pid) ? 0 : (all.get(pid)?.startMs ?? endMs);
     const usedMs = cpuMs(pid) - (usedBefore.get(pid) ?? 0);
+    const peakBytes = Number(/^VmHWM:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) * 1024;
+    const cgroup = /^0::(.*)/m.exec(readFileSync(`/proc/${pid}/cgroup`, 'utf8'))?.[1] ?? '';
     const what = describe(pid);
-    if (what !== null) all.set(pid, { ...what, startMs, endMs, cpuMs: usedMs });
+    if (what !== null) all.set(pid, { ...what, startMs, endMs, cpuMs: usedMs, peakBytes, cgroup });
   };
   const timer = setInterval(() => {
     const newest = lastPid();
@@ -73,6 +79,9 @@ export function traceProcesses(roots?: number[]): () => TracedProcess[] {
 
 export function formatTrace(processes: TracedProcess[]): string {
   const column = (ms: number): string => ms.toFixed(0).padStart(7);
-  const rows = processes.map((one) => `${[one.startMs, one.endMs, one.cpuMs].map(column).join('')}  ${one.name}`);
-  return ['  start    end    CPU  (ms)', ...rows].join('\n');
+  const rows = processes.map(({ startMs, endMs, cpuMs, peakBytes, cgroup, name }) => {
+    const host = /host\d+/.exec(cgroup)?.[0] ?? '';
+    return `${[startMs, endMs, cpuMs, peakBytes / 1e6].map(column).join('')}  ${`${host} ${name}`.trim()}`;
+  });
+  return ['  start    end    CPU   peak  (ms, MB)', ...rows].join('\n');
 }

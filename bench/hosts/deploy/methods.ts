@@ -1,59 +1,77 @@
-/** The four ways to deploy. Their files in ways/ all drain for 3 s, allow 10 s for a start, and soak for 3 s. */
-import { cpSync, writeFileSync } from 'node:fs';
+/** The four ways to deploy. Their files are in ways/. */
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readinessSetting } from '../../../test/hosts/support/balancers.ts';
 import type { Host } from '../../../test/hosts/support/host.ts';
 import { waitFor } from '../../../test/support/wait.ts';
 import { status } from '../claudecluster.ts';
 import { allHealthy, formCluster } from '../hosts.ts';
-import { askHaproxy, type Site, source, ways } from './site.ts';
+import type { App } from './apps.ts';
+import { askHaproxy, type Site, sourceOf, ways } from './site.ts';
 
 export interface DeployMethod {
   name: string;
   /** The files that the user maintains. */
   files: string[];
-  /** Deploys the committed version from the desk. */
-  argv: string[];
-  /** Sets the method up, and runs the committed version on all hosts. */
-  prepare(site: Site): Promise<void>;
+  /** The directory of a host that has everything that the method stores. */
+  store: string;
+  /** Sets the method up, once for all applications. */
+  prepare?(site: Site): Promise<void>;
+  /** Prepares the first deployment of an application. */
+  add(site: Site, app: App): Promise<void>;
+  /** Stops the application and deletes its releases. */
+  remove(site: Site, app: App): Promise<void>;
+  /** Does what a developer does between a change and its deployment. It is not measured. */
+  publish?(site: Site, app: App): Promise<void>;
+  /** The command that deploys the application's directory from the desk. */
+  deploy(app: App): string[];
   /** Finds the host whose daemon drives deployments, if the command does not. */
   leader?(site: Site): Promise<Host>;
   /** Waits for a deployment that outlives its command. */
-  finish?(site: Site): Promise<void>;
+  finish?(site: Site, app: App): Promise<void>;
   /** Does an operator's repairs, after the state has been measured. */
   repair?(site: Site): Promise<void>;
 }
 
 const filesOf = (...names: string[]): string[] => names.map((name) => join(ways, name));
-const firstRelease = '/srv/shop/releases/20000101000000';
+const withTimes = ({ ready, drain }: App): string[] => [`READY=${ready}`, `DRAIN=${drain}`];
 
-async function runFirstRelease(site: Site): Promise<void> {
-  for (const host of site.hosts) {
-    await host.ok(['ln', '-sfn', firstRelease, '/srv/shop/current']);
-    await host.ok(['systemctl', 'restart', 'shop']);
-    await askHaproxy(site, `set server shop/${host.name} state ready`);
-  }
-}
-
-async function installUnit(site: Site): Promise<void> {
-  for (const host of site.hosts) {
-    await host.ok(['rm', '-rf', '/srv/shop']);
-    cpSync(join(site.desk.root, source), join(host.root, firstRelease), { recursive: true });
-    cpSync(join(ways, 'shop.service'), join(host.root, 'etc/systemd/system/shop.service'));
-    await host.ok(['systemctl', 'daemon-reload']);
-  }
-  await runFirstRelease(site);
-}
+/** The methods that restart a unit of the host, whichever application that runs. */
+const withUnit = {
+  store: '/srv/shop',
+  async add({ hosts }, app) {
+    const unit = readFileSync(join(ways, 'shop.service'), 'utf8').replace('node server.js', () => app.run);
+    // Its own slice keeps the unit's processor time across restarts, for --verbose.
+    const sliced = unit.replace('[Service]', '[Service]\nSlice=system-shop.slice');
+    for (const host of hosts) {
+      writeFileSync(join(host.root, 'etc/systemd/system/shop.service'), sliced);
+      await host.ok(['mkdir', '-p', '/srv/shop/releases']);
+      await host.ok(['systemctl', 'daemon-reload']);
+    }
+  },
+  async remove({ hosts }) {
+    for (const host of hosts) await host.ok(['systemctl', 'stop', 'shop']);
+    await Promise.all(hosts.map((host) => host.ok(['rm', '-rf', '/srv/shop', '/var/lib/private/shop'])));
+  },
+  async repair(site) {
+    for (const host of site.hosts) {
+      const [first] = (await host.ok(['ls', '/srv/shop/releases'])).split('\n');
+      await host.ok(['ln', '-sfn', `/srv/shop/releases/${first}`, '/srv/shop/current']);
+      await host.ok(['systemctl', 'restart', 'shop']);
+      await askHaproxy(site, `set server shop/${host.name} state ready`);
+    }
+  },
+} satisfies Partial<DeployMethod>;
 
 export const script: DeployMethod = {
-  name: 'a shell script over ssh',
+  ...withUnit,
+  name: 'script',
   files: filesOf('shop.service', 'deploy.sh'),
-  argv: ['bash', '/root/ways/deploy.sh', source],
-  prepare: installUnit,
-  repair: runFirstRelease,
+  deploy: (app) => ['env', ...withTimes(app), 'bash', '/root/ways/deploy.sh', sourceOf(app)],
 };
 
 export const ansible: DeployMethod = {
+  ...withUnit,
   name: 'Ansible',
   files: filesOf(
     'shop.service',
@@ -62,14 +80,17 @@ export const ansible: DeployMethod = {
     'ansible/deploy.yaml',
     'ansible/switch.yaml',
   ),
-  argv: ['env', '-C', '/root/ways/ansible', 'ansible-playbook', 'deploy.yaml', '--extra-vars', `source=${source}`],
-  prepare: installUnit,
-  repair: runFirstRelease,
+  deploy(app) {
+    const variables = JSON.stringify({ source: sourceOf(app), ready: app.ready, drain: app.drain });
+    return ['env', '-C', '/root/ways/ansible', 'ansible-playbook', 'deploy.yaml', '--extra-vars', variables];
+  },
 };
 
-const cap = ['env', '-C', '/root/ways/capistrano', 'cap', 'production'];
+const repository = '/root/git/shop.git';
 
+/** The hosts build nothing, so the repository has `node_modules` and the binary. */
 export const capistrano: DeployMethod = {
+  ...withUnit,
   name: 'Capistrano',
   files: filesOf(
     'shop.service',
@@ -77,35 +98,51 @@ export const capistrano: DeployMethod = {
     'capistrano/config/deploy.rb',
     'capistrano/config/deploy/production.rb',
   ),
-  argv: [...cap, 'deploy'],
-  async prepare(site) {
-    await site.desk.ok(['systemd-run', 'git', 'daemon', '--export-all', '--base-path=/root', source]);
-    await installUnit(site);
-    // Only the first deployment to a host clones the repository, so that is not measured.
-    await site.desk.ok([...cap, 'git:clone']);
+  async prepare({ desk }) {
+    await desk.ok(['mkdir', '/root/git']);
+    await desk.ok(['systemd-run', '--unit=git', 'git', 'daemon', '--export-all', '--base-path=/root/git']);
   },
-  repair: runFirstRelease,
+  async add(site, app) {
+    await withUnit.add(site, app);
+    await site.desk.ok(['rm', '-rf', repository]);
+    await site.desk.ok(['git', 'init', '--bare', '--initial-branch=main', repository]);
+  },
+  async publish({ desk }, app) {
+    const settings = ['user.name=Ann', 'user.email=ann@example.com', 'gc.auto=0'].flatMap((one) => ['-c', one]);
+    const git = ['git', '-C', sourceOf(app), `--git-dir=${repository}`, '--work-tree=.', ...settings];
+    await desk.ok([...git, 'add', '--force', '.']);
+    await desk.ok([...git, 'commit', '--quiet', '--message', 'Change it']);
+    // A Git server has packed what it serves.
+    await desk.ok([...git, 'repack', '-adq']);
+  },
+  deploy: (app) => ['env', '-C', '/root/ways/capistrano', ...withTimes(app), 'cap', 'production', 'deploy'],
 };
 
 const client = ['claudecluster', '--config', '/root/ann.yaml'];
 
+export const rollBack = ({ name }: App): string[] => [...client, 'rollback', name, '--yes'];
+
 export const claudecluster: DeployMethod = {
   name: 'claudecluster',
   files: filesOf('claudecluster.yaml'),
-  argv: [...client, 'deploy', source, '--yes'],
+  store: '/var/lib/claudecluster',
   async prepare({ hosts, desk }) {
-    for (const host of hosts) {
-      await host.run(['systemctl', 'stop', 'shop']);
-      const defaults = `metrics: { listen: "127.0.0.1:7424" }\n${readinessSetting}`;
-      writeFileSync(join(host.root, 'etc/claudecluster/defaults.yaml'), defaults);
-    }
+    const defaults = `metrics: { listen: "127.0.0.1:7424" }\n${readinessSetting}`;
+    for (const { root } of hosts) writeFileSync(join(root, 'etc/claudecluster/defaults.yaml'), defaults);
     await formCluster(hosts);
-    const first = hosts[0] as Host;
-    await first.ok(['claudecluster', 'services', 'create', 'shop']);
-    const file = await first.ok(['claudecluster', 'operator', 'create', 'ann', '--role', 'deployer']);
+    const file = await (hosts[0] as Host).ok(['claudecluster', 'operator', 'create', 'ann', '--role', 'deployer']);
     writeFileSync(join(desk.root, 'root/ann.yaml'), file, { mode: 0o600 });
-    await desk.ok(claudecluster.argv);
   },
+  async add({ hosts }, { name }) {
+    await (hosts[0] as Host).ok(['claudecluster', 'services', 'create', name]);
+  },
+  async remove({ hosts }, { name }) {
+    await (hosts[0] as Host).ok(['claudecluster', 'services', 'remove', name, '--yes']);
+    const isGone = (): boolean =>
+      hosts.every(({ root }) => !existsSync(join(root, claudecluster.store, 'services', name, 'releases')));
+    await waitFor(`the hosts to delete ${name}`, isGone, { timeoutMs: 120_000, everyMs: 250 });
+  },
+  deploy: (app) => [...client, 'deploy', sourceOf(app), '--yes'],
   async leader({ hosts }) {
     await allHealthy(hosts);
     const { cluster } = await status(hosts[0] as Host);
@@ -113,9 +150,9 @@ export const claudecluster: DeployMethod = {
     if (leader === undefined) throw new Error('the cluster has no leader');
     return leader;
   },
-  async finish({ desk }) {
+  async finish({ desk }, { name }) {
     const hasEnded = async (): Promise<boolean> => {
-      const { stdout } = await desk.run([...client, 'updates', 'watch', '--service', 'shop', '--json']);
+      const { stdout } = await desk.run([...client, 'updates', 'watch', '--service', name, '--json']);
       return Boolean((JSON.parse(stdout.trim().split('\n').at(-1) ?? '') as { outcome?: string }).outcome);
     };
     await waitFor('the deployment to end', hasEnded, { timeoutMs: 180_000, everyMs: 1_000 });

@@ -1,13 +1,12 @@
 /** The site that every method deploys to: three hosts, and a fourth with HAProxy and the operator's tools. */
-import { cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { startBalancer } from '../../../test/hosts/support/balancers.ts';
+import { parse, stringify } from 'yaml';
 import { type Fleet, startFleet } from '../../../test/hosts/support/fleet.ts';
-import type { Host } from '../../../test/hosts/support/host.ts';
-import { echoRoute } from '../../../test/hosts/support/traffic.ts';
-import { repoRoot } from '../../../test/support/cli.ts';
+import type { Host, Ran } from '../../../test/hosts/support/host.ts';
 import { installSshKey } from '../hosts.ts';
+import type { App } from './apps.ts';
 
 export interface Site {
   fleet: Fleet;
@@ -17,8 +16,10 @@ export interface Site {
 
 /** The files that each method's user maintains. The desk has a copy in /root/ways. */
 export const ways = fileURLToPath(new URL('ways', import.meta.url));
-/** The application's Git repository on the desk. */
-export const source = '/root/shop';
+/** The soak of all these files. */
+export const soakMs = 2_000;
+/** The application's directory on the desk. */
+export const sourceOf = ({ name }: App): string => `/root/${name}`;
 
 /** @param packages directory with `this.deb` */
 export async function startSite(packages: string): Promise<Site> {
@@ -32,14 +33,12 @@ export async function startSite(packages: string): Promise<Site> {
         writeFileSync(join(host.root, 'etc/hosts'), `127.0.0.1 localhost\n${names}`);
         await host.ok(['systemctl', 'stop', 'haproxy']);
         await host.ok(['dpkg', '--install', '/packages/this.deb']);
+        // All methods run the applications with the same Node.js.
         await host.ok(['ln', '-s', '/usr/lib/claudecluster/node', '/usr/local/bin/node']);
       }),
     );
     await installSshKey(desk, hosts);
     cpSync(ways, join(desk.root, 'root/ways'), { recursive: true });
-    await desk.ok(['git', 'init', '--initial-branch=main', source]);
-    // HAProxy ignores an agent that does not listen, so this file suits all methods.
-    await startBalancer(desk, { file: 'haproxy-agent.cfg', port: 80, service: { name: 'shop', port: 3000 } });
     return { fleet, hosts, desk };
   } catch (thrown) {
     await fleet.stop();
@@ -47,47 +46,33 @@ export async function startSite(packages: string): Promise<Site> {
   }
 }
 
-/** Commits a version of contrib/examples/node that records its start. */
-export async function commitVersion({ desk }: Site, version: string, crashes = false): Promise<void> {
-  const path = (file: string): string => join(desk.root, source, file);
-  const program = [
-    "import { writeFileSync } from 'node:fs';",
-    `writeFileSync(process.env.STATE_DIRECTORY + '/started-${version}', '');`,
-    crashes ? "await import('pg');" : '',
-    readFileSync(join(repoRoot, 'contrib/examples/node/server.js'), 'utf8'),
-    echoRoute,
-  ];
-  writeFileSync(path('server.js'), program.join('\n'));
-  writeFileSync(path('package.json'), JSON.stringify({ name: 'shop', version, type: 'module' }));
-  cpSync(join(ways, 'claudecluster.yaml'), path('claudecluster.yaml'));
-  const git = ['git', '-C', source, '-c', 'user.name=Ann', '-c', 'user.email=ann@example.com'];
-  await desk.ok([...git, 'add', '.']);
-  await desk.ok([...git, 'commit', '--message', version]);
+/** Puts this version into the application's directory. The first call creates that. */
+export async function writeVersion({ desk }: Site, app: App, version: number): Promise<void> {
+  const dir = join(desk.root, sourceOf(app));
+  if (!existsSync(dir)) {
+    mkdirSync(dir);
+    await app.create(dir);
+    const { name, run, ready, drain } = app;
+    const manifest = parse(readFileSync(join(ways, 'claudecluster.yaml'), 'utf8')) as object;
+    const times = { ready: `${ready}s`, drain: `${drain}s`, settle: `${drain}s` };
+    writeFileSync(join(dir, 'claudecluster.yaml'), stringify({ ...manifest, name, run, ...times }));
+  }
+  await app.change(dir, version);
 }
 
-export function hasStarted({ hosts }: Site, version: string): boolean {
-  const states = ['var/lib/private/shop', 'var/lib/private/claudecluster-services/shop'];
-  return hosts.some(({ root }) => states.some((state) => existsSync(join(root, state, `started-${version}`))));
+/** The unit of the operator's command. It can be killed with all its children, as when a CI runner dies. */
+export const commandUnit = 'command@operator.service';
+
+export function runCommand({ desk }: Site, argv: string[]): Promise<Ran> {
+  const flags = [`--unit=${commandUnit}`, '--collect', '--pipe', '--quiet', '--uid=root', '--setenv=LANG=C.UTF-8'];
+  return desk.run(['systemd-run', ...flags, ...argv], { timeoutMs: 900_000 });
 }
 
 export const askHaproxy = ({ desk }: Site, command: string): Promise<string> =>
   desk.ok(['socat', '-t', '10', '-', '/run/haproxy/admin.sock'], { input: `${command}\n` });
 
-export interface Instance {
-  /** Null if the application does not answer. */
-  version: string | null;
-  inRotation: boolean;
-}
-
-/** Asks the application and HAProxy, never the method. */
-export async function readInstances(site: Site): Promise<Instance[]> {
-  const rows = (await askHaproxy(site, 'show stat')).split('\n').map((line) => line.split(','));
-  const status = rows[0]?.indexOf('status') ?? -1;
-  return Promise.all(
-    site.hosts.map(async ({ name }) => {
-      const { stdout } = await site.desk.run(['curl', '-fs', '--max-time', '5', `http://${name}:3000/`]);
-      const inRotation = rows.some((row) => row[1] === name && row[status]?.startsWith('UP'));
-      return { version: stdout.trim().split(' ')[1] ?? null, inRotation };
-    }),
-  );
+/** Asks the application, never the method. Returns null if it does not answer. */
+export async function versionOn({ desk }: Site, { name }: Host): Promise<number | null> {
+  const { code, stdout } = await desk.run(['curl', '-fs', '--max-time', '5', `http://${name}:3000/`]);
+  return code === 0 ? Number(stdout.split(' ')[1]) : null;
 }

@@ -33,6 +33,8 @@ export interface Host {
   address: string;
   /** The host's file system, seen from outside. */
   root: string;
+  /** The directory of the cgroup (version 2) that has all its processes. */
+  cgroup: string;
   /** Runs a command as root on the host. A non-zero exit code does not reject. */
   run(argv: string[], options?: { input?: string; timeoutMs?: number }): Promise<Ran>;
   /** Like `run`, but returns stdout and throws on a non-zero exit code. */
@@ -56,7 +58,8 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
   const root = join(at, 'root');
   const machine = `${fleet}-${name}`;
   // Each host has its own cgroups. Otherwise hosts would stop each other's services and share a memory limit.
-  const groups = ['unified', 'memory'].map((kind) => `/sys/fs/cgroup/${kind}/${machine}`);
+  const cgroup = `/sys/fs/cgroup/unified/${machine}`;
+  const groups = [cgroup, `/sys/fs/cgroup/memory/${machine}`];
   let nspawn: ChildProcess | null = null;
   let init = 0;
 
@@ -76,6 +79,7 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
     name,
     address,
     root,
+    cgroup,
     async boot() {
       if (!existsSync(join(root, 'etc'))) mount();
       const log = openSync(join(at, 'console.log'), 'a');

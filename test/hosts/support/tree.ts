@@ -40,10 +40,10 @@ const packages = [
 export const etcdPackage = '/opt/etcd-server.deb';
 
 const suites = { '12': 'bookworm', '13': 'trixie' };
-const debian = process.env.HOSTS_DEBIAN ?? '12';
 
 /** The Debian that the hosts run: `HOSTS_DEBIAN=13`, or 12 where it is not set. Throws an Error for any other value. */
 function suiteOfHosts(): string {
+  const debian = process.env.HOSTS_DEBIAN ?? '12';
   const suite = suites[debian as keyof typeof suites];
   if (suite !== undefined) return suite;
   throw new Error(`HOSTS_DEBIAN=${debian}: the hosts run Debian ${Object.keys(suites).join(' or ')}`);

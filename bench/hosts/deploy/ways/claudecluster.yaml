@@ -3,6 +3,6 @@ run: node server.js
 port: 3000
 health: /healthz
 ready: 10s
-drain: 3s
-soak: 3s
-settle: 3s
+drain: 2s
+soak: 2s
+settle: 2s

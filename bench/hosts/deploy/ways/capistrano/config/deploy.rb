@@ -1,21 +1,19 @@
+# READY and DRAIN are seconds. With DRAIN=0 there is no load balancer.
 set :application, 'shop'
-set :repo_url, 'git://host4/shop'
+set :repo_url, 'git://host4/shop.git'
 set :branch, 'main'
 set :deploy_to, '/srv/shop'
+HEALTHY = 'curl -fs --max-time 5 http://127.0.0.1:3000/healthz'
 
 def rotation(name, state)
-  run_locally { execute "echo 'set server shop/#{name} state #{state}' | socat - /run/haproxy/admin.sock" }
-end
-
-def check_health(*flags)
-  execute :curl, '-fs --max-time 5', *flags, 'http://127.0.0.1:3000/healthz'
+  run_locally { execute "echo 'set server shop/#{name} state #{state}' | socat - /run/haproxy/admin.sock" } if ENV['DRAIN'] != '0'
 end
 
 def switch_to(path)
   rotation host.hostname, :drain
-  sleep 3
+  sleep ENV['DRAIN'].to_i
   execute "ln -sfn #{path} #{current_path} && systemctl restart shop"
-  check_health '--retry 10 --retry-delay 1 --retry-all-errors'
+  execute "timeout #{ENV['READY']} sh -c 'until #{HEALTHY}; do sleep 0.2; done'"
   rotation host.hostname, :ready
 end
 
@@ -23,9 +21,9 @@ end
 Rake::Task['deploy:symlink:release'].clear_actions
 task 'deploy:symlink:release' do
   on roles(:app), in: :sequence, wait: 0 do
-    previous = capture(:readlink, current_path)
+    previous = capture(:readlink, '-m', current_path)
     switch_to release_path
-    3.times { sleep 1 and check_health }
+    2.times { sleep 1 and execute HEALTHY }
   rescue SSHKit::Command::Failed
     switch_to previous
     raise

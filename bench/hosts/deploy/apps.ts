@@ -1,0 +1,146 @@
+/** The applications that are deployed. Each listens on $PORT, serves /healthz, and answers / with "NAME VERSION". */
+import { execFile } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { copyFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { echoRoute } from '../../../test/hosts/support/traffic.ts';
+import { cache, hostTree } from '../../../test/hosts/support/tree.ts';
+import { repoRoot } from '../../../test/support/cli.ts';
+
+const run = promisify(execFile);
+
+export interface App {
+  /** The name of its service and of its directory. */
+  name: string;
+  run: string;
+  /** Seconds that a start may take. */
+  ready: number;
+  /** Seconds that a host is out of rotation before it restarts. 0 means that there is no load balancer. */
+  drain: number;
+  /** Writes the files that all versions share. */
+  create(dir: string): Promise<void>;
+  /** Writes the one file that makes this version. */
+  change(dir: string, version: number): Promise<void>;
+}
+
+/** Returns the directory that `make` has filled for this recipe, now or in an earlier run. */
+async function cached(recipe: string, make: (dir: string) => Promise<unknown>): Promise<string> {
+  const dir = join(cache, `bench-${createHash('sha256').update(recipe).digest('hex').slice(0, 12)}`);
+  if (existsSync(dir)) return dir;
+  const fresh = `${dir}.${process.pid}`;
+  try {
+    mkdirSync(fresh, { recursive: true });
+    await make(fresh);
+    renameSync(fresh, dir);
+    return dir;
+  } finally {
+    rmSync(fresh, { recursive: true, force: true });
+  }
+}
+
+export const nodeRed: App = {
+  name: 'node-red',
+  run: 'node node_modules/node-red/red.js --settings settings.js --userDir $STATE_DIRECTORY --no-telemetry',
+  ready: 60,
+  drain: 0,
+  async create(dir) {
+    // The date pins the indirect dependencies.
+    const install = ['install', '--save-exact', '--before=2026-12-01', 'node-red@4.1.18'];
+    const installed = await cached(install.join(' '), (cwd) => {
+      writeFileSync(join(cwd, 'package.json'), JSON.stringify({ name: 'flows', version: '1.0.0' }));
+      return run('npm', [...install, '--prefix', cwd]);
+    });
+    await run('cp', ['-a', `${installed}/.`, dir]);
+    const settings = `module.exports = {
+      uiPort: process.env.PORT,
+      httpAdminRoot: '/admin',
+      flowFile: __dirname + '/flows.json',
+      credentialSecret: false,
+      externalModules: { palette: { allowInstall: false } },
+    };`;
+    writeFileSync(join(dir, 'settings.js'), settings);
+  },
+  async change(dir, version) {
+    const nodes = [
+      ...['/', '/healthz'].map((url, at) => ({
+        id: `in${at}`,
+        type: 'http in',
+        method: 'get',
+        url,
+        wires: [['text']],
+      })),
+      { id: 'text', type: 'template', field: 'payload', template: `node-red ${version}`, wires: [['respond']] },
+      { id: 'respond', type: 'http response', wires: [] },
+    ];
+    const flows = [{ id: 'main', type: 'tab' }, ...nodes.map((node) => ({ ...node, z: 'main', x: 0, y: 0 }))];
+    writeFileSync(join(dir, 'flows.json'), JSON.stringify(flows));
+  },
+};
+
+const goPackages = ['golang-go', 'golang-github-aws-aws-sdk-go-dev', 'golang-github-prometheus-client-golang-dev'];
+
+/** Each version is compiled from changed code, so addresses shift as in a real build, which rsync's delta feels. */
+export const binary: App = {
+  name: 'binary',
+  run: './server',
+  ready: 60,
+  drain: 0,
+  create: async () => {},
+  async change(dir, version) {
+    const route = (at: number): string =>
+      `http.HandleFunc("/new/${at}", func(w http.ResponseWriter, r *http.Request) { fmt.Fprintln(w, ${at}, r.URL) })\n`;
+    const source = readFileSync(new URL('server.go', import.meta.url), 'utf8')
+      .replace('VERSION', String(version))
+      .replace(/\/\/ Each version.*/, Array.from({ length: version }, (_, at) => route(at)).join(''));
+    const tree = await hostTree(goPackages);
+    const built = await cached(tree + source, (cwd) => {
+      writeFileSync(join(cwd, 'server.go'), source);
+      const paths = { GOPATH: join(tree, 'usr/share/gocode'), GOCACHE: join(cache, 'go-build') };
+      const env = { ...paths, GO111MODULE: 'off', CGO_ENABLED: '0' };
+      return run(join(tree, 'usr/bin/go'), ['build', '-trimpath', 'server.go'], { cwd, env });
+    });
+    copyFileSync(join(built, 'server'), join(dir, 'server'));
+  },
+};
+
+/** From this version on, `shop` crashes at start. */
+export const crashingFrom = 100;
+
+/** contrib/examples/node behind a load balancer. It records each start in its state directory. */
+export const shop: App = {
+  name: 'shop',
+  run: 'node server.js',
+  ready: 10,
+  drain: 2,
+  async create(dir) {
+    const program = [
+      readFileSync(join(repoRoot, 'contrib/examples/node/server.js'), 'utf8'),
+      "import { writeFileSync } from 'node:fs';",
+      "writeFileSync(process.env.STATE_DIRECTORY + '/started-' + version, '');",
+      `if (version >= ${crashingFrom}) throw new Error('this version crashes at start');`,
+      echoRoute,
+    ];
+    writeFileSync(join(dir, 'server.js'), program.join('\n'));
+  },
+  async change(dir, version) {
+    writeFileSync(join(dir, 'package.json'), JSON.stringify({ name: 'shop', version: `${version}`, type: 'module' }));
+  },
+};
+
+/** The shop with this many different files of 1 kB, ten in a directory. */
+export const manyFiles = (count: number): App => ({
+  ...shop,
+  name: `files-${count}`,
+  ready: 60,
+  drain: 0,
+  async create(dir) {
+    await shop.create(dir);
+    for (let at = 0; at < count; at += 1) {
+      const parent = join(dir, `node_modules/package-${Math.floor(at / 100)}/part-${Math.floor(at / 10) % 10}`);
+      if (at % 10 === 0) mkdirSync(parent, { recursive: true });
+      const line = `export const digest = '${createHash('sha256').update(`${at}`).digest('hex')}';\n`;
+      writeFileSync(join(parent, `module-${at}.js`), line.repeat(11));
+    }
+  },
+});

@@ -1,0 +1,153 @@
+/** Measures what good deployments cost, from outside and identically for every method. No load balancer is involved. */
+import { execFileSync } from 'node:child_process';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { UpdateEvent } from '../../../src/cluster/update/record.ts';
+import { eventText } from '../../../src/front/live-view.ts';
+import { nowMs, waitFor } from '../../../test/support/wait.ts';
+import { median } from '../../harness.ts';
+import { formatTrace, type TracedProcess } from '../../process-trace.ts';
+import type { App } from './apps.ts';
+import { claudecluster, type DeployMethod, rollBack } from './methods.ts';
+import { commandUnit, runCommand, type Site, soakMs, versionOn, writeVersion } from './site.ts';
+import { countByUnit, cpuSeconds, traceMachines, untilIdle } from './usage.ts';
+
+export interface Run {
+  site: Site;
+  method: DeployMethod;
+  app: App;
+  /** The number of deployments with one changed file. */
+  runs: number;
+  verbose?: boolean | undefined;
+  trace?: boolean | undefined;
+}
+
+interface Cost {
+  seconds: number;
+  /** Of all four machines, from the start of the command until they are idle again. */
+  cpuSeconds: number;
+}
+
+/** Lists the events in the output of `--json`, with the seconds since the command began. */
+function formatEvents(output: string, beganAt: number): string {
+  const events = (output.match(/.+/g) ?? []).flatMap(
+    (line) => (JSON.parse(line) as { event?: UpdateEvent }).event ?? [],
+  );
+  const secondsOf = ({ at }: UpdateEvent): string => ((Date.parse(at) - beganAt) / 1_000).toFixed(2).padStart(7);
+  return events.map((event) => `${secondsOf(event)}  ${eventText(event)}`).join('\n');
+}
+
+/** Throws unless the command succeeds, and all hosts serve `version` afterwards. */
+async function measure(run: Run, what: string, argv: string[], version: number): Promise<Cost> {
+  const { site, method, app } = run;
+  const machines = site.fleet.hosts;
+  // The machines share a disk, so a method that syncs would otherwise pay for the writes before it.
+  execFileSync('sync', ['--file-system', site.desk.root]);
+  await untilIdle(machines);
+  const endTrace = run.trace ? traceMachines(machines) : null;
+  const byUnit = run.verbose ? countByUnit(machines) : null;
+  const showsEvents = run.verbose && method === claudecluster;
+  const [beganAt, beganMs, cpuBefore] = [Date.now(), nowMs(), cpuSeconds(machines)];
+  const { code, stdout, stderr } = await runCommand(site, showsEvents ? [...argv, '--json'] : argv);
+  const seconds = (nowMs() - beganMs) / 1_000;
+  if (code !== 0) throw new Error(`${argv.join(' ')}: exit code ${code}\n${stdout}${stderr}`);
+  await untilIdle(machines);
+  const cost = { seconds, cpuSeconds: cpuSeconds(machines) - cpuBefore };
+  console.error(`  ${app.name}, ${what}: ${seconds.toFixed(1)} s, CPU ${cost.cpuSeconds.toFixed(1)} s`);
+  if (endTrace !== null) console.error(formatTrace(endTrace().filter(({ cpuMs }) => cpuMs > 0)));
+  if (byUnit !== null) console.error(byUnit());
+  if (showsEvents) console.error(stderr + formatEvents(stdout, beganAt));
+  for (const host of site.hosts) {
+    const served = await versionOn(site, host);
+    if (served !== version) throw new Error(`${host.name} serves version ${served} of ${app.name}, not ${version}`);
+  }
+  return cost;
+}
+
+async function deploy(run: Run, version: number): Promise<Cost> {
+  const { site, method, app } = run;
+  await writeVersion(site, app, version);
+  await method.publish?.(site, app);
+  return measure(run, version === 1 ? 'first deployment' : 'one changed file', method.deploy(app), version);
+}
+
+/** du counts the blocks of a file once, however many hard links it has. */
+const diskBytes = ({ site, method }: Run): Promise<number[]> =>
+  Promise.all(site.hosts.map(async (host) => Number.parseInt(await host.ok(['du', '-sB1', method.store]), 10)));
+
+export interface Costs {
+  first: Cost;
+  /** The medians. */
+  change: Cost;
+  /** The largest growth of a host's store by four releases; undefined if there were fewer. */
+  diskBytes: number | undefined;
+}
+
+/** Deploys the application to hosts that do not have it, and then changes one file `runs` times. */
+export async function measureCosts(run: Run): Promise<Costs> {
+  await untilIdle(run.site.hosts);
+  const before = await diskBytes(run);
+  const first = await deploy(run, 1);
+  const changes: Cost[] = [];
+  let grown: number | undefined;
+  for (let version = 2; version <= run.runs + 1; version += 1) {
+    changes.push(await deploy(run, version));
+    if (version === 4) grown = Math.max(...(await diskBytes(run)).map((bytes, at) => bytes - (before[at] ?? 0)));
+  }
+  const middle = (key: keyof Cost): number => median(changes.map((cost) => cost[key]));
+  return { first, change: { seconds: middle('seconds'), cpuSeconds: middle('cpuSeconds') }, diskBytes: grown };
+}
+
+/** Returns the seconds of claudecluster's rollback after `measureCosts`. */
+export const measureRollback = async (run: Run): Promise<number> =>
+  (await measure(run, 'rollback', rollBack(run.app), run.runs)).seconds;
+
+/** Returns the seconds that three plain restarts of the script's unit take, each with its soak. */
+export async function measureFloor({ site, app }: Run): Promise<number> {
+  const beganMs = nowMs();
+  for (const host of site.hosts) {
+    await host.ok(['systemctl', 'restart', 'shop']);
+    const answers = async (): Promise<boolean> => (await versionOn(site, host)) !== null;
+    await waitFor(`${app.name} on ${host.name}`, answers, { timeoutMs: app.ready * 1_000 });
+    await sleep(soakMs);
+  }
+  const seconds = (nowMs() - beganMs) / 1_000;
+  console.error(`  ${app.name}, three starts and soaks: ${seconds.toFixed(1)} s`);
+  return seconds;
+}
+
+/** claudecluster's processes by their cgroups. The first match counts, and the application has none. */
+const roles = Object.entries({
+  client: new RegExp(commandUnit),
+  daemon: /\/claudecluster\.service/,
+  root: /\/claudecluster-(queue|start|watch|helper|guard)\b/,
+  sandbox: /\/claudecluster-(?!service@)/,
+});
+
+/** The peak memory of the largest process of each role. */
+export type Peaks = Record<string, number>;
+
+function peaksOf(processes: TracedProcess[]): Peaks {
+  const peaks: Peaks = Object.fromEntries(roles.map(([role]) => [role, 0]));
+  for (const { cgroup, peakBytes } of processes) {
+    const [role] = roles.find(([, pattern]) => pattern.test(cgroup)) ?? [];
+    if (role !== undefined) peaks[role] = Math.max(peaks[role] ?? 0, peakBytes);
+  }
+  return peaks;
+}
+
+export interface ScaleCosts {
+  cpuSeconds: number;
+  firstPeaks: Peaks;
+  changePeaks: Peaks;
+}
+
+/** Deploys the application and changes one file. Tracing slows that down, so this returns no elapsed time. */
+export async function measureScale(run: Run): Promise<ScaleCosts> {
+  const traced = async (version: number): Promise<Cost & { peaks: Peaks }> => {
+    const endTrace = traceMachines(run.site.fleet.hosts);
+    const cost = await deploy(run, version);
+    return { ...cost, peaks: peaksOf(endTrace()) };
+  };
+  const [first, change] = [await traced(1), await traced(2)];
+  return { cpuSeconds: change.cpuSeconds, firstPeaks: first.peaks, changePeaks: change.peaks };
+}
