@@ -260,7 +260,10 @@ longer('`services remove` lists and deletes the data directories, unless it is t
   expect(await host.ok(['find', '/run/claudecluster-secrets', '-name', 'wiki'])).toBe('');
 });
 
-longer.each(['ready', 'job@shop', 'remove-data@shop'])('claudecluster-%s has a strict sandbox', async (name) => {
-  const printed = await host.ok(['systemd-analyze', 'security', '--no-pager', `claudecluster-${name}.service`]);
-  expect(Number(/Overall exposure level for \S+: ([\d.]+)/.exec(printed)?.[1])).toBeLessThanOrEqual(2);
-});
+longer.each(['ready', 'job@shop', 'remove-data@shop', 'verify@shop'])(
+  'claudecluster-%s has a strict sandbox',
+  async (name) => {
+    const printed = await host.ok(['systemd-analyze', 'security', '--no-pager', `claudecluster-${name}.service`]);
+    expect(Number(/Overall exposure level for \S+: ([\d.]+)/.exec(printed)?.[1])).toBeLessThanOrEqual(2);
+  },
+);

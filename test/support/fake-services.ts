@@ -64,6 +64,8 @@ class FakeHost {
   readiness = { listens: false, asked: false };
   adopted: Adoption | undefined;
   findings: Pick<InstanceReport, 'passingSince' | 'outageIn' | 'loopbackOnly'> = {};
+  /** The result of the hash after a rollback. */
+  verdict: Pick<ServiceRollback, 'verifying' | 'damage'> = {};
   /** The rotation just before each stop, and when that was. */
   readonly stops: (Rotation & { atMs: number })[] = [];
   /** By deployment and kind. A job runs until the test ends it. */
@@ -108,7 +110,7 @@ class FakeHost {
       state,
       installed,
       trial,
-      lastRollback,
+      lastRollback: lastRollback && { ...lastRollback, ...this.verdict },
       ...this.findings,
       reason: state === 'healthy' ? '' : state,
       incarnation: `#${one.starts}`,
@@ -203,12 +205,14 @@ class FakeHost {
 
   node(nodeId: string): NodeInfo {
     const services = [...this.instances.keys()].map((name) => {
-      const { installed, release, state, trial, secrets, adopted, outageIn, localRollback } = this.report(name);
+      const { installed, release, state, trial, secrets, adopted, outageIn, localRollback, staged } = this.report(name);
       const more = {
         secrets: secrets?.installed,
         adopted,
         outageIn,
         localRollback,
+        // A test damages the installed release by taking it out of `staged`.
+        ...(!staged.includes(installed) && { damaged: [installed], damage: 'server.js has different content' }),
         lastResort: this.instance(name).lastResort || undefined,
       };
       return [

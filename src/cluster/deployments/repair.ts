@@ -111,7 +111,7 @@ export function damageNotes(definition: Definition, members: NodeInfo[]): string
     const remedy = isUsed ? `deploy ${version} again` : `deploy ${version} again if you need it`;
     const next =
       candidatesFor(name, release, members).length === 0
-        ? `No other host has an intact copy: ${remedy}`
+        ? `No other online host has an intact copy: ${remedy}`
         : `The leader repairs it if another host has an intact copy; otherwise ${remedy}`;
     return `${version} is damaged on ${nameSome(nodes.map(({ nodeId }) => nodeId))}${why ? ` (${why})` : ''}. ${next}`;
   });

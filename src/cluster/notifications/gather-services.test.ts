@@ -174,3 +174,16 @@ it('a crash loop is notified once for all hosts, and again after it has ended', 
     { type: 'service.crash-loop', data: { nodeIds: 'w0' } },
   ]);
 });
+
+it('damage is notified once for each host, without names of files, and again after a repair', async () => {
+  const { shop, leadFor, sent } = await setUp();
+  for (const count of [1, 1, 2, 0, 1]) {
+    const damage = { damaged: ['1'], damage: 'SECRET' };
+    shop.nodes = instances(3, 'healthy').map((node, at) => ({ ...node, ...(at < count && damage) }));
+    await leadFor(1);
+  }
+  expect(await sent()).toMatchObject(
+    ['w0', 'w1', 'w0'].map((nodeIds) => ({ type: 'service.damaged', data: { nodeIds } })),
+  );
+  expect(JSON.stringify(await sent())).not.toContain('SECRET');
+});

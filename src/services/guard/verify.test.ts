@@ -1,0 +1,111 @@
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { createHost, type Host } from '../../../test/support/service-guard.ts';
+import { ClusterError } from '../../errors.ts';
+import { specFile } from '../../release/service-tree.ts';
+import { summariseDamage } from './damage.ts';
+import { applyRequest } from './requests.ts';
+import { hashNeededReleases } from './verify.ts';
+import { watchTrial } from './watch.ts';
+
+/** As on an installed host, whose comparison sees none of the damage in these tests. */
+async function installedHost(): Promise<Host> {
+  const host = await createHost();
+  host.deps.readOnlyReleases = true;
+  host.verify.mockResolvedValue(undefined as never);
+  return host;
+}
+
+/** Returns a function that repairs the release. */
+function damage({ base }: Host, release: string): () => void {
+  const file = join(base, 'releases', release, specFile);
+  const text = readFileSync(file, 'utf8');
+  writeFileSync(file, text.replace('server.js', 'serveR.js'));
+  return () => writeFileSync(file, text);
+}
+
+function crashThreeTimes(host: Host): void {
+  host.start();
+  for (let crash = 0; crash < 3; crash++) host.start('itself');
+}
+
+it('a failed trial rolls back before any hash, and is blamed only after it', async () => {
+  const host = await installedHost();
+  await host.activate(host.v2);
+  crashThreeTimes(host);
+  expect(host.view()).toMatchObject({ installed: host.v1, lastRollback: { verifying: true, excuse: null } });
+  expect(host.hash).not.toHaveBeenCalled();
+  await watchTrial(host.deps);
+  expect(host.hash.mock.calls).toEqual([[host.v2]]);
+  expect(Object.keys(host.view().lastRollback ?? {})).not.toContainEqual(expect.stringMatching(/verifying|damage/));
+});
+
+it('damage that ended a trial is reported, also in the rollback target, and remembered after the repair', async () => {
+  const host = await installedHost();
+  await host.activate(host.v2);
+  const repairs = [host.v1, host.v2].map((release) => damage(host, release));
+  crashThreeTimes(host);
+  await watchTrial(host.deps);
+  expect(summariseDamage(host.base).damaged).toEqual([host.v1, host.v2]);
+  for (const repair of repairs) repair();
+  for (const release of [host.v1, host.v2]) await applyRequest(host.deps, { verb: 'import', release });
+  expect(summariseDamage(host.base)).toEqual({});
+  expect(host.view().lastRollback?.damage).toContain('does not match');
+});
+
+it('an import that repairs the release on trial does not hide its damage', async () => {
+  const host = await installedHost();
+  await host.activate(host.v2);
+  const repair = damage(host, host.v2);
+  host.deps.releases.import = async () => repair();
+  await applyRequest(host.deps, { verb: 'import', release: host.v1 });
+  crashThreeTimes(host);
+  await watchTrial(host.deps);
+  expect(host.view().lastRollback?.damage).toContain('does not match');
+});
+
+it('a release that can write into its files is not excused by their damage', async () => {
+  const host = await createHost();
+  await host.activate(host.v2);
+  damage(host, host.v2);
+  crashThreeTimes(host);
+  await watchTrial(host.deps);
+  expect(host.view().lastRollback).toMatchObject({ release: host.v2, excuse: null });
+  expect(Object.keys(host.view().lastRollback ?? {})).not.toContainEqual(expect.stringMatching(/verifying|damage/));
+});
+
+it('a read-only release that differs at its commit is not said to have written into itself', async () => {
+  const host = await installedHost();
+  await host.activate(host.v2);
+  host.start();
+  damage(host, host.v2);
+  host.verify.mockRejectedValue(new ClusterError('verify-failed', 'it differs'));
+  await expect(host.commit()).rejects.toThrow('is damaged on this node');
+  await watchTrial(host.deps);
+  expect(host.view()).toMatchObject({ installed: host.v1, lastRollback: { damage: expect.any(String) } });
+});
+
+it('the hourly hash marks a damaged rollback target, which a comparison then neither clears nor accepts', async () => {
+  const host = await installedHost();
+  await host.activate(host.v2);
+  host.start();
+  await host.commit();
+  const repair = damage(host, host.v1);
+  expect(await hashNeededReleases(host.deps)).toEqual([expect.stringContaining(host.v1.slice(0, 12))]);
+  await expect(host.activate(host.v1, 'd-3')).rejects.toMatchObject({ code: 'verify-failed' });
+  expect(summariseDamage(host.base).damaged).toEqual([host.v1]);
+  repair();
+  expect([await hashNeededReleases(host.deps), summariseDamage(host.base)]).toEqual([[], {}]);
+});
+
+it('the hourly hash leaves a release on trial alone, and reports an installed release that is gone', async () => {
+  const host = await installedHost();
+  await host.activate(host.v2);
+  await hashNeededReleases(host.deps);
+  expect(host.hash.mock.calls).toEqual([[host.v1]]);
+  await host.ask('rollback');
+  rmSync(join(host.base, 'releases', host.v1), { recursive: true });
+  await hashNeededReleases(host.deps);
+  expect(summariseDamage(host.base)).toEqual({ damaged: [host.v1], damage: expect.stringContaining('not on this') });
+});
