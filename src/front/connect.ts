@@ -9,6 +9,7 @@ import { watchResilient } from '../grpc/watch-resilient.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Transfer } from '../ports/transfer.ts';
 import { pushRelease } from '../release/transfer.ts';
+import { uploadRelease } from '../release/upload.ts';
 import { createRouting } from './routing.ts';
 import type { Session } from './session.ts';
 
@@ -59,14 +60,20 @@ export async function connectSession(file: string, deps: SessionDeps, via?: stri
     serviceLogs,
     watch: (updateId, after, signal, onReconnect) =>
       watchResilient(control, updateId, signal, { clock, after, onLost: ({ message }) => onReconnect(message) }),
-    push: async (node, dir, hash, service) =>
+    push: async (node, dir, hash) =>
       pushRelease({
         transfer,
         dir,
         hash,
-        openPipe: transfersWith({ ...node, address: await reach.to(node) }, tls, { service, proto }),
+        openPipe: transfersWith({ ...node, address: await reach.to(node) }, tls, { proto }),
         timeoutMs: pushTimeoutMs,
       }),
+    upload: async (node, service, source, onProgress) => {
+      const openPipe = transfersWith({ ...node, address: await reach.to(node) }, tls, { service, proto });
+      return {
+        bytesTransferred: await uploadRelease({ source, openPipe, transfer, timeoutMs: pushTimeoutMs, onProgress }),
+      };
+    },
     exec: async (node, task, sinks, signal) =>
       pool
         .getConnection(await reach.to(node), node.nodeId)

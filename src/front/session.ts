@@ -8,6 +8,8 @@ import type { UpdateEvent } from '../cluster/update/record.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import type { Task } from '../ports/agent.ts';
 import type { LogPage, LogQuery } from '../ports/services.ts';
+import type { Progress } from '../ports/transfer.ts';
+import type { ReleaseSource } from '../release/list.ts';
 
 /** A node and its address. No other node is accepted at that address. */
 export interface NodeEndpoint {
@@ -50,9 +52,15 @@ export interface Session {
   /**
    * Uploads a verified release directory, or a Node.js runtime named by its SHA-256, to the node. Throws ClusterError
    * 'transfer-failed', 'verify-failed', …
-   * @param service the service that the release belongs to; by default claudecluster itself
    */
-  push(node: NodeEndpoint, dir: string, hash: string, service?: string): Promise<{ bytesTransferred: number }>;
+  push(node: NodeEndpoint, dir: string, hash: string): Promise<{ bytesTransferred: number }>;
+  /** Uploads the contents of a service's release that the node lacks. Throws like `uploadRelease`. */
+  upload(
+    node: NodeEndpoint,
+    service: string,
+    source: ReleaseSource,
+    onProgress?: (progress: Progress) => void,
+  ): Promise<{ bytesTransferred: number }>;
   /** Runs a task on that node. Throws ClusterError when it could not be run or its end is not known. */
   exec(node: NodeEndpoint, task: Task, sinks: TaskSinks, signal: AbortSignal): Promise<TaskEnd>;
   /** The last `count` audit entries of the node, oldest first. */

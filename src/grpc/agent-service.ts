@@ -11,6 +11,7 @@ import type { TaskStatus } from '../host/tasks/run.ts';
 import type { NodeHealth } from '../ports/agent.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Direction } from '../ports/transfer.ts';
+import { listCapability } from '../release/exchange.ts';
 import { callerGone, callerOf, fail, send, serverStream, unary } from './calls.ts';
 import type { Identity } from './identity.ts';
 import { createInstanceHandlers, type NodeServices, needTransferRight } from './instance-service.ts';
@@ -176,7 +177,8 @@ function checkOpen(message: TransferChunkMessage): { direction: 'pull' | 'push';
   }
   checkHash(open.buildHash);
   // This is the only part of the caller's argv that reaches the serving rsync, so allow only letters.
-  if (!/^[A-Za-z]{0,32}$/.test(open.rsyncCapabilities)) {
+  const isList = open.service !== '' && open.rsyncCapabilities === listCapability;
+  if (!isList && !/^[A-Za-z]{0,32}$/.test(open.rsyncCapabilities)) {
     throw new ClusterError('usage', 'invalid rsync capabilities', {
       seen: JSON.stringify(open.rsyncCapabilities.slice(0, 100)),
       wanted: 'at most 32 letters',
@@ -193,7 +195,7 @@ function checkOpen(message: TransferChunkMessage): { direction: 'pull' | 'push';
 interface Releases {
   needRight(caller: Identity, direction: Direction, hash: string): Promise<void>;
   serve(options: Omit<Parameters<ServeRsync>[0], 'base'>): Promise<TransferEndMessage>;
-  finishPush(hash: string): Promise<void>;
+  finishPush(hash: string, capabilities: string): Promise<void>;
 }
 
 /** Throws ClusterError 'usage' if the method does not serve this `service`. */
@@ -206,7 +208,7 @@ const ownReleases: SelectReleases = (deps, service) => {
       if (role === 'node') await deps.needFetchRight(name, hash);
     },
     serve: (options) => deps.serveRsync({ ...options, base: deps.base }),
-    finishPush: deps.finishPush,
+    finishPush: (hash) => deps.finishPush(hash),
   };
 };
 
@@ -214,8 +216,8 @@ const serviceReleases: SelectReleases = ({ services }, service) => {
   checkServiceName(service);
   return {
     needRight: (caller, direction) => needTransferRight(services, caller, service, direction),
-    serve: (options) => services.serveRsync(service, options),
-    finishPush: (hash) => services.finishPush(service, hash),
+    serve: (options) => services.serveTransfer(service, options),
+    finishPush: (hash, capabilities) => services.finishPush(service, hash, capabilities),
   };
 };
 
@@ -239,7 +241,7 @@ async function serveTransfer(deps: AgentDeps, select: SelectReleases, call: Tran
   if (signal.aborted) return;
   if (wanted.direction === 'push' && end.exitCode === 0) {
     try {
-      await releases.finishPush(wanted.hash);
+      await releases.finishPush(wanted.hash, wanted.capabilities);
     } catch (error) {
       end = { exitCode: 1, stderr: errorLine(asClusterError(error)) };
     }

@@ -23,9 +23,9 @@ export interface NodeServices {
   /** A voter may fetch every service, and a worker only those that are placed on it. */
   mayFetch(nodeId: string, service: string): Promise<boolean>;
   /** Serves a transfer within the service's own releases. */
-  serveRsync(service: string, transfer: ServiceTransfer): Promise<TransferEndMessage>;
+  serveTransfer(service: string, transfer: ServiceTransfer): Promise<TransferEndMessage>;
   /** After a push: verifies the tree that arrived and installs it (P7). */
-  finishPush(service: string, hash: string): Promise<void>;
+  finishPush(service: string, hash: string, capabilities: string): Promise<void>;
 }
 
 /** Throws ClusterError 'denied' unless the caller may transfer releases of this service (P9). */

@@ -29,7 +29,7 @@ const nodeServices: NodeServices = {
   logs: async () => ({ lines: [], cursor: '', more: false }),
   exists: async (service) => service === 'shop',
   mayFetch: async (_, service) => service === 'shop',
-  serveRsync: async () => ({ exitCode: 0, stderr: '' }),
+  serveTransfer: async () => ({ exitCode: 0, stderr: '' }),
   finishPush: async () => {},
 };
 
@@ -223,7 +223,10 @@ it("the leader's commands and their results lose no field, and the audit log get
         secrets: [['TOKEN', hash]],
       },
     ],
-    stage: [{ release: hash, from: { nodeId: 'n2', address: 'n2:1' }, timeoutMs: 1 }, { bytesTransferred: 1 }],
+    stage: [
+      { release: hash, from: { nodeId: 'n2', address: 'n2:1' }, timeoutMs: 1, builtAt: '2026-01-01T00:00:00.000Z' },
+      { bytesTransferred: 1 },
+    ],
     hold: [{ ...fence, held: true, drainMs: 5000 }, null],
     lastResort: [{ epoch: 3, on: true }, null],
     startJob: [{ ...fence, kind, release: hash, secrets: '' }, null],

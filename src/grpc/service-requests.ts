@@ -131,6 +131,7 @@ const commandSchemas: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['r
     release,
     from: z.object({ nodeId: z.string().regex(nodeIdPattern), address: z.string().max(300).regex(addressPattern) }),
     timeoutMs: durationMs,
+    builtAt: z.string().max(40).exactOptional(),
   }),
   hold: fenced.extend({ held: z.boolean(), drainMs: durationMs.exactOptional() }),
   lastResort: z.object({ epoch: count, on: z.boolean() }),

@@ -109,7 +109,7 @@ beforeAll(async () => {
       logs: async () => ({ lines: [], cursor: '', more: false }),
       exists: async () => true,
       mayFetch: async (_, service) => service === 'shop',
-      serveRsync: async () => ({ exitCode: 0, stderr: '' }),
+      serveTransfer: async () => ({ exitCode: 0, stderr: '' }),
       finishPush: async () => {},
     },
     workers: {

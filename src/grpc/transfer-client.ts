@@ -1,4 +1,4 @@
-/** The calling end of AgentService.Transfer: two byte streams for rsync's remote shell. */
+/** The calling end of AgentService.Transfer: two byte streams, for rsync's remote shell or a service's list. */
 import { Readable, Writable } from 'node:stream';
 import { type ClientDuplexStream, type StatusObject, status as statusCodes } from '@grpc/grpc-js';
 import { ClusterError } from '../errors.ts';
@@ -15,7 +15,7 @@ export interface TransferRequest {
   hash: string;
   /** The service that the release belongs to. Default: claudecluster itself. */
   service?: string | undefined;
-  /** The capability letters that our rsync announced after `-e.`. */
+  /** The capability letters that our rsync announced after `-e.`, or `listCapability`. */
   capabilities: string;
   signal?: AbortSignal;
   /** Milliseconds for the whole transfer. Default one hour. */
@@ -34,6 +34,7 @@ export interface TransferPipe {
    * otherwise with the node's error.
    */
   end: Promise<TransferEndMessage>;
+  bytes(): number;
 }
 
 const defaultTimeoutMs = 3_600_000;
@@ -54,9 +55,10 @@ function write(call: Call, message: TransferChunkMessage): Promise<void> {
   });
 }
 
-function inputOf(call: Call): Writable {
+function inputOf(call: Call, count: (bytes: number) => void): Writable {
   const input = new Writable({
     write(chunk: Buffer, _encoding, done) {
+      count(chunk.length);
       const all = async (): Promise<void> => {
         for (let at = 0; at < chunk.length; at += maxChunkBytes) {
           await write(call, { data: chunk.subarray(at, at + maxChunkBytes) });
@@ -109,23 +111,21 @@ export async function openTransferPipe(address: string, tls: Tls, request: Trans
     service: service ?? '',
   };
   call.write({ open });
-  const input = inputOf(call);
-  return pipeOf(call, input, address, request, () => channel.close());
+  return pipeOf(call, address, request, () => channel.close());
 }
 
 /** Data goes to `output` as its reader takes it; the last message and the call's status decide `end`. */
-function pipeOf(
-  call: Call,
-  input: Writable,
-  address: string,
-  request: TransferRequest,
-  close: () => void,
-): TransferPipe {
+function pipeOf(call: Call, address: string, request: TransferRequest, close: () => void): TransferPipe {
   let last: TransferEndMessage | undefined;
+  let bytes = 0;
+  const input = inputOf(call, (sent) => {
+    bytes += sent;
+  });
   async function* data(): AsyncGenerator<Uint8Array> {
     try {
       for await (const chunk of call) {
         const message = chunk as TransferChunkMessage;
+        bytes += message.data?.length ?? 0;
         if (message.end) last = message.end;
         else if (message.data !== undefined && message.data.length > 0) yield message.data;
       }
@@ -147,7 +147,7 @@ function pipeOf(
     });
   });
   end.catch(() => {}); // it may be awaited late
-  return { input, output, end };
+  return { input, output, end, bytes: () => bytes };
 }
 
 /** Returns the opener of transfers with this node. No other node may answer at its address. */

@@ -288,11 +288,14 @@ export interface InstanceCommands {
   /** A node that has never seen the service reports it as absent. */
   report: { request: object; result: InstanceReport };
   facts: { request: { requires: string[] }; result: HostFacts };
-  /** Verifies a release (P7). Throws 'not-found' or 'verify-failed'. */
+  /** Describes a release, and compares it with its list. Throws 'not-found' or 'verify-failed'. */
   inspect: { request: { release: string; compareWith?: string[] }; result: ServiceRelease };
-  /** Fetches a release, or verifies the copy on disk. */
+  /**
+   * Fetches a release, or hashes the copy on disk and repairs it (P7). `builtAt` is from the stamp of a new upload: a copy
+   * with another one takes over the source's file times.
+   */
   stage: {
-    request: { release: string; from: { nodeId: string; address: string }; timeoutMs: number };
+    request: { release: string; from: { nodeId: string; address: string }; timeoutMs: number; builtAt?: string };
     result: { bytesTransferred: number };
   };
   /**

@@ -25,6 +25,8 @@ export interface BytePipe {
   output: Readable;
   /** The server's result. Rejects if the channel breaks. */
   end: Promise<{ exitCode: number; stderr: string }>;
+  /** The bytes sent and received so far. */
+  bytes?(): number;
 }
 
 /** Opens the channel for one transfer. `signal` closes it. */

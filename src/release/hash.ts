@@ -1,12 +1,14 @@
 /**
  * Hashes a release and compares it with its manifest. The algorithm is in tree-hash.js, which the build scripts share.
  * A manifest, in data/manifests, records the entries and the install order of a release, so that a failed verification
- * can name the changed files. A release is valid without one.
+ * can name the changed files. A service's release keeps its entries in a list beside it. A release is valid without them.
  */
+import { readFileSync } from 'node:fs';
 import { mkdir, open, readFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
+import { decodeList, encodeList, type ReleaseList, treeOf } from './list.ts';
 import {
   hashServiceTree,
   hashTree,
@@ -74,6 +76,17 @@ type Row = [pathHex: string, kind: TreeEntry['kind'], mode: number, size: number
 
 const manifestFile = (base: string, hash: string): string => join(nodePaths(base).data, 'manifests', `${hash}.json`);
 
+const listFile = (base: string, hash: string): string => join(nodePaths(base).data, 'manifests', `${hash}.list`);
+
+/** The list of a service's release; null when there is none that can be read. */
+export function readList(base: string, hash: string): ReleaseList | null {
+  try {
+    return decodeList(readFileSync(listFile(base, hash)), hash);
+  } catch {
+    return null;
+  }
+}
+
 function parseManifest(text: string): Manifest | null {
   try {
     const { order, entries } = JSON.parse(text) as { order: number; entries: Row[] };
@@ -95,6 +108,8 @@ function parseManifest(text: string): Manifest | null {
 
 /** The manifest of a release; null when there is none that can be read. */
 export async function readManifest(base: string, hash: string): Promise<Manifest | null> {
+  const list = readList(base, hash);
+  if (list !== null) return { order: await readOrder(base, hash), entries: treeOf(list).entries };
   const text = await readFile(manifestFile(base, hash), 'utf8').catch(() => null);
   return text === null ? null : parseManifest(text);
 }
@@ -116,15 +131,25 @@ export async function readOrder(base: string, hash: string): Promise<number> {
 
 /** Writes the manifest atomically. Throws errno errors. */
 export async function writeManifest(base: string, hash: string, manifest: Manifest): Promise<void> {
-  const file = manifestFile(base, hash);
-  await mkdir(join(file, '..'), { recursive: true });
   const rows = manifest.entries.map(
     (entry): Row => [entry.path.toString('hex'), entry.kind, entry.mode, entry.size, entry.content],
   );
+  await replaceFile(manifestFile(base, hash), JSON.stringify({ order: manifest.order, entries: rows }), 0o600);
+}
+
+/** Writes the manifest of a service's release, which the daemon and the sandboxes read too. Throws errno errors. */
+export async function writeList(base: string, order: number, list: ReleaseList): Promise<void> {
+  await replaceFile(listFile(base, list.hash), encodeList(list), 0o644);
+  // Older versions read the order from this file, and take it for a missing manifest otherwise.
+  await replaceFile(manifestFile(base, list.hash), JSON.stringify({ order, entries: null }), 0o644);
+}
+
+async function replaceFile(file: string, content: string | Buffer, mode: number): Promise<void> {
+  await mkdir(join(file, '..'), { recursive: true });
   const temporary = `${file}.tmp`;
-  const handle = await open(temporary, 'w', 0o600);
+  const handle = await open(temporary, 'w', mode);
   try {
-    await handle.writeFile(JSON.stringify({ order: manifest.order, entries: rows }));
+    await handle.writeFile(content);
     await handle.sync();
   } finally {
     await handle.close();
@@ -133,5 +158,5 @@ export async function writeManifest(base: string, hash: string, manifest: Manife
 }
 
 export async function removeManifest(base: string, hash: string): Promise<void> {
-  await rm(manifestFile(base, hash), { force: true });
+  for (const file of [listFile(base, hash), manifestFile(base, hash)]) await rm(file, { force: true });
 }

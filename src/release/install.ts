@@ -3,14 +3,15 @@
  * P7). Each partial has a lock, because two transfers into one tree would undo each other's work. Unlocking is retried:
  * a lock that the long-lived daemon failed to remove would block that release until the daemon exits.
  */
-import { chmod, mkdir, rename } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { chmod, mkdir, readdir, rename } from 'node:fs/promises';
+import { join } from 'node:path';
 import { type LockAttempt, tryLock, unlockInBackground } from '../base/lock.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import { inheritCompileCache } from './compile-cache.ts';
-import { compareEntries, hashRelease, readOrder, type TreeEntry, writeManifest } from './hash.ts';
-import { protectedHashes, removeDirectory } from './prune.ts';
+import { readOrder, type TreeEntry, writeList, writeManifest } from './hash.ts';
+import type { ReleaseList } from './list.ts';
+import { protectedHashes, removeFromBase } from './prune.ts';
 import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
 import {
@@ -22,8 +23,8 @@ import {
   verifyRelease,
   verifyTreeFor,
 } from './store.ts';
+import { listOfTree } from './stored-list.ts';
 import { below, removeTree, sealLargeTree, sealTree, syncDirectory } from './tree.ts';
-import { serviceStampFile } from './tree-hash.js';
 
 export interface Installed {
   release: VerifiedRelease;
@@ -66,48 +67,27 @@ export async function findIntactRelease(base: string, hash: string, admit = admi
 }
 
 /**
- * Repairs a running release or a rollback target in place, because dist must never dangle (P2). Each bad entry is
- * replaced with a rename, so a crash in between leaves the release less damaged.
+ * Moves the files of a durable tree into a running release or a rollback target, because dist must never dangle (P2).
+ * Each file is replaced with a rename, so a crash in between leaves the release less damaged. No link is followed.
  */
-async function repairInPlace(
-  release: string,
-  partial: string,
-  seen: TreeEntry[],
-  wanted: TreeEntry[],
-  stamp: Buffer,
-): Promise<void> {
-  const key = (entry: TreeEntry): string => entry.path.toString('latin1');
-  const have = new Map(seen.map((entry) => [key(entry), entry]));
-  await chmod(release, 0o755);
-  for (const entry of seen) if (entry.kind === 'dir') await chmod(below(release, entry.path), 0o755);
-  for (const entry of wanted) {
-    const at = below(release, entry.path);
-    const before = have.get(key(entry));
-    have.delete(key(entry));
-    if (before !== undefined && compareEntries(before, entry) === null) continue;
-    if (before !== undefined && (before.kind === 'dir' || entry.kind === 'dir')) await removeTree(at);
-    if (entry.kind === 'dir') await mkdir(at);
-    else await rename(below(partial, entry.path), at);
+async function mergeInto(from: Buffer, to: Buffer): Promise<void> {
+  const read = async (dir: Buffer): Promise<Map<string, boolean>> => {
+    await chmod(dir, 0o755);
+    const entries = await readdir(dir, { withFileTypes: true, encoding: 'buffer' });
+    return new Map(entries.map((entry) => [entry.name.toString('latin1'), entry.isDirectory()]));
+  };
+  const [wanted, seen] = [await read(from), await read(to)];
+  for (const name of new Set([...wanted.keys(), ...seen.keys()])) {
+    const [source, target] = [below(from, Buffer.from(name, 'latin1')), below(to, Buffer.from(name, 'latin1'))];
+    const isDir = wanted.get(name);
+    if (isDir !== seen.get(name)) await removeTree(target);
+    if (isDir === false) await rename(source, target);
+    if (isDir !== true) continue;
+    await mkdir(target, { recursive: true });
+    await mergeInto(source, target);
   }
-  // The parent of a surplus entry may have become a link, which must not be followed.
-  const directories = new Set(['.', ...wanted.filter((entry) => entry.kind === 'dir').map(key)]);
-  for (const entry of have.values())
-    if (directories.has(dirname(key(entry)))) await removeTree(below(release, entry.path));
-  await rename(below(partial, stamp), below(release, stamp));
-  await sealTree(release);
-}
-
-async function replaceDamaged(base: string, verified: VerifiedRelease): Promise<void> {
-  const { hash } = verified;
-  const release = releasePath(base, hash);
-  if (!(await protectedHashes(base)).has(hash)) {
-    await removeDirectory(release);
-    return;
-  }
-  const kind = kindOfBase(base);
-  const stamp = Buffer.from(kind === 'daemon' ? 'version.json' : serviceStampFile);
-  const { entries } = await hashRelease(release, kind);
-  await repairInPlace(release, partialPath(base, hash), entries, verified.tree.entries, stamp);
+  await chmod(to, 0o555);
+  await syncDirectory(to);
 }
 
 export interface InstallOptions {
@@ -137,9 +117,7 @@ async function install(
   hash: string,
   { reference, verified: given, admit = admitAll }: InstallOptions,
 ): Promise<Installed> {
-  const { releases } = nodePaths(base);
   const partial = partialPath(base, hash);
-  const release = releasePath(base, hash);
   const there = await findIntactRelease(base, hash, admit);
   if (there !== null) {
     await removeTree(partial);
@@ -153,18 +131,33 @@ async function install(
   }
   const verified = given ?? (await verifyTreeFor(base, partial, hash, reference));
   await admit(partial, hash);
-  const orders = await Promise.all((await releaseHashes(base)).map((other) => readOrder(base, other)));
-  await writeManifest(base, hash, { order: Math.max(0, ...orders) + 1, entries: verified.tree.entries });
-  if (await isDirectory(release)) await replaceDamaged(base, verified);
+  const replaces = await isDirectory(releasePath(base, hash));
+  const placed = await placeRelease(base, verified, kindOfBase(base) === 'service' ? listOfTree(verified) : null);
+  return { release: replaces ? await verifyRelease(base, hash) : placed, alreadyThere: false };
+}
+
+/**
+ * Makes a verified partial read-only and durable, and gives it its name. It replaces a release of that name. `list` is
+ * null for a release of claudecluster. Throws errno errors.
+ */
+export async function placeRelease(
+  base: string,
+  verified: VerifiedRelease,
+  list: ReleaseList | null,
+): Promise<VerifiedRelease> {
+  const { hash, tree } = verified;
+  const [partial, release] = [partialPath(base, hash), releasePath(base, hash)];
+  const order = Math.max(0, ...(await Promise.all((await releaseHashes(base)).map((one) => readOrder(base, one))))) + 1;
+  await (list === null ? writeManifest(base, hash, { order, entries: tree.entries }) : writeList(base, order, list));
+  await (list !== null && verified.inodes > largeTreeInodes ? sealLargeTree(partial, tree.entries) : sealTree(partial));
   if (await isDirectory(release)) {
-    await removeTree(partial);
-    return { release: await verifyRelease(base, hash), alreadyThere: false };
+    if ((await protectedHashes(base)).has(hash)) await mergeInto(Buffer.from(partial), Buffer.from(release));
+    else await removeFromBase(base, release);
   }
-  const isLarge = verified.inodes > largeTreeInodes && kindOfBase(base) === 'service';
-  await (isLarge ? sealLargeTree(partial, verified.tree.entries) : sealTree(partial));
-  await rename(partial, release);
-  await syncDirectory(releases);
-  return { release: { ...verified, path: release }, alreadyThere: false };
+  if (await isDirectory(release)) await removeFromBase(base, partial);
+  else await rename(partial, release);
+  await syncDirectory(nodePaths(base).releases);
+  return { ...verified, path: release };
 }
 
 /** Installs the partial. An invalid partial is removed, because resuming it cannot succeed. */

@@ -8,6 +8,7 @@ import { pruneCompileCaches } from './compile-cache.ts';
 import { removeManifest } from './hash.ts';
 import { emptyRelease, kindOfBase } from './service-tree.ts';
 import { hashesByInstall, releaseHashes, releasePath } from './store.ts';
+import { discard } from './trash.ts';
 import { removeTree, syncDirectory } from './tree.ts';
 
 const hashes = /(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])/g;
@@ -36,6 +37,11 @@ export async function removeDirectory(release: string): Promise<void> {
   await removeTree(gone);
 }
 
+/** Removes a tree of a base directory. That of a service goes into the trash, which the caller must have emptied. */
+export function removeFromBase(base: string, tree: string): Promise<void> {
+  return kindOfBase(base) === 'service' ? discard(base, tree) : removeDirectory(tree);
+}
+
 /**
  * Removes all releases except those in use, those in `protect`, and the `keep` most recently installed others. Returns
  * the removed hashes. Throws errno errors.
@@ -50,7 +56,7 @@ export async function prune(base: string, keep: number, protect: Iterable<string
   for (const hash of protect) inUse.add(hash);
   const removable = (await hashesByInstall(base)).filter((hash) => !inUse.has(hash)).slice(Math.max(0, keep));
   for (const hash of removable) {
-    await removeDirectory(releasePath(base, hash));
+    await removeFromBase(base, releasePath(base, hash));
     await removeManifest(base, hash);
   }
   if (removable.length > 0) await syncDirectory(nodePaths(base).releases);

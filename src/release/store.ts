@@ -3,7 +3,8 @@
  * gets that name only after it is verified and durable. Until then it is a partial, `<buildHash>.partial`.
  *
  * stage.ts and transfer.ts fetch releases, install.ts installs them, and prune.ts removes them. disk-space.ts protects
- * the disk reserve, and cleanup.ts cleans up after crashes.
+ * the disk reserve, and cleanup.ts cleans up after crashes. The release of a service travels as a list (list.ts):
+ * upload.ts and list-transfer.ts move it, assemble.ts builds it, and trash.ts deletes it.
  */
 import { lstat, readdir } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,7 +1,8 @@
 /** Removes, syncs and sets the modes of directory trees. File names are bytes, and symlinks are never followed. */
 import { execFile } from 'node:child_process';
-import { constants } from 'node:fs';
+import { chmodSync, constants } from 'node:fs';
 import { chmod, lstat, open, readdir, readlink, rmdir, stat, unlink } from 'node:fs/promises';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { sharedLink, type TreeEntry } from './tree-hash.js';
 
 /** Joins a root and a relative path as bytes. */
@@ -17,11 +18,11 @@ const isMissing = (error: unknown): boolean =>
  * On an installed host, received directories belong to the receiving user (docs/adr/0026). Their mode cannot be
  * changed, but the group permissions suffice. If they do not, the next operation fails.
  */
-async function setMode(dir: Buffer, mode: number): Promise<void> {
-  await chmod(dir, mode).catch((error: unknown) => {
-    if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error;
-  });
+function ignoreDenied(error: unknown): void {
+  if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error;
 }
+
+const setMode = (dir: Buffer, mode: number): Promise<void> => chmod(dir, mode).catch(ignoreDenied);
 
 /** The entries of a directory as full paths; none when it is not there. */
 async function children(dir: Buffer): Promise<Buffer[]> {
@@ -83,8 +84,16 @@ const syncsAtOnce = 16;
 
 /** Like `sealTree`, with one syncfs(2) for all `entries`. If that call fails or is unavailable, it syncs each file. */
 export async function sealLargeTree(dir: string, entries: TreeEntry[]): Promise<void> {
-  for (const entry of entries) if (entry.kind === 'dir') await setMode(below(dir, entry.path), 0o555);
-  await setMode(Buffer.from(dir), 0o555);
+  const directories = [...entries.filter(({ kind }) => kind === 'dir').map(({ path }) => path), Buffer.alloc(0)];
+  // A trip to the thread pool costs more than this call.
+  for (const [index, path] of directories.entries()) {
+    try {
+      chmodSync(below(dir, path), 0o555);
+    } catch (error) {
+      ignoreDenied(error);
+    }
+    if (index % 500 === 0) await nextTurn();
+  }
   const failure = await new Promise((done) => execFile('/bin/sync', ['--file-system', '--', dir], { env: {} }, done));
   if (failure !== null) await sealTree(dir);
 }

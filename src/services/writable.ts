@@ -8,6 +8,7 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
+import { discard } from '../release/trash.ts';
 import { syncDirectory } from '../release/tree.ts';
 import { readSpec } from './spec.ts';
 
@@ -43,7 +44,7 @@ export async function ensureCopy(base: string, release: string, scope: 'writable
     renameSync(partial, copy);
     await syncDirectory(copiesOf(base));
   } catch (cause) {
-    if (partial !== '') await remove(base, partial).catch(() => {});
+    if (partial !== '') await discard(base, partial).catch(() => {});
     // Another process has created it.
     if (existsSync(copy)) return;
     const seen = ((cause as { stderr?: string }).stderr || String(cause)).split('\n')[0]?.slice(0, 300) ?? '';
@@ -63,20 +64,11 @@ function requireDirectory(release: string, path: string): void {
   }
 }
 
-/** Deletes the copies of the releases that are gone, or `all`. Throws an Error if that fails. */
-export async function pruneCopies(base: string, { all = false } = {}): Promise<void> {
+/** Discards the copies of the releases that are gone. Throws errno errors. */
+export async function pruneCopies(base: string): Promise<void> {
   for (const name of existsSync(copiesOf(base)) ? readdirSync(copiesOf(base)) : []) {
     const [release = '', suffix] = name.split('.');
-    if (!all && suffix !== 'gone' && existsSync(join(nodePaths(base).releases, release))) continue;
-    // The release may return, and must not find half of its copy.
-    const gone = copyOf(base, suffix === undefined ? `${name}.gone` : name);
-    if (suffix === undefined) await remove(base, gone).then(() => renameSync(copyOf(base, name), gone));
-    await remove(base, gone);
+    if (suffix === 'gone' || !existsSync(join(nodePaths(base).releases, release)))
+      await discard(base, copyOf(base, name));
   }
-}
-
-async function remove(base: string, dir: string): Promise<void> {
-  // Root needs no permissions, and lacks the capability to change those of others.
-  if (process.getuid?.() !== 0) await run(base, 'chmod', '-R', 'u+rwX', '--', dir).catch(() => {});
-  await run(base, 'rm', '-rf', '--one-file-system', '--', dir);
 }

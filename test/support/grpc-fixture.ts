@@ -175,7 +175,7 @@ export async function createFixture(): Promise<Fixture> {
           logs: no,
           exists: no,
           mayFetch: no,
-          serveRsync: no,
+          serveTransfer: no,
           finishPush: no,
           ...options.nodeServices,
         },

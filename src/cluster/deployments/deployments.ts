@@ -33,12 +33,13 @@ import {
   createDefinitionReader,
   type Definition,
   definitionOp,
+  findRelease,
   newDefinition,
   readDefinition,
   unlessRemoved,
 } from './definition.ts';
 import { createDeployer, type Deployer } from './deployer.ts';
-import { type DeploymentsDeps, readMembers, readNodes } from './deps.ts';
+import { type DeploymentsDeps, isOnline, readMembers, readNodes, summaryOf } from './deps.ts';
 import { type GatherDeps, gather } from './gather.ts';
 import { changeLabels, createLabelReader, withLabels } from './labels.ts';
 import { preflight } from './preflight.ts';
@@ -57,6 +58,8 @@ export interface Deployments {
   /** Returns a `Control` that also accepts the ids of deployments. */
   route(control: Control): Control;
   exists(name: string): Promise<boolean>;
+  /** The release that the cluster runs ('' if none), and the online nodes that run `release`, voters first. */
+  locate(name: string): Promise<{ current: string; holdersOf(release: string): Promise<NodeInfo[]> }>;
   /** Voters may fetch any service's releases, and workers those of the services that they should run (P9). */
   mayFetch(nodeId: string, name: string): Promise<boolean>;
   journalOf(name: string): Journal;
@@ -131,6 +134,14 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
     route: (control) => routeDeployments(deps, control, (name) => deployers.get(name)?.wake()),
     exists: async (name) =>
       isServiceName(name) && unlessRemoved((await readDefinition(store, name)).definition) !== null,
+    async locate(name) {
+      const definition = unlessRemoved((await readDefinition(store, name)).definition);
+      const holdersOf = async (release: string): Promise<NodeInfo[]> =>
+        (findRelease(definition, release) === undefined ? [] : await readNodes(deps))
+          .filter((node) => isOnline(node) && summaryOf(node, name)?.release === release)
+          .sort((one, other) => Number(one.role === 'worker') - Number(other.role === 'worker'));
+      return { current: definition?.current ?? '', holdersOf };
+    },
     mayFetch: (nodeId, name) => mayFetch(deps, nodeId, name),
     journalOf,
   };

@@ -90,7 +90,9 @@ function stage(deps: GatherDeps, host: Host, step: Extract<Step, { kind: 'stage'
     const isSource = ({ nodeId }: { nodeId: string }): boolean => nodeId === step.from;
     const { nodeId, address } =
       record.tasks.find(isSource) ?? (await deps.membership.getAllNodes()).find(isSource) ?? task;
-    const request = { release: step.release, from: { nodeId, address }, timeoutMs };
+    const { buildHash, builtAt } = record.target;
+    const isUpload = deploymentOf(record).action === 'deploy' && step.release === buildHash;
+    const request = { release: step.release, from: { nodeId, address }, timeoutMs, ...(isUpload && { builtAt }) };
     return (await agent.call(record.service, 'stage', request, { ...limits, timeoutMs })).bytesTransferred;
   };
   const prepare = async (): Promise<number> => {

@@ -8,10 +8,12 @@ import { transfersWith } from '../../grpc/transfer-client.ts';
 import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { sandboxedListJobs } from '../../host/managers/systemd/sandboxed-lists.ts';
+import { runListJob } from '../../release/list-transfer.ts';
 import { heldError } from '../../services/agent/hold.ts';
 import { createServiceNode, type ServiceNode } from '../../services/agent/node.ts';
 import { probeLoopback } from '../../services/agent/probe.ts';
-import { createServiceTransfers } from '../../services/agent/releases.ts';
+import { createServiceTransfers, type ServiceTransfersDeps } from '../../services/agent/releases.ts';
 import { watchDirectories } from '../../services/agent/watch-files.ts';
 import {
   createRotationFiles,
@@ -37,6 +39,8 @@ export interface LocalServicesDeps {
   touch(): Promise<void>;
   /** Whether the cluster has this service. null on a worker, which cannot read the store. */
   exists: ((service: string) => Promise<boolean>) | null;
+  /** Undefined on a worker. */
+  locate?: ServiceTransfersDeps['locate'];
 }
 
 export interface LocalServices extends Pick<ServiceNode, 'run' | 'summaries' | 'heldBy'> {
@@ -49,10 +53,11 @@ export interface LocalServices extends Pick<ServiceNode, 'run' | 'summaries' | '
 const cleanUpMs = 600_000;
 const rescanMs = 2_000;
 const servicesContract = 2;
+const listsContract = 3;
 
 export function composeServices(
   { config, bundle, clock, logger, tls, proto }: NodeContext,
-  { questions, draining, touch, exists }: LocalServicesDeps,
+  { questions, draining, touch, exists, locate }: LocalServicesDeps,
 ): LocalServices {
   const { nodeId, base, own, keepReleases, diskReserveBytes: reserveBytes, pushBytesMax } = config;
   const program = [process.execPath, bundle];
@@ -63,8 +68,11 @@ export function composeServices(
   const shared = { host, clock, logger, requireSupport: () => requireServicesContract(config) };
   const releases = createServiceTransfers({
     ...shared,
+    nodeId,
     inboxes: join(own, 'services'),
     transfer: transferOf(config),
+    listJobs: () => listJobsOf(config),
+    locate,
     reserveBytes,
     pushBytesMax,
     transfersWith: (service, from) => transfersWith(from, tls, { service, proto }),
@@ -112,8 +120,8 @@ export function composeServices(
       },
       exists: exists ?? (async () => false),
       mayFetch: (caller, service) => questions.mayFetch({ nodeId: caller, service, release: '', revoked: false }),
-      serveRsync: releases.serve,
-      finishPush: (service, hash) => releases.finishPush(service, hash).finally(node.rescan),
+      serveTransfer: releases.serve,
+      finishPush: (...pushed) => releases.finishPush(...pushed).finally(node.rescan),
     },
     withHostHold: (inner) => ({
       ...inner,
@@ -145,6 +153,12 @@ function stateDirsOf(config: NodeConfig, host: ServiceHost, service: string): st
   if (!isInstalled(config)) return [host.baseOf(service), nodePaths(host.baseOf(service)).run];
   const { base, runDir, events } = servicePaths(hostPaths(), service);
   return [base, runDir, events];
+}
+
+/** Returns null if the package's programs do not know lists. */
+function listJobsOf(config: NodeConfig): ReturnType<ServiceTransfersDeps['listJobs']> {
+  if (!isInstalled(config)) return runListJob;
+  return (readHostPackage(hostPaths().package)?.contract ?? 0) >= listsContract ? sandboxedListJobs(hostPaths()) : null;
 }
 
 /** The package is read each time, because upgrading it does not restart the daemon. */

@@ -66,6 +66,7 @@ export function composeVoter(context: StoreContext, work: LocalWork, { findEtcd,
     touch: presence.heartbeat.touch,
     draining: presence.isDraining,
     exists: deployments.exists,
+    locate: deployments.locate,
   });
   const core: VoterCore = { ...cluster, control, deployments, stores, presence, clientPool };
   const { workerNews, attached } = composeAttachedWorkers(context, core);

@@ -1,5 +1,8 @@
 /** Packs an application and pushes it to the leader, for the CLI and MCP. */
 import { ClusterError } from '../../errors.ts';
+import { hashRelease } from '../../release/hash.ts';
+import { type ListEntry, pathIn } from '../../release/list.ts';
+import { listOfTree } from '../../release/stored-list.ts';
 import type { PackedService, PackOptions } from '../../services/pack/pack.ts';
 import type { Context } from '../context.ts';
 import type { Meter } from '../meter.ts';
@@ -44,7 +47,11 @@ export function pushApplication(
     send: (leader) =>
       meter.during(
         { verb: 'uploading', subject: `to ${leader.nodeId}`, afterwards: 'verifying' },
-        async () => (await session.push(leader, dir, version.buildHash, spec.name)).bytesTransferred,
+        async (onProgress) => {
+          const list = listOfTree({ path: dir, tree: await hashRelease(dir, 'service') });
+          const source = { list, locate: ({ path }: ListEntry) => ({ file: pathIn(dir, path) }) };
+          return (await session.upload(leader, spec.name, source, onProgress)).bytesTransferred;
+        },
       ),
   });
 }

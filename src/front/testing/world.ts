@@ -42,6 +42,7 @@ export function fakeSession(control: Partial<Control> = {}, change: Partial<Sess
     endpoints: fullControl.endpoints,
     watch: (id, after, signal) => fullControl.watch(id, after, signal),
     push: async () => ({ bytesTransferred: 5000 }),
+    upload: async () => ({ bytesTransferred: 5000 }),
     exec: async () => ({ exitCode: 0, signal: null, timedOut: false }),
     survey: async () => ({ nodes: [], services: [] }),
     lastChanges: async () => [],

@@ -21,7 +21,7 @@ const notStarted = (why: string): TaskStatus => ({
 });
 
 /** Resolves when the command has exited and the client has its status or has disconnected. Never rejects. */
-export async function serveSandbox(connection: Duplex): Promise<void> {
+export async function serveSandbox(connection: Duplex, run: typeof runTask = runTask): Promise<void> {
   const closed = new Promise<void>((resolve) => connection.once('close', resolve));
   connection.on('error', () => undefined);
   const sendKeepalive = (): void => {
@@ -32,7 +32,7 @@ export async function serveSandbox(connection: Duplex): Promise<void> {
   const keepalive = setInterval(sendKeepalive, aliveEveryMs);
   const frames = framesOf(connection, [frameKinds.request, frameKinds.stdin, frameKinds.stdinEnd, frameKinds.stop]);
   try {
-    const status = await answer(connection, frames, closed);
+    const status = await answer(connection, frames, closed, run);
     connection.write(frame(frameKinds.end, Buffer.from(JSON.stringify(status))));
     await within(closed, closeWaitMs);
   } finally {
@@ -41,7 +41,12 @@ export async function serveSandbox(connection: Duplex): Promise<void> {
   }
 }
 
-async function answer(to: Duplex, frames: AsyncGenerator<Frame>, closed: Promise<void>): Promise<TaskStatus> {
+async function answer(
+  to: Duplex,
+  frames: AsyncGenerator<Frame>,
+  closed: Promise<void>,
+  run: typeof runTask,
+): Promise<TaskStatus> {
   const first = frames.next().catch((error: Error) => error.message);
   if (!(await within(first, requestWaitMs))) return notStarted('it did not arrive in time');
   const opening = await first;
@@ -62,7 +67,7 @@ async function answer(to: Duplex, frames: AsyncGenerator<Frame>, closed: Promise
   // 'claudecluster' runs this host's installed release, without the daemon's privileges.
   const deps = { base: '/', ownArgv: ['/usr/bin/claudecluster'] };
   try {
-    return await runTask(deps, task, stdin === undefined ? io : { ...io, stdin });
+    return await run(deps, task, stdin === undefined ? io : { ...io, stdin });
   } finally {
     stdin?.destroy();
   }

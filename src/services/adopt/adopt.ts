@@ -9,6 +9,7 @@ import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { readReleaseRules } from '../../host/managers/systemd/release-rules.ts';
 import type { Systemctl } from '../../host/managers/systemd/systemctl.ts';
 import type { Clock } from '../../ports/clock.ts';
+import { separateIfSpaceAllows } from '../../release/cleanup.ts';
 import { noteCommitted } from '../../release/committed.ts';
 import { diskSpaceError, readDiskSpace } from '../../release/disk-space.ts';
 import { diskError, installPartial } from '../../release/install.ts';
@@ -33,7 +34,7 @@ import {
   writeAdoption,
 } from './record.ts';
 import { readUnit } from './unit-settings.ts';
-import { ensureView } from './view.ts';
+import { ensureView, renewViews } from './view.ts';
 
 export interface AdoptDeps {
   host: HostPaths;
@@ -77,6 +78,9 @@ export function adopt(deps: AdoptDeps, plan: AdoptionPlan): Promise<void> {
         next: 'repeat the command',
       });
     const record: AdoptionRecord = { ...before, ...plan.record, phase: 'adopted' };
+    // From now on a release can write to its files, which must not reach its rollback target.
+    if (record.asRoot && !before.asRoot)
+      await separateIfSpaceAllows(paths.base).then(() => renewViews(paths.base, record));
     const guard = withAdoption(createSystemdGuard(host, paths, noReleaseWork, systemctl));
     if (before.phase === 'adopting') await inheritProcess(deps, guard);
     const [dropIn, text] = [dropInOf(host, record.unit), formatDropIn(paths, record)];

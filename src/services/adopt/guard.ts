@@ -23,7 +23,7 @@ import { prepareJob, whyNoJobs } from './jobs.ts';
 import { type AdoptionRecord, adoptedFiles, adoptedStartUnit, readAdoption } from './record.ts';
 import { isLive, readUnit, type UnitSettings } from './unit-settings.ts';
 import { addedVariables, noteVariables, withUnitVariables, writeVariables } from './variables.ts';
-import { ensureView, isKept, pruneViews } from './view.ts';
+import { ensureView, isKept, pruneViews, renewViews } from './view.ts';
 
 /** How long the guard waits for a unit that is ending on its own. */
 const endingMs = 5_000;
@@ -49,6 +49,7 @@ export function withAdoption(packaged: SystemdGuard): SystemdGuard {
     readOnlyReleases: !record.asRoot,
     releases: {
       ...releases,
+      import: (hash) => releases.import(hash).then(() => renewViews(base, record)),
       prune: (protect) => releases.prune([...protect, record.original]).then(() => pruneViews(base)),
     },
     unit: {

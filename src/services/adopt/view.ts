@@ -17,8 +17,9 @@ import {
 import { dirname, join } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
-import { removeDirectory } from '../../release/prune.ts';
 import { metadataDir } from '../../release/service-tree.ts';
+import { releaseHashes } from '../../release/store.ts';
+import { discard } from '../../release/trash.ts';
 import { removeTree, sealLargeTree, sealTree, syncDirectory } from '../../release/tree.ts';
 import { serviceStampFile } from '../../release/tree-hash.js';
 import { kindOf } from './host-files.ts';
@@ -48,6 +49,12 @@ export async function ensureView(base: string, layout: Layout, release: string):
   else await removeTree(view);
   renameSync(partial, view);
   await syncDirectory(viewsOf(base));
+}
+
+/** Renews the views of repaired releases, because a rollback starts a view as it is. Throws like `ensureView`. */
+export async function renewViews(base: string, layout: Layout): Promise<void> {
+  const releases = await releaseHashes(base);
+  for (const release of releases) if (existsSync(viewOf(base, release))) await ensureView(base, layout, release);
 }
 
 function linkProgram({ code, program }: Layout, from: string, to: string): number {
@@ -115,9 +122,9 @@ export function* entriesOf(release: string): Generator<Pick<Kept, 'path' | 'kind
 /** Removes the views of pruned releases. Throws errno errors. */
 export async function pruneViews(base: string): Promise<void> {
   for (const name of readdirSync(viewsOf(base))) {
-    const [release = '', suffix] = name.split('.');
+    const [release = ''] = name.split('.');
     if (existsSync(join(nodePaths(base).releases, release))) continue;
-    await (suffix === undefined ? removeDirectory : removeTree)(viewOf(base, name));
+    await discard(base, viewOf(base, name));
   }
 }
 

@@ -84,7 +84,9 @@ function setUp() {
   const transfer = { pull: vi.fn(), pullItemized: vi.fn(), push: vi.fn(), copy: vi.fn(), serve: vi.fn() };
   const releases = createServiceTransfers({
     host,
+    nodeId: 'n1',
     inboxes,
+    listJobs: () => null,
     transfer,
     clock,
     logger,
@@ -516,7 +518,7 @@ describe('the release of a service', () => {
     const { releases, host, base, clock } = setUp();
     const release = writeServiceTree(join(base, 'source')).buildHash;
     writeServiceTree(partialPath(host.inboxOf('shop'), release));
-    await releases.finishPush('shop', release);
+    await releases.finishPush('shop', release, '');
     await releases.cleanUp(async () => false);
     await clock.pass(3_600_001);
     await releases.cleanUp(async () => true);

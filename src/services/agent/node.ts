@@ -111,9 +111,7 @@ export function createServiceNode(deps: ServiceNodeDeps): ServiceNode {
     inspect: releases.inspect,
     async stage(service, asked, signal) {
       if (asked.release === emptyRelease) return { bytesTransferred: 0 };
-      if (asked.from.nodeId !== nodeId) return releases.stage(service, asked, signal).finally(rescan);
-      await releases.inspect(service, asked);
-      return { bytesTransferred: 0 };
+      return releases.stage(service, asked, signal).finally(rescan);
     },
   };
 

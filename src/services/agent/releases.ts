@@ -1,7 +1,9 @@
 /**
  * Moves the releases of services between nodes. The daemon receives a release in the service's inbox, and the host
- * imports it from there. Hashing yields to the event loop, so heartbeats continue.
+ * imports it from there. It travels as a list with the missing contents, or by rsync if one side is too old for that.
+ * Hashing yields to the event loop, so heartbeats continue.
  */
+import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errorLine } from '../../base/process-output.ts';
@@ -9,33 +11,63 @@ import { isServiceName } from '../../base/service-names.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { InstanceSummary } from '../../ports/services.ts';
-import type { OpenPipe, Transfer } from '../../ports/transfer.ts';
+import type { InstanceCommands, InstanceSummary } from '../../ports/services.ts';
+import type { OpenPipe, Progress, Transfer } from '../../ports/transfer.ts';
 import { purgeStale } from '../../release/cleanup.ts';
+import { defaultPushBytesMax } from '../../release/disk-space.ts';
+import { listCapability } from '../../release/exchange.ts';
 import { removeManifest } from '../../release/hash.ts';
-import { findIntactRelease } from '../../release/install.ts';
-import { removeDirectory } from '../../release/prune.ts';
+import { findIntactRelease, withPartialLock } from '../../release/install.ts';
+import {
+  fetchIntoInbox,
+  isResumable,
+  type RunListJob,
+  receiveIntoInbox,
+  serveList,
+} from '../../release/list-transfer.ts';
+import { incomingFiles, incomingPath } from '../../release/receive.ts';
+import { readServiceVersion } from '../../release/service-tree.ts';
 import { stageRelease } from '../../release/stage.ts';
 import { releasePath, verifyRelease } from '../../release/store.ts';
-import { finishPush, type ServedRelease, type ServeOptions, serveRelease } from '../../release/transfer.ts';
+import { compareRelease, loadList } from '../../release/stored-list.ts';
+import {
+  finishPush,
+  finishWaitMs,
+  type ServedRelease,
+  type ServeOptions,
+  serveRelease,
+  withTimeLimit,
+} from '../../release/transfer.ts';
+import { discard, emptyTrash } from '../../release/trash.ts';
 import { removeTree } from '../../release/tree.ts';
+import { retryIfDamaged } from '../../release/upload.ts';
 import { readDamage } from '../../trial/release-integrity.ts';
 import { readInstalled } from '../../trial/trial-view.ts';
 import { emptyRelease } from '../base.ts';
+import { importList } from '../import.ts';
 import type { ServiceHost } from '../service-host.ts';
 import { readSpec } from '../spec.ts';
 import type { Handlers } from './commands.ts';
 
+type StageRequest = InstanceCommands['stage']['request'];
+
 export interface ServiceTransfersDeps {
   host: Pick<ServiceHost, 'names' | 'baseOf' | 'inboxOf' | 'request'>;
+  nodeId: string;
   /** The directory that contains all inboxes. */
   inboxes: string;
   transfer: Transfer;
+  /** Returns null if this host's package is too old for lists. */
+  listJobs(): RunListJob | null;
+  /** On a voter: the release that the cluster runs ('' if none), and the nodes that run a known release. */
+  locate?:
+    | ((service: string) => Promise<{ current: string; holdersOf(release: string): Promise<StageRequest['from'][]> }>)
+    | undefined;
   clock: Clock;
   logger: Logger;
   reserveBytes: number | undefined;
   pushBytesMax: number | undefined;
-  transfersWith(service: string, from: { nodeId: string; address: string }): OpenPipe;
+  transfersWith(service: string, from: StageRequest['from']): OpenPipe;
   /** Throws ClusterError 'refused' if this host cannot run services. */
   requireSupport(): void;
 }
@@ -45,8 +77,10 @@ type ServeRequest = Pick<ServeOptions, 'direction' | 'hash' | 'capabilities' | '
 export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
   /** Never rejects. */
   serve(service: string, request: ServeRequest): Promise<ServedRelease>;
+  /** How far the service's running `stage` has come. Returns null if there is none, or if it has no figures. */
+  progress(service: string): Progress | null;
   /** Throws as `finishPush`. */
-  finishPush(service: string, hash: string): Promise<void>;
+  finishPush(service: string, hash: string, capabilities: string): Promise<void>;
   /**
    * Leaves out absent instances with a pushed release that waits for its deployment. The leader would take them for the
    * remains of a removed service.
@@ -61,9 +95,15 @@ export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
 
 const keepMs = 3_600_000;
 const refusedExit = 3;
+/** Limits how long an idle client can occupy the server. */
+const serveLimitMs = 3_600_000;
+/** The time for the leader to fetch the release that an upload is compared with. */
+const catchUpMs = 300_000;
+/** A release that was imported this recently is not hashed again: its deployment follows its upload. */
+const freshMs = 300_000;
 
 export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTransfers {
-  const { host, transfer, clock, logger, reserveBytes, pushBytesMax } = deps;
+  const { nodeId, host, transfer, clock, logger, reserveBytes, pushBytesMax } = deps;
   const startedMs = clock.nowMs();
   const usedMs = new Map<string, number>();
   const uploads = new Set<string>();
@@ -75,16 +115,107 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     return { base: host.inboxOf(service), store: host.baseOf(service) };
   };
 
-  const importFromInbox = async (service: string, release: string): Promise<void> => {
-    const { base, store } = openInbox(service);
-    try {
-      await host.request(service, { verb: 'import', release });
-    } finally {
-      // After a failure here, `cleanUp` removes the copy.
-      if (base !== store)
-        await Promise.allSettled([removeDirectory(releasePath(base, release)), removeManifest(base, release)]);
-    }
+  const progress = new Map<string, Progress>();
+  /** By service: the last upload that no `stage` has used. */
+  const imported = new Map<string, { hash: string; atMs: number }>();
+  // A lower limit applies to uploads only.
+  const fetchBytesMax = Math.max(pushBytesMax ?? 0, defaultPushBytesMax);
+
+  const isFresh = (service: string, hash: string): boolean => {
+    const last = imported.get(service);
+    return last?.hash === hash && clock.nowMs() - last.atMs < freshMs;
   };
+
+  const importFromInbox = (service: string, hash: string): Promise<void> => {
+    const { base, store } = openInbox(service);
+    return withPartialLock(base, hash, AbortSignal.timeout(finishWaitMs), async () => {
+      let resumes = false;
+      try {
+        // Without a sandbox an application can write to its release, so releases share no files.
+        if (base === store && existsSync(incomingFiles(base, hash).list))
+          await importList({ base, inbox: base, hash, bytesMax: fetchBytesMax, reserveBytes, share: false });
+        await host.request(service, { verb: 'import', release: hash });
+      } catch (thrown) {
+        resumes = isResumable(asClusterError(thrown));
+        throw thrown;
+      } finally {
+        // After a failure here, `cleanUp` removes them.
+        const tree = base === store ? [] : [discard(base, releasePath(base, hash)), removeManifest(base, hash)];
+        await Promise.allSettled([...tree, resumes || removeTree(incomingPath(base, hash))]);
+        void emptyTrash(base);
+      }
+    });
+  };
+
+  const fetch = (service: string, { release: hash, from, timeoutMs }: StageRequest, signal?: AbortSignal) =>
+    retryIfDamaged(async (): Promise<number> => {
+      const { base, store } = openInbox(service);
+      const openPipe = deps.transfersWith(service, from);
+      const run = deps.listJobs();
+      const options = { inbox: base, store, hash, bytesMax: fetchBytesMax, reserveBytes };
+      const onProgress = (now: Progress): void => void progress.set(service, now);
+      const bytes = await withTimeLimit(signal, timeoutMs, async (limit) => {
+        const byList = run && (await fetchIntoInbox(run, options, { openPipe, signal: limit, onProgress }));
+        if (byList !== null) return byList;
+        return (await stageRelease({ base, store, transfer, openPipe, timeoutMs, signal: limit, hash, reserveBytes }))
+          .bytesTransferred;
+      });
+      await importFromInbox(service, hash);
+      return bytes;
+    }).finally(() => progress.delete(service));
+
+  const stage = (service: string, request: StageRequest, signal?: AbortSignal): Promise<number> =>
+    inTurn(`${service}/${request.release}`, async () => {
+      const { release: hash, from, builtAt } = request;
+      const store = host.baseOf(service);
+      if (from.nodeId === nodeId) {
+        if (isFresh(service, hash) && existsSync(releasePath(store, hash))) imported.delete(service);
+        else await verifyRelease(store, hash);
+        return 0;
+      }
+      // Only an import clears the guard's mark on a damaged release.
+      const isMarked = readDamage(store).some((one) => one.release === hash);
+      const intact = isMarked ? null : await findIntactRelease(store, hash);
+      if (intact === null) return fetch(service, request, signal);
+      if (builtAt === undefined || builtAt === intact.version.builtAt || deps.listJobs() === null) return 0;
+      // Another leader has assigned its times. The copy works with them too.
+      return fetch(service, request, signal).catch(() => 0);
+    });
+
+  /**
+   * Returns the release that the cluster runs. A leader that lacks it fetches it first, so that unchanged files keep
+   * their times and need no upload. That is best effort.
+   */
+  const catchUp = async (service: string, hash: string, signal: AbortSignal): Promise<string> => {
+    const located = await deps.locate?.(service).catch(() => undefined);
+    if (located === undefined) return '';
+    for (const release of [hash, located.current]) {
+      if (release === '' || existsSync(releasePath(host.baseOf(service), release))) break;
+      const [from] = await located.holdersOf(release).catch(() => []);
+      if (from === undefined) continue;
+      await stage(service, { release, from, timeoutMs: catchUpMs }, signal).catch((thrown: unknown) => {
+        const error = asClusterError(thrown).message;
+        logger.warn({ service, release, error }, 'cannot fetch the running release; the upload sends all files');
+      });
+      break;
+    }
+    return located.current;
+  };
+
+  const serveAsList = (service: string, { direction, hash, input, output, signal }: ServeRequest) =>
+    withTimeLimit(signal, serveLimitMs, async (limit) => {
+      const run = deps.listJobs();
+      if (run === null) throw new ClusterError('usage', 'the package of this host transfers releases only with rsync');
+      const io = { input, output, signal: limit };
+      if (direction === 'pull') return run({ does: 'send', store: host.baseOf(service), hash }, io);
+      const { base: inbox, store } = openInbox(service);
+      const upload = {
+        current: await catchUp(service, hash, limit),
+        nowS: Math.floor(Date.parse(clock.wallIso()) / 1_000),
+      };
+      const bytesMax = pushBytesMax ?? defaultPushBytesMax;
+      await receiveIntoInbox(run, { inbox, store, hash, bytesMax, reserveBytes, upload }, io);
+    });
 
   const cleanUpOne = async (service: string, exists: (service: string) => Promise<boolean>): Promise<void> => {
     const [inbox, base] = [join(deps.inboxes, service), host.baseOf(service)];
@@ -93,6 +224,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     if (!isIdle(service)) return;
     usedMs.delete(service);
     uploads.delete(service);
+    imported.delete(service);
     if (inbox !== base || (isOrphan && installed === null)) await removeTree(inbox);
     else await purgeStale(inbox, { reserveBytes });
     // Only `services remove` deletes data, which an earlier service of this name may have left.
@@ -101,40 +233,38 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
 
   return {
     async inspect(service, { release }) {
-      const { version, path, totalBytes, inodes } = await verifyRelease(host.baseOf(service), release);
+      const base = host.baseOf(service);
+      const path = releasePath(base, release);
+      if (!isFresh(service, release)) await compareRelease(base, release);
+      const { totalBytes, entries } = await loadList(base, release);
       const spec = readSpec(path);
-      if (spec !== null) return { version, spec, sizeBytes: totalBytes, inodes };
+      if (spec !== null)
+        return { version: readServiceVersion(path), spec, sizeBytes: totalBytes, inodes: entries.length + 2 };
       throw new ClusterError('not-found', `${service} has no such release`, {
         next: `claudecluster services show ${service}`,
       });
     },
-    stage: (service, { release: hash, from, timeoutMs }, signal) =>
-      inTurn(`${service}/${hash}`, async () => {
-        const where = openInbox(service);
-        // Only an import clears the guard's mark on a damaged release.
-        const isMarked = readDamage(where.store).some((one) => one.release === hash);
-        if (!isMarked && (await findIntactRelease(where.store, hash)) !== null) return { bytesTransferred: 0 };
-        const channel = { transfer, openPipe: deps.transfersWith(service, from), timeoutMs, ...(signal && { signal }) };
-        const { bytesTransferred } = await stageRelease({ ...where, ...channel, hash, reserveBytes });
-        await importFromInbox(service, hash);
-        return { bytesTransferred };
-      }),
+    stage: async (service, request, signal) => ({ bytesTransferred: await stage(service, request, signal) }),
+    progress: (service) => progress.get(service) ?? null,
     async serve(service, request) {
+      request.input.on('error', () => {});
+      request.output.on('error', () => {});
+      if (request.direction === 'pull') uploads.delete(service);
+      else uploads.add(service);
+      if (request.capabilities === listCapability) return serveList(request, () => serveAsList(service, request));
       try {
-        if (request.direction === 'pull') uploads.delete(service);
-        else uploads.add(service);
         const where = request.direction === 'pull' ? { base: host.baseOf(service) } : openInbox(service);
         return await serveRelease({ ...request, ...where, transfer, reserveBytes, pushBytesMax });
       } catch (thrown) {
-        request.input.on('error', () => {});
-        request.output.on('error', () => {}).end();
+        request.output.end();
         return { exitCode: refusedExit, stderr: errorLine(asClusterError(thrown, 'disk')) };
       }
     },
-    finishPush: (service, hash) =>
+    finishPush: (service, hash, capabilities) =>
       inTurn(`${service}/${hash}`, async () => {
-        await finishPush(openInbox(service).base, hash, pushBytesMax);
+        if (capabilities !== listCapability) await finishPush(openInbox(service).base, hash, pushBytesMax);
         await importFromInbox(service, hash);
+        imported.set(service, { hash, atMs: clock.nowMs() });
       }),
     withoutUploads(instances) {
       for (const service of uploads) if ((instances[service]?.state ?? 'absent') !== 'absent') uploads.delete(service);
@@ -146,6 +276,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       try {
         const inboxes = (await readdir(deps.inboxes).catch(() => [])).filter(isServiceName);
         for (const service of new Set([...inboxes, ...host.names()])) await cleanUpOne(service, exists).catch(warn);
+        await emptyTrash(join(deps.inboxes, 'any'));
       } catch (thrown) {
         warn(thrown);
       }

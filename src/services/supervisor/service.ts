@@ -1,12 +1,13 @@
 /** One service in the service supervisor: connects its runner, its request queue and its watcher to the guard. */
-import { existsSync, statfsSync } from 'node:fs';
+import { statfsSync } from 'node:fs';
 import { readBootId } from '../../base/boot.ts';
 import { createDisk, quietly, readTextOrNull } from '../../base/files.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { prune, removeDirectory } from '../../release/prune.ts';
+import { prune } from '../../release/prune.ts';
 import { verifyRelease } from '../../release/store.ts';
+import { discard, emptyTrash } from '../../release/trash.ts';
 import { removeData } from '../data.ts';
 import { envFacts } from '../env-file.ts';
 import type { ServiceGuardDeps, ServiceUnit } from '../guard/deps.ts';
@@ -100,8 +101,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
         await jobs.close();
         // The base directory goes last, so that the leader repeats an interrupted removal.
         if (!keepData) await removeData(paths.state);
-        await pruneCopies(base, { all: true });
-        if (existsSync(base)) await removeDirectory(base);
+        await discard(base, base);
       },
     },
   };
@@ -112,7 +112,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     if (message.cmd !== 'request') return JSON.stringify(applySecretCommand(guard, message.cmd, message.request));
     keep = message.keepReleases;
     if (message.request.verb === 'activate' || message.request.verb === 'start-job') claimPort();
-    await applyRequest(guard, message.request);
+    await applyRequest(guard, message.request).finally(() => void emptyTrash(base));
     return '';
   };
 

@@ -22,7 +22,7 @@ import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { JobStatus, LogPage } from '../../ports/services.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
-import { removeTree } from '../../release/tree.ts';
+import { discard, emptyTrash } from '../../release/trash.ts';
 import { withAdoptedUnits } from '../adopt/host.ts';
 import { createServiceInbox } from '../base.ts';
 import { hasData } from '../data.ts';
@@ -68,13 +68,14 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
     inboxOf(name) {
       const { inbox } = of(name);
       createServiceInbox(inbox);
-      // rsync receives as another user of the daemon's group.
+      // The sandbox receives as another user of the daemon's group.
       for (const dir of [inbox, nodePaths(inbox).releases]) chmodSync(dir, 0o750);
       return inbox;
     },
     async request(name, request) {
       await send(of(name), request);
-      if (request.verb === 'remove') await removeTree(of(name).inbox);
+      if (request.verb === 'remove')
+        await discard(of(name).inbox, of(name).inbox).then(() => void emptyTrash(of(name).inbox));
     },
     process: (name) => currentProcess(of(name), bootId, clock.nowMs()),
     note(name, note) {

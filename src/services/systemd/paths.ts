@@ -44,6 +44,7 @@ export const portUnit = (name: string): string => `claudecluster-port@${name}.so
 export const placeholderUnit = (name: string): string => `claudecluster-port@${name}.service`;
 export const jobUnit = (name: string): string => `claudecluster-job@${name}.service`;
 export const runJobUnit = (name: string): string => `claudecluster-run-job@${name}.service`;
+export const sweepUnit = 'claudecluster-sweep.service';
 export const readyUnit = 'claudecluster-ready.service';
 
 export const hostKeyFile = ({ base }: HostPaths): string => join(base, 'secrets', 'host.key');

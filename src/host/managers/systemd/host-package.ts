@@ -14,7 +14,7 @@ import { fieldsOf } from '../../../trial/trial-file.ts';
 
 /**
  * The contract version that this package provides, as in packaging/package.json. Contract 2 adds services, and contract 3
- * format 2 of their releases.
+ * format 2 of their releases and their lists.
  */
 export const hostContract = 3;
 

@@ -8,17 +8,21 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ClusterError } from '../../../errors.ts';
-import { lookUpUser } from '../../../host/managers/systemd/as-owner.ts';
+import { asOwner, lookUpUser, openRegularFile } from '../../../host/managers/systemd/as-owner.ts';
 import { daemonUser, hostPaths, receivingUser } from '../../../host/managers/systemd/host-paths.ts';
 import { importHostRelease } from '../../../host/managers/systemd/import-release.ts';
 import { readReleaseRules } from '../../../host/managers/systemd/release-rules.ts';
 import { serveQueue } from '../../../host/managers/systemd/request-queue.ts';
-import { createRootLog, rootClock } from '../../../host/managers/systemd/root-ports.ts';
+import { createHostDisk, createRootLog, rootClock } from '../../../host/managers/systemd/root-ports.ts';
 import { removeStale } from '../../../release/cleanup.ts';
 import { defaultPushBytesMax } from '../../../release/disk-space.ts';
-import { prune, removeDirectory } from '../../../release/prune.ts';
+import { prune } from '../../../release/prune.ts';
+import { incomingFiles } from '../../../release/receive.ts';
 import { releasePath, verifyRelease } from '../../../release/store.ts';
+import { compareRelease } from '../../../release/stored-list.ts';
+import { discard, hasTrash } from '../../../release/trash.ts';
 import { admitRequest, withAdoption } from '../../adopt/guard.ts';
+import { readAdoption } from '../../adopt/record.ts';
 import { dataRoot, hasData, listData } from '../../data.ts';
 import { readEnvFile } from '../../env-file.ts';
 import type { ServiceReleases } from '../../guard/deps.ts';
@@ -26,9 +30,10 @@ import { jobStatus } from '../../guard/jobs.ts';
 import { applyRequest } from '../../guard/requests.ts';
 import { applySecretCommand } from '../../guard/secret-commands.ts';
 import { watchTrial } from '../../guard/watch.ts';
+import { importList } from '../../import.ts';
 import { ensureCopy, pruneCopies } from '../../writable.ts';
 import { settleJob } from '../jobs.ts';
-import { type ServicePaths, servicePaths, servicesOf } from '../paths.ts';
+import { type ServicePaths, servicePaths, servicesOf, sweepUnit } from '../paths.ts';
 import { parseQueueRequest, type QueueRequest, queueRequestBytesMax, type VariablesAnswer } from '../request.ts';
 import { createSystemdGuard, type SystemdGuard } from '../unit.ts';
 import { verifyService } from '../verify.ts';
@@ -37,15 +42,27 @@ const host = hostPaths();
 const log = createRootLog(host.nodeConfig, rootClock.wallIso);
 
 function createReleases({ name, base, inbox, events, runDir, state }: ServicePaths): ServiceReleases {
+  // Other services see their releases read-only, so they can neither change a file unnoticed nor one that is shared.
+  const isReadOnly = (): boolean => readAdoption(base)?.asRoot !== true;
   return {
-    verify: (hash) => verifyRelease(base, hash).then(() => ensureCopy(base, hash, 'writable')),
+    async verify(hash) {
+      await (isReadOnly() ? compareRelease(base, hash) : verifyRelease(base, hash));
+      await ensureCopy(base, hash, 'writable');
+    },
     hash: (hash) => verifyRelease(base, hash),
     async import(hash) {
       const { diskReserveBytes: reserveBytes, pushBytesMax } = readReleaseRules(host.nodeConfig);
-      const users = { owner: lookUpUser(daemonUser), receiver: lookUpUser(receivingUser).uid };
+      const [owner, receiver] = [lookUpUser(daemonUser), lookUpUser(receivingUser).uid];
       // A lower limit was already enforced at the push.
-      const bytesMax = Math.max(pushBytesMax, defaultPushBytesMax);
-      await importHostRelease({ base, from: releasePath(inbox, hash), hash, ...users, bytesMax, reserveBytes });
+      const limits = { bytesMax: Math.max(pushBytesMax, defaultPushBytesMax), reserveBytes };
+      const from = releasePath(inbox, hash);
+      // Older daemons, nodes and clients deliver a whole tree.
+      if (asOwner(owner, () => existsSync(from) || !existsSync(incomingFiles(inbox, hash).list))) {
+        await importHostRelease({ base, from, hash, owner, receiver, ...limits });
+      } else {
+        const open = (path: string): number => openRegularFile(path, owner, receiver);
+        await importList({ base, inbox, hash, share: isReadOnly(), open, ...limits }, createHostDisk());
+      }
       await ensureCopy(base, hash, 'writable');
     },
     async prune(protect) {
@@ -55,8 +72,7 @@ function createReleases({ name, base, inbox, events, runDir, state }: ServicePat
     },
     async removeAll(keepData) {
       if (!keepData && hasData(base)) removeDataAsService(name, state);
-      await pruneCopies(base, { all: true });
-      if (existsSync(base)) await removeDirectory(base);
+      await discard(base, base);
       execFileSync(join(host.package, 'service-units'), ['close', name], { timeout: 30_000 });
       for (const dir of [events, runDir]) rmSync(dir, { recursive: true, force: true });
     },
@@ -116,6 +132,7 @@ async function main([command, name]: string[]): Promise<number> {
     work: (request) => work(guard, request),
   });
   await settleJob(guard);
+  if (hasTrash(paths.base)) await guard.systemctl(['start', '--no-block', sweepUnit]).catch(() => '');
   return served ? 0 : 1;
 }
 

@@ -5,6 +5,7 @@
  */
 import { connect, Socket } from 'node:net';
 import { serveSandbox } from '../../../sandbox/server.ts';
+import { runTaskOrListJob } from '../sandboxed-lists.ts';
 
 function connectRemoteShell(path: string, words: string[]): void {
   const leave = (): never => process.exit(1);
@@ -21,4 +22,5 @@ function connectRemoteShell(path: string, words: string[]): void {
 const [command, path, ...args] = process.argv.slice(2);
 if (command === 'to' && path !== undefined) connectRemoteShell(path, args);
 // When this process exits, systemd stops the unit and any processes that the command left behind.
-else serveSandbox(new Socket({ fd: 0, readable: true, writable: true })).finally(() => process.exit(0));
+else
+  serveSandbox(new Socket({ fd: 0, readable: true, writable: true }), runTaskOrListJob).finally(() => process.exit(0));

@@ -1,0 +1,274 @@
+/**
+ * Builds a service's release from what receive.ts wrote, and from the service's earlier releases (ADR 54). On an
+ * installed host root runs this. It trusts none of these files, and hashes each one that enters the release.
+ */
+import {
+  chmodSync,
+  closeSync,
+  constants,
+  copyFileSync,
+  fchmodSync,
+  fstatSync,
+  futimesSync,
+  linkSync,
+  lstatSync,
+  mkdirSync,
+  openSync,
+  readSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
+import { join, posix } from 'node:path';
+import { quietly } from '../base/files.ts';
+import { ClusterError } from '../errors.ts';
+import { diskSpaceError, entryBytes, readDiskSpace } from './disk-space.ts';
+import { blockBytes, decodeWanted, readListed, toRead, wantedBytesMax } from './exchange.ts';
+import { readList } from './hash.ts';
+import { diskError, findIntactRelease, placeRelease } from './install.ts';
+import { type ListEntry, pathIn, type ReleaseList, shownPath, treeOf } from './list.ts';
+import { admitList, incomingFiles, isIntact, listBytesMax } from './receive.ts';
+import { checkServiceTree, serviceOfBase } from './service-tree.ts';
+import { partialPath, releaseHashes, releasePath } from './store.ts';
+import { earlierLists, matchesList } from './stored-list.ts';
+import { discard } from './trash.ts';
+import { syncDirectory, syncFile } from './tree.ts';
+import { inSlices, serviceStampFile } from './tree-hash.js';
+
+export interface AssembleOptions {
+  /** The service's base directory, and the one that received the release. */
+  base: string;
+  inbox: string;
+  hash: string;
+  /** The size limit of the release. */
+  bytesMax: number;
+  reserveBytes?: number | undefined;
+  /** Whether releases may share files. Only releases that no application can write to may do so. */
+  share: boolean;
+  /** Opens a received file for reading. Default: as this user. */
+  open?(path: string): number;
+}
+
+/** One release under construction. */
+interface Build {
+  base: string;
+  dir: string;
+  list: ReleaseList;
+  /** The files that it still lacks, by path. */
+  pending: Map<string, ListEntry>;
+  /** The received contents: their file, and where each one begins. */
+  contents: number;
+  offsets: Map<string, number>;
+  /** The inodes of earlier releases that differ from their lists, by path. */
+  damaged: Map<string, Set<bigint>>;
+  buffer: Buffer;
+}
+
+/**
+ * Ensures that `releases/<hash>` is intact and has the times of the received list. Throws ClusterError 'verify-failed'
+ * if a content is damaged, which another transfer mends, or 'release-invalid', 'refused' or 'disk'.
+ */
+export async function assembleRelease(options: AssembleOptions): Promise<void> {
+  const { base, hash, bytesMax, open = (path) => openSync(path, toRead) } = options;
+  const paths = incomingFiles(options.inbox, hash);
+  const dir = partialPath(base, hash);
+  let contents: number | undefined;
+  try {
+    const list = admitList(readAtMost(open(paths.list), listBytesMax(bytesMax)), hash, bytesMax);
+    const isInstalled = readList(base, hash) !== null && (await matchesList(releasePath(base, hash), list));
+    if (isInstalled && (await findIntactRelease(base, hash)) !== null) return;
+    const offsets = new Map<string, number>();
+    let at = 0;
+    for (const entry of decodeWanted(readAtMost(open(paths.wanted), wantedBytesMax(list.entries)), list.entries)
+      .files) {
+      offsets.set(entry.content, at);
+      at += entry.size;
+    }
+    contents = open(paths.contents);
+    const buffer = Buffer.allocUnsafe(blockBytes / 4);
+    await assemble(options, { base, dir, list, pending: new Map(), contents, offsets, damaged: new Map(), buffer });
+  } catch (thrown) {
+    await discard(base, dir).catch(() => {});
+    if (thrown instanceof ClusterError || (thrown instanceof Error && 'syscall' in thrown))
+      throw diskError(thrown, `installing release ${hash.slice(0, 12)}`);
+    throw new ClusterError('refused', 'cannot import the fetched release', { seen: String(thrown) }, thrown);
+  } finally {
+    if (contents !== undefined) closeSync(contents);
+  }
+}
+
+/** Closes the file. A longer one is cut, which its parser refuses. */
+function readAtMost(fd: number, bytesMax: number): Buffer {
+  try {
+    const bytes = Buffer.alloc(Math.min(fstatSync(fd).size, bytesMax + 1));
+    return bytes.subarray(0, readSync(fd, bytes, 0, bytes.length, 0));
+  } finally {
+    closeSync(fd);
+  }
+}
+
+async function assemble({ share, reserveBytes }: AssembleOptions, build: Build): Promise<void> {
+  const { base, dir, list, pending, offsets } = build;
+  const requireSpace = async (entries: ListEntry[]): Promise<void> => {
+    const bytes = entries.reduce((sum, { size }) => sum + Math.max(size, entryBytes), 0);
+    const short = diskSpaceError(await readDiskSpace(base, reserveBytes), bytes, entries.length);
+    if (short !== null) throw short;
+  };
+  const isReceived = ({ size, content }: ListEntry): boolean => size === 0 || offsets.has(content);
+  await requireSpace(list.entries.filter(({ kind }) => kind !== 'file'));
+  await discard(base, dir);
+  await inSlices(createSkeleton(build));
+  let seen = 0;
+  for await (const earlier of share ? earlierLists(base, [list.hash], () => seen === 0) : []) {
+    seen += 1;
+    await inSlices(linkUnchanged(build, earlier));
+    if ([...pending.values()].every(isReceived)) break;
+  }
+  await requireSpace([...pending.values()]);
+  await inSlices(writeReceived(build, [...pending.values()].filter(isReceived)));
+  for await (const earlier of pending.size > 0 ? earlierLists(base, [list.hash], () => true) : []) {
+    await inSlices(copyEqualContents(build, earlier));
+    if (pending.size === 0) break;
+  }
+  const [lacking] = pending.keys();
+  if (lacking !== undefined) {
+    const seen = `${shownPath(lacking)}${pending.size > 1 ? ` and ${pending.size - 1} more files` : ''}`;
+    const detail = { seen, wanted: list.hash, next: 'try again: the next transfer fetches the damaged files' };
+    throw new ClusterError('verify-failed', `this node has no intact copy of ${seen}`, detail);
+  }
+  writeStamp(join(dir, serviceStampFile), list);
+  const tree = treeOf(list);
+  const version = checkServiceTree(serviceOfBase(base) ?? '', dir, tree);
+  const { hash, totalBytes } = list;
+  await placeRelease(base, { hash, path: dir, version, totalBytes, inodes: tree.entries.length + 2, tree }, list);
+  if (build.damaged.size > 0) await repairSharedFiles(build);
+}
+
+/** The tree stays private until it is complete. The list has no entry below a link, so no link is ever followed. */
+function* createSkeleton({ dir, list, pending }: Build): Generator<unknown, void> {
+  mkdirSync(dir, { mode: 0o700 });
+  for (const entry of list.entries) {
+    if (entry.kind === 'file') pending.set(entry.path, entry);
+    else if (entry.kind === 'dir') yield mkdirSync(pathIn(dir, entry.path), { mode: 0o755 });
+    else yield symlinkSync(Buffer.from(entry.content, 'hex'), pathIn(dir, entry.path));
+  }
+}
+
+/** Mode and time belong to the inode, so they must be equal too. */
+function* linkUnchanged(
+  { base, dir, pending, damaged, buffer }: Build,
+  earlier: ReleaseList,
+): Generator<unknown, void> {
+  const from = releasePath(base, earlier.hash);
+  for (const { path, content, mode, mtimeS } of earlier.entries) {
+    const entry = pending.get(path);
+    if (entry?.content !== content || entry.mode !== mode || entry.mtimeS !== mtimeS) continue;
+    const file = pathIn(from, path);
+    if (yield* isIntact(file, entry, buffer)) {
+      // Without hard links, or above their limit, the file is copied later.
+      quietly(() => {
+        linkSync(file, pathIn(dir, path));
+        pending.delete(path);
+      });
+    } else quietly(() => damaged.set(path, new Set([...(damaged.get(path) ?? []), inodeOf(file)])));
+  }
+}
+
+const inodeOf = (file: string | Buffer): bigint => lstatSync(file, { bigint: true }).ino;
+
+function* writeReceived(build: Build, entries: ListEntry[]): Generator<unknown, void> {
+  const { dir, pending, contents, offsets, buffer } = build;
+  for (const entry of entries) {
+    const file = pathIn(dir, entry.path);
+    const fd = openSync(file, 'wx', 0o600);
+    try {
+      // The receiver can still write to its file, so the bytes that are hashed must be those that are written.
+      const pieces = readListed(contents, entry, buffer, offsets.get(entry.content));
+      let piece = pieces.next();
+      for (; !piece.done; piece = pieces.next()) yield writeFileSync(fd, piece.value);
+      fchmodSync(fd, entry.mode);
+      futimesSync(fd, entry.mtimeS, entry.mtimeS);
+      if (piece.value) pending.delete(entry.path);
+      else rmSync(file);
+    } finally {
+      closeSync(fd);
+    }
+  }
+}
+
+/** A copy shares its blocks where the file system can clone. */
+function* copyEqualContents({ base, dir, pending, buffer }: Build, earlier: ReleaseList): Generator<unknown, void> {
+  const from = releasePath(base, earlier.hash);
+  const lacking = new Map<string, ListEntry[]>();
+  for (const entry of pending.values()) lacking.set(entry.content, []);
+  for (const entry of pending.values()) lacking.get(entry.content)?.push(entry);
+  for (const { kind, path, content } of earlier.entries) {
+    const entries = kind === 'file' ? (lacking.get(content) ?? []) : [];
+    for (let entry = entries.at(-1); entry !== undefined; entry = entries.at(-1)) {
+      const [source, file] = [pathIn(from, path), pathIn(dir, entry.path)];
+      let size: number | undefined;
+      quietly(() => {
+        const stats = lstatSync(source);
+        if (stats.isFile()) size = stats.size;
+      });
+      if (size !== entry.size || !copyUnlessDenied(source, file)) break;
+      chmodSync(file, entry.mode);
+      utimesSync(file, entry.mtimeS, entry.mtimeS);
+      if (!(yield* isIntact(file, entry, buffer))) {
+        rmSync(file);
+        break;
+      }
+      pending.delete(entry.path);
+      entries.pop();
+    }
+  }
+}
+
+/** A source that cannot be read is damaged. Throws other errno errors, such as a full disk. */
+function copyUnlessDenied(source: string | Buffer, file: string | Buffer): boolean {
+  try {
+    copyFileSync(source, file, constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE);
+    return true;
+  } catch (thrown) {
+    if (['EACCES', 'ENOENT', 'EIO'].includes((thrown as NodeJS.ErrnoException).code ?? '')) return false;
+    throw thrown;
+  }
+}
+
+/** The stamp is never shared: views of adopted units notice a repair by its inode. */
+function writeStamp(file: string, { stamp, entries }: ReleaseList): void {
+  const newestS = entries.reduce((newest, { mtimeS }) => Math.max(newest, mtimeS), 0);
+  writeFileSync(file, stamp, { flag: 'wx' });
+  chmodSync(file, 0o444);
+  utimesSync(file, newestS, newestS);
+}
+
+/** Replaces the damaged inodes in all releases with the files of the new one, which are on the disk by now. */
+async function repairSharedFiles({ base, list, damaged }: Build): Promise<void> {
+  const spare = `${releasePath(base, list.hash)}.gone`;
+  const replace = async (release: string, path: string, create: () => unknown): Promise<void> => {
+    const parent = pathIn(release, posix.dirname(path));
+    rmSync(spare, { force: true, recursive: true });
+    await create();
+    chmodSync(parent, 0o755);
+    renameSync(spare, pathIn(release, path));
+    chmodSync(parent, 0o555);
+    await syncDirectory(parent);
+  };
+  for (const hash of await releaseHashes(base)) {
+    const release = releasePath(base, hash);
+    const paths: string[] = [];
+    for (const [path, inodes] of damaged) quietly(() => inodes.has(inodeOf(pathIn(release, path))) && paths.push(path));
+    const own = paths.length > 0 && hash !== list.hash ? readList(base, hash) : null;
+    if (own === null) continue;
+    // The stamp comes first, so that no view outlasts an interrupted repair.
+    await replace(release, serviceStampFile, () => {
+      writeStamp(spare, own);
+      return syncFile(spare);
+    });
+    for (const path of paths)
+      await replace(release, path, () => linkSync(pathIn(releasePath(base, list.hash), path), spare));
+  }
+}

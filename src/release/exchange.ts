@@ -1,0 +1,276 @@
+/**
+ * The transfer of a service's release (ADR 54). The sender sends the list, the receiver asks for the contents that it
+ * lacks, and the sender sends them. This file has the messages and the sender; receive.ts has the receiver. Both run in
+ * the sandboxes of an installed host, so they use only Node.js builtins.
+ */
+import { createHash } from 'node:crypto';
+import { closeSync, constants, openSync, readSync } from 'node:fs';
+import type { Readable, Writable } from 'node:stream';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { brotliCompressSync, brotliDecompressSync, constants as zlib } from 'node:zlib';
+import { errno } from '../base/files.ts';
+import { errorIn } from '../base/process-output.ts';
+import { ClusterError } from '../errors.ts';
+import type { BytePipe, Direction, OpenPipe, Progress } from '../ports/transfer.ts';
+import { encodeList, type ListEntry, type ReleaseSource } from './list.ts';
+
+/** One end of a transfer. */
+export interface TransferIo {
+  input: Readable;
+  output: Writable;
+  signal: AbortSignal;
+  onProgress?: ((progress: Progress) => void) | undefined;
+}
+
+/** A message is a series of blocks, then an empty one. Each is compressed alone, which bounds what it can expand to. */
+export const blockBytes = 1 << 20;
+const compression = { chunkSize: blockBytes, params: { [zlib.BROTLI_PARAM_QUALITY]: 1 } };
+const lengthBytes = 4;
+const offsetBytes = 6;
+
+export function brokenTransfer(seen: string): ClusterError {
+  const next = 'try again: the transfer resumes where it stopped';
+  return new ClusterError('transfer-failed', 'the transfer of the release failed', { seen, next });
+}
+
+/** Waits for one of the events. Throws if the transfer is aborted. */
+async function waitFor(stream: Readable | Writable, events: string[], signal: AbortSignal): Promise<void> {
+  if (!signal.aborted) {
+    await new Promise<void>((resolve) => {
+      const done = (): void => {
+        for (const event of events) stream.off(event, done);
+        signal.removeEventListener('abort', done);
+        resolve();
+      };
+      for (const event of events) stream.on(event, done);
+      signal.addEventListener('abort', done);
+    });
+  }
+  if (signal.aborted) throw brokenTransfer('it was cancelled, or it took too long');
+}
+
+async function read({ input, signal }: TransferIo, length: number): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  for (let lacking = length; lacking > 0; ) {
+    const chunk: Buffer | null = input.read();
+    if (chunk === null) {
+      if (!input.readable) throw brokenTransfer('the other side ended it');
+      await waitFor(input, ['readable', 'end', 'close'], signal);
+      continue;
+    }
+    if (chunk.length > lacking) input.unshift(chunk.subarray(lacking));
+    chunks.push(chunk.subarray(0, lacking));
+    lacking -= chunk.length;
+  }
+  return Buffer.concat(chunks);
+}
+
+async function sendBlock({ output, signal }: TransferIo, block: Buffer): Promise<void> {
+  const packed = block.length === 0 ? block : brotliCompressSync(block, compression);
+  const length = Buffer.alloc(lengthBytes);
+  length.writeUInt32BE(packed.length);
+  if (!output.writable) throw brokenTransfer('the other side ended it');
+  if (!output.write(Buffer.concat([length, packed]))) await waitFor(output, ['drain', 'close'], signal);
+  // Heartbeats and signals need a turn, even if the other side keeps up.
+  await nextTurn();
+}
+
+export async function sendMessage(io: TransferIo, bytes: Buffer): Promise<void> {
+  for (let at = 0; at < bytes.length; at += blockBytes) await sendBlock(io, bytes.subarray(at, at + blockBytes));
+  await sendBlock(io, Buffer.alloc(0));
+}
+
+/** Yields the blocks of one message. Throws ClusterError 'transfer-failed' if they exceed `bytesMax` together. */
+export async function* receiveBlocks(io: TransferIo, bytesMax: number): AsyncGenerator<Buffer> {
+  for (let left = bytesMax; ; ) {
+    const length = (await read(io, lengthBytes)).readUInt32BE();
+    if (length === 0) return;
+    if (length > 2 * blockBytes) throw brokenTransfer('a block is too long');
+    const block = unpack(await read(io, length), Math.min(left, blockBytes));
+    left -= block.length;
+    yield block;
+    await nextTurn();
+  }
+}
+
+function unpack(packed: Buffer, bytesMax: number): Buffer {
+  try {
+    const block = brotliDecompressSync(packed, { chunkSize: blockBytes, maxOutputLength: bytesMax });
+    if (block.length > 0) return block;
+  } catch {
+    // The error below covers it.
+  }
+  throw brokenTransfer('a block is damaged, or larger than announced');
+}
+
+export async function receiveMessage(io: TransferIo, bytesMax: number): Promise<Buffer> {
+  const blocks: Buffer[] = [];
+  // A short block would keep the decompressor's whole buffer alive.
+  for await (const block of receiveBlocks(io, bytesMax)) blocks.push(Buffer.from(block));
+  return Buffer.concat(blocks);
+}
+
+/** Files of a list, by their positions in it. The receiver already has the first `skipBytes` of the first one. */
+export interface Wanted {
+  positions: number[];
+  skipBytes: number;
+}
+
+export const wantedBytesMax = (entries: ListEntry[]): number => offsetBytes + lengthBytes * entries.length;
+
+export function encodeWanted({ positions, skipBytes }: Wanted): Buffer {
+  const bytes = Buffer.alloc(offsetBytes + lengthBytes * positions.length);
+  let at = bytes.writeUIntBE(skipBytes, 0, offsetBytes);
+  for (const position of positions) at = bytes.writeUInt32BE(position, at);
+  return bytes;
+}
+
+/** Throws ClusterError 'transfer-failed' unless it names distinct files of the list. */
+export function decodeWanted(bytes: Buffer, entries: ListEntry[]): Wanted & { files: ListEntry[] } {
+  const count = (bytes.length - offsetBytes) / lengthBytes;
+  if (!Number.isInteger(count) || count < 0) throw brokenTransfer('the request for contents is incomplete');
+  const positions = Array.from({ length: count }, (_, index) => bytes.readUInt32BE(offsetBytes + index * lengthBytes));
+  const files = [...new Set(positions)].flatMap((at) => (entries[at]?.kind === 'file' ? entries[at] : []));
+  const skipBytes = bytes.readUIntBE(0, offsetBytes);
+  if (files.length < count || skipBytes > (files[0]?.size ?? 0))
+    throw brokenTransfer('the request for contents does not match the list');
+  return { positions, skipBytes, files };
+}
+
+/** Returns a function that reports the progress after so many bytes of the files. */
+export function trackProgress({ onProgress }: TransferIo, files: ListEntry[], skipBytes: number) {
+  const bytesTotal = files.reduce((sum, { size }) => sum + size, -skipBytes);
+  let [done, doneBytes] = [0, -skipBytes];
+  const report = (bytes: number): void => {
+    for (let next = files[done]; next !== undefined && doneBytes + next.size <= bytes; next = files[++done])
+      doneBytes += next.size;
+    onProgress?.({ files: done, filesTotal: files.length, bytes, bytesTotal });
+  };
+  report(0);
+  return { bytesTotal, report };
+}
+
+/** Never waits on a pipe. The last flag is missing on Windows. */
+export const toRead = constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW;
+
+/** Yields the content of a file, and returns whether it is the listed one. Each piece replaces the last in `buffer`. */
+export function* readListed(fd: number, entry: ListEntry, buffer: Buffer, from = 0): Generator<Buffer, boolean> {
+  const hash = createHash('sha256');
+  for (let at = 0; at < entry.size; ) {
+    const length = readSync(fd, buffer, 0, Math.min(buffer.length, entry.size - at), from + at);
+    if (length === 0) return false;
+    const piece = buffer.subarray(0, length);
+    hash.update(piece);
+    at += length;
+    yield piece;
+  }
+  return hash.digest('hex') === entry.content;
+}
+
+/** Builds the error for a file that differs from its entry. */
+export type Differs = (entry: ListEntry, why: string) => ClusterError;
+
+/** Yields the content of a file of the source in pieces, like `readListed`. Throws the error of `differs`. */
+export function* contentOf(
+  source: ReleaseSource,
+  entry: ListEntry,
+  buffer: Buffer,
+  differs: Differs,
+): Generator<Buffer, void> {
+  const place = source.locate(entry);
+  if ('content' in place) {
+    yield place.content;
+    return;
+  }
+  let fd: number | undefined;
+  let why = 'it has other content';
+  try {
+    fd = openSync(place.file, toRead);
+    if ((yield* readListed(fd, entry, buffer)) && readSync(fd, buffer, 0, 1, entry.size) === 0) return;
+  } catch (thrown) {
+    why = `it cannot be read (${errno(thrown)})`;
+  } finally {
+    if (fd !== undefined) closeSync(fd);
+  }
+  throw differs(entry, why);
+}
+
+/** Sends the release and ends `output`. Throws ClusterError 'transfer-failed', or the error of `differs`. */
+export async function sendRelease(source: ReleaseSource, io: TransferIo, differs: Differs): Promise<void> {
+  const { entries } = source.list;
+  // A receiver that gives up is only noticed by reading.
+  io.input.read(0);
+  await sendMessage(io, encodeList(source.list));
+  const { files, skipBytes } = decodeWanted(await receiveMessage(io, wantedBytesMax(entries)), entries);
+  io.input.resume();
+  const progress = trackProgress(io, files, skipBytes);
+  const [buffer, block] = [Buffer.allocUnsafe(blockBytes), Buffer.allocUnsafe(blockBytes)];
+  let [filled, sent, skip] = [0, 0, skipBytes];
+  const flush = async (): Promise<void> => {
+    await sendBlock(io, block.subarray(0, filled));
+    sent += filled;
+    filled = 0;
+    progress.report(sent);
+  };
+  for (const entry of files) {
+    for (const piece of contentOf(source, entry, buffer, differs)) {
+      let at = Math.min(skip, piece.length);
+      skip -= at;
+      while (at < piece.length) {
+        const length = piece.copy(block, filled, at);
+        at += length;
+        filled += length;
+        if (filled === blockBytes) await flush();
+      }
+    }
+  }
+  if (filled > 0) await flush();
+  await flush();
+  io.output.end();
+}
+
+/** Stands in for rsync's capabilities. A node without lists refuses it with 'usage', and the caller then uses rsync. */
+export const listCapability = 'list-1';
+
+interface Call extends Pick<TransferIo, 'signal' | 'onProgress'> {
+  openPipe: OpenPipe;
+  direction: Direction;
+  hash: string;
+}
+
+/**
+ * Runs this side of a transfer with a node. Returns the bytes transferred, or null if the node needs rsync. Throws the
+ * ClusterError of the side that failed first.
+ */
+export async function callNode(call: Call, run: (io: TransferIo) => Promise<void>): Promise<number | null> {
+  const { openPipe, direction, hash, signal, onProgress } = call;
+  const pipe = await openPipe({ direction, hash, capabilities: listCapability, signal });
+  let own: ClusterError | null = null;
+  try {
+    await run({ input: pipe.output, output: pipe.input, signal, onProgress });
+  } catch (thrown) {
+    const isBroken = thrown instanceof ClusterError && thrown.code === 'transfer-failed';
+    // A node that still sends would not notice the end of its input.
+    if (!isBroken || (pipe.output.readable && pipe.input.writable)) {
+      pipe.input.destroy(thrown as Error);
+      throw thrown;
+    }
+    own = thrown;
+  }
+  const failure = (await failureOfNode(pipe)) ?? own;
+  if (failure?.code === 'usage') return null;
+  if (failure !== null) throw failure;
+  return pipe.bytes?.() ?? 0;
+}
+
+async function failureOfNode({ input, output, end }: BytePipe): Promise<ClusterError | null> {
+  if (input.writable) input.end();
+  output.resume();
+  try {
+    const { exitCode, stderr } = await end;
+    return exitCode === 0 ? null : (errorIn(stderr) ?? brokenTransfer(`exit code ${exitCode}`));
+  } catch (thrown) {
+    if (thrown instanceof ClusterError) return thrown;
+    throw thrown;
+  }
+}

@@ -1,0 +1,230 @@
+/**
+ * The receiver of a service's release (exchange.ts). It writes three files into `releases/<hash>.incoming`, from which
+ * assemble.ts builds the release: the list, the positions of the files that this node lacked, and their contents.
+ */
+import {
+  closeSync,
+  existsSync,
+  fstatSync,
+  ftruncateSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  writeFileSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import { diskSpaceError, entryBytes, pushLimitError, readDiskSpace } from './disk-space.ts';
+import {
+  blockBytes,
+  brokenTransfer,
+  decodeWanted,
+  encodeWanted,
+  readListed,
+  receiveBlocks,
+  receiveMessage,
+  sendMessage,
+  type TransferIo,
+  toRead,
+  trackProgress,
+  type Wanted,
+} from './exchange.ts';
+import { diskError } from './install.ts';
+import { checkList, decodeList, encodeList, type ListEntry, pathIn, type ReleaseList } from './list.ts';
+import { isDirectory, releasePath } from './store.ts';
+import { earlierLists, loadList, matchesEntry } from './stored-list.ts';
+import { inSlices } from './tree-hash.js';
+
+export const incomingPath = (base: string, hash: string): string => `${releasePath(base, hash)}.incoming`;
+
+export function incomingFiles(base: string, hash: string): Record<'list' | 'wanted' | 'contents', string> {
+  const dir = incomingPath(base, hash);
+  return { list: join(dir, 'list'), wanted: join(dir, 'wanted'), contents: join(dir, 'contents') };
+}
+
+/** A list needs far less than this, because each entry counts as 4 KiB. */
+export const listBytesMax = (bytesMax: number): number => Math.max(blockBytes, Math.floor(bytesMax / 16));
+
+/** Parses a list that another process wrote. Throws ClusterError 'release-invalid', 'verify-failed' or 'refused'. */
+export function admitList(bytes: Buffer, hash: string, bytesMax: number): ReleaseList {
+  const list = checkList(decodeList(bytes, hash));
+  const over = pushLimitError(
+    list.entries.reduce((sum, { size }) => sum + Math.max(size, entryBytes), 0),
+    bytesMax,
+  );
+  if (over !== null) throw over;
+  return list;
+}
+
+export interface ReceiveOptions {
+  /** The base directory with the existing, empty or half-filled `releases/<hash>.incoming`. */
+  inbox: string;
+  /** The base directory of the service. No other contents are looked up. */
+  store: string;
+  hash: string;
+  /** The size limit of the release. */
+  bytesMax: number;
+  reserveBytes?: number | undefined;
+  /** For an upload, which gets its times here: the release that the cluster runs ('' if none), and the time in seconds. */
+  upload?: { current: string; nowS: number } | undefined;
+}
+
+/** Ends `output`. Throws ClusterError 'transfer-failed', 'disk', or like `admitList`. */
+export async function receiveRelease(options: ReceiveOptions, io: TransferIo): Promise<void> {
+  const { inbox, hash, bytesMax, reserveBytes } = options;
+  const paths = incomingFiles(inbox, hash);
+  const sent = admitList(await receiveMessage(io, listBytesMax(bytesMax)), hash, bytesMax);
+  const requireSpace = async (bytes: number): Promise<void> => {
+    const short = diskSpaceError(await readDiskSpace(inbox, reserveBytes), bytes);
+    if (short !== null) throw short;
+  };
+  let fd: number | undefined;
+  try {
+    fd = openSync(paths.contents, 'a+', 0o644);
+    const earlier = await inSlices(checkEarlierAttempt(paths.wanted, fd, sent.entries));
+    const list = options.upload === undefined ? sent : await withTimes(options.store, sent, options.upload);
+    // An earlier attempt may have failed because a file of this node is damaged.
+    const missing = await findMissing(options, list, earlier.positions, existsSync(paths.list));
+    const wanted = {
+      positions: [...earlier.positions.slice(earlier.complete), ...missing],
+      skipBytes: earlier.skipBytes,
+    };
+    const request = encodeWanted(wanted);
+    const { bytesTotal, report } = trackProgress(io, decodeWanted(request, list.entries).files, wanted.skipBytes);
+    // The release gets its own copy of the contents.
+    await requireSpace(2 * bytesTotal);
+    replaceFile(paths.wanted, encodeWanted({ positions: [...earlier.positions, ...missing], skipBytes: 0 }));
+    replaceFile(paths.list, encodeList(list));
+    await sendMessage(io, request);
+    let bytes = 0;
+    for await (const block of receiveBlocks(io, bytesTotal)) {
+      await requireSpace(block.length);
+      writeFileSync(fd, block);
+      bytes += block.length;
+      report(bytes);
+    }
+    if (bytes < bytesTotal) throw brokenTransfer('the contents are incomplete');
+    io.output.end();
+  } catch (thrown) {
+    throw diskError(thrown, 'receiving the release');
+  } finally {
+    if (fd !== undefined) closeSync(fd);
+  }
+}
+
+/** Nothing here is synced: the next attempt and root check all of it. */
+function replaceFile(path: string, bytes: Buffer): void {
+  writeFileSync(`${path}.new`, bytes, { mode: 0o644 });
+  renameSync(`${path}.new`, path);
+}
+
+/** Whether the bytes at `from` are the content of the entry. Yields after each piece. */
+export function* hasContent(fd: number, entry: ListEntry, buffer: Buffer, from = 0): Generator<unknown, boolean> {
+  const intact = yield* readListed(fd, entry, buffer, from);
+  yield;
+  return intact;
+}
+
+/**
+ * Keeps the contents of an interrupted transfer up to the first damaged file. The first `complete` positions are there,
+ * and `skipBytes` of the next one.
+ */
+function* checkEarlierAttempt(
+  wantedFile: string,
+  fd: number,
+  entries: ListEntry[],
+): Generator<unknown, Wanted & { complete: number }> {
+  let [positions, files]: [number[], ListEntry[]] = [[], []];
+  try {
+    ({ positions, files } = decodeWanted(readFileSync(wantedFile), entries));
+  } catch {
+    // There was no attempt, or a power cut has damaged the file.
+  }
+  const { size } = fstatSync(fd);
+  const buffer = Buffer.allocUnsafe(blockBytes);
+  let [complete, at] = [0, 0];
+  for (const entry of files) {
+    if (at + entry.size > size) return { positions: positions.slice(0, complete + 1), complete, skipBytes: size - at };
+    if (!(yield* hasContent(fd, entry, buffer, at))) break;
+    complete += 1;
+    at += entry.size;
+  }
+  ftruncateSync(fd, at);
+  return { positions: positions.slice(0, complete), complete, skipBytes: 0 };
+}
+
+/** Returns one position for each content that neither `received` nor a release of the service has. */
+async function findMissing(
+  { store, upload }: ReceiveOptions,
+  { hash, entries }: ReleaseList,
+  received: number[],
+  verify: boolean,
+): Promise<number[]> {
+  const missing = new Map<string, number>();
+  entries.forEach(({ kind, size, content }, position) => {
+    if (kind === 'file' && size > 0 && !missing.has(content)) missing.set(content, position);
+  });
+  for (const position of received) missing.delete(entries[position]?.content ?? '');
+  const buffer = Buffer.allocUnsafe(blockBytes);
+  function* dropPresent(list: ReleaseList): Generator<unknown, void> {
+    const dir = releasePath(store, list.hash);
+    for (const entry of list.entries) {
+      if (entry.kind !== 'file' || !missing.has(entry.content)) continue;
+      if (!verify || (yield* isIntact(pathIn(dir, entry.path), entry, buffer))) missing.delete(entry.content);
+    }
+  }
+  let seen = 0;
+  for await (const list of earlierLists(store, [hash, upload?.current ?? ''], () => seen === 0)) {
+    seen += 1;
+    await inSlices(dropPresent(list));
+    if (missing.size === 0) break;
+  }
+  return [...missing.values()];
+}
+
+/** Whether a file of a release is as its list says. Yields after each piece. */
+export function* isIntact(file: string | Buffer, entry: ListEntry, buffer: Buffer): Generator<unknown, boolean> {
+  let fd: number | undefined;
+  try {
+    fd = openSync(file, toRead);
+    return matchesEntry(fstatSync(fd), entry) && (yield* hasContent(fd, entry, buffer));
+  } catch {
+    return false;
+  } finally {
+    if (fd !== undefined) closeSync(fd);
+  }
+}
+
+/**
+ * Assigns the times of an upload. A file keeps its time while it is unchanged, and new content gets a second after all
+ * earlier ones, whatever the clock says: web servers make ETags from the time and the size.
+ */
+async function withTimes(
+  store: string,
+  list: ReleaseList,
+  { current, nowS }: NonNullable<ReceiveOptions['upload']>,
+): Promise<ReleaseList> {
+  // Other hosts may already have this release with its times.
+  const known =
+    (await isDirectory(releasePath(store, list.hash))) && (await loadList(store, list.hash).catch(() => null));
+  if (known) return known;
+  const open = new Map<string, ListEntry>();
+  for (const entry of list.entries) {
+    entry.mtimeS = 0;
+    if (entry.kind === 'file') open.set(entry.path, entry);
+  }
+  let [seen, nextS] = [0, nowS];
+  for await (const { entries } of earlierLists(store, [current], () => seen === 0)) {
+    for (const { path, content, kind, mtimeS } of entries) {
+      nextS = Math.max(nextS, mtimeS + 1);
+      const entry = open.get(path);
+      if (entry === undefined || kind !== 'file') continue;
+      // Until it is assigned, `mtimeS` is the time that the current release has for other content. A release that failed
+      // since then may have this content with a later time.
+      if (entry.content === content && mtimeS > entry.mtimeS) open.delete(path);
+      if (seen === 0 || !open.has(path)) entry.mtimeS = mtimeS;
+    }
+    seen += 1;
+  }
+  for (const entry of open.values()) entry.mtimeS = Math.min(nextS, 2 ** 32 - 1);
+  return list;
+}
