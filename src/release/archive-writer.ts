@@ -17,12 +17,15 @@ import type { OnEntry } from './archive-readers.ts';
 export function partsOf(path: string): string[] {
   const parts = path.split('/').filter((part) => part !== '' && part !== '.');
   if (parts.includes('..')) throw new Error(`${path} leads out of the archive`);
+  // There a backslash separates directories, and a colon names a drive or a stream.
+  if (process.platform === 'win32' && /[\\:]/.test(path)) throw new Error(`${path} is not a valid name on Windows`);
   if (path.length > 4096) throw new Error(`a path has ${path.length} characters`);
   return parts;
 }
 
 /** `onEntry` throws errno errors, or an Error for a forbidden entry. `close` releases a file that is half written. */
-export function createArchiveWriter(root: string): { onEntry: OnEntry; close(): void } {
+export function createArchiveWriter(root: string): { onEntry: OnEntry; close(): void; executables: Set<string> } {
+  const executables = new Set<string>();
   let lastDirectory = root;
   let fd: number | null = null;
   const close = (): void => {
@@ -52,6 +55,8 @@ export function createArchiveWriter(root: string): { onEntry: OnEntry; close(): 
     if (original === place) return;
     // A later entry replaces an earlier one. It never writes through it.
     if (lstatSync(place, { throwIfNoEntry: false }) !== undefined) unlinkSync(place);
+    if (original === null ? mode & 0o100 : executables.has(original)) executables.add(place);
+    else executables.delete(place);
     if (original !== null) return void linkSync(original, place);
     if (kind === 'symlink') return void symlinkSync(target, place);
     const file = openSync(place, 'wx', 0o600);
@@ -60,5 +65,5 @@ export function createArchiveWriter(root: string): { onEntry: OnEntry; close(): 
     fchmodSync(file, mode & 0o777);
     return (chunk) => (chunk === null ? close() : writeFileSync(file, chunk));
   };
-  return { onEntry, close };
+  return { onEntry, close, executables };
 }

@@ -12,7 +12,7 @@ import {
 import { join } from 'node:path';
 import { crc32, gzipSync } from 'node:zlib';
 import { Header, type HeaderData } from 'tar/header';
-import { afterAll, expect, it } from 'vitest';
+import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { unpackArchive } from './archive.ts';
 
@@ -154,3 +154,24 @@ it.each(['gnu', 'pax'])(
     await expect(unpack(archive, 100_000)).rejects.toMatchObject(refusal(/\n1 MiB {2}holes$/));
   },
 );
+
+it.each<[NodeJS.Platform, string[], RegExp]>([
+  ['win32', ['..\\outside\\x'], /not a valid name on Windows/],
+  ['win32', ['C:x'], /not a valid name on Windows/],
+  ['darwin', ['README', 'Readme'], /Readme differs .* only in case/],
+  ['win32', ['Lib/a', 'lib/b'], /lib differs .* only in case/],
+])('on %s, an archive with %j is refused', async (platform, paths, seen) => {
+  const archive = tarOf(...paths.map((path) => ({ path })));
+  await unpack(archive);
+  const spy = vi.spyOn(process, 'platform', 'get').mockReturnValue(platform);
+  onTestFinished(() => spy.mockRestore());
+  await expect(unpack(archive)).rejects.toMatchObject(refusal(seen));
+});
+
+it('an unpacked archive tells which files it marks as executable', async () => {
+  const file = join(root, 'modes.tar');
+  const link: TarEntry = { path: 'c', type: 'Link', linkpath: 'a' };
+  writeFileSync(file, tarOf({ path: 'a', mode: 0o755 }, { path: 'b', mode: 0o755 }, { path: 'b' }, link));
+  const { dir, wasExecutable } = await unpackArchive(file, { wanted: '', next: '' }, { TMPDIR: root });
+  expect(['a', 'b', 'c'].filter((name) => wasExecutable(join(dir, name)))).toEqual(['a', 'c']);
+});

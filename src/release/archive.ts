@@ -3,7 +3,9 @@
  * nothing. archive-readers.ts and archive-writer.ts do the work, and archive-tar-program.ts covers rare kinds of tar.
  */
 import { createHash } from 'node:crypto';
+import { existsSync, realpathSync } from 'node:fs';
 import { mkdtemp, open, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { errno } from '../base/files.ts';
 import { removeOnTermination } from '../base/termination.ts';
@@ -18,8 +20,19 @@ import { printable } from './tree-hash.js';
 /** The program tar has no exit code for a full disk, only these messages. */
 const diskFullPattern = /No space left on device|Disk quota exceeded|Wrote only \d+ of \d+ bytes/i;
 
+export interface UnpackedArchive {
+  dir: string;
+  /** Whether the archive marks a file below `dir` as executable. The disk does not tell on Windows. */
+  wasExecutable(file: string): boolean;
+  remove(): Promise<void>;
+}
+
+/** Where large temporary files go. On Linux that is /var/tmp, because /tmp is in memory on many hosts. */
+export const temporaryRoot = (env: NodeJS.ProcessEnv): string =>
+  env.TMPDIR || (process.platform === 'linux' && existsSync('/var/tmp') ? '/var/tmp' : tmpdir());
+
 /**
- * Unpacks a tar or zip file below TMPDIR or /var/tmp. Throws ClusterError 'disk', or 'release-invalid' with `advice`.
+ * Unpacks a tar or zip file below `temporaryRoot`. Throws ClusterError 'disk', or 'release-invalid' with `advice`.
  * @param bytesMax of the unpacked files. Default: no limit
  */
 export async function unpackArchive(
@@ -27,8 +40,8 @@ export async function unpackArchive(
   advice: { wanted: string; next: string },
   env: NodeJS.ProcessEnv,
   bytesMax = Number.POSITIVE_INFINITY,
-): Promise<{ dir: string; remove(): Promise<void> }> {
-  const tempRoot = env.TMPDIR || '/var/tmp';
+): Promise<UnpackedArchive> {
+  const tempRoot = temporaryRoot(env);
   const dir = await mkdtemp(join(tempRoot, 'claudecluster-release-')).catch((cause: unknown) => {
     const next = 'set TMPDIR to another directory';
     throw new ClusterError(
@@ -45,7 +58,8 @@ export async function unpackArchive(
       .catch(() => removeTree(dir))
       .finally(cancel);
   try {
-    await unpack(file, dir, env, bytesMax);
+    const executables = await unpack(file, realpathSync(dir), env, bytesMax);
+    return { dir, wasExecutable: (path) => executables.has(path), remove };
   } catch (cause) {
     await remove();
     if (cause instanceof ClusterError) throw cause;
@@ -59,10 +73,10 @@ export async function unpackArchive(
     const seen = printable(Buffer.from(message.slice(0, 300)));
     throw new ClusterError('release-invalid', `${file} cannot be unpacked`, { seen, ...advice }, cause);
   }
-  return { dir, remove };
 }
 
-async function unpack(file: string, dir: string, env: NodeJS.ProcessEnv, bytesMax: number): Promise<void> {
+/** Returns the executable files, as far as our own readers have seen them. */
+async function unpack(file: string, dir: string, env: NodeJS.ProcessEnv, bytesMax: number): Promise<Set<string>> {
   const writer = createArchiveWriter(dir);
   try {
     const read = await chooseReader(file);
@@ -76,6 +90,7 @@ async function unpack(file: string, dir: string, env: NodeJS.ProcessEnv, bytesMa
   } finally {
     writer.close();
   }
+  return writer.executables;
 }
 
 async function chooseReader(file: string): Promise<(onEntry: OnEntry) => Promise<void>> {
@@ -93,8 +108,17 @@ function createCounter(file: string, bytesMax: number): (path: string, sizeBytes
   const limit = createSizeLimit(bytesMax, `the content of ${file}`, 'leave the largest files out of the archive');
   // Hashes keep the set small, however long the names are.
   const known = new Set<string>();
-  const isNew = (parts: string[]): boolean =>
-    known.size < known.add(createHash('sha256').update(parts.join('/')).digest('binary').slice(0, 12)).size;
+  const knownInLowerCase = new Set<string>();
+  const addTo = (set: Set<string>, path: string): boolean =>
+    set.size < set.add(createHash('sha256').update(path).digest('binary').slice(0, 12)).size;
+  const isNew = (parts: string[]): boolean => {
+    const path = parts.join('/');
+    if (!addTo(known, path)) return false;
+    // The disks of macOS and Windows would merge the two.
+    if (process.platform !== 'linux' && !addTo(knownInLowerCase, path.normalize().toLowerCase()))
+      throw new Error(`${path} differs from another name only in case, so it needs a client on Linux`);
+    return true;
+  };
   return (path, sizeBytes) => {
     const parts = partsOf(path);
     limit.add(parts.join('/'), sizeBytes);

@@ -13,7 +13,9 @@ afterAll(() => cluster?.stop());
 it('a good version of an application is deployed, and a crashing one rolls back and is blocked', async () => {
   const { run, runsOn } = clientOf(cluster);
   const good = application('node', '1.8.0');
-  const first = await run(['deploy', good.path, '--yes']);
+  // The client needs neither another program nor a temporary directory.
+  const first = await cluster.cli(['deploy', good.path, '--yes'], { env: { PATH: '/absent', TMPDIR: '/absent' } });
+  expect(first.code, first.stderr).toBe(0);
   expect(first.stdout).toContain('shop is new');
   expect(first.stdout).toContain('shop 1.8.0 runs on 1 of 1 host.');
 

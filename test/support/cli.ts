@@ -42,6 +42,7 @@ export function spawnCli(args: string[], options: CliOptions = {}): ChildProcess
       ...process.env,
       // Test clusters trust only their own CAs, and loading further ones triples the start time of Node.js 20.
       NODE_EXTRA_CA_CERTS: undefined,
+      XDG_CACHE_HOME: join(repoRoot, '.cache/xdg'),
       ...(options.config ? { CLAUDECLUSTER_CONFIG: options.config } : {}),
       ...options.env,
     },

@@ -11,6 +11,8 @@ export default function setup(): () => void {
   const before = process.env.TMPDIR;
   const dir = mkdtempSync(join(tmpdir(), 'cct-'));
   process.env.TMPDIR = dir;
+  // Packing keeps a cache, which would otherwise be in the user's home directory.
+  process.env.XDG_CACHE_HOME = join(dir, 'cache');
   return () => {
     if (before === undefined) delete process.env.TMPDIR;
     else process.env.TMPDIR = before;

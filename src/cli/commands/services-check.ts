@@ -60,5 +60,5 @@ async function check(ctx: Context, path: string, options: CheckOptions): Promise
 async function refuseManifestInConfig({ cwd }: Context, file: string): Promise<void> {
   const { refuseManifest } = await import('../../daemon/config.ts');
   const { readProjectFile } = await import('../../services/pack/project.ts');
-  refuseManifest(readProjectFile('/', resolve(cwd, file)), file);
+  refuseManifest(readProjectFile(resolve(cwd, file), ''), file);
 }

@@ -20,7 +20,7 @@ export async function showProposal(
   const dir = resolve(ctx.cwd, path);
   if (options.manifest !== undefined || !existsSync(dir) || !statSync(dir).isDirectory() || findManifest(dir) !== null)
     return null;
-  refuseHome(dir, ctx.env.HOME);
+  refuseHome(dir, ctx.env);
   const proposal = proposeManifest(dir);
   if (proposal === null) return null;
   const file = join(dir, manifestName);

@@ -1,8 +1,5 @@
 /** Packs an application and pushes it to the leader, for the CLI and MCP. */
 import { ClusterError } from '../../errors.ts';
-import { hashRelease } from '../../release/hash.ts';
-import { type ListEntry, pathIn } from '../../release/list.ts';
-import { listOfTree } from '../../release/stored-list.ts';
 import type { PackedService, PackOptions } from '../../services/pack/pack.ts';
 import type { Context } from '../context.ts';
 import type { Meter } from '../meter.ts';
@@ -38,7 +35,7 @@ export function packWithProgress(
 export function pushApplication(
   ctx: Pick<Context, 'clock'>,
   session: Session,
-  { dir, spec, version }: PackedService,
+  { source, spec, version }: PackedService,
   report: (text: string) => Promise<void>,
   meter: Meter,
 ): Promise<number> {
@@ -47,11 +44,7 @@ export function pushApplication(
     send: (leader) =>
       meter.during(
         { verb: 'uploading', subject: `to ${leader.nodeId}`, afterwards: 'verifying' },
-        async (onProgress) => {
-          const list = listOfTree({ path: dir, tree: await hashRelease(dir, 'service') });
-          const source = { list, locate: ({ path }: ListEntry) => ({ file: pathIn(dir, path) }) };
-          return (await session.upload(leader, spec.name, source, onProgress)).bytesTransferred;
-        },
+        async (onProgress) => (await session.upload(leader, spec.name, source, onProgress)).bytesTransferred,
       ),
   });
 }

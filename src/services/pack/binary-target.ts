@@ -1,5 +1,4 @@
 /** Tells from the header of a program or library which system and architecture it was built for. */
-import { readStart } from './project.ts';
 
 export interface BinaryTarget {
   system: string;
@@ -24,9 +23,8 @@ const windowsMachines: Record<number, string> = { 332: 'ia32', 34404: 'x64', 436
 /** A 64-bit kernel usually runs the 32-bit programs of its family. */
 const alsoRuns: Record<string, string> = { x64: 'ia32', arm64: 'arm' };
 
-/** Returns null for a script, and for any other file that is not a known binary. Throws errno errors. */
-export function readBinaryTarget(file: string): BinaryTarget | null {
-  const head = readStart(file, 1024);
+/** Takes the first kilobyte of a file. Returns null for a script, and for any other file that is not a known binary. */
+export function binaryTargetOf(head: Buffer): BinaryTarget | null {
   if (head.length < 64) return null;
   const magic = head.toString('hex', 0, 4);
   if (magic === '7f454c46') {

@@ -1,10 +1,11 @@
 /** Prepares the directories of a release that a service may change: those of `data` and `writable`. */
-import { chmodSync, type Dirent, lstatSync, mkdirSync, readdirSync, symlinkSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { type Dirent, lstatSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { dataDirectoriesMax, isDataPath } from '../../release/service-spec.ts';
 import { dataLinkTarget } from '../../release/tree-hash.js';
+import { addEntry, type Draft, parentsOf } from './draft.ts';
 import { namesText, visible } from './field-types.ts';
 import { type IsIgnored, ignoreFile } from './ignore-rules.ts';
 
@@ -12,12 +13,6 @@ import { type IsIgnored, ignoreFile } from './ignore-rules.ts';
 const placeholders = ['.gitkeep', '.keep', '.gitignore'];
 /** A developer's own uploads and caches can be large. The search goes level by level, so it misses only deep ones. */
 const searchedMax = 5_000;
-
-/** "a/b/c" gives "a" and "a/b". */
-const parentsOf = (path: string): string[] => (path.includes('/') ? [...parentsOf(dirname(path)), dirname(path)] : []);
-
-const findNonDirectory = (root: string, paths: string[]): string | undefined =>
-  paths.find((path) => lstatSync(join(root, path), { throwIfNoEntry: false })?.isDirectory() === false);
 
 /** Returns a note for each directory whose content is left out. Throws ClusterError 'release-invalid'. */
 export function checkDataDirectories(project: string, data: string[]): string[] {
@@ -28,7 +23,9 @@ export function checkDataDirectories(project: string, data: string[]): string[] 
         wanted: 'a directory, or nothing',
         next,
       });
-    const blocking = findNonDirectory(project, parentsOf(path));
+    const blocking = parentsOf(path).find(
+      (dir) => lstatSync(join(project, dir), { throwIfNoEntry: false })?.isDirectory() === false,
+    );
     if (blocking !== undefined)
       throw invalid(`${blocking} is a file or a link`, 'list a path that leads through directories only');
     const stats = lstatSync(join(project, path), { throwIfNoEntry: false });
@@ -93,26 +90,21 @@ export function findDataSubdirectories(
   return { paths: paths.sort(), notes: missed.length > 0 ? [note] : [] };
 }
 
-function createDirectory(release: string, path: string): void {
-  for (const dir of [...parentsOf(path), path]) {
-    mkdirSync(join(release, dir), { recursive: true });
-    chmodSync(join(release, dir), 0o755);
-  }
-}
-
 /** A host mounts a copy over each of them, so none may lead through a link. Throws ClusterError 'release-invalid'. */
-export function addWritableDirectories(release: string, writable: string[]): void {
+export function addWritableDirectories(draft: Draft, writable: string[]): void {
   for (const path of writable) {
-    const blocking = findNonDirectory(release, [...parentsOf(path), path]);
+    const blocking = [...parentsOf(path), path]
+      .map((dir) => draft.entries.get(dir))
+      .find((entry) => entry !== undefined && entry.kind !== 'directory');
     if (blocking !== undefined) {
-      const isLink = lstatSync(join(release, blocking)).isSymbolicLink();
+      const isLink = blocking.kind === 'link';
       throw new ClusterError('release-invalid', `writable: ${path} cannot be a writable directory`, {
-        seen: `${blocking} is a ${isLink ? 'link' : 'file'}`,
+        seen: `${blocking.path} is a ${isLink ? 'link' : 'file'}`,
         wanted: 'a directory, or nothing',
         next: isLink ? 'list the directory that the link leads to' : 'list the directory that has the file',
       });
     }
-    createDirectory(release, path);
+    addEntry(draft, { path, kind: 'directory', sizeBytes: 0 });
   }
 }
 
@@ -120,9 +112,9 @@ export function addWritableDirectories(release: string, writable: string[]): voi
  * Adds a link for each `data` directory, whose content exists only on the hosts. An adopted unit mounts its directories,
  * so it gets empty ones. Call `checkDataDirectories` first.
  */
-export function addDataDirectories(release: string, { data = [], unit }: Pick<ServiceSpec, 'data' | 'unit'>): void {
+export function addDataDirectories(draft: Draft, { data = [], unit }: Pick<ServiceSpec, 'data' | 'unit'>): void {
   for (const path of data) {
-    createDirectory(release, unit === undefined ? dirname(path) : path);
-    if (unit === undefined) symlinkSync(dataLinkTarget(path), join(release, path));
+    if (unit === undefined) addEntry(draft, { path, kind: 'link', sizeBytes: 0, target: dataLinkTarget(path) });
+    else addEntry(draft, { path, kind: 'directory', sizeBytes: 0 });
   }
 }

@@ -23,6 +23,13 @@ const ignoredByDefault = [
 /** Takes a relative path, which ends with a slash if it is a directory. */
 export type IsIgnored = (path: string) => boolean;
 
+/** Returns text that each path has which the pattern matches. It may be empty. */
+function plainPartOf(pattern: string): string {
+  const [beforeEscapes = ''] = pattern.split(/[[\\]/);
+  const parts = beforeEscapes.split(/[^\w.-]+/);
+  return parts.reduce((longest, part) => (part.length > longest.length ? part : longest)).slice(0, 20);
+}
+
 /** Throws ClusterError 'release-invalid' or errno errors. */
 export function readIgnoreRules(project: string): IsIgnored {
   const tooLarge = (seen: string): ClusterError =>
@@ -41,5 +48,8 @@ export function readIgnoreRules(project: string): IsIgnored {
     .filter((line) => /^[^#]/.test(line));
   if (patterns.length > patternsMax) throw tooLarge(`${patterns.length} patterns`);
   const rules = ignore({ ignorecase: false, allowRelativePaths: true }).add(ignoredByDefault).add(patterns);
-  return (path) => rules.ignores(path);
+  // The matcher costs as much as `lstat`, and remembers each path. Most paths cannot match any pattern.
+  const excluding = [...ignoredByDefault, ...patterns].filter((pattern) => !pattern.startsWith('!'));
+  const mayMatch = new RegExp(excluding.map((pattern) => plainPartOf(pattern).replaceAll('.', '\\.')).join('|'));
+  return (path) => mayMatch.test(path) && rules.ignores(path);
 }

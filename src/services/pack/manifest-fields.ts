@@ -1,5 +1,5 @@
 /** The fields of claudecluster.yaml. The parser and the JSON Schema in contrib/ both come from this table. */
-import { normalize } from 'node:path';
+import { posix } from 'node:path';
 import { isServiceName, serviceNameRule } from '../../base/service-names.ts';
 import type { HealthCheckSpec, ServiceSpec, StopSignal } from '../../ports/services.ts';
 import {
@@ -31,7 +31,7 @@ import {
 import { hosts } from './hosts-field.ts';
 
 /** The sandbox of a service hides these directories. */
-export const isInHome = (path: string): boolean => /^(\/home|\/root|\/Users|~)\//.test(normalize(path));
+export const isInHome = (path: string): boolean => /^(\/home|\/root|\/Users|~)\//.test(posix.normalize(path));
 export const homeExplained = 'services cannot read /home or /root, so nvm and pyenv there do not work';
 
 const name: Field<string> = {

@@ -12,6 +12,8 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, join } from 'node:path';
+import fc from 'fast-check';
+import ignore from 'ignore';
 import { afterAll, expect, it } from 'vitest';
 import { writeProject } from '../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
@@ -19,14 +21,103 @@ import { createCa } from '../../grpc/ca.ts';
 import { hashRelease } from '../../release/hash.ts';
 import { checkServiceTree } from '../../release/service-tree.ts';
 import { linksToHostDirectory, removeTree } from '../../release/tree.ts';
+import { writeSource } from '../../release/upload.ts';
+import { readIgnoreRules } from './ignore-rules.ts';
 import { parseManifest } from './manifest.ts';
-import { packService, type TargetNode } from './pack.ts';
+import { type PackOptions, packService, type TargetNode } from './pack.ts';
 
 const root = tempDir('pack');
 afterAll(() => removeDir(root));
-const pack = (path: string, TMPDIR = root) => packService({ path, env: { PATH: process.env.PATH, TMPDIR } });
+
+/** Packs, and writes the release to `dir` as a host would have it. */
+async function pack(path: string, TMPDIR = root, options: Partial<PackOptions> = {}) {
+  const packed = await packService({ path, env: { PATH: process.env.PATH, TMPDIR }, ...options });
+  const dir = join(mkdtempSync(join(root, 'written-')), 'release');
+  await writeSource(packed.source, dir);
+  return { ...packed, dir };
+}
 
 const project = (files: Record<string, string> = {}): string => writeProject(root, files);
+
+function archiveOf(dir: string): string {
+  execFileSync('tar', ['-czf', `${dir}.tgz`, '-C', root, basename(dir)]);
+  return `${dir}.tgz`;
+}
+
+/** Each kind of entry that packing adds or rewrites, and names whose order as bytes differs from that as text. */
+function variedProject(): string {
+  const dir = project({
+    'claudecluster.yaml': 'name: shop\nrun: ./start\ndata: [var/db, uploads]\nwritable: tmp/cache',
+    '.claudeclusterignore': '*.log',
+    ...Object.fromEntries(['a/b', 'a-b', 'a.log', 'é', '😀', '\uff5e', 'uploads/x/.keep'].map((name) => [name, name])),
+    'bin/server': 'not executable yet',
+    'v/pyvenv.cfg': 'home = /usr/bin',
+    'v/bin/tool': '#!/build/v/bin/python3 -E\nprint()',
+    'v/lib/python3/site-packages/app.pth': '',
+    large: 'x'.repeat(600_000),
+  });
+  writeFileSync(join(dir, 'v/lib/python3/site-packages/app.pth'), `${dir}/a\n/opt/other\n`);
+  mkdirSync(join(dir, 'empty'));
+  const links = {
+    start: 'bin/server',
+    'a/absolute': join(dir, 'é'),
+    'v/bin/python3': '/bin/python3',
+    log: 'uploads/x',
+  };
+  for (const [path, target] of Object.entries(links)) symlinkSync(target, join(dir, path));
+  return dir;
+}
+
+it.each<[Partial<PackOptions>, string]>([
+  [{}, '33b8219029b13d77d8806cd1e2a2ac3d05012a96882271ad43b2848d6c775d0f'],
+  [{ version: '1.0.0' }, 'b15e044a941ac3644b5165f543fe7027d373d2bf763597118c173dbe72acf1ce'],
+  [
+    { manifestText: 'name: a\nunit: a\ndata: var/db' },
+    'ddc8b8b1978add47494e3794ff916d33dcfc29182af736b4b2e5cd67fccf50a8',
+  ],
+])('a project packed with %j keeps its hash, and hosts accept it', async (options, hash) => {
+  const { dir, spec, version, sizeBytes } = await pack(variedProject(), root, options);
+  const tree = await hashRelease(dir, 'service');
+  expect([version.buildHash, tree.hash, sizeBytes]).toEqual([hash, hash, tree.totalBytes]);
+  expect(checkServiceTree(spec.name, dir, tree)).toEqual(version);
+});
+
+it('the files of an archive exist until `done`', async () => {
+  const temporary = mkdtempSync(join(root, 'tmp-'));
+  const { done } = await pack(archiveOf(project()), temporary);
+  expect(readdirSync(temporary)).toHaveLength(1);
+  await done();
+  expect(readdirSync(temporary)).toEqual([]);
+});
+
+it('packing refuses links that leave the release only together', async () => {
+  const dir = project({ 'a/b': '' });
+  symlinkSync('..', join(dir, 'a/up'));
+  symlinkSync('a/up/../x', join(dir, 'link'));
+  await expect(pack(dir)).rejects.toThrow('the link link leaves the release');
+});
+
+it('packing refuses a manifest whose spec is too large for hosts', async () => {
+  const variables = Array.from({ length: 40 }, (_, index) => `  A${index}: a${'"'.repeat(1000)}`);
+  const dir = project({ 'claudecluster.yaml': `name: a\nrun: a\nenv:\n${variables.join('\n')}` });
+  await expect(packService({ path: dir, env: {} })).rejects.toThrow('hosts cannot read this claudecluster.yaml');
+});
+
+it('the shortcut before the matcher of ignore patterns changes no result', () => {
+  const textOf = (...parts: string[]) => fc.string({ unit: fc.constantFrom(...parts), minLength: 1, maxLength: 5 });
+  const pattern = textOf('a', 'b', '.', '/', '*', '**', '?', '!', '[ab]', '[a-b]', '\\a', ' ', 'é');
+  const path = fc.array(textOf('a', 'b', 'a.', 'é'), { minLength: 1, maxLength: 3 }).map((names) => names.join('/'));
+  const dir = project();
+  const agree = (patterns: string[], paths: string[]): void => {
+    writeFileSync(join(dir, '.claudeclusterignore'), patterns.join('\n'));
+    const plain = ignore({ ignorecase: false }).add(patterns);
+    const all = paths.flatMap((one) => [one, `${one}/`]);
+    expect(all.filter(readIgnoreRules(dir))).toEqual(all.filter((one) => plain.ignores(one)));
+  };
+  fc.assert(fc.property(fc.array(pattern, { maxLength: 2 }), fc.array(path, { minLength: 10 }), agree), {
+    numRuns: 300,
+  });
+});
 
 it('packing skips secrets and ignored files, keeps empty directories and leaves the project as it is', async () => {
   const dir = project({
@@ -49,8 +140,7 @@ it("the hash is the same for an archive and another umask, and covers the applic
   const dir = project({ 'package.json': '{"version":"1.8.0"}', 'version.json': '1' });
   const { buildHash } = (await pack(dir)).version;
   chmodSync(join(dir, 'version.json'), 0o660);
-  execFileSync('tar', ['-czf', `${dir}.tgz`, '-C', root, basename(dir)]);
-  expect((await pack(`${dir}.tgz`)).version).toMatchObject({ buildHash, version: '1.8.0' });
+  expect((await pack(archiveOf(dir))).version).toMatchObject({ buildHash, version: '1.8.0' });
   writeFileSync(join(dir, 'version.json'), '2');
   expect((await pack(dir)).version.buildHash).not.toBe(buildHash);
 });
@@ -60,7 +150,8 @@ it.each(['../other', '/usr/../opt/none', '/home/none/bin'])(
   async (target) => {
     const [dir, temporary] = [project(), mkdtempSync(join(root, 'tmp-'))];
     symlinkSync(target, join(dir, 'link'));
-    await expect(pack(dir, temporary)).rejects.toMatchObject({ detail: { seen: `a link to ${target}` } });
+    await expect(pack(dir)).rejects.toMatchObject({ detail: { seen: `a link to ${target}` } });
+    await expect(pack(archiveOf(dir), temporary)).rejects.toMatchObject({ detail: { seen: `a link to ${target}` } });
     expect(readdirSync(temporary)).toEqual([]);
   },
 );
@@ -256,13 +347,13 @@ it('the files that macOS adds change no release', async () => {
 
 it('a manifest from elsewhere replaces that of the directory, also inside the release', async () => {
   const cwd = project({ 'worker.yaml': 'name: worker\nrun: b', 'out/claudecluster.yml': 'name: other\nrun: c' });
-  const { dir, spec } = await packService({ cwd, path: 'out', manifest: 'worker.yaml', env: { TMPDIR: root } });
+  const { dir, spec } = await pack('out', root, { cwd, manifest: 'worker.yaml' });
   expect([spec.name, readdirSync(dir)]).toEqual(['worker', ['.claudecluster', 'claudecluster.yaml']]);
   expect(readFileSync(join(dir, 'claudecluster.yaml'), 'utf8')).toContain('worker');
   await expect(packService({ cwd, path: 'out', manifest: 'out' })).rejects.toMatchObject({ code: 'usage' });
 });
 
-it('a project above the limit is refused with its largest files, before anything is copied', async () => {
+it('a project above the limit is refused with its largest files, before anything is read', async () => {
   const path = project({ 'dump.sql': '', 'ignored.bin': '', '.claudeclusterignore': '*.bin' });
   for (const name of ['dump.sql', 'ignored.bin']) truncateSync(join(path, name), 3 * 1024 ** 3);
   await expect(pack(path, join(root, 'absent'))).rejects.toMatchObject({

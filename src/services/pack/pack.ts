@@ -1,41 +1,52 @@
 /**
- * Turns a directory or an archive into a service's release in a temporary directory. manifest.ts parses the manifest,
- * select-files.ts lists the files and copy-project.ts copies them; the other files here look for mistakes. The same files
- * and version give the same hash, whatever their times and umask.
+ * Describes a directory or an archive as a service's release, without copying a file. manifest.ts parses the manifest,
+ * select-files.ts lists the files in a draft (draft.ts), and hash-files.ts adds their digests, from digest-cache.ts if it
+ * can. The other files here complete the draft and look for mistakes. The same files and version give the same hash,
+ * whatever their times and umask.
  */
 import {
   chmodSync,
   existsSync,
   lstatSync,
   mkdirSync,
-  mkdtempSync,
   readdirSync,
   realpathSync,
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { rm } from 'node:fs/promises';
-import { basename, join, relative, resolve } from 'node:path';
-import { errno } from '../../base/files.ts';
-import { removeOnTermination } from '../../base/termination.ts';
+import { basename, join, resolve } from 'node:path';
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/releases.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { Progress } from '../../ports/transfer.ts';
+import type { UnpackedArchive } from '../../release/archive.ts';
 import { hashRelease } from '../../release/hash.ts';
-import { specPatterns } from '../../release/service-spec.ts';
+import type { ReleaseSource } from '../../release/list.ts';
+import { invalidSpecField, specBytesMax, specPatterns } from '../../release/service-spec.ts';
 import { checkServiceTree, metadataDir, serviceStamp, specFile } from '../../release/service-tree.ts';
 import { serviceStampFile } from '../../release/tree-hash.js';
 import { notesOnCheckout } from './checkout.ts';
-import { copyProject } from './copy-project.ts';
 import {
   addDataDirectories,
   addWritableDirectories,
   checkDataDirectories,
   findDataSubdirectories,
 } from './data-directories.ts';
+import { cacheDirectory, openDigestCache } from './digest-cache.ts';
+import {
+  addEntry,
+  type Draft,
+  type DraftEntry,
+  fileInMemory,
+  finishDraft,
+  follow,
+  hashDraft,
+  isFile,
+} from './draft.ts';
 import { visible } from './field-types.ts';
+import { hashFiles } from './hash-files.ts';
 import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
+import { prepareLinks } from './links.ts';
 import {
   findManifest,
   type Manifest,
@@ -46,12 +57,13 @@ import {
 } from './manifest.ts';
 import { notesOnManifest } from './manifest-notes.ts';
 import { preparePrograms } from './programs.ts';
-import { askGit, readPackageJson } from './project.ts';
+import { askGit, findRepository, pathBelow, readPackageJson } from './project.ts';
 import { notesOnEngines, notesOnNativeModules } from './runtime-notes.ts';
-import { refuseHome } from './secrets.ts';
-import { selectFiles } from './select-files.ts';
+import { findPrivateKey, isNamedLikeSecret, refuseHome } from './secrets.ts';
+import { cannotUpload, selectFiles } from './select-files.ts';
 import { chooseFormat, hostsOf, pushBytesMaxOf, type TargetNode } from './target-nodes.ts';
-import { checkVirtualenv, virtualenvsIn } from './virtualenv.ts';
+import { checkVirtualenv, relocateVirtualenv, virtualenvsIn } from './virtualenv.ts';
+import { applyGitModes, markExecutables } from './windows-modes.ts';
 import { notesOnDependencies } from './workspace.ts';
 
 export type { TargetNode };
@@ -63,7 +75,7 @@ export interface PackOptions {
   cwd?: string | undefined;
   /** Default: from package.json, git or the content. */
   version?: string | undefined;
-  /** For HOME, TMPDIR and git. Default: that of this process. */
+  /** For the home, cache and temporary directories, and for git. Default: that of this process. */
   env?: NodeJS.ProcessEnv | undefined;
   /** The manifest, if it is not the one in `path`. A relative path starts at `cwd`. */
   manifest?: string | undefined;
@@ -82,7 +94,8 @@ export interface PackOptions {
 }
 
 export interface PackedService {
-  dir: string;
+  /** It refers to the project's files, so the sender must check what it reads against the list. */
+  source: ReleaseSource;
   version: VersionInfo;
   spec: ServiceSpec;
   sizeBytes: number;
@@ -90,13 +103,13 @@ export interface PackedService {
   notes: string[];
   /** Those of them that name a file which may have secrets. */
   secretNotes: string[];
-  /** Removes `dir`. */
+  /** Removes the unpacked files of an archive, which `source` refers to. */
   done(): Promise<void>;
 }
 
 /**
  * Throws ClusterError 'usage', 'not-found' (no manifest), 'config' (an invalid one), 'refused' (a node is too old for
- * it), 'release-invalid' or 'disk', and then leaves nothing behind.
+ * it, or a file changed meanwhile), 'release-invalid' or 'disk', and then leaves nothing behind.
  */
 export async function packService(options: PackOptions): Promise<PackedService> {
   const path = resolve(options.cwd ?? '.', options.path);
@@ -114,23 +127,15 @@ export async function packService(options: PackOptions): Promise<PackedService> 
   const archive = statSync(path).isDirectory()
     ? null
     : await (await import('../../release/archive.ts')).unpackArchive(path, { wanted, next }, env, pushBytesMax);
+  const done = async (): Promise<void> => archive?.remove();
   try {
-    return await packProject(archive === null ? path : projectIn(archive.dir), {
-      ...options,
-      path,
-      env,
-      nodes,
-      pushBytesMax,
-    });
+    const project = archive === null ? path : projectIn(archive.dir);
+    return { ...(await packProject(project, { ...options, path, env, nodes, pushBytesMax, archive })), done };
   } catch (thrown) {
+    await done();
     if (!(thrown instanceof Error && 'syscall' in thrown)) throw thrown;
-    const remedy =
-      ['ENOSPC', 'EDQUOT'].includes(errno(thrown)) || thrown.syscall === 'mkdtemp'
-        ? 'set TMPDIR to a directory with free space'
-        : `make that file readable, or list it in ${ignoreFile}`;
+    const remedy = `make that file readable, or list it in ${ignoreFile}`;
     throw new ClusterError('disk', `cannot pack ${path}`, { seen: visible(thrown.message, 400), next: remedy }, thrown);
-  } finally {
-    await archive?.remove();
   }
 }
 
@@ -170,77 +175,134 @@ function loadManifest(project: string, options: PackOptions): { manifest: Manife
   });
 }
 
-type FullOptions = PackOptions & { env: NodeJS.ProcessEnv; nodes: TargetNode[]; pushBytesMax: number };
+type FullOptions = PackOptions & {
+  env: NodeJS.ProcessEnv;
+  nodes: TargetNode[];
+  pushBytesMax: number;
+  archive: UnpackedArchive | null;
+};
 
-async function packProject(project: string, options: FullOptions): Promise<PackedService> {
-  const { env, nodes, pushBytesMax: bytesMax, outputFile } = options;
-  const isArchive = project !== options.path;
-  refuseHome(project, env.HOME);
+async function packProject(project: string, options: FullOptions): Promise<Omit<PackedService, 'done'>> {
+  const { env, nodes, pushBytesMax: bytesMax, outputFile, archive, onProgress } = options;
+  refuseHome(project, env);
   const { manifest, content } = loadManifest(project, options);
   const { data = [], writable = [], unit } = manifest;
   const format = chooseFormat(manifest, nodes, options.format);
   const hosts = hostsOf(manifest, nodes);
   const notes = [...format.notes, ...notesOnManifest(manifest), ...checkDataDirectories(project, data)];
-
   const isIgnored = readIgnoreRules(project);
-  const leftOut = [...data, ...(outputFile ? [relative(project, outputFile)] : []), ...(content ? manifestNames : [])];
-  const { entries, notes: leftOutNotes } = await selectFiles(project, { isIgnored, leftOut, bytesMax });
-  const subdirectories = findDataSubdirectories(project, format.v === 2 && !unit ? data : [], isIgnored);
-  notes.push(...leftOutNotes, ...subdirectories.notes, ...notesOnCheckout(project, entries, isArchive));
-  notes.push(...virtualenvsIn(entries).flatMap((name) => checkVirtualenv(project, name, hosts)));
+  const root = realpathSync(project);
 
   // A repository in an archive is never asked, because its configuration can run programs.
-  const git: Git = async (...args) => (isArchive ? '' : askGit(project, args, env));
-  const temporary = realpathSync(mkdtempSync(join(env.TMPDIR || '/var/tmp', 'claudecluster-service-')));
-  const cancel = removeOnTermination(temporary);
-  const done = (): Promise<void> => rm(temporary, { recursive: true, force: true }).finally(cancel);
-  const dir = join(temporary, 'release');
-  try {
-    const { notes: copyNotes, secretNotes } = await copyProject(project, dir, entries, data);
-    if (content !== undefined) addFile(dir, manifestName, content);
-    addWritableDirectories(dir, writable);
-    notes.push(...copyNotes, ...secretNotes, ...preparePrograms(dir, manifest, hosts));
-    notes.push(...notesOnDependencies(isArchive ? null : project, dir), ...notesOnNativeModules(dir, entries, hosts));
-    // An adopted unit names its own Node.js.
-    if (unit === undefined) notes.push(...notesOnEngines(dir, hosts));
-    const spec: ServiceSpec = {
-      v: format.v,
-      ...manifest,
-      ...(subdirectories.paths.length > 0 ? { dataDirectories: subdirectories.paths } : {}),
-      version: options.version ?? (await chooseVersion(project, dir, git)),
-    };
-    // These links leave the temporary directory, so they come after every step that follows links.
-    addDataDirectories(dir, spec);
-    return { dir, ...(await stampService(dir, spec, await git('rev-parse', 'HEAD'))), spec, notes, secretNotes, done };
-  } catch (thrown) {
-    await done();
-    throw thrown;
+  const hasGit = archive === null && (env.GIT_DIR !== undefined || findRepository(root) !== null);
+  const git: Git = async (...args) => (hasGit ? askGit(root, args, env) : '');
+  // git works while the files are listed.
+  const [commit, version] = [git('rev-parse', 'HEAD'), options.version ?? findVersion(project, git)];
+
+  const output = outputFile ? pathBelow(project, outputFile) : null;
+  const leftOut = [...data, ...(output ? [output] : []), ...(content ? manifestNames : [])];
+  const { draft, notes: leftOutNotes } = await selectFiles(root, { isIgnored, leftOut, bytesMax, onProgress });
+  const isWindows = process.platform === 'win32';
+  if (isWindows) applyGitModes(draft, await git('ls-files', '--stage', '-z'));
+  const virtualenvs = virtualenvsIn([...draft.entries.values()]);
+  const virtualenvNotes = virtualenvs.flatMap((name) => checkVirtualenv(project, name, hosts));
+  const linkNotes = prepareLinks(draft, project, data);
+  await hashFiles(draft, openDigestCache(root, archive === null ? cacheDirectory(env) : null), onProgress);
+  if (isWindows) markExecutables(draft, archive?.wasExecutable);
+
+  const entries = [...draft.entries.values()];
+  const secretNotes = findSecrets(root, entries);
+  const subdirectories = findDataSubdirectories(project, format.v === 2 && !unit ? data : [], isIgnored);
+  notes.push(...leftOutNotes, ...subdirectories.notes, ...notesOnCheckout(project, entries, archive !== null));
+  notes.push(...virtualenvNotes, ...linkNotes, ...secretNotes);
+
+  for (const name of virtualenvs) relocateVirtualenv(draft, project, name);
+  if (content !== undefined) addEntry(draft, fileInMemory(manifestName, Buffer.from(content)));
+  addWritableDirectories(draft, writable);
+  notes.push(...preparePrograms(draft, manifest, hosts));
+  const { dependencies = {}, engines } = (follow(draft, 'package.json') && readPackageJson(root)) ?? {};
+  notes.push(...notesOnDependencies(archive === null ? project : null, draft, Object.keys(dependencies)));
+  notes.push(...notesOnNativeModules(entries, hosts));
+  // An adopted unit names its own Node.js.
+  if (unit === undefined) notes.push(...notesOnEngines(engines?.node ?? '', hosts));
+
+  const spec: ServiceSpec = {
+    v: format.v,
+    ...manifest,
+    ...(subdirectories.paths.length > 0 ? { dataDirectories: subdirectories.paths } : {}),
+    version: (await version) ?? `0.0.0+${hashDraft(draft).slice(0, 8)}`,
+  };
+  // These links leave the release, so they come after every step that follows links.
+  addDataDirectories(draft, spec);
+  return { ...stampDraft(draft, spec, await commit), spec, notes, secretNotes };
+}
+
+/** Returns a note for each file that may have secrets. Throws ClusterError 'release-invalid' for a key of a cluster. */
+function findSecrets(root: string, entries: DraftEntry[]): string[] {
+  const notes: string[] = [];
+  for (const { path, sizeBytes, traits } of entries.filter(isFile)) {
+    if (isNamedLikeSecret(path))
+      notes.push(`${visible(path)} is uploaded. If it has secrets, list it in ${ignoreFile}.`);
+    // The certificates beside a key tell whose it is, so that is not cached.
+    const owner = traits?.hasKey ? findPrivateKey(root, path, sizeBytes) : null;
+    if (owner === 'cluster') {
+      const remedy = 'move it out of the deployed directory';
+      throw cannotUpload(path, 'a private key of a cluster', 'a release without such keys', remedy);
+    }
+    if (owner === 'other')
+      notes.push(`${visible(path)} has a private key and is uploaded. To leave it out, list it in ${ignoreFile}.`);
   }
+  return notes;
 }
 
-function addFile(dir: string, file: string, content: string | Buffer): void {
-  writeFileSync(join(dir, file), content, { flag: 'wx' });
-  chmodSync(join(dir, file), 0o444);
+const jsonFile = (value: unknown): Buffer => Buffer.from(`${JSON.stringify(value)}\n`);
+
+type Stamped = Pick<PackedService, 'source' | 'version' | 'sizeBytes'>;
+
+/** Adds the spec and the stamp. Throws ClusterError 'release-invalid' if a host would refuse the result. */
+function stampDraft(draft: Draft, spec: ServiceSpec, gitCommit: string): Stamped {
+  const content = jsonFile(spec);
+  const field = invalidSpecField(JSON.parse(content.toString()));
+  if (content.length > specBytesMax || field !== null) {
+    throw new ClusterError('release-invalid', `hosts cannot read this ${manifestName}`, {
+      seen: field === null ? `${content.length} bytes as JSON` : `too many or invalid values in \`${field}\``,
+      wanted: `valid fields of at most ${specBytesMax} bytes in all`,
+      next: 'shorten it, for example by moving long values to files or secrets',
+    });
+  }
+  addEntry(draft, fileInMemory(specFile, content));
+  const builtAt = new Date().toISOString();
+  const stampOf = (buildHash: string): VersionInfo =>
+    serviceStamp({ buildHash, version: spec.version, gitCommit }, builtAt);
+  const source = finishDraft(draft, (hash) => jsonFile(stampOf(hash)));
+  return { source, version: stampOf(source.list.hash), sizeBytes: source.list.totalBytes };
 }
 
-/** Adds the spec and the stamp to a copy of an application. Throws ClusterError 'release-invalid', or errno errors. */
+/** Like `stampDraft`, for the copy that adoption makes. Throws ClusterError 'release-invalid', or errno errors. */
 export async function stampService(
   dir: string,
   spec: ServiceSpec,
   gitCommit: string,
-): Promise<Pick<PackedService, 'version' | 'sizeBytes'>> {
+): Promise<Pick<Stamped, 'version'>> {
+  const add = (file: string, value: unknown): void => {
+    writeFileSync(join(dir, file), jsonFile(value), { flag: 'wx' });
+    chmodSync(join(dir, file), 0o444);
+  };
   mkdirSync(join(dir, metadataDir));
   chmodSync(join(dir, metadataDir), 0o755);
-  addFile(dir, specFile, `${JSON.stringify(spec)}\n`);
+  add(specFile, spec);
   const tree = await hashRelease(dir, 'service');
-  const release = { buildHash: tree.hash, version: spec.version, gitCommit };
-  addFile(dir, serviceStampFile, `${JSON.stringify(serviceStamp(release, new Date().toISOString()))}\n`);
-  return { version: checkServiceTree(spec.name, dir, tree), sizeBytes: tree.totalBytes };
+  add(
+    serviceStampFile,
+    serviceStamp({ buildHash: tree.hash, version: spec.version, gitCommit }, new Date().toISOString()),
+  );
+  return { version: checkServiceTree(spec.name, dir, tree) };
 }
 
 type Git = (...args: string[]) => Promise<string>;
 
-async function chooseVersion(project: string, copy: string, git: Git): Promise<string> {
+/** Returns null if neither package.json nor git names one. Never rejects. */
+async function findVersion(project: string, git: Git): Promise<string | null> {
   const declared = readPackageJson(project)?.version ?? '';
   if (specPatterns.version.test(declared)) return declared;
   const [commit, changes] = await Promise.all([
@@ -248,7 +310,5 @@ async function chooseVersion(project: string, copy: string, git: Git): Promise<s
     git('status', '--porcelain', '--untracked-files=no', '.'),
   ]);
   const described = changes === '' ? commit : `${commit}-dirty`;
-  return specPatterns.version.test(described)
-    ? described
-    : `0.0.0+${(await hashRelease(copy, 'service')).hash.slice(0, 8)}`;
+  return specPatterns.version.test(described) ? described : null;
 }

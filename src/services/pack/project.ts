@@ -1,10 +1,22 @@
 /** Reads what a project says about itself, in its files or in git. A missing or malformed source says nothing. */
 import { execFile } from 'node:child_process';
-import { closeSync, openSync, readSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs';
+import nativePath, { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { readUserText } from '../../base/user-text.ts';
+
+/** Returns the part of an absolute path below `dir`, with `/` as a release has it, or null if it is outside. */
+export function pathBelow(dir: string, path: string, native = nativePath): string | null {
+  // Windows may give either path with the prefix for long paths.
+  const way = native.relative(native.toNamespacedPath(dir), native.toNamespacedPath(path));
+  const parts = way.split(native.sep);
+  return parts[0] === '..' || native.isAbsolute(way) ? null : parts.join('/');
+}
+
+/** Whether the last part of a release's path is `name`. */
+export const isNamed = (path: string, name: string): boolean =>
+  path.endsWith(name) && (path.length === name.length || path.at(-name.length - 1) === '/');
 
 /** Returns '' unless the path is a readable file of at most a megabyte. */
 export function readProjectFile(dir: string, name: string): string {
@@ -46,11 +58,17 @@ export function readPackageJson(dir: string): z.infer<typeof packageSchema> | nu
   return 'value' in parsed ? parsed.value : null;
 }
 
+/** The project may be a subdirectory of its repository. */
+export function findRepository(dir: string): string | null {
+  if (existsSync(join(dir, '.git'))) return dir;
+  return dirname(dir) === dir ? null : findRepository(dirname(dir));
+}
+
 /** Returns the output, or '' if git fails or is missing. It never writes to the repository. */
 export function askGit(dir: string, args: string[], env: NodeJS.ProcessEnv): Promise<string> {
   const argv = ['--no-optional-locks', '-c', 'core.fsmonitor=false', ...args];
   return new Promise((done) => {
-    execFile('git', argv, { cwd: dir, env, timeout: 10_000, maxBuffer: 1 << 26 }, (error, stdout) =>
+    execFile('git', argv, { cwd: dir, env, windowsHide: true, timeout: 10_000, maxBuffer: 1 << 26 }, (error, stdout) =>
       done(error === null ? stdout.trim() : ''),
     );
   });

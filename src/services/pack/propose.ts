@@ -5,8 +5,10 @@ import { Document } from 'yaml';
 import { isServiceName } from '../../base/service-names.ts';
 import { namesText, visible } from './field-types.ts';
 import { detectFramework, type Framework } from './frameworks.ts';
-import { readPackageJson, readProjectFile } from './project.ts';
+import { readPackageJson, readProjectFile, readStart } from './project.ts';
 import { commandOf, resolveScripts } from './propose-command.ts';
+import { findTraits } from './traits.ts';
+import { looksExecutable } from './windows-modes.ts';
 
 export interface Proposal {
   /** The content of claudecluster.yaml. */
@@ -164,7 +166,11 @@ function fromExecutable(dir: string): Guess | null {
   const files = readdirSync(dir, { withFileTypes: true }).filter(
     (entry) => entry.isFile() && !entry.name.startsWith('.'),
   );
-  const [only, ...others] = files.map(({ name }) => name).filter((name) => statSync(join(dir, name)).mode & 0o100);
+  const isExecutable = (name: string): boolean =>
+    process.platform === 'win32'
+      ? looksExecutable(findTraits(name, readStart(join(dir, name), 1024)))
+      : (statSync(join(dir, name)).mode & 0o100) !== 0;
+  const [only, ...others] = files.map(({ name }) => name).filter(isExecutable);
   if (only === undefined || others.length > 0) return null;
   return { source: only, line: `./${only.replace(/[^\p{L}\p{N}_.+-]/gu, '\\$&')}` };
 }

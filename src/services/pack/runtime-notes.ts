@@ -1,15 +1,13 @@
 /** Warns of packages that were installed for other hosts. The application may never load them, so nothing is refused. */
-import { join } from 'node:path';
 import satisfies from 'semver/functions/satisfies.js';
 import validRange from 'semver/ranges/valid.js';
-import { type BinaryTarget, readBinaryTarget, targetText } from './binary-target.ts';
+import { type BinaryTarget, targetText } from './binary-target.ts';
+import type { DraftEntry } from './draft.ts';
 import { namesText, visible } from './field-types.ts';
-import { readPackageJson } from './project.ts';
-import type { ProjectEntry } from './select-files.ts';
 import { describeHosts, type Host } from './target-nodes.ts';
 
-export function notesOnEngines(release: string, hosts: Host[]): string[] {
-  const range = readPackageJson(release)?.engines?.node ?? '';
+/** `range` is engines.node of package.json. */
+export function notesOnEngines(range: string, hosts: Host[]): string[] {
   if (validRange(range) === null) return [];
   const other = hosts.filter(({ node }) => node !== undefined && !satisfies(node, range, { includePrerelease: true }));
   const found = describeHosts(other, ({ node }) => `Node.js ${node}`);
@@ -31,14 +29,13 @@ const platformSuffix = /[-_./](darwin|linux|linuxmusl|win32|windows|freebsd|andr
 const optionalPackages = ['fsevents'];
 
 /** A package needs one module for each host, among any number for other platforms. */
-export function notesOnNativeModules(release: string, entries: ProjectEntry[], hosts: Host[]): string[] {
+export function notesOnNativeModules(entries: DraftEntry[], hosts: Host[]): string[] {
   const packages = new Map<string, BinaryTarget[]>();
-  for (const { path, sizeBytes } of entries) {
-    if (sizeBytes === 0 || !/\.(node|so|pyd|bundle)$/.test(path)) continue;
+  for (const { path, traits } of entries) {
+    const target = traits?.target;
+    if (target === undefined || !/\.(node|so|pyd|bundle)$/.test(path)) continue;
     const name = nativeModules.flatMap((pattern) => pattern.exec(path)?.[1] ?? [])[0]?.replace(platformSuffix, '');
     if (name === undefined || optionalPackages.includes(name)) continue;
-    const target = readBinaryTarget(join(release, path));
-    if (target === null) continue;
     const targets = packages.get(name) ?? [];
     targets.push(/musl/.test(path) ? { ...target, system: 'Linux with musl' } : target);
     packages.set(name, targets);

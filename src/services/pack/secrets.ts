@@ -2,6 +2,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { existsSync, readdirSync, realpathSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import { decodeText } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
 import { readProjectFile } from './project.ts';
 
@@ -15,15 +16,16 @@ const secretNames =
 
 /** Whether a file of this name usually has passwords or tokens. */
 export function isNamedLikeSecret(path: string): boolean {
-  const name = basename(path);
+  const name = path.slice(path.lastIndexOf('/') + 1);
   return secretNames.test(name) && !/example|sample|template/.test(name) && !inPackage.test(path);
 }
 
 /** Throws ClusterError 'release-invalid' if `dir` is the user's home directory or contains it. */
-export function refuseHome(dir: string, home = ''): void {
+export function refuseHome(dir: string, env: NodeJS.ProcessEnv): void {
+  const home = (process.platform === 'win32' ? env.USERPROFILE : env.HOME) ?? '';
   if (!existsSync(home) || !join(realpathSync(home), '/').startsWith(join(realpathSync(dir), '/'))) return;
   // Containers and CI jobs often set HOME to the project.
-  const personal = ['.ssh', '.gnupg', '.aws', '.bash_history', '.zsh_history', '.bashrc', '.profile'];
+  const personal = ['.ssh', '.gnupg', '.aws', '.bash_history', '.zsh_history', '.bashrc', '.profile', 'NTUSER.DAT'];
   const found = personal.find((name) => existsSync(join(home, name)));
   if (found === undefined) return;
   throw new ClusterError('release-invalid', `deploying ${dir} would upload your home directory`, {
@@ -33,9 +35,15 @@ export function refuseHome(dir: string, home = ''): void {
   });
 }
 
+const isSearched = (path: string, sizeBytes: number): boolean => sizeBytes <= keyFileBytesMax && !inPackage.test(path);
+
+/** Whether `findPrivateKey` finds a key in a file with this content. */
+export const hasPrivateKey = (path: string, content: Buffer): boolean =>
+  isSearched(path, content.length) && pemBlocks(decodeText(content), 'PRIVATE KEY').length > 0;
+
 /** Returns whose private key a file of the project has, or null if it has none. */
 export function findPrivateKey(project: string, path: string, sizeBytes: number): 'cluster' | 'other' | null {
-  if (sizeBytes > keyFileBytesMax || inPackage.test(path)) return null;
+  if (!isSearched(path, sizeBytes)) return null;
   const text = readProjectFile(project, path);
   const keys = pemBlocks(text, 'PRIVATE KEY');
   if (keys.length === 0) return null;

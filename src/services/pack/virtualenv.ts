@@ -1,16 +1,17 @@
-/** Makes the copy of a Python virtual environment work on the hosts, or says why it cannot. */
-import { chmodSync, lstatSync, readdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
-import { basename, dirname, join, relative, resolve } from 'node:path';
+/** Makes a Python virtual environment work on the hosts, or says why it cannot. */
+import { lstatSync, readFileSync, readlinkSync } from 'node:fs';
+import { dirname, join, posix, resolve } from 'node:path';
 import { ClusterError } from '../../errors.ts';
+import { type Draft, type DraftEntry, fileInMemory, isFile } from './draft.ts';
 import { visible } from './field-types.ts';
 import { ignoreFile } from './ignore-rules.ts';
+import { wayInProject } from './links.ts';
 import { homeExplained, isInHome } from './manifest-fields.ts';
-import { readProjectFile } from './project.ts';
-import type { ProjectEntry } from './select-files.ts';
+import { isNamed, readProjectFile } from './project.ts';
 import { describeHosts, type Host } from './target-nodes.ts';
 
-export const virtualenvsIn = (entries: ProjectEntry[]): string[] =>
-  entries.filter(({ path }) => basename(path) === 'pyvenv.cfg').map(({ path }) => dirname(path));
+export const virtualenvsIn = (entries: DraftEntry[]): string[] =>
+  entries.filter(({ path }) => isNamed(path, 'pyvenv.cfg')).map(({ path }) => posix.dirname(path));
 
 const minorOf = (version = ''): string | undefined => /^\d+\.\d+/.exec(version)?.[0];
 
@@ -39,6 +40,8 @@ export function checkVirtualenv(project: string, name: string, hosts: Host[]): s
     const remedy = 'create it again with `/usr/bin/python3 -m venv --clear`';
     throw cannotRun(`its Python is in ${visible(home)}`, `a Python in /usr: ${homeExplained}`, remedy);
   }
+  if (/^[a-z]:\\/i.test(home))
+    return [`${visible(name)} was created on Windows and cannot run on a host. Create it on Linux, for example in CI.`];
   const created = /^version(?:_info)?\s*=\s*(\d+(?:\.\d+){1,2})/m.exec(config)?.[1];
   const version = minorOf(created);
   const other = hosts.filter(({ python }) => minorOf(python) !== version);
@@ -66,38 +69,30 @@ const pipHeaders = [
 const portableHeader = (_header: string, python: string, flags: string): string =>
   `#!/usr/bin/env -S sh -c 'exec "$(dirname "$(realpath "$0")")/${python}"${flags} "$0" "$@"'\n`;
 
-/** Never lists through a link. */
-const list = (dir: string): string[] =>
-  lstatSync(dir, { throwIfNoEntry: false })?.isDirectory() ? readdirSync(dir).map((name) => join(dir, name)) : [];
-
-function rewrite(file: string, encoding: BufferEncoding, change: (text: string) => string): void {
-  const stats = lstatSync(file);
-  if (!stats.isFile() || stats.size > 1 << 20) return;
-  const before = readFileSync(file, encoding);
+function rewrite(draft: Draft, file: DraftEntry, encoding: BufferEncoding, change: (text: string) => string): void {
+  if (!isFile(file) || file.sizeBytes > 1 << 20) return;
+  const before = (file.content ?? readFileSync(join(draft.root, file.path))).toString(encoding);
   const after = change(before);
-  if (after === before) return;
-  chmodSync(file, 0o600);
-  writeFileSync(file, after, encoding);
-  chmodSync(file, stats.mode);
+  if (after !== before) draft.entries.set(file.path, fileInMemory(file.path, Buffer.from(after, encoding), file.kind));
 }
 
 /**
  * Makes scripts run with the Python beside them, and makes the paths of editable installs relative. Throws errno errors.
- * @param inCopy maps an absolute path of the project to its copy; null for any other path
+ * @param project the path by which the user named the project
  */
-export function relocateVirtualenv(dir: string, inCopy: (path: string) => string | null): void {
-  for (const script of list(join(dir, 'bin'))) {
-    rewrite(script, 'latin1', (text) => {
-      const header = pipHeaders.find((pattern) => pattern.test(text));
-      return header === undefined ? text : text.replace(header, portableHeader);
-    });
-  }
-  const packages = list(join(dir, 'lib')).flatMap(list).flatMap(list);
-  for (const file of packages.filter((path) => path.endsWith('.pth'))) {
-    const relocate = (path: string): string => {
-      const copy = inCopy(path);
-      return copy === null ? path : relative(dirname(file), copy);
-    };
-    rewrite(file, 'utf8', (text) => text.replace(/^\/.*$/gm, relocate));
+export function relocateVirtualenv(draft: Draft, project: string, name: string): void {
+  const prefix = name === '.' ? '' : `${name}/`;
+  for (const file of draft.entries.values()) {
+    if (!file.path.startsWith(prefix)) continue;
+    const path = file.path.slice(prefix.length);
+    if (file.traits?.script !== undefined && /^bin\/[^/]+$/.test(path)) {
+      rewrite(draft, file, 'latin1', (text) => {
+        const header = pipHeaders.find((pattern) => pattern.test(text));
+        return header === undefined ? text : text.replace(header, portableHeader);
+      });
+    } else if (/^lib\/[^/]+\/[^/]+\/[^/]*\.pth$/.test(path)) {
+      const relocate = (line: string): string => wayInProject([draft.root, project], file.path, line) ?? line;
+      rewrite(draft, file, 'utf8', (text) => text.replace(/^\/.*$/gm, relocate));
+    }
   }
 }

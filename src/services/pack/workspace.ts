@@ -1,15 +1,16 @@
 /** Explains why one package of an npm, Yarn or pnpm workspace is incomplete without the rest. */
 import { existsSync } from 'node:fs';
-import { dirname, join, relative } from 'node:path';
+import { dirname, join } from 'node:path';
+import { type Draft, follow } from './draft.ts';
 import { namesText, visible } from './field-types.ts';
-import { readPackageJson } from './project.ts';
+import { pathBelow, readPackageJson } from './project.ts';
 
 /** Returns the workspace that `project` is a package of, and how to deploy that package. */
 export function findWorkspace(project: string): { root: string; remedy: string } | null {
   const { name = 'NAME' } = readPackageJson(project) ?? {};
   for (let root = dirname(project); root !== dirname(root); root = dirname(root)) {
     // A build directory such as .next/standalone is not a package.
-    if (/(^|\/)\./.test(relative(root, project))) return null;
+    if (/(^|\/)\./.test(pathBelow(root, project) ?? '')) return null;
     const whole = `deploy the workspace's root, ${visible(root, 200)}`;
     if (existsSync(join(root, 'pnpm-workspace.yaml')))
       return { root, remedy: `deploy the result of \`pnpm --filter ${visible(name)} deploy --prod DIR\`, or ${whole}` };
@@ -19,9 +20,8 @@ export function findWorkspace(project: string): { root: string; remedy: string }
 }
 
 /** `project` is null for an archive, which has no surroundings. */
-export function notesOnDependencies(project: string | null, release: string): string[] {
-  const dependencies = Object.keys(readPackageJson(release)?.dependencies ?? {});
-  const missing = dependencies.filter((name) => !existsSync(join(release, 'node_modules', name)));
+export function notesOnDependencies(project: string | null, draft: Draft, dependencies: string[]): string[] {
+  const missing = dependencies.filter((name) => follow(draft, `node_modules/${name}`) === null);
   if (missing.length === 0) return [];
   const workspace = project === null ? null : findWorkspace(project);
   if (workspace !== null) {
@@ -30,7 +30,7 @@ export function notesOnDependencies(project: string | null, release: string): st
       `This is one package of a workspace, and its node_modules lacks ${names}. To include them, ${workspace.remedy}.`,
     ];
   }
-  return existsSync(join(release, 'node_modules'))
+  return follow(draft, 'node_modules') !== null
     ? []
     : [
         'package.json has dependencies, but the release has no node_modules. Hosts install nothing: run `npm ci` first.',
