@@ -260,7 +260,7 @@ longer('`services remove` lists and deletes the data directories, unless it is t
   expect(await host.ok(['find', '/run/claudecluster-secrets', '-name', 'wiki'])).toBe('');
 });
 
-longer.each(['ready', 'job@shop', 'remove-data@shop', 'verify@shop'])(
+longer.each(['ready', 'job@shop', 'remove-data@shop', 'verify@shop', 'sweep'])(
   'claudecluster-%s has a strict sandbox',
   async (name) => {
     const printed = await host.ok(['systemd-analyze', 'security', '--no-pager', `claudecluster-${name}.service`]);
