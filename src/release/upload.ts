@@ -1,7 +1,6 @@
 /** Uploads a service's release from a client, without a copy of it on the disk. Only older nodes need one, for rsync. */
 import { chmodSync, closeSync, mkdirSync, openSync, symlinkSync, writeFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { removeOnTermination } from '../base/termination.ts';
 import { ClusterError } from '../errors.ts';
@@ -48,10 +47,8 @@ async function uploadWithRsync({ source, openPipe, transfer, timeoutMs }: Upload
   let temporary = '';
   let cancel = (): void => {};
   try {
-    // /tmp is often in memory.
-    temporary = await mkdtemp(
-      join(process.env.TMPDIR || (process.platform === 'linux' ? '/var/tmp' : tmpdir()), 'claudecluster-service-'),
-    );
+    const { temporaryRoot } = await import('./archive.ts');
+    temporary = await mkdtemp(join(temporaryRoot(process.env), 'claudecluster-service-'));
     cancel = removeOnTermination(temporary);
     const dir = join(temporary, 'release');
     await writeSource(source, dir);
