@@ -60,9 +60,10 @@ const shortcuts: Replacement[] = [
   ofText('src/base/build-hash.ts', 'isBuildHash', 'value: unknown', 'value is string'),
   {
     file: 'src/services/agent/monitor.ts',
-    old: 'JSON.stringify(before) !== JSON.stringify(summary)',
-    new: ['release', 'version', 'state', 'reason', 'port', 'onTrial', 'secrets', 'lastResort', 'damaged?.join()']
+    old: 'announcedOf(before) !== announcedOf(summary)',
+    new: ['release', 'version', 'state', 'port', 'onTrial', 'secrets', 'lastResort', 'damaged?.join()']
       .map((field) => `before?.${field} !== summary.${field}`)
+      .concat("(summary.state !== 'starting' && before?.reason !== summary.reason)")
       .join(' || '),
   },
   ofRelease('isCompleteServiceTree', 'dir', 'boolean'),

@@ -76,6 +76,8 @@ export interface Subject {
   execute(step: Step, record: UpdateRecord, signal: AbortSignal | undefined): Promise<StepOutcome>;
   /** Returns the time until the current wait is expected to end, in ms; infinity if unknown. */
   dueInMs(observation: Observation, record: UpdateRecord): number;
+  /** Returns the interval below which polls of this wait learn nothing, unless its end is due, in ms. Default: 0. */
+  calmPollMs?(waitKey: string): number;
 }
 
 export function createDaemonSubject(deps: ObserverDeps): Subject {
@@ -241,7 +243,7 @@ export class Drive {
     done: (record: UpdateRecord) => boolean,
   ): Promise<UpdateRecord> {
     let record = !isEnded(from) && from.epoch !== epoch ? await this.adopt(from, epoch) : from;
-    const { rules, dueInMs } = this.deps.subject;
+    const { rules, dueInMs, calmPollMs } = this.deps.subject;
     let pollMs = pollFirstMs;
     this.awaitedNodes = null; // An error may have ended the last wait.
     while (!isEnded(record) && !done(record) && this.deps.raft.isLeader()) {
@@ -274,6 +276,7 @@ export class Drive {
         pollMs = changed ? minPollMs : Math.max(minPollMs, Math.min(pollMaxMs, Math.ceil(pollMs * 1.3)));
         // An event that arrived during this round has woken nothing.
         if (this.hasHeard && endsWithEvent(step)) pollMs = this.events === eventsBefore ? pollMaxMs : minPollMs;
+        pollMs = Math.max(pollMs, calmPollMs?.(step.key) ?? 0);
         const nextMs = Math.max(minPollMs, Math.min(pollMs, dueInMs(observation, record)));
         await this.sleep(answerKeys.includes(step.key) ? pollMaxMs : nextMs);
         continue;

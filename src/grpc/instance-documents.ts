@@ -122,6 +122,7 @@ const results: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['result']
     loopbackOnly: z.literal(true).exactOptional(),
     localRollback: clipped(64).exactOptional(),
     staging: progressSchema.exactOptional(),
+    soakLeftMs: amount.exactOptional(),
   }),
   facts: z.object({
     missing: z.array(word).max(1000),

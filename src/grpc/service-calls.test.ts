@@ -204,6 +204,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         passingSince: 5,
         outageIn: 'd1',
         loopbackOnly: true,
+        soakLeftMs: 5,
         staging: { files: 1, filesTotal: 2, bytes: 3, bytesTotal: 4 },
         changed: [{ release: fakeReport.installed, why: 'server.js' }],
         rotation: { state: 'draining', forMs: 1.5, listens: true, asked: true },
@@ -212,7 +213,7 @@ it("the leader's commands and their results lose no field, and the audit log get
       },
     ],
     facts: [
-      { requires: ['A'] },
+      { requires: ['A'], withData: false },
       {
         missing: [],
         envFile: '',

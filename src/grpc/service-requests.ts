@@ -125,7 +125,10 @@ export const logQuerySchema = z.object({
 
 const commandSchemas: { [C in InstanceCommand]: z.ZodType<InstanceCommands[C]['request']> } = {
   report: z.object({}),
-  facts: z.object({ requires: z.array(z.string().regex(specPatterns.variable)) }),
+  facts: z.object({
+    requires: z.array(z.string().regex(specPatterns.variable)),
+    withData: z.boolean().exactOptional(),
+  }),
   inspect: z.object({ release, compareWith: z.array(release).max(maxCompared).exactOptional() }),
   stage: z.object({
     release,

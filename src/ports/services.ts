@@ -234,6 +234,8 @@ export interface InstanceReport {
   localRollback?: string;
   /** Present while the node fetches a release of the service. */
   staging?: Progress;
+  /** During a soak: a report after this time can show that it has ended. */
+  soakLeftMs?: number;
 }
 
 /** What a release costs a host that has the release `from`. */
@@ -287,7 +289,8 @@ export interface Fenced {
 export interface InstanceCommands {
   /** A node that has never seen the service reports it as absent. */
   report: { request: object; result: InstanceReport };
-  facts: { request: { requires: string[] }; result: HostFacts };
+  /** `data` may start a root program, so it can be left out. Default: it is included. */
+  facts: { request: { requires: string[]; withData?: boolean }; result: HostFacts };
   /** Describes a release, and compares it with its list. Throws 'not-found' or 'verify-failed'. */
   inspect: { request: { release: string; compareWith?: string[] }; result: ServiceRelease };
   /**

@@ -88,7 +88,8 @@ export interface ServiceHost {
   listener(name: string, port: number): Promise<{ owner: 'service' | 'other' | 'nobody'; ownPorts: number[] }>;
   /** Runs the release's `exec` check with the service's user and environment. Returns '' or why it failed. */
   execCheck(name: string, timeoutMs: number): Promise<string>;
-  facts(name: string, requires: string[]): Promise<HostFacts>;
+  /** Without `withData`, the result may lack `data`. */
+  facts(name: string, requires: string[], withData: boolean): Promise<HostFacts>;
   logs(query: LogQuery): Promise<LogPage>;
   job(name: string, updateId: string, kind: JobKind): Promise<JobStatus>;
   secrets<C extends keyof SecretCommands>(

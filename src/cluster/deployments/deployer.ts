@@ -15,7 +15,7 @@ import { createInstanceExecutor } from './execute.ts';
 import { type GatherDeps, gather } from './gather.ts';
 import type { DeployInput } from './input.ts';
 import { createLastResortKeeper } from './last-resort.ts';
-import { createInstanceObserver, untilDueMs } from './observe.ts';
+import { calmPollMs, createInstanceObserver, untilDueMs } from './observe.ts';
 import { deploymentRules } from './plan.ts';
 import { newDeployment, preflight } from './preflight.ts';
 import { createReconciler, type Snapshot } from './reconcile.ts';
@@ -48,6 +48,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     observe: createInstanceObserver(deps, service),
     execute: staging.following(createInstanceExecutor(deps)),
     dueInMs: untilDueMs,
+    calmPollMs,
   };
   // A user's deployment ends a straggler's at any moment. The loop then gets the ended record, and stops.
   const change: typeof journal.change = (id, epoch, apply) =>

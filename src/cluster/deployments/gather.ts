@@ -264,7 +264,9 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
     try {
       facts.set(
         node.nodeId,
-        await deps.agents(node).call(service, 'facts', { requires }, { timeoutMs: factsTimeoutMs }),
+        await deps
+          .agents(node)
+          .call(service, 'facts', { requires, withData: action === 'remove' }, { timeoutMs: factsTimeoutMs }),
       );
     } catch (thrown) {
       // The host checks the same before it starts the release, so one host cannot block a fix here.

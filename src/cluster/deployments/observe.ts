@@ -209,17 +209,28 @@ function asHealth(node: NodeInfo, service: string, report: InstanceReport): Node
 
 /** Returns the time until the first soak, drain or settling ends, in ms. */
 export function untilDueMs(observation: Observation, record: UpdateRecord): number {
-  const left = record.tasks
-    .filter(({ phase }) => phase === 'trial')
-    .flatMap((task) => {
-      const report = findNode(observation, task.nodeId)?.instance;
-      return report?.state === 'healthy' ? [timingOf(record, task).soakMs - report.healthyForMs] : [];
-    });
+  const exact: number[] = [];
+  const left: number[] = [];
+  for (const task of record.tasks.filter(({ phase }) => phase === 'trial')) {
+    const report = findNode(observation, task.nodeId)?.instance;
+    // An older node tells only how long its checks have passed, as of the last one.
+    if (report?.soakLeftMs !== undefined) exact.push(report.soakLeftMs);
+    else if (report?.state === 'healthy') left.push(timingOf(record, task).soakMs - report.healthyForMs);
+  }
   const { drainMs = 0, settleMs = 0 } = deploymentOf(record).rotation ?? {};
   for (const { instance } of observation.nodes) {
     const { state = 'out', forMs = 0 } = instance?.rotation ?? {};
     const leftMs = { draining: drainMs, in: settleMs, out: 0 }[state] - forMs;
-    if (leftMs > 0) left.push(leftMs);
+    if (leftMs > 0) exact.push(leftMs);
   }
-  return Math.max(duePollMs, Math.min(...left) / 2);
+  return Math.min(...exact, Math.max(duePollMs, Math.min(...left) / 2));
+}
+
+/**
+ * A host checks a starting instance five times a second, and one in its soak twice. A drain ends at a known time, and the
+ * end of a staging wakes the loop.
+ */
+export function calmPollMs(waitKey: string): number {
+  if (waitKey.startsWith('health:')) return 200;
+  return /^(?:stable:|rotation-drain:|staging$)/.test(waitKey) ? 500 : 0;
 }

@@ -60,6 +60,8 @@ describe('behind a load balancer', () => {
     await world.until(record, (now) => currentTask(now, 'h1').phase === phase);
     await world.updates.controlUpdate(record.id, 'abort', 'ann', '');
     await world.until(record);
+    // An abort does not wait for the start of the previous release.
+    await world.clock.pass(200);
     expect([drained(world), inRotation(world), world.runs()]).toEqual([stops, all, '1 1 1']);
   });
 

@@ -6,6 +6,10 @@ import { ClusterError } from '../../errors.ts';
 it('a report that waited for a slow host does not prove a missed deadline', async () => {
   const world = await runningShop();
   const startsForMs = (): number => world.clock.nowMs() - world.host('h1').instance('shop').startedMs;
+  // h1 starts a little later, so that the leader's second poll still finds it starting.
+  intercept(world, 'h1', 'report', () => {
+    if (startsForMs() === 0) world.host('h1').instance('shop').startedMs += 100;
+  });
   const stall = vi.fn(() => world.clock.sleep(2_900));
   intercept(world, 'h2', 'report', () => startsForMs() > 0 && startsForMs() < 200 && stall());
   expect(await world.deploy('2', { atOnce: 2, readyMs: 1_000 })).toMatchObject({ outcome: 'committed' });

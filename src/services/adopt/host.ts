@@ -25,8 +25,8 @@ export function withAdoptedUnits(packaged: ServiceHost, host: HostPaths): Servic
     ...packaged,
     adoption: (name) => (adopted(name) ? describeAdoption(host, name) : null),
     listener: (service, port) => (adopted(service) ? ask({ service, port }) : packaged.listener(service, port)),
-    async facts(service, requires) {
-      const facts = await packaged.facts(service, requires);
+    async facts(service, requires, withData) {
+      const facts = await packaged.facts(service, requires, withData);
       if (facts.missing.length === 0 || !adopted(service)) return facts;
       await ask({ service });
       return withUnitVariables(servicePaths(host, service), facts);

@@ -170,7 +170,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     rotation.observe(now);
     const before = summary;
     summary = { ...summarise(now, rotation), ...summariseDamage(deps.host.baseOf(name)) };
-    if (JSON.stringify(before) !== JSON.stringify(summary)) deps.onChange();
+    if (announcedOf(before) !== announcedOf(summary)) deps.onChange();
     if (before?.state !== state) logger.info({ service: name, state, reason }, 'service state changed');
     return now;
   };
@@ -434,6 +434,10 @@ function countRestarts(crashes: ServiceProcess['recentCrashes'], nowMs: number):
   const restarts = crashes?.atMs.filter((atMs) => nowMs - atMs < crashCounting.windowMs).length;
   return crashes && restarts ? { restarts, lastCrash: crashes.why.slice(0, 120) } : {};
 }
+
+/** A start passes through several reasons, which travel with the regular heartbeats. */
+const announcedOf = (summary: InstanceSummary | null): string =>
+  JSON.stringify(summary?.state === 'starting' ? { ...summary, reason: undefined } : summary);
 
 function summarise(now: InstanceStatus, { lastResort }: InstanceRotation): InstanceSummary {
   const { installed, spec, state, reason, process, onTrial, secrets, adopted } = now;

@@ -179,6 +179,17 @@ describe('the trial of a service', () => {
     expect(node.heldBy()).toBeNull();
   });
 
+  it('can be committed at the very end of its soak, which its report names', async () => {
+    const { activate, commit, clock, report } = setUp();
+    await activate();
+    await clock.pass(1_100);
+    await clock.pass(((await report()).soakLeftMs ?? 0) - 1);
+    await fails(commit(), 'refused');
+    await clock.pass(1);
+    expect(await report()).toMatchObject({ healthyForMs: 2_000 });
+    await commit();
+  });
+
   it('needs no soak for the empty release, and the service can then be removed', async () => {
     const { deploy, activate, commit, node, report } = setUp();
     await deploy();
@@ -512,6 +523,9 @@ describe('the release of a service', () => {
     const stage = () => node.call('shop', 'stage', { release, from: { nodeId: 'n2', address: '' }, timeoutMs: 60_000 });
     expect(await Promise.all([stage(), stage()])).toEqual([{ bytesTransferred: 7 }, { bytesTransferred: 0 }]);
     expect((await node.call('shop', 'inspect', { release })).spec.name).toBe('shop');
+    expect(await node.call('shop', 'inspect', { release, compareWith: ['0'.repeat(64)] })).toMatchObject({
+      changes: [],
+    });
   });
 
   it('is deleted an hour after its push if the service was never created', async () => {

@@ -6,13 +6,15 @@
  * - outage.ts: trials that failed because of a dependency
  * - rotation.ts: what load balancers hear about it
  * - announce.ts: extra heartbeats
- * - releases.ts: fetching, receiving and serving releases
+ * - releases.ts, compare-releases.ts: fetching, receiving and serving releases
  */
 import { checkServiceName } from '../../base/service-names.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { ReleaseRef } from '../../ports/releases.ts';
 import type { InstanceReport, InstanceSummary, ServiceAgent } from '../../ports/services.ts';
+import type { Progress } from '../../ports/transfer.ts';
 import { readServiceVersion } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { releaseRef } from '../../release/version.ts';
@@ -25,13 +27,13 @@ import type { HostRequest } from '../service-host.ts';
 import { createAnnouncer, waitAtMost } from './announce.ts';
 import { type CommandDeps, createChangeCommands, createUnheldCommands, type Handlers } from './commands.ts';
 import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts';
-import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './monitor.ts';
+import { createMonitor, filesOf, type InstanceStatus, type Monitor, type MonitorDeps } from './monitor.ts';
 import { describeRotation } from './rotation.ts';
 
 export interface ServiceNodeDeps extends CommandDeps, Omit<MonitorDeps, 'onChange'> {
   /** The base directory of claudecluster itself. */
   base: string;
-  releases: Handlers<'inspect' | 'stage'>;
+  releases: Handlers<'inspect' | 'stage'> & { progress?(service: string): Progress | null };
   draining(): boolean;
   /** Resolves when a heartbeat that began after the call is recorded. */
   touch(): Promise<void>;
@@ -97,16 +99,20 @@ export function createServiceNode(deps: ServiceNodeDeps): ServiceNode {
       hold.keepPlace(service);
       if (monitorOf(service) === undefined) rescan();
       const monitor = monitorOf(service);
-      if (monitor?.status().onTrial === false) await waitAtMost(clock, reportWaitMs, monitor.check(reportAgeMs));
+      const before = monitor?.status();
+      if (monitor && before?.onTrial === false) await waitAtMost(clock, reportWaitMs, monitor.check(reportAgeMs));
+      // Only a check proves the soak, and the next regular one may be half a second away.
+      else if (monitor && soakLeftMs(before, clock) === 0) await waitAtMost(clock, reportWaitMs, monitor.check(0));
+      const staging = releases.progress?.(service);
       const heldBy = hold.deployment() ?? ownUpdateOf(deps);
-      const report = { ...readReport(deps, service, monitor), heldBy };
+      const report = { ...readReport(deps, service, monitor), heldBy, ...(staging && { staging }) };
       // The end of a deployment follows such a report, and `claudecluster services` may follow that at once.
       if (report.trial === null) await announcer.flush();
       return report;
     },
-    async facts(service, { requires }) {
+    async facts(service, { requires, withData = true }) {
       const secrets = digestsOf(host.baseOf(service), readRevisions(host.baseOf(service)).committed);
-      return { ...(await host.facts(service, requires)), ...(secrets.length > 0 && { secrets }) };
+      return { ...(await host.facts(service, requires, withData)), ...(secrets.length > 0 && { secrets }) };
     },
     inspect: releases.inspect,
     async stage(service, asked, signal) {
@@ -186,7 +192,9 @@ function readReport(
   const { base, ...files } = filesOf(deps, service);
   const { stopped, ...onDisk } = readInstance(base, { ...files, clock: deps.clock, note: monitor?.lastNote() ?? null });
   const absent = { state: 'absent', reason: 'not deployed on this node', healthyForMs: 0, process: null } as const;
-  const { state, reason, healthyForMs, process, adopted, findings } = monitor?.status() ?? {
+  const now = monitor?.status();
+  const leftMs = soakLeftMs(now, deps.clock);
+  const { state, reason, healthyForMs, process, adopted, findings } = now ?? {
     ...absent,
     adopted: null,
     findings: {},
@@ -205,8 +213,16 @@ function readReport(
     rotation: monitor?.rotation.report() ?? describeRotation(deps, service),
     ...(adopted !== null && { adopted }),
     ...(localRollback && { localRollback }),
+    ...(leftMs !== null && { soakLeftMs: leftMs }),
     ...(state === 'stopped' && !stopped && { startsAtBoot: true }),
   };
+}
+
+/** Returns the time until a check can complete the soak of a trial, or null if no soak is running. */
+function soakLeftMs(now: InstanceStatus | undefined, clock: Clock): number | null {
+  const sinceMs = now?.findings.passingSince;
+  if (!now?.onTrial || now.spec === null || sinceMs === undefined || now.healthyForMs >= now.spec.soakMs) return null;
+  return Math.max(0, sinceMs + now.spec.soakMs - clock.nowMs());
 }
 
 function describeRelease(base: string, buildHash: string): ReleaseRef {

@@ -48,6 +48,7 @@ import { importList } from '../import.ts';
 import type { ServiceHost } from '../service-host.ts';
 import { readSpec } from '../spec.ts';
 import type { Handlers } from './commands.ts';
+import { createComparer } from './compare-releases.ts';
 
 type StageRequest = InstanceCommands['stage']['request'];
 
@@ -115,6 +116,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     return { base: host.inboxOf(service), store: host.baseOf(service) };
   };
 
+  const compare = createComparer();
   const progress = new Map<string, Progress>();
   /** By service: the last upload that no `stage` has used. */
   const imported = new Map<string, { hash: string; atMs: number }>();
@@ -232,14 +234,20 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
   };
 
   return {
-    async inspect(service, { release }) {
+    async inspect(service, { release, compareWith }) {
       const base = host.baseOf(service);
       const path = releasePath(base, release);
       if (!isFresh(service, release)) await compareRelease(base, release);
-      const { totalBytes, entries } = await loadList(base, release);
+      const list = await loadList(base, release);
       const spec = readSpec(path);
+      const sizes = { sizeBytes: list.totalBytes, inodes: list.entries.length + 2 };
       if (spec !== null)
-        return { version: readServiceVersion(path), spec, sizeBytes: totalBytes, inodes: entries.length + 2 };
+        return {
+          version: readServiceVersion(path),
+          spec,
+          ...sizes,
+          ...(compareWith && compare(base, list, spec, compareWith)),
+        };
       throw new ClusterError('not-found', `${service} has no such release`, {
         next: `claudecluster services show ${service}`,
       });

@@ -59,6 +59,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
   const bootId = readBootId();
   const of = (name: string): ServicePaths => servicePaths(host, name);
   const send = createSender(deps);
+  const readVariables = createVariablesReader(send);
   const names = (): string[] =>
     existsSync(servicesOf(host.base)) ? readdirSync(servicesOf(host.base)).filter(isServiceName) : [];
   const packaged: ServiceHost = {
@@ -100,12 +101,9 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       const failure = 'value' in parsed ? parsed.value.answer.failure : 'cannot be run';
       return failure && `the check failed: ${failure}`;
     },
-    async facts(name, requires) {
+    async facts(name, requires, withData) {
       const { base, envFile } = of(name);
-      // Only root can read the file.
-      const set: VariablesAnswer = isAbsent(envFile)
-        ? { names: [], problem: '' }
-        : await send(of(name), { verb: 'variables' });
+      const set = await readVariables(of(name));
       const space = await readDiskSpace(host.base, reserveBytes);
       return {
         missing: requires.filter((one) => !set.names.includes(one)),
@@ -113,7 +111,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         envProblem: set.problem,
         assignsPorts: false,
         diskAvailableBytes: Math.max(0, space.freeBytes - space.reserveBytes),
-        ...(hasData(base) && (await send<{ data: string[] }>(of(name), { verb: 'data' }))),
+        ...(withData && hasData(base) && (await send<{ data: string[] }>(of(name), { verb: 'data' }))),
       };
     },
     logs: async (query) =>
@@ -145,14 +143,23 @@ function createJobReader(
   };
 }
 
-/** False also if the daemon may not look. */
-function isAbsent(path: string): boolean {
-  try {
-    statSync(path);
-    return false;
-  } catch (error) {
-    return errno(error) === 'ENOENT';
-  }
+/** Only root can read an environment file, so its answer is kept until the file changes. */
+function createVariablesReader(send: ReturnType<typeof createSender>) {
+  const known = new Map<string, { version: string; answer: VariablesAnswer }>();
+  return async (paths: ServicePaths): Promise<VariablesAnswer> => {
+    let version: string | null = null;
+    try {
+      const { dev, ino, size, ctimeNs } = statSync(paths.envFile, { bigint: true });
+      version = `${dev} ${ino} ${size} ${ctimeNs}`;
+    } catch (error) {
+      if (errno(error) === 'ENOENT') return { names: [], problem: '' };
+    }
+    const last = known.get(paths.name);
+    if (last?.version === version) return last.answer;
+    const answer = await send<VariablesAnswer>(paths, { verb: 'variables' });
+    if (version !== null && answer.problem === '') known.set(paths.name, { version, answer });
+    return answer;
+  };
 }
 
 /** Sends each service's requests in order. Only the first one needs the root helper, which opens the queue. */

@@ -54,6 +54,6 @@ export function createHostDisk(): Disk {
 export const rootClock: Clock = {
   nowMs: monotonicMs,
   wallIso: () => new Date().toISOString(),
-  sleep: (ms) => sleep(ms),
+  sleep: (ms, signal) => sleep(ms, undefined, { signal }).catch(() => {}),
   randomId: (bytes) => randomBytes(bytes).toString('hex'),
 };

@@ -12,7 +12,7 @@ import { asOwner, lookUpUser, openRegularFile } from '../../../host/managers/sys
 import { daemonUser, hostPaths, receivingUser } from '../../../host/managers/systemd/host-paths.ts';
 import { importHostRelease } from '../../../host/managers/systemd/import-release.ts';
 import { readReleaseRules } from '../../../host/managers/systemd/release-rules.ts';
-import { serveQueue } from '../../../host/managers/systemd/request-queue.ts';
+import { type QueueDeps, serveQueue } from '../../../host/managers/systemd/request-queue.ts';
 import { createHostDisk, createRootLog, rootClock } from '../../../host/managers/systemd/root-ports.ts';
 import { removeStale } from '../../../release/cleanup.ts';
 import { defaultPushBytesMax } from '../../../release/disk-space.ts';
@@ -26,6 +26,7 @@ import { readAdoption } from '../../adopt/record.ts';
 import { dataRoot, hasData, listData } from '../../data.ts';
 import { readEnvFile } from '../../env-file.ts';
 import type { ServiceReleases } from '../../guard/deps.ts';
+import { openTrial } from '../../guard/instance.ts';
 import { jobStatus } from '../../guard/jobs.ts';
 import { applyRequest } from '../../guard/requests.ts';
 import { applySecretCommand } from '../../guard/secret-commands.ts';
@@ -33,6 +34,7 @@ import { watchTrial } from '../../guard/watch.ts';
 import { importList } from '../../import.ts';
 import { ensureCopy, pruneCopies } from '../../writable.ts';
 import { settleJob } from '../jobs.ts';
+import { serveThroughTrial } from '../linger.ts';
 import { type ServicePaths, servicePaths, servicesOf, sweepUnit } from '../paths.ts';
 import { parseQueueRequest, type QueueRequest, queueRequestBytesMax, type VariablesAnswer } from '../request.ts';
 import { createSystemdGuard, type SystemdGuard } from '../unit.ts';
@@ -121,7 +123,7 @@ async function main([command, name]: string[]): Promise<number> {
   const paths = servicePaths(host, name);
   const guard = withAdoption(createSystemdGuard(host, paths, createReleases(paths)));
   if (command === 'watch') return watchTrial(guard, { log }).then(() => 0);
-  const served = await serveQueue<QueueRequest>({
+  const queue: QueueDeps<QueueRequest> = {
     dir: paths.requests,
     run: servicesOf(host.run),
     owner: lookUpUser(daemonUser),
@@ -130,8 +132,10 @@ async function main([command, name]: string[]): Promise<number> {
     bytesMax: queueRequestBytesMax,
     parse: parseQueueRequest,
     work: (request) => work(guard, request),
-  });
-  await settleJob(guard);
+  };
+  const serve = (): Promise<boolean> => serveQueue(queue).finally(() => settleJob(guard));
+  const isOnTrial = (): boolean => openTrial(paths.base) !== null;
+  const served = await serveThroughTrial({ dir: queue.dir, clock: rootClock, serve, isOnTrial });
   if (hasTrash(paths.base)) await guard.systemctl(['start', '--no-block', sweepUnit]).catch(() => '');
   return served ? 0 : 1;
 }

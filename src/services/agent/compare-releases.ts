@@ -1,0 +1,47 @@
+/** Tells the leader what a release costs a host that has an earlier one, for the plan's estimate and its disk check. */
+import type { ReleaseChange, ServiceRelease, ServiceSpec } from '../../ports/services.ts';
+import { readList } from '../../release/hash.ts';
+import { type ListEntry, listPath, type ReleaseList } from '../../release/list.ts';
+
+export type Comparison = Pick<ServiceRelease, 'changes' | 'writableBytes'>;
+
+const blockBytes = 4096;
+const spaceOf = ({ kind, size }: ListEntry): number =>
+  kind === 'dir' ? blockBytes : Math.ceil(size / blockBytes) * blockBytes;
+
+/** A host links a file that has the same path, content, mode and time in the earlier release, and copies any other. */
+export function changeBetween(earlier: ReleaseList, { entries, records }: ReleaseList): ReleaseChange {
+  const files = new Map(earlier.entries.filter(({ kind }) => kind === 'file').map((entry) => [entry.path, entry]));
+  const contents = new Set([...files.values()].map(({ content }) => content));
+  const change = { from: earlier.hash, missingBytes: 0, addedBytes: records.length };
+  for (const entry of entries) {
+    const { content, mode, mtimeS } = files.get(entry.path) ?? {};
+    if (content === entry.content && mode === entry.mode && mtimeS === entry.mtimeS) continue;
+    change.addedBytes += spaceOf(entry);
+    if (entry.kind !== 'file' || contents.has(entry.content)) continue;
+    contents.add(entry.content);
+    change.missingBytes += entry.size;
+  }
+  return change;
+}
+
+export function writableBytesOf({ entries }: ReleaseList, writable: string[]): number {
+  const prefixes = writable.map((path) => `${listPath(path)}/`);
+  const isCopied = ({ path }: ListEntry): boolean => prefixes.some((prefix) => `${path}/`.startsWith(prefix));
+  return prefixes.length === 0 ? 0 : entries.filter(isCopied).reduce((sum, entry) => sum + spaceOf(entry), 0);
+}
+
+/** The function leaves out a release without a stored list. It keeps its last result, because each plan is made twice. */
+export function createComparer(): (base: string, list: ReleaseList, spec: ServiceSpec, others: string[]) => Comparison {
+  let last: { key: string; comparison: Comparison } | null = null;
+  return (base, list, { writable = [] }, others) => {
+    const key = [base, list.hash, ...others].join(' ');
+    if (last?.key === key) return last.comparison;
+    const changes = others.flatMap((hash) => {
+      const earlier = readList(base, hash);
+      return earlier === null ? [] : changeBetween(earlier, list);
+    });
+    last = { key, comparison: { changes, writableBytes: writableBytesOf(list, writable) } };
+    return last.comparison;
+  };
+}

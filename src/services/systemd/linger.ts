@@ -1,0 +1,43 @@
+/**
+ * Keeps root's helper running while the trial that it has begun is open. The commit then needs no new sandbox and no new
+ * process, which the next host would wait for. Root's programs use this file, so it uses only Node.js builtins.
+ */
+import { type FSWatcher, watch } from 'node:fs';
+import { quietly } from '../../base/files.ts';
+import type { Clock } from '../../ports/clock.ts';
+
+export interface LingerDeps {
+  /** The directory of requests. */
+  dir: string;
+  clock: Pick<Clock, 'nowMs' | 'sleep'>;
+  /** Serves the pending requests. Returns false if the helper must end. */
+  serve(): Promise<boolean>;
+  isOnTrial(): boolean;
+}
+
+/** A longer trial does not notice one more start, ms. */
+const lingerMs = 60_000;
+/** The guard may end the trial, and the kernel may have no watch left. */
+const pollMs = 500;
+
+/** Returns the last result of `serve`. */
+export async function serveThroughTrial({ dir, clock, serve, isOnTrial }: LingerDeps): Promise<boolean> {
+  const wasOnTrial = isOnTrial();
+  if (!(await serve())) return false;
+  if (wasOnTrial || !isOnTrial()) return true;
+  let changed = new AbortController();
+  let watcher: FSWatcher | undefined;
+  quietly(() => {
+    watcher = watch(dir, () => changed.abort()).on('error', () => {});
+  });
+  try {
+    for (const untilMs = clock.nowMs() + lingerMs; clock.nowMs() < untilMs; await clock.sleep(pollMs, changed.signal)) {
+      changed = new AbortController();
+      if (!(await serve())) return false;
+      if (!isOnTrial()) break;
+    }
+    return true;
+  } finally {
+    watcher?.close();
+  }
+}
