@@ -91,7 +91,9 @@ it.each([{ path: 'b' }, { sizeBytes: 2 }, { mtimeMs: 1.501 }, { ctimeMs: 1.501 }
   (change) => {
     const { path, dir } = setUp();
     openDigestCache(path, dir).save([], [listed()]);
-    expect([listed(), listed(change)].map(openDigestCache(path, dir).recall)).toEqual([true, false]);
+    const files = [listed({ digest: '' }), listed({ digest: '', ...change })];
+    for (const file of files) openDigestCache(path, dir).recall(new Map([[file.path, file]]));
+    expect(files.map(({ digest }) => digest)).toEqual([listed().digest, '']);
   },
 );
 

@@ -18,7 +18,7 @@ import {
 } from 'node:fs';
 import { basename, dirname, isAbsolute, join } from 'node:path';
 import { quietly } from '../../base/files.ts';
-import type { ListedFile } from './draft.ts';
+import { type Draft, isListed, type ListedFile } from './draft.ts';
 import { pathBelow } from './project.ts';
 
 /** The checksum covers it, so a file of another format counts as damaged. */
@@ -34,8 +34,8 @@ const unusedMaxMs = 30 * 24 * 3_600_000;
 const coarsestTickMs = 2_000;
 
 export interface DigestCache {
-  /** Sets the digest and the traits of a file that is as it was when it was hashed. Returns whether it did. */
-  recall(file: ListedFile): boolean;
+  /** Sets the digest and the traits of each file that is as it was when it was hashed. Call it first. */
+  recall(entries: Draft['entries']): void;
   /**
    * Call it after listing and before reading. It returns whether a file was last changed before the present tick of its
    * file system's clock. Any other file can change again and keep its times, so its digest must not be saved.
@@ -63,6 +63,28 @@ function readRows(file: string): Buffer {
   const bytes = lstatSync(file).isFile() ? readFileSync(file) : Buffer.alloc(0);
   const rows = bytes.subarray(checksumBytes);
   return checksumOf(rows).equals(bytes.subarray(0, checksumBytes)) ? rows : Buffer.alloc(0);
+}
+
+/** Returns the number of rows. */
+function recallRows(rows: Buffer, entries: Draft['entries']): number {
+  let count = 0;
+  for (let at = 0, end = 0; at < rows.length; at = end) {
+    const traitsAt = at + pathAt + rows.readUInt16LE(at + lengthsAt);
+    end = traitsAt + rows.readUInt16LE(at + lengthsAt + 2);
+    count += 1;
+    const file = entries.get(rows.toString('utf8', at + pathAt, traitsAt));
+    const isSame =
+      file !== undefined &&
+      isListed(file) &&
+      rows.readDoubleLE(at) === file.sizeBytes &&
+      rows.readDoubleLE(at + 8) === file.mtimeMs &&
+      rows.readDoubleLE(at + 16) === file.ctimeMs &&
+      rows.readDoubleLE(at + 24) === file.ino;
+    if (!isSame) continue;
+    if (end > traitsAt) file.traits = JSON.parse(rows.toString('utf8', traitsAt, end));
+    file.digest = rows.toString('hex', at + digestAt, at + lengthsAt);
+  }
+  return count;
 }
 
 /** Returns the content of a cache file. */
@@ -127,33 +149,18 @@ function isBefore(probe: Stats | undefined, listed: ListedFile[]): (file: Listed
  */
 export function openDigestCache(root: string, dir: string | null): DigestCache {
   let file: string | undefined;
-  let rows: Buffer = Buffer.alloc(0);
-  const offsets = new Map<string, number>();
-  const traitsAt = (at: number): number => at + pathAt + rows.readUInt16LE(at + lengthsAt);
-  const endOf = (at: number): number => traitsAt(at) + rows.readUInt16LE(at + lengthsAt + 2);
+  let rowCount = 0;
   quietly(() => {
     // CI jobs often keep their caches in the project, where this one would become part of the release.
     if (dir === null || pathBelow(root, realPlace(dir)) !== null) return;
     file = join(dir, createHash('sha256').update(root).digest('hex').slice(0, 32));
-    rows = readRows(file);
-    for (let at = 0; at < rows.length; at = endOf(at))
-      offsets.set(rows.toString('utf8', at + pathAt, traitsAt(at)), at);
   });
   const onFile = (action: (path: string) => void): void => quietly(() => file !== undefined && action(file));
   return {
-    recall(listed) {
-      const at = offsets.get(listed.path);
-      const isSame =
-        at !== undefined &&
-        rows.readDoubleLE(at) === listed.sizeBytes &&
-        rows.readDoubleLE(at + 8) === listed.mtimeMs &&
-        rows.readDoubleLE(at + 16) === listed.ctimeMs &&
-        rows.readDoubleLE(at + 24) === listed.ino;
-      if (!isSame) return false;
-      listed.digest = rows.toString('hex', at + digestAt, at + lengthsAt);
-      if (endOf(at) > traitsAt(at)) listed.traits = JSON.parse(rows.toString('utf8', traitsAt(at), endOf(at)));
-      return true;
-    },
+    recall: (entries) =>
+      onFile((path) => {
+        rowCount = recallRows(readRows(path), entries);
+      }),
     readClock(listed) {
       let probe: Stats | undefined;
       onFile((path) =>
@@ -165,7 +172,7 @@ export function openDigestCache(root: string, dir: string | null): DigestCache {
     },
     save: (recalled, hashed) =>
       onFile((path) => {
-        if (hashed.length === 0 && recalled.length === offsets.size) {
+        if (hashed.length === 0 && recalled.length === rowCount) {
           // The time says when the cache was last used.
           utimesSync(path, new Date(), new Date());
           return;

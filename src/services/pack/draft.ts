@@ -28,6 +28,7 @@ export interface ListedFile extends DraftEntry {
   ctimeMs: number;
   ino: number;
   dev: number;
+  /** Empty until the file is hashed. */
   digest: string;
 }
 

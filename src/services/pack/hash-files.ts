@@ -21,9 +21,9 @@ export async function hashFiles(
   onProgress?: (progress: Progress) => void,
 ): Promise<void> {
   const listed = [...entries.values()].filter(isListed);
-  const recalled: ListedFile[] = [];
-  const unknown: ListedFile[] = [];
-  for (const file of listed) (cache.recall(file) ? recalled : unknown).push(file);
+  cache.recall(entries);
+  const recalled = listed.filter(({ digest }) => digest !== '');
+  const unknown = listed.filter(({ digest }) => digest === '');
   const sizeOf = (files: ListedFile[]): number => files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   const [filesTotal, bytesTotal] = [listed.length, sizeOf(listed)];
   let [files, bytes] = [recalled.length, sizeOf(recalled)];
