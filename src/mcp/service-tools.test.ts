@@ -41,7 +41,7 @@ it('the deploy tool uploads a directory once, and starts only the confirmed plan
   onTestFinished(() => rmSync(path, { recursive: true }));
   writeFileSync(join(path, 'claudecluster.yaml'), 'name: shop\nrun: sleep 100\n');
   const { session, start, call, progress } = await connect();
-  const push = vi.spyOn(session, 'push');
+  const upload = vi.spyOn(session, 'upload');
   const next = { service: 'shop', release: target.buildHash, again: true, plan: planHash };
   expect((await call('deploy', { path, version: '1.9.0', again: true })).text).toContain(
     `deploy ${JSON.stringify(next)}`,
@@ -53,7 +53,7 @@ it('the deploy tool uploads a directory once, and starts only the confirmed plan
     output: { service: 'shop', outcome: 'committed' },
   });
   expect(start.mock.calls).toMatchObject([[{ action: 'deploy', planHash, options: { again: true } }]]);
-  expect(push).toHaveBeenCalledOnce();
+  expect(upload).toHaveBeenCalledOnce();
   expect(progress.join()).toContain(`deployment ${fakeDeployment().id} started`);
 });
 

@@ -58,12 +58,12 @@ function cluster(
   change: Parameters<typeof fakeWorld>[1] = {},
 ) {
   const start = vi.fn<ServiceControl['start']>(async () => begun);
-  const push = vi.fn(async () => ({ bytesTransferred: 1 }));
+  const upload = vi.fn(async () => ({ bytesTransferred: 1 }));
   const session = fakeSession(
     { getUpdate: async () => record },
-    { push, services: fakeServices({ start, ...services }) },
+    { upload, services: fakeServices({ start, ...services }) },
   );
-  return { ...fakeWorld(session, { cwd, ...change }), session, start, push };
+  return { ...fakeWorld(session, { cwd, ...change }), session, start, upload };
 }
 
 describe('deploy', () => {
@@ -104,7 +104,7 @@ describe('deploy', () => {
   it('uploads nothing if it cannot ask for confirmation', async () => {
     const world = cluster();
     expect((await run(['deploy'], world)).code).toBe(2);
-    expect(world.push).not.toHaveBeenCalled();
+    expect(world.upload).not.toHaveBeenCalled();
   });
 
   it('refuses an invalid manifest with a complete report', async () => {
@@ -290,13 +290,13 @@ it.each([
   writeFileSync(join(cwd, '.env.production'), '');
   const world = cluster(committed, {}, { canAsk: true });
   let before: string | undefined;
-  world.push.mockImplementation(async () => {
+  world.upload.mockImplementation(async () => {
     before = world.out() + world.err();
     return { bytesTransferred: 1 };
   });
   await run(['deploy', ...flags], world);
   expect(before ?? world.out()).toContain('Note: .env.production');
-  expect(world.push).toHaveBeenCalledTimes(uploads);
+  expect(world.upload).toHaveBeenCalledTimes(uploads);
 });
 
 const job: JobRecord = {
@@ -446,7 +446,7 @@ describe('--summary', () => {
   it('with a bad path is refused before the upload, but never changes the exit code later', async () => {
     const world = cluster();
     expect((await run(['deploy', '--yes', '--summary', 'none/out.md'], world)).code).toBe(2);
-    expect(world.push).not.toHaveBeenCalled();
+    expect(world.upload).not.toHaveBeenCalled();
     world.start.mockImplementation(async () => {
       mkdirSync(join(cwd, 'out.md'));
       return begun;
