@@ -208,7 +208,7 @@ async function addServices(run: Run, { nodeId }: DevNode, total: number): Promis
   await waitFor(`${total} healthy services on ${nodeId}`, allHealthy, { timeoutMs: 20_000, everyMs: 500 });
 }
 
-/** The CPU time of all processes of the cluster, including their children that have ended, such as rsync. */
+/** The CPU time of all processes of the cluster, including their children that have ended. */
 function sampleCpu({ dir }: DevCluster): { atMs: number; usedMs: number } {
   const ticks = processesUsing(dir).flatMap(({ pid }) => statFields(pid)?.slice(11, 15) ?? []);
   return { atMs: nowMs(), usedMs: sum(ticks.map(Number)) * tickMs };

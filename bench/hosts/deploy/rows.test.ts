@@ -1,0 +1,27 @@
+import { expect, it } from 'vitest';
+import type { Costs } from './costs.ts';
+import { claudecluster, script } from './methods.ts';
+import { type Column, deploymentTable } from './rows.ts';
+
+const costs = (seconds: number, cpuSeconds: number): Costs => ({
+  first: { seconds: 30, cpuSeconds },
+  change: { seconds, cpuSeconds },
+  diskBytes: undefined,
+});
+
+const table = (...columns: Column[]): string => deploymentTable(columns, 100_000, 'figures');
+
+it('the comparison of deployments judges each goal by the ratio to the script', () => {
+  const text = table({ method: claudecluster, nodeRed: costs(22, 27) }, { method: script, nodeRed: costs(20, 20) });
+  expect(text).toContain('one changed file | 22.0 s (1.10 x) | 20.0 s | 1.15 x: met |');
+  expect(text).toContain('| 27.0 s (1.35 x) | 20.0 s | 1.3 x: **missed** |');
+  expect(text).not.toContain('disk');
+});
+
+it('the comparison of deployments judges no ratio without the script, and memory by the largest process', () => {
+  const peaks = { client: 120e6, daemon: 310e6 };
+  const manyFiles = { cpuSeconds: 9, firstPeaks: peaks, changePeaks: peaks };
+  const text = table({ method: claudecluster, nodeRed: costs(22, 27), manyFiles });
+  expect(text).toContain('one changed file | 22.0 s |  |');
+  expect(text).toContain('| client 120, daemon 310 MB | 300 MB: **missed** |');
+});
