@@ -23,23 +23,19 @@ const keptBytes = 8 * 1024;
 export function sandboxedListJobs({ run }: Pick<HostPaths, 'run'>): RunListJob {
   return async (job, { input, output, signal, onProgress }) => {
     const stderr = createTail(keptBytes);
-    const closed = new AbortController();
-    const abort = (): void => closed.abort();
-    output.once('close', abort);
     const request = { argv: [command, JSON.stringify(job)], cwd: '/', timeoutMs };
-    const { exitCode, spawnError } = await withSignals([signal, closed.signal], (ends) =>
-      runSandboxed(sandboxOf(run, job.does), request, {
-        stdin: input,
-        signal: ends,
-        onStdout: (chunk) =>
-          new Promise((resolve, reject) => void output.write(chunk, (error) => (error ? reject(error) : resolve()))),
-        onStderr(chunk) {
-          stderr.add(chunk);
-          const progress = parseProgress(Buffer.from(chunk).toString());
-          if (progress !== null) onProgress?.(progress);
-        },
-      }),
-    ).finally(() => output.off('close', abort));
+    // A closed `output` stops nothing: a sender that has finished closes it while the receiver still has data to write.
+    const { exitCode, spawnError } = await runSandboxed(sandboxOf(run, job.does), request, {
+      stdin: input,
+      signal,
+      onStdout: (chunk) =>
+        new Promise((resolve, reject) => void output.write(chunk, (error) => (error ? reject(error) : resolve()))),
+      onStderr(chunk) {
+        stderr.add(chunk);
+        const progress = parseProgress(Buffer.from(chunk).toString());
+        if (progress !== null) onProgress?.(progress);
+      },
+    });
     if (exitCode !== 0)
       throw errorIn(stderr.text()) ?? brokenTransfer(spawnError || `the ${job.does} sandbox was stopped`);
     output.end();
