@@ -1,8 +1,8 @@
-import { linkSync, mkdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
+import { linkSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { tempDir } from '../../../test/support/temp.ts';
-import { encodeList } from '../../release/list.ts';
+import { writeList } from '../../release/hash.ts';
 import { releasePath, verifyRelease } from '../../release/store.ts';
 import { listOfTree } from '../../release/stored-list.ts';
 import { removeTree } from '../../release/tree.ts';
@@ -24,9 +24,7 @@ it('the hourly hash reads a shared file once, and finds its damage in each relea
     rmSync(other);
     linkSync(file, other);
   }
-  mkdirSync(join(base, 'data/manifests'), { recursive: true });
-  for (const hash of releases)
-    writeFileSync(join(base, `data/manifests/${hash}.list`), encodeList(listOfTree(await verifyRelease(base, hash))));
+  for (const hash of releases) await writeList(base, 1, listOfTree(await verifyRelease(base, hash)));
 
   const [hashOnce, before] = [createSharedHash(base), bytesRead()];
   for (const hash of releases) await hashOnce(hash);
