@@ -42,7 +42,7 @@ it('a second release shares its unchanged files, which have one time on all host
   const before = hosts.map((host) => [running(host, 'lib/7.bin'), running(host, 'package.json')] as const);
   const second = await deploy(at(0), appWithLibrary(at(0)));
   expectCommitted(second);
-  expect(second.pushedBytes).toBeLessThan(0.1 * MB);
+  expect(second.bytesTransferred).toBeLessThan(0.2 * MB);
   for (const [index, host] of hosts.entries()) {
     const [kept, changed] = before[index] ?? expect.unreachable();
     expect(running(host, 'lib/7.bin')).toMatchObject({ ino: kept.ino, uid: 0, mtimeMs: before[0]?.[0].mtimeMs });
@@ -89,6 +89,7 @@ longer.each(moments)('a power cut during the %s leaves intact releases, and the 
   const again = await deploy(host, app);
   expect(again.code, again.text).toBe(0);
   // Another leader has not received the beginning.
-  if (leads === host) expect(again.pushedBytes).toBeLessThan(150 * MB);
+  const fetchedBytes = again.nodes.reduce((sum, node) => sum + node.bytesTransferred, 0);
+  if (leads === host) expect(again.bytesTransferred - fetchedBytes).toBeLessThan(150 * MB);
   for (const one of hosts) await waitForAnswer(one, app);
 });
