@@ -57,6 +57,17 @@ describe('the progress in a log', () => {
     expect(err()).toBe('uploading (1s)\n');
   });
 
+  it('has no rate from the listing of files, or from a single figure', async () => {
+    const { clock, meter, err } = metered();
+    await meter.during({ verb: 'packing' }, async (onProgress) => {
+      onProgress({ ...after(94), filesTotal: 0, bytesTotal: 0 });
+      await clock.pass(9_000);
+      onProgress(after(1));
+      await clock.pass(1_000);
+    });
+    expect(err()).toBe('packing: 100 of 9,400 files, 1.0 MB of 94.0 MB (10s)\n');
+  });
+
   it('is also what a dumb terminal gets', async () => {
     const { run, err } = metered({ isTty: true, env: { TERM: 'dumb' } });
     await run({ verb: 'packing', subject: 'a\u001b[2J.zip' }, 11);

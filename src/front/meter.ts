@@ -43,12 +43,13 @@ export function createMeter(clock: Pick<Clock, 'nowMs' | 'sleep'>, display: Disp
       let latest: Pick<Reading, 'subject' | 'progress'> = { subject, progress: null };
       const update = (next: typeof latest): void => {
         latest = next;
-        if (next.progress !== null) rate.note(next.progress.bytes);
+        // Without a total, the files are only being listed.
+        if (next.progress?.bytesTotal) rate.note(next.progress.bytes);
       };
       const read = (): Reading => {
         const { progress } = latest;
         const isDone = progress !== null && progress.bytesTotal > 0 && progress.bytes >= progress.bytesTotal;
-        const bytesPerS = progress === null || isDone ? null : rate.upTo(progress.bytes);
+        const bytesPerS = !progress?.bytesTotal || isDone ? null : rate.upTo(progress.bytes);
         return {
           verb,
           ...latest,
@@ -100,10 +101,11 @@ function createRate(clock: Pick<Clock, 'nowMs'>) {
     note,
     /** Returns bytes per second, or null if it is too early to tell. */
     upTo(bytes: number): number | null {
-      note(bytes);
-      const { atMs = 0, bytes: before = 0 } = samples[0] ?? {};
-      const spanMs = clock.nowMs() - atMs;
-      return spanMs < sampleMs ? null : (1000 * Math.max(0, bytes - before)) / spanMs;
+      // Figures that are polled stand still between two polls, so only a longer silence counts as a stall.
+      if (clock.nowMs() - (samples.at(-1)?.atMs ?? 0) > firstPollMs + sampleMs) note(bytes);
+      const [first, last] = [samples[0], samples.at(-1)];
+      if (first === undefined || last === undefined || first === last) return null;
+      return (1000 * Math.max(0, last.bytes - first.bytes)) / (last.atMs - first.atMs);
     },
   };
 }

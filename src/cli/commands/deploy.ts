@@ -3,7 +3,7 @@ import { Option } from 'commander';
 import { type Context, wantsColor } from '../../front/context.ts';
 import { clean, paintAll } from '../../front/render/text.ts';
 import { noteLine } from '../../front/services/plan-text.ts';
-import { packWithProgress, pushApplication } from '../../front/services/upload.ts';
+import { packApplication, pushApplication } from '../../front/services/upload.ts';
 import type { Session } from '../../front/session.ts';
 import type { PackedService } from '../../services/pack/pack.ts';
 import { isConfirmed } from '../consent.ts';
@@ -69,7 +69,7 @@ async function upload(
   const { version, manifest } = options;
   const format = options.format === undefined ? undefined : 1;
   const request = { path, version, manifest, format, ...proposed, outputFile: attempt.summaryFile } as const;
-  const packed = await packWithProgress(ctx, { ...request, nodes }, attempt.meter);
+  const packed = await packApplication(ctx, { ...request, nodes }, attempt.meter);
   try {
     attempt.service = packed.spec.name;
     attempt.notes = packed.notes;

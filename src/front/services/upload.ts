@@ -7,28 +7,22 @@ import { clean } from '../render/text.ts';
 import type { Session } from '../session.ts';
 import { pushToLeader } from '../update-flow.ts';
 
+const noMeter: Meter = { during: (_, work) => work(() => undefined) };
+
 /** Throws ClusterError 'release-invalid' also for a missing or invalid manifest, which makes it a refusal. */
 export async function packApplication(
   { cwd }: Pick<Context, 'cwd'>,
-  request: Omit<PackOptions, 'cwd' | 'env'>,
+  request: Omit<PackOptions, 'cwd' | 'env' | 'onProgress'>,
+  meter = noMeter,
 ): Promise<PackedService> {
+  const step = { verb: 'packing', subject: request.path === '.' ? '' : request.path };
   const { packService } = await import('../../services/pack/pack.ts');
   try {
-    return await packService({ ...request, cwd });
+    return await meter.during(step, (onProgress) => packService({ ...request, cwd, onProgress }));
   } catch (error) {
     if (!(error instanceof ClusterError) || (error.code !== 'config' && error.code !== 'not-found')) throw error;
     throw new ClusterError('release-invalid', error.message, error.detail, error);
   }
-}
-
-/** `packApplication` with its progress on the meter. */
-export function packWithProgress(
-  ctx: Pick<Context, 'cwd'>,
-  request: Omit<PackOptions, 'cwd' | 'env'>,
-  meter: Meter,
-): Promise<PackedService> {
-  const step = { verb: 'packing', subject: request.path === '.' ? '' : request.path };
-  return meter.during(step, (onProgress) => packApplication(ctx, { ...request, onProgress }));
 }
 
 /** Returns the bytes transferred. Throws ClusterError 'denied', 'transfer-failed', … No service is changed. */
@@ -49,8 +43,6 @@ export function pushApplication(
   });
 }
 
-const noMeter: Meter = { during: (_, work) => work(() => undefined) };
-
 /** Packs and pushes without a question in between. Throws like both steps. */
 export async function uploadService(
   ctx: Pick<Context, 'cwd' | 'clock'>,
@@ -60,7 +52,7 @@ export async function uploadService(
   meter = noMeter,
 ): Promise<{ service: string; buildHash: string; bytesTransferred: number; notes: string[] }> {
   await report(`packing ${clean(request.path)}`);
-  const packed = await packWithProgress(ctx, { ...request, nodes: await session.control.targets() }, meter);
+  const packed = await packApplication(ctx, { ...request, nodes: await session.control.targets() }, meter);
   try {
     for (const note of packed.secretNotes) await report(note);
     const bytesTransferred = await pushApplication(ctx, session, packed, report, meter);
