@@ -5,6 +5,7 @@ import { ClusterError } from '../../errors.ts';
 import { type Context, type GlobalOptions, jsonLine, wantsColor } from '../../front/context.ts';
 import { formatBytes, parseCount } from '../../front/duration.ts';
 import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
+import { createMeter, displayOnStderr } from '../../front/meter.ts';
 import { paintAll, short, span } from '../../front/render/text.ts';
 import { noteLine } from '../../front/services/plan-text.ts';
 import { placementText } from '../../front/services/service-text.ts';
@@ -38,7 +39,7 @@ async function check(ctx: Context, path: string, options: CheckOptions): Promise
   if (options.config !== undefined) await refuseManifestInConfig(ctx, options.config);
   const proposal = await (await import('../services/offer-manifest.ts')).showProposal(ctx, path, options);
   const request = { path, version: options.version, manifest, manifestText: proposal?.text, pushBytesMax };
-  const packed = await packApplication(ctx, request);
+  const packed = await packApplication(ctx, request, createMeter(ctx.clock, displayOnStderr(ctx)));
   await packed.done();
   const { spec, sizeBytes, notes } = packed;
   if (proposal !== null) {
