@@ -133,6 +133,8 @@ export interface ChannelSettings {
   keepaliveMs?: number;
   /** Maximum size of one message from the node. Default: 16 MiB. */
   maxReceiveBytes?: number;
+  /** The bytes that the node may send ahead. Default: 64 KiB. */
+  windowBytes?: number;
   /** The nodeIds that may answer. Default: any node of the cluster. */
   nodes?: readonly string[] | undefined;
   /** Proxies, by the address that they lead to. Default: every connection is direct. */
@@ -161,6 +163,7 @@ export function channelOptions(settings: ChannelSettings): ChannelOptions {
     'grpc.use_local_subchannel_pool': 1,
     'grpc.max_receive_message_length': settings.maxReceiveBytes ?? 16 * 1024 * 1024,
     'grpc.max_send_message_length': 4 * 1024 * 1024,
+    ...(settings.windowBytes && { 'grpc-node.flow_control_window': settings.windowBytes }),
     // Only `proxies` selects a proxy, so that nodes ignore http_proxy.
     'grpc.enable_http_proxy': 0,
     'grpc.service_config_disable_resolution': 1,

@@ -39,6 +39,8 @@ export interface TransferPipe {
 
 const defaultTimeoutMs = 3_600_000;
 const maxChunkBytes = 256 * 1024;
+/** More would be faster over a long distance, but a keepalive waits behind these bytes on a slow link. */
+const windowBytes = 512 * 1024;
 
 type Call = ClientDuplexStream<TransferChunkMessage, TransferChunkMessage>;
 
@@ -136,13 +138,15 @@ function pipeOf(call: Call, address: string, request: TransferRequest, close: ()
   const output = Readable.from(data(), { objectMode: false, highWaterMark: maxChunkBytes });
   output.on('error', () => {}); // `end` reports the failure.
   output.once('close', () => call.cancel()); // Ends the call if the reader stops early.
+  const drained = new Promise((resolve) => output.once('close', resolve));
   const end = new Promise<TransferEndMessage>((resolve, reject) => {
-    // The status comes when every message has been taken.
-    call.once('status', (status: StatusObject) => {
+    call.once('status', async (status: StatusObject) => {
       input.destroy();
       close();
-      if (status.code !== statusCodes.OK) reject(transferError(status, address, request));
-      else if (last !== undefined) resolve(last);
+      if (status.code !== statusCodes.OK) return reject(transferError(status, address, request));
+      // The last messages may still wait for the reader.
+      if (last === undefined) await drained;
+      if (last !== undefined) resolve(last);
       else reject(new ClusterError('transfer-failed', `${address}: the transfer ended without a result`));
     });
   });
@@ -156,5 +160,6 @@ export function transfersWith(
   tls: Tls,
   options: Pick<TransferRequest, 'service' | 'proto'>,
 ): OpenPipe {
-  return (request) => openTransferPipe(address, tls, { ...request, ...options, channel: { nodes: [nodeId] } });
+  return (request) =>
+    openTransferPipe(address, tls, { ...request, ...options, channel: { nodes: [nodeId], windowBytes } });
 }

@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto';
 import { closeSync, constants, openSync, readSync } from 'node:fs';
 import type { Readable, Writable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { brotliCompressSync, brotliDecompressSync, constants as zlib } from 'node:zlib';
+import zlib from 'node:zlib';
 import { errno } from '../base/files.ts';
 import { errorIn } from '../base/process-output.ts';
 import { ClusterError } from '../errors.ts';
@@ -24,7 +24,19 @@ export interface TransferIo {
 
 /** A message is a series of blocks, then an empty one. Each is compressed alone, which bounds what it can expand to. */
 export const blockBytes = 1 << 20;
-const compression = { chunkSize: blockBytes, params: { [zlib.BROTLI_PARAM_QUALITY]: 1 } };
+
+type Transform = (bytes: Buffer, options: object) => Buffer;
+const newer = zlib as { zstdCompressSync?: Transform; zstdDecompressSync?: Transform };
+const zstdLevel = 100;
+/** By the byte that begins a block. Zstandard is three times as fast as Brotli, but needs Node.js 22.15. */
+const codecs = [
+  {
+    pack: zlib.brotliCompressSync,
+    unpack: zlib.brotliDecompressSync,
+    params: { [zlib.constants.BROTLI_PARAM_QUALITY]: 1 },
+  },
+  { pack: newer.zstdCompressSync, unpack: newer.zstdDecompressSync, params: { [zstdLevel]: 1 } },
+].filter((codec): codec is typeof codec & Record<'pack' | 'unpack', Transform> => codec.pack !== undefined);
 const lengthBytes = 4;
 const offsetBytes = 6;
 
@@ -65,12 +77,13 @@ async function read({ input, signal }: TransferIo, length: number): Promise<Buff
   return Buffer.concat(chunks);
 }
 
-async function sendBlock({ output, signal }: TransferIo, block: Buffer): Promise<void> {
-  const packed = block.length === 0 ? block : brotliCompressSync(block, compression);
-  const length = Buffer.alloc(lengthBytes);
-  length.writeUInt32BE(packed.length);
+async function sendBlock({ output, signal }: TransferIo, block: Buffer, codec = 0): Promise<void> {
+  const { pack, params } = codecs[codec] as (typeof codecs)[number];
+  const packed = block.length === 0 ? block : pack(block, { chunkSize: blockBytes, params });
+  const head = Buffer.alloc(lengthBytes);
+  head.writeUIntBE(packed.length, head.writeUInt8(codec), lengthBytes - 1);
   if (!output.writable) throw brokenTransfer('the other side ended it');
-  if (!output.write(Buffer.concat([length, packed]))) await waitFor(output, ['drain', 'close'], signal);
+  if (!output.write(Buffer.concat([head, packed]))) await waitFor(output, ['drain', 'close'], signal);
   // Heartbeats and signals need a turn, even if the other side keeps up.
   await nextTurn();
 }
@@ -83,20 +96,21 @@ export async function sendMessage(io: TransferIo, bytes: Buffer): Promise<void> 
 /** Yields the blocks of one message. Throws ClusterError 'transfer-failed' if they exceed `bytesMax` together. */
 export async function* receiveBlocks(io: TransferIo, bytesMax: number): AsyncGenerator<Buffer> {
   for (let left = bytesMax; ; ) {
-    const length = (await read(io, lengthBytes)).readUInt32BE();
+    const head = await read(io, lengthBytes);
+    const length = head.readUIntBE(1, lengthBytes - 1);
     if (length === 0) return;
     if (length > 2 * blockBytes) throw brokenTransfer('a block is too long');
-    const block = unpack(await read(io, length), Math.min(left, blockBytes));
+    const block = unpack(head.readUInt8(), await read(io, length), Math.min(left, blockBytes));
     left -= block.length;
     yield block;
     await nextTurn();
   }
 }
 
-function unpack(packed: Buffer, bytesMax: number): Buffer {
+function unpack(codec: number, packed: Buffer, bytesMax: number): Buffer {
   try {
-    const block = brotliDecompressSync(packed, { chunkSize: blockBytes, maxOutputLength: bytesMax });
-    if (block.length > 0) return block;
+    const block = codecs[codec]?.unpack(packed, { chunkSize: blockBytes, maxOutputLength: bytesMax });
+    if (block?.length) return block;
   } catch {
     // The error below covers it.
   }
@@ -116,25 +130,29 @@ export interface Wanted {
   skipBytes: number;
 }
 
-export const wantedBytesMax = (entries: ListEntry[]): number => offsetBytes + lengthBytes * entries.length;
+const wantedHeadBytes = 1 + offsetBytes;
+export const wantedBytesMax = (entries: ListEntry[]): number => wantedHeadBytes + lengthBytes * entries.length;
 
+/** The first byte names the best codec of this process. */
 export function encodeWanted({ positions, skipBytes }: Wanted): Buffer {
-  const bytes = Buffer.alloc(offsetBytes + lengthBytes * positions.length);
-  let at = bytes.writeUIntBE(skipBytes, 0, offsetBytes);
+  const bytes = Buffer.alloc(wantedHeadBytes + lengthBytes * positions.length);
+  let at = bytes.writeUIntBE(skipBytes, bytes.writeUInt8(codecs.length - 1), offsetBytes);
   for (const position of positions) at = bytes.writeUInt32BE(position, at);
   return bytes;
 }
 
 /** Throws ClusterError 'transfer-failed' unless it names distinct files of the list. */
-export function decodeWanted(bytes: Buffer, entries: ListEntry[]): Wanted & { files: ListEntry[] } {
-  const count = (bytes.length - offsetBytes) / lengthBytes;
+export function decodeWanted(bytes: Buffer, entries: ListEntry[]): Wanted & { files: ListEntry[]; codec: number } {
+  const count = (bytes.length - wantedHeadBytes) / lengthBytes;
   if (!Number.isInteger(count) || count < 0) throw brokenTransfer('the request for contents is incomplete');
-  const positions = Array.from({ length: count }, (_, index) => bytes.readUInt32BE(offsetBytes + index * lengthBytes));
+  const positions = Array.from({ length: count }, (_, index) =>
+    bytes.readUInt32BE(wantedHeadBytes + index * lengthBytes),
+  );
   const files = [...new Set(positions)].flatMap((at) => (entries[at]?.kind === 'file' ? entries[at] : []));
-  const skipBytes = bytes.readUIntBE(0, offsetBytes);
+  const skipBytes = bytes.readUIntBE(1, offsetBytes);
   if (files.length < count || skipBytes > (files[0]?.size ?? 0))
     throw brokenTransfer('the request for contents does not match the list');
-  return { positions, skipBytes, files };
+  return { positions, skipBytes, files, codec: Math.min(bytes.readUInt8(), codecs.length - 1) };
 }
 
 /** Returns a function that reports the progress after so many bytes of the files. */
@@ -201,13 +219,13 @@ export async function sendRelease(source: ReleaseSource, io: TransferIo, differs
   // A receiver that gives up is only noticed by reading.
   io.input.read(0);
   await sendMessage(io, encodeList(source.list));
-  const { files, skipBytes } = decodeWanted(await receiveMessage(io, wantedBytesMax(entries)), entries);
+  const { files, skipBytes, codec } = decodeWanted(await receiveMessage(io, wantedBytesMax(entries)), entries);
   io.input.resume();
   const progress = trackProgress(io, files, skipBytes);
   const [buffer, block] = [Buffer.allocUnsafe(blockBytes), Buffer.allocUnsafe(blockBytes)];
   let [filled, sent, skip] = [0, 0, skipBytes];
   const flush = async (): Promise<void> => {
-    await sendBlock(io, block.subarray(0, filled));
+    await sendBlock(io, block.subarray(0, filled), codec);
     sent += filled;
     filled = 0;
     progress.report(sent);

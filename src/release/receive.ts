@@ -155,7 +155,7 @@ function* checkEarlierAttempt(
 /** Returns one position for each content that neither `received` nor a release of the service has. */
 async function findMissing(
   { store, upload }: ReceiveOptions,
-  { hash, entries }: ReleaseList,
+  { hash, entries, records }: ReleaseList,
   received: number[],
   verify: boolean,
 ): Promise<number[]> {
@@ -176,7 +176,8 @@ async function findMissing(
   for await (const list of earlierLists(store, [hash, upload?.current ?? ''], () => seen === 0)) {
     seen += 1;
     await inSlices(dropPresent(list));
-    if (missing.size === 0) break;
+    // Fetching so little costs less than reading another list.
+    if ([...missing.values()].reduce((sum, at) => sum + (entries[at]?.size ?? 0), 0) < records.length) break;
   }
   return [...missing.values()];
 }
@@ -224,6 +225,8 @@ async function withTimes(
       if (seen === 0 || !open.has(path)) entry.mtimeS = mtimeS;
     }
     seen += 1;
+    // The second list is the newest besides the running one.
+    if (seen === 2) break;
   }
   for (const entry of open.values()) entry.mtimeS = Math.min(nextS, 2 ** 32 - 1);
   return list;

@@ -577,6 +577,23 @@ describe('the transfer pipe', () => {
     expect(asked).toEqual([{ direction: 'pull', base: fixture.base, hash, capabilities: 'LsfxCIvu' }]);
   });
 
+  it('has its result even if the node ends before the reader has taken the last data', async () => {
+    const fromNode = randomBytes(1_500_000);
+    const { address } = await fixture.serve({
+      agent: {
+        serveRsync: async ({ output }) => {
+          await pipeline(Readable.from([fromNode]), output);
+          return { exitCode: 0, stderr: '' };
+        },
+      },
+    });
+    const pipe = await openTransferPipe(address, fixture.operator, { direction: 'pull', hash, capabilities: '' });
+    pipe.output.read(0);
+    await until(() => pipe.input.destroyed);
+    expect(sha(await readAll(pipe.output))).toBe(sha(fromNode));
+    expect(await pipe.end).toEqual({ exitCode: 0, stderr: '' });
+  });
+
   it('applies back-pressure in both directions', async () => {
     let written = 0;
     let taken: Readable | undefined;

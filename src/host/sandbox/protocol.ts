@@ -26,7 +26,7 @@ export interface Frame {
 /** The maximum frame size in bytes. It fits the longest command line that Linux accepts. */
 export const frameBytesMax = 3 << 20;
 /** Data is split into frames of at most this size, so that control frames are not delayed. */
-const dataBytesMax = 64 << 10;
+const dataBytesMax = 256 << 10;
 const headBytes = 5;
 
 export function frame(kind: number, payload: Uint8Array = new Uint8Array()): Buffer {

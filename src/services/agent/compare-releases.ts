@@ -2,8 +2,9 @@
 import type { ReleaseChange, ServiceRelease, ServiceSpec } from '../../ports/services.ts';
 import { readList } from '../../release/hash.ts';
 import { type ListEntry, listPath, type ReleaseList } from '../../release/list.ts';
+import { loadList } from '../../release/stored-list.ts';
 
-export type Comparison = Pick<ServiceRelease, 'changes' | 'writableBytes'>;
+type Comparison = Omit<ServiceRelease, 'version' | 'spec'>;
 
 const blockBytes = 4096;
 const spaceOf = ({ kind, size }: ListEntry): number =>
@@ -31,17 +32,25 @@ export function writableBytesOf({ entries }: ReleaseList, writable: string[]): n
   return prefixes.length === 0 ? 0 : entries.filter(isCopied).reduce((sum, entry) => sum + spaceOf(entry), 0);
 }
 
-/** The function leaves out a release without a stored list. It keeps its last result, because each plan is made twice. */
-export function createComparer(): (base: string, list: ReleaseList, spec: ServiceSpec, others: string[]) => Comparison {
+/**
+ * The function leaves out a release without a stored list, and throws like `loadList`. It keeps its last result, because
+ * each plan is made twice.
+ */
+export function createComparer() {
   let last: { key: string; comparison: Comparison } | null = null;
-  return (base, list, { writable = [] }, others) => {
-    const key = [base, list.hash, ...others].join(' ');
+  return async (base: string, hash: string, { writable = [] }: ServiceSpec, others?: string[]): Promise<Comparison> => {
+    const key = JSON.stringify([base, hash, others]);
     if (last?.key === key) return last.comparison;
-    const changes = others.flatMap((hash) => {
-      const earlier = readList(base, hash);
+    const list = await loadList(base, hash);
+    const changes = others?.flatMap((other) => {
+      const earlier = readList(base, other);
       return earlier === null ? [] : changeBetween(earlier, list);
     });
-    last = { key, comparison: { changes, writableBytes: writableBytesOf(list, writable) } };
+    const sizes = { sizeBytes: list.totalBytes, inodes: list.entries.length + 2 };
+    last = {
+      key,
+      comparison: { ...sizes, ...(changes && { changes, writableBytes: writableBytesOf(list, writable) }) },
+    };
     return last.comparison;
   };
 }

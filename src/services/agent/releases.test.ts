@@ -269,9 +269,9 @@ describe('the time of a file', () => {
   it('comes from the running release, or from a failed one that already had the new content', async () => {
     const { leader, pack } = createCluster();
     await leader.deploy();
-    const failed = pack({ 'site.css': 'blue', added: 'new' });
+    const failed = pack({ 'site.css': 'blue', added: library.slice(kB) });
     await leader.upload(failed);
-    const { hash } = await leader.deploy({ added: 'new' });
+    const { hash } = await leader.deploy({ added: library.slice(kB) });
     expect(leader.timeOf(hash, 'site.css')).toBe(startS);
     expect(leader.inodeOf(hash, 'added')).toBe(leader.inodeOf(failed.hash, 'added'));
   });
@@ -371,7 +371,8 @@ describe('an upload', () => {
   it.each([
     ['more than the listed sizes', block(Buffer.alloc(500 * kB)), 'transfer-failed'],
     ['a block that expands to 50 MB', block(Buffer.alloc(50_000 * kB)), 'transfer-failed'],
-    ['a block of 4 GB', Buffer.from('ffffffff', 'hex'), 'transfer-failed'],
+    ['a block of 16 MB', Buffer.from('00ffffff', 'hex'), 'transfer-failed'],
+    ['an unknown compression', Buffer.from('0900000100', 'hex'), 'transfer-failed'],
     ['too little', block(Buffer.from('x')), 'transfer-failed'],
     ['other contents', null, 'verify-failed'],
   ])('installs nothing if the client sends %s', async (_, bytes, code) => {
@@ -397,10 +398,10 @@ describe('an upload', () => {
 
 describe('a node that serves a release', () => {
   it.each([
-    ['a directory', '00000000000000000000'],
-    ['a position after the end', '000000000000000000ff'],
-    ['one file twice', '0000000000000000000100000001'],
-    ['an offset after the end', '0000ffffffff00000001'],
+    ['a directory', '0000000000000000000000'],
+    ['a position after the end', '00000000000000000000ff'],
+    ['one file twice', '000000000000000000000100000001'],
+    ['an offset after the end', '000000ffffffff00000001'],
   ])('refuses a request for %s', async (_, request) => {
     const { leader } = createCluster();
     const { hash } = await leader.deploy();

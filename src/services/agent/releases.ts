@@ -29,7 +29,7 @@ import { incomingFiles, incomingPath } from '../../release/receive.ts';
 import { readServiceVersion } from '../../release/service-tree.ts';
 import { stageRelease } from '../../release/stage.ts';
 import { releasePath, verifyRelease } from '../../release/store.ts';
-import { compareRelease, loadList } from '../../release/stored-list.ts';
+import { compareRelease } from '../../release/stored-list.ts';
 import {
   finishPush,
   finishWaitMs,
@@ -237,17 +237,10 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     async inspect(service, { release, compareWith }) {
       const base = host.baseOf(service);
       const path = releasePath(base, release);
-      if (!isFresh(service, release)) await compareRelease(base, release);
-      const list = await loadList(base, release);
+      if (!isFresh(service, release) || !existsSync(path)) await compareRelease(base, release);
       const spec = readSpec(path);
-      const sizes = { sizeBytes: list.totalBytes, inodes: list.entries.length + 2 };
       if (spec !== null)
-        return {
-          version: readServiceVersion(path),
-          spec,
-          ...sizes,
-          ...(compareWith && compare(base, list, spec, compareWith)),
-        };
+        return { version: readServiceVersion(path), spec, ...(await compare(base, release, spec, compareWith)) };
       throw new ClusterError('not-found', `${service} has no such release`, {
         next: `claudecluster services show ${service}`,
       });

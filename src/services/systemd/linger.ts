@@ -1,6 +1,6 @@
 /**
- * Keeps root's helper running while the trial that it has begun is open. The commit then needs no new sandbox and no new
- * process, which the next host would wait for. Root's programs use this file, so it uses only Node.js builtins.
+ * Keeps root's helper running from the import of a release to its commit. Activation and commit then need no new sandbox
+ * and no new process, which the next host would wait for. Root's programs use this file, so it uses only Node.js builtins.
  */
 import { type FSWatcher, watch } from 'node:fs';
 import { quietly } from '../../base/files.ts';
@@ -12,19 +12,19 @@ export interface LingerDeps {
   clock: Pick<Clock, 'nowMs' | 'sleep'>;
   /** Serves the pending requests. Returns false if the helper must end. */
   serve(): Promise<boolean>;
-  isOnTrial(): boolean;
+  /** Whether a further request of the deployment is due. */
+  expectsMore(): boolean;
 }
 
-/** A longer trial does not notice one more start, ms. */
+/** A longer deployment does not notice one more start, ms. */
 const lingerMs = 60_000;
 /** The guard may end the trial, and the kernel may have no watch left. */
 const pollMs = 500;
 
 /** Returns the last result of `serve`. */
-export async function serveThroughTrial({ dir, clock, serve, isOnTrial }: LingerDeps): Promise<boolean> {
-  const wasOnTrial = isOnTrial();
+export async function serveAndLinger({ dir, clock, serve, expectsMore }: LingerDeps): Promise<boolean> {
   if (!(await serve())) return false;
-  if (wasOnTrial || !isOnTrial()) return true;
+  if (!expectsMore()) return true;
   let changed = new AbortController();
   let watcher: FSWatcher | undefined;
   quietly(() => {
@@ -34,7 +34,7 @@ export async function serveThroughTrial({ dir, clock, serve, isOnTrial }: Linger
     for (const untilMs = clock.nowMs() + lingerMs; clock.nowMs() < untilMs; await clock.sleep(pollMs, changed.signal)) {
       changed = new AbortController();
       if (!(await serve())) return false;
-      if (!isOnTrial()) break;
+      if (!expectsMore()) break;
     }
     return true;
   } finally {

@@ -34,7 +34,7 @@ import { watchTrial } from '../../guard/watch.ts';
 import { importList } from '../../import.ts';
 import { ensureCopy, pruneCopies } from '../../writable.ts';
 import { settleJob } from '../jobs.ts';
-import { serveThroughTrial } from '../linger.ts';
+import { serveAndLinger } from '../linger.ts';
 import { type ServicePaths, servicePaths, servicesOf, sweepUnit } from '../paths.ts';
 import { parseQueueRequest, type QueueRequest, queueRequestBytesMax, type VariablesAnswer } from '../request.ts';
 import { createSystemdGuard, type SystemdGuard } from '../unit.ts';
@@ -121,21 +121,31 @@ async function main([command, name]: string[]): Promise<number> {
   // Drop root's supplementary groups, so that they do not apply while acting as the daemon's user.
   process.setgroups?.([]);
   const paths = servicePaths(host, name);
-  const guard = withAdoption(createSystemdGuard(host, paths, createReleases(paths)));
-  if (command === 'watch') return watchTrial(guard, { log }).then(() => 0);
+  // Root may adopt the service while this process waits, so each request gets its own guard.
+  const createGuard = (): SystemdGuard => withAdoption(createSystemdGuard(host, paths, createReleases(paths)));
+  if (command === 'watch') return watchTrial(createGuard(), { log }).then(() => 0);
+  let awaited: 'activate' | 'commit' | null = null;
   const queue: QueueDeps<QueueRequest> = {
     dir: paths.requests,
     run: servicesOf(host.run),
     owner: lookUpUser(daemonUser),
-    disk: guard.disk,
+    disk: createHostDisk(),
     log,
     bytesMax: queueRequestBytesMax,
     parse: parseQueueRequest,
-    work: (request) => work(guard, request),
+    async work(request) {
+      if (['import', 'activate', 'remove'].includes(request.verb)) awaited = null;
+      const answer = await work(createGuard(), request);
+      if (request.verb === 'import') awaited = 'activate';
+      if (request.verb === 'activate') awaited = 'commit';
+      return answer;
+    },
   };
+  const guard = createGuard();
   const serve = (): Promise<boolean> => serveQueue(queue).finally(() => settleJob(guard));
-  const isOnTrial = (): boolean => openTrial(paths.base) !== null;
-  const served = await serveThroughTrial({ dir: queue.dir, clock: rootClock, serve, isOnTrial });
+  const expectsMore = (): boolean => awaited === 'activate' || (awaited === 'commit' && openTrial(paths.base) !== null);
+  const served = await serveAndLinger({ dir: queue.dir, clock: rootClock, serve, expectsMore });
+  // The deletion waits until now, so that it takes nothing from the start of the new release.
   if (hasTrash(paths.base)) await guard.systemctl(['start', '--no-block', sweepUnit]).catch(() => '');
   return served ? 0 : 1;
 }
