@@ -294,8 +294,8 @@ export interface InstanceCommands {
   /** Describes a release, and compares it with its list. Throws 'not-found' or 'verify-failed'. */
   inspect: { request: { release: string; compareWith?: string[] }; result: ServiceRelease };
   /**
-   * Fetches a release, or hashes the copy on disk and repairs it (P7). `builtAt` is from the stamp of a new upload: a copy
-   * with another one takes over the source's file times.
+   * Fetches a release, or verifies the copy on disk and repairs it (P7). `builtAt` is from the stamp of a new upload: the
+   * copy is then hashed, and one with another stamp takes over the source's file times.
    */
   stage: {
     request: { release: string; from: { nodeId: string; address: string }; timeoutMs: number; builtAt?: string };

@@ -4,7 +4,7 @@
  *   deployer.ts                            begins and drives the deployments of one service
  *   gather.ts, preflight.ts, refusals.ts   turn a request into a plan and a record
  *   input.ts, notes.ts                     have the input and the warnings of that plan
- *   estimate.ts, staging.ts                tell how long it will take, and how far staging is
+ *   estimate.ts, pace.ts, staging.ts                tell how long it will take, and how far staging is
  *   observe.ts, execute.ts                 give the loop the instances instead of the daemons
  *   plan.ts, plan-host.ts, tasks.ts        have the planner's rules that differ (pure)
  *   plan-rotation.ts, last-resort.ts       keep hosts in and out of a load balancer

@@ -448,7 +448,9 @@ describe('a shared file that was rewritten with the same size and time', () => {
     switchLink(join(host.base, 'dist'), `releases/${running}`);
     const directory = host.inodeOf(running, 'lib');
     host.damage(running, 'lib/big.js');
-    await host.stage(running, 'n1');
+    // A rollback compares, and an upload hashes.
+    expect(await host.stage(running, 'n1')).toBe(0);
+    await host.stage(running, 'n1', { builtAt: '2026-01-01T00:00:00.000Z' });
     for (const hash of hashes) await verifyRelease(host.base, hash);
     expect(host.inodeOf(running, 'lib')).toBe(directory);
   });

@@ -17,7 +17,7 @@ import { purgeStale } from '../../release/cleanup.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
 import { listCapability } from '../../release/exchange.ts';
 import { removeManifest } from '../../release/hash.ts';
-import { findIntactRelease, withPartialLock } from '../../release/install.ts';
+import { withPartialLock } from '../../release/install.ts';
 import {
   fetchIntoInbox,
   isResumable,
@@ -53,7 +53,7 @@ import { createComparer } from './compare-releases.ts';
 type StageRequest = InstanceCommands['stage']['request'];
 
 export interface ServiceTransfersDeps {
-  host: Pick<ServiceHost, 'names' | 'baseOf' | 'inboxOf' | 'request'>;
+  host: Pick<ServiceHost, 'names' | 'baseOf' | 'inboxOf' | 'request' | 'adoption'>;
   nodeId: string;
   /** The directory that contains all inboxes. */
   inboxes: string;
@@ -170,16 +170,25 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     inTurn(`${service}/${request.release}`, async () => {
       const { release: hash, from, builtAt } = request;
       const store = host.baseOf(service);
-      if (from.nodeId === nodeId) {
-        if (isFresh(service, hash) && existsSync(releasePath(store, hash))) imported.delete(service);
-        else await verifyRelease(store, hash);
-        return 0;
-      }
       // Only an import clears the guard's mark on a damaged release.
       const isMarked = readDamage(store).some((one) => one.release === hash);
-      const intact = isMarked ? null : await findIntactRelease(store, hash);
-      if (intact === null) return fetch(service, request, signal);
-      if (builtAt === undefined || builtAt === intact.version.builtAt || deps.listJobs() === null) return 0;
+      // A rollback returns to a release that was hashed when it arrived, and every hour since.
+      const isReadOnly = store !== join(deps.inboxes, service) && host.adoption?.(service)?.asRoot !== true;
+      const verify = builtAt === undefined && isReadOnly && !isMarked ? compareRelease : verifyRelease;
+      if (from.nodeId === nodeId) {
+        if (isFresh(service, hash) && existsSync(releasePath(store, hash))) imported.delete(service);
+        else await verify(store, hash);
+        return 0;
+      }
+      const isIntact =
+        !isMarked &&
+        (await verify(store, hash).then(
+          () => true,
+          () => false,
+        ));
+      if (!isIntact) return fetch(service, request, signal);
+      const { builtAt: own } = readServiceVersion(releasePath(store, hash));
+      if (builtAt === undefined || builtAt === own || deps.listJobs() === null) return 0;
       // Another leader has assigned its times. The copy works with them too.
       return fetch(service, request, signal).catch(() => 0);
     });
