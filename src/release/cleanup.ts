@@ -38,8 +38,8 @@ export async function removeStale(base: string, keepYoungerMs = 0, unwanted = ''
   const { releases } = nodePaths(base);
   const names = await readdir(releases).catch(() => []);
   const found = names.flatMap((name) => {
-    const [, hash, kind] = /^([0-9a-f]{64})\.(partial|incoming|gone)$/.exec(name) ?? [];
-    return hash === undefined ? [] : [{ name, hash, partial: kind !== 'gone' }];
+    const [, hash, kind] = /^([0-9a-f]{64})\.(partial|incoming|(?:partial\.)?gone)$/.exec(name) ?? [];
+    return hash === undefined ? [] : [{ name, hash, partial: !kind?.endsWith('gone') }];
   });
   const nowMs = keepYoungerMs === 0 || found.length === 0 ? null : await fileSystemNowMs(releases);
   const removed: string[] = [];

@@ -47,9 +47,14 @@ export async function removeTree(path: string | Buffer): Promise<void> {
     });
     return;
   }
-  await setMode(at, 0o700);
-  for (const child of await children(at)) await removeTree(child);
-  await rmdir(at);
+  try {
+    await setMode(at, 0o700);
+    for (const child of await children(at)) await removeTree(child);
+    await rmdir(at);
+  } catch (error) {
+    // Another process may be emptying the trash.
+    if (!isMissing(error)) throw error;
+  }
 }
 
 /**

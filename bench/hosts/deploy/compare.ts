@@ -6,8 +6,11 @@ import { ansible, capistrano, claudecluster, type DeployMethod, script } from '.
 import type { Column } from './rows.ts';
 import type { Site } from './site.ts';
 
-/** claudecluster runs last, so that its daemons take no CPU from the others. */
-export const deployMethods = [script, ansible, capistrano, claudecluster];
+/**
+ * claudecluster runs last, so that its daemons take no CPU from the others. The script runs right before it, because the
+ * speed of a virtual machine drifts.
+ */
+export const deployMethods = [capistrano, ansible, script, claudecluster];
 
 export const parts = ['node-red', 'rollback', 'binary', 'files', 'faults'];
 
@@ -49,7 +52,7 @@ export async function compareDeployments(site: Site, choice: Choice): Promise<Co
   const columns: Column[] = [];
   for (const method of choice.methods) {
     console.error(`\n${method.name}`);
-    columns.splice(method === claudecluster ? 0 : columns.length, 0, await measure(site, method, choice));
+    columns.unshift(await measure(site, method, choice));
   }
   return columns;
 }

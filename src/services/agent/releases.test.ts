@@ -37,7 +37,7 @@ import { removeTree } from '../../release/tree.ts';
 import { hashServiceTreeSync, serviceStampFile } from '../../release/tree-hash.js';
 import { uploadRelease } from '../../release/upload.ts';
 import { markDamaged, readDamage } from '../../trial/release-integrity.ts';
-import { createServiceBase, createServiceInbox } from '../base.ts';
+import { createServiceBase, createServiceInbox, emptyRelease } from '../base.ts';
 import { importList } from '../import.ts';
 import { writeServiceTree } from '../testing/service-tree.ts';
 import { createServiceTransfers, type ServiceTransfersDeps } from './releases.ts';
@@ -93,7 +93,7 @@ function createCluster() {
         baseOf,
         inboxOf: (name) => [createServiceInbox(inboxOf(name)), inboxOf(name)][1] as string,
         async request(name, request) {
-          if (request.verb !== 'import') return;
+          if (request.verb !== 'import' || request.release === emptyRelease) return;
           const [base, inbox, hash] = [baseOf(name), inboxOf(name), request.release];
           createServiceBase(base);
           const [from, owner] = [releasePath(inbox, hash), lstatSync(inbox)];

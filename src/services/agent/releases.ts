@@ -128,6 +128,12 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     return last?.hash === hash && clock.nowMs() - last.atMs < freshMs;
   };
 
+  /** Root's helper starts while the transfer runs, and stays for the import. Importing the empty release does no more. */
+  const wakeHelper = (service: string): void => {
+    if (host.baseOf(service) !== join(deps.inboxes, service))
+      host.request(service, { verb: 'import', release: emptyRelease }).catch(() => {});
+  };
+
   const importFromInbox = (service: string, hash: string): Promise<void> => {
     const { base, store } = openInbox(service);
     return withPartialLock(base, hash, AbortSignal.timeout(finishWaitMs), async () => {
@@ -154,6 +160,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       const { base, store } = openInbox(service);
       const openPipe = deps.transfersWith(service, from);
       const run = deps.listJobs();
+      if (run !== null) wakeHelper(service);
       const options = { inbox: base, store, hash, bytesMax: fetchBytesMax, reserveBytes };
       const onProgress = (now: Progress): void => void progress.set(service, now);
       const bytes = await withTimeLimit(signal, timeoutMs, async (limit) => {
@@ -220,6 +227,8 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       const io = { input, output, signal: limit };
       if (direction === 'pull') return run({ does: 'send', store: host.baseOf(service), hash }, io);
       const { base: inbox, store } = openInbox(service);
+      // An upload that is refused must not create the service here.
+      if (existsSync(store)) wakeHelper(service);
       const upload = {
         current: await catchUp(service, hash, limit),
         nowS: Math.floor(Date.parse(clock.wallIso()) / 1_000),
