@@ -30,6 +30,7 @@ export interface TransferOpenInput {
   'buildHash'?: (string);
   /**
    * The capability letters that the client's rsync announced (after -e.); nothing else of its argv is taken.
+   * "list-1" transfers a service's release as a list (src/release/exchange.ts). A node that cannot refuses it as invalid.
    */
   'rsyncCapabilities'?: (string);
   /**
@@ -43,6 +44,7 @@ export interface TransferOpenMessage {
   'buildHash': (string);
   /**
    * The capability letters that the client's rsync announced (after -e.); nothing else of its argv is taken.
+   * "list-1" transfers a service's release as a list (src/release/exchange.ts). A node that cannot refuses it as invalid.
    */
   'rsyncCapabilities': (string);
   /**
