@@ -168,8 +168,8 @@ export function trackProgress({ onProgress }: TransferIo, files: ListEntry[], sk
   return { bytesTotal, report };
 }
 
-/** Never waits on a pipe. The last flag is missing on Windows. */
-export const toRead = constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW;
+/** A file may have become a link or a pipe since it was listed. Windows has neither flag. */
+export const toRead = constants.O_RDONLY | (constants.O_NOFOLLOW ?? 0) | (constants.O_NONBLOCK ?? 0);
 
 /** Yields the content of a file, and returns whether it is the listed one. Each piece replaces the last in `buffer`. */
 export function* readListed(fd: number, entry: ListEntry, buffer: Buffer, from = 0): Generator<Buffer, boolean> {

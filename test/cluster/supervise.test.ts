@@ -12,7 +12,7 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { activate, commit, rollback } from '../../src/host/commands/node-commands.ts';
 import {
@@ -393,7 +393,8 @@ describe('the supervisor without its base directory', () => {
   it('stops the daemon, exits with the reason, and does not recreate the directory', async () => {
     const { node, child, output } = await start('good', { goneAfterMs: 1500, pollMs: 100 });
     const daemon = daemonPid(node) ?? 0;
-    rmSync(node.base, { recursive: true });
+    // The daemon may create a file during the removal.
+    await vi.waitFor(() => rmSync(node.base, { recursive: true, force: true }));
     expect(await ended(child)).toBe(5);
     expect(alive(daemon)).toBe(false);
     expect(output()).toContain('the base directory of this node is gone');

@@ -1,8 +1,9 @@
 /** Gives each file of a draft its digest and its traits. It reads only the files that the cache does not know. */
 import { createHash } from 'node:crypto';
-import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
+import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import { errno } from '../../base/files.ts';
 import type { Progress } from '../../ports/transfer.ts';
+import { toRead } from '../../release/exchange.ts';
 import { inSlices } from '../../release/tree-hash.js';
 import type { DigestCache } from './digest-cache.ts';
 import { type Draft, isListed, type ListedFile } from './draft.ts';
@@ -11,8 +12,6 @@ import { findTraits } from './traits.ts';
 
 /** A piece of this size stays in the processor's cache between reading and hashing. */
 const chunkBytes = 256 * 1024;
-/** A file may have become a link or a pipe since it was listed. Windows has neither flag. */
-const toRead = constants.O_RDONLY | (constants.O_NOFOLLOW ?? 0) | (constants.O_NONBLOCK ?? 0);
 
 /** Throws ClusterError 'refused' if a file changes meanwhile, or errno errors. */
 export async function hashFiles(
