@@ -3,7 +3,7 @@ import { type App, binary, manyFiles, nodeRed, shop } from './apps.ts';
 import { measureCosts, measureFloor, measureRollback, measureScale, type Run } from './costs.ts';
 import { measureFaults } from './faults.ts';
 import { ansible, capistrano, claudecluster, type DeployMethod, script } from './methods.ts';
-import type { Column } from './rows.ts';
+import { type Column, deploymentTable } from './rows.ts';
 import type { Site } from './site.ts';
 
 /**
@@ -21,7 +21,8 @@ export interface Choice extends Pick<Run, 'runs' | 'verbose' | 'trace'> {
   files: number;
 }
 
-async function measure(site: Site, method: DeployMethod, choice: Choice): Promise<Column> {
+async function measure(site: Site, column: Column, choice: Choice): Promise<void> {
+  const { method } = column;
   const has = (part: string): boolean => choice.parts.includes(part);
   const withApp = async <T>(app: App, work: (run: Run) => Promise<T>): Promise<T> => {
     await method.add(site, app);
@@ -29,7 +30,6 @@ async function measure(site: Site, method: DeployMethod, choice: Choice): Promis
     await method.remove(site, app);
     return result;
   };
-  const column: Column = { method };
   await method.prepare?.(site);
   if (has('node-red') || has('rollback')) {
     await withApp(nodeRed, async (run) => {
@@ -44,7 +44,6 @@ async function measure(site: Site, method: DeployMethod, choice: Choice): Promis
     column.fewFiles = await withApp(manyFiles(choice.files / 10), measureScale);
     column.manyFiles = await withApp(manyFiles(choice.files), measureScale);
   }
-  return column;
 }
 
 /** Returns claudecluster's column first, and then the script's. */
@@ -52,7 +51,13 @@ export async function compareDeployments(site: Site, choice: Choice): Promise<Co
   const columns: Column[] = [];
   for (const method of choice.methods) {
     console.error(`\n${method.name}`);
-    columns.unshift(await measure(site, method, choice));
+    const column = { method };
+    columns.unshift(column);
+    // A late failure must not lose the figures before it.
+    await measure(site, column, choice).catch((thrown: unknown) => {
+      console.error(deploymentTable(columns, choice.files, 'figures'));
+      throw thrown;
+    });
   }
   return columns;
 }
