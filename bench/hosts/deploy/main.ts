@@ -26,7 +26,7 @@ const help = `Usage: npm run bench:hosts -- --deploy [--only METHOD]… [--part 
   --write         put the table into docs/figures.md and README.md; takes no option but --verbose
 
 Example: --deploy --only script --only claudecluster --part node-red --verbose
-The hosts run Debian 13, unless HOSTS_DEBIAN=12. Everything takes about a quarter of an hour; the first run also installs
+The hosts run Debian 13, unless HOSTS_DEBIAN=12. Everything takes about half an hour; the first run also installs
 Node-RED and Go. Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
