@@ -10,8 +10,8 @@ import { openSession, type ShopOptions, waitForShop, writeShop } from '../script
 import { ask, startWebClient } from '../scripts/lib/web-client.ts';
 import { systemClock } from '../src/adapters/system-clock.ts';
 import { statFields } from '../src/base/boot.ts';
-import { uploadService } from '../src/front/services/upload.ts';
-import type { Session } from '../src/front/session.ts';
+import { uploadService } from '../src/client/services/upload.ts';
+import type { Session } from '../src/client/session.ts';
 import type { DevCluster, DevNode } from '../test/support/dev-cluster.ts';
 import { cpuMs, daemonOf, processesUsing, residentBytes } from '../test/support/processes.ts';
 import { nowMs, waitFor } from '../test/support/wait.ts';

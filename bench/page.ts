@@ -4,7 +4,7 @@ import { type Browser, chromium } from 'playwright-core';
 import { findProgram } from '../scripts/lib/setup.js';
 import { systemClock } from '../src/adapters/system-clock.ts';
 import { freePorts } from '../src/cli/dev/create.ts';
-import { livePath } from '../src/http/ui/live-path.ts';
+import { livePath } from '../src/web/ui/live-path.ts';
 import { makeBuild } from '../test/support/builds.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { reconfigure } from '../test/support/reconfigure.ts';

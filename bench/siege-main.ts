@@ -2,12 +2,12 @@
 import { readFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { issueCert } from '../src/api/ca.ts';
+import { createChannel } from '../src/api/channel.ts';
+import { loadCa } from '../src/api/pem-files.ts';
+import { loadProto } from '../src/api/proto.ts';
+import { type Tls, tlsFromPem } from '../src/api/tls.ts';
 import { hostAndPort } from '../src/base/address.ts';
-import { issueCert } from '../src/grpc/ca.ts';
-import { createChannel } from '../src/grpc/channel.ts';
-import { loadCa } from '../src/grpc/pem-files.ts';
-import { loadProto } from '../src/grpc/proto.ts';
-import { type Tls, tlsFromPem } from '../src/grpc/tls.ts';
 
 export interface SiegeOptions {
   /** Directory of the CA that issues the viewers' certificates. */

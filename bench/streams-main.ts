@@ -5,13 +5,13 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pMap from 'p-map';
+import { issueCert } from '../src/api/ca.ts';
+import { loadCa } from '../src/api/pem-files.ts';
+import { loadProto } from '../src/api/proto.ts';
+import { tlsFromPem } from '../src/api/tls.ts';
+import { connectVoter } from '../src/api/voter-client.ts';
+import type { NodeRecord } from '../src/cluster/members/records.ts';
 import { asClusterError } from '../src/errors.ts';
-import { issueCert } from '../src/grpc/ca.ts';
-import { loadCa } from '../src/grpc/pem-files.ts';
-import { loadProto } from '../src/grpc/proto.ts';
-import { tlsFromPem } from '../src/grpc/tls.ts';
-import { connectVoter } from '../src/grpc/voter-client.ts';
-import type { NodeRecord } from '../src/members/records.ts';
 
 export interface StreamsOptions {
   /** Directory of the CA that issues their certificates. */

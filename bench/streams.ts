@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { nodePaths } from '../src/base/paths.ts';
-import { type Bootstrap, bootstrapPaths } from '../src/members/bootstrap-files.ts';
+import { type Bootstrap, bootstrapPaths } from '../src/cluster/members/bootstrap-files.ts';
 import { readVersion } from '../test/support/builds.ts';
 import { dist } from '../test/support/cli.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';

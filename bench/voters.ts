@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createEtcdStore } from '../src/adapters/etcd/store.ts';
 import { systemClock } from '../src/adapters/system-clock.ts';
+import { loadTls } from '../src/api/tls.ts';
 import { keys } from '../src/base/store-keys.ts';
 import { agreedProtocol } from '../src/cluster/journal/agreed-protocol.ts';
-import { loadTls } from '../src/grpc/tls.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { cpuMs, daemonOf, etcdOf, residentBytes } from '../test/support/processes.ts';
 import { nowMs, waitFor } from '../test/support/wait.ts';

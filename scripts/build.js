@@ -16,7 +16,7 @@ import { writeVersion } from './write-version.js';
 const defaultRepo = dirname(dirname(fileURLToPath(import.meta.url)));
 const help = `Usage: node scripts/build.js [--out DIR] [--repo DIR]
 
-Bundles src/cli/main.ts to DIR/index.js and DIR/chunks.txt, and src/trial/guard-main.ts to DIR/guard.js (default
+Bundles src/cli/main.ts to DIR/index.js and DIR/chunks.txt, and src/host/trial/guard-main.ts to DIR/guard.js (default
 DIR: dist), with the .proto files and the browser assets (DIR/page), and stamps the result.
 DIR is replaced only if the build succeeds.
 Exit codes: 0 built, 1 failed, 2 usage.
@@ -141,9 +141,9 @@ async function fill(directory, { repo, entries }) {
 
 const releaseEntries = [
   { entry: 'src/cli/main.ts', outfile: 'index.js', shebang: true },
-  { entry: 'src/trial/guard-main.ts', outfile: 'guard.js', shebang: false },
-  { entry: 'src/http/ui/in-browser/main.ts', outfile: 'page/page.js', inBrowser: true },
-  { entry: 'src/http/ui/in-browser/page.css', outfile: 'page/page.css', inBrowser: true },
+  { entry: 'src/host/trial/guard-main.ts', outfile: 'guard.js', shebang: false },
+  { entry: 'src/web/ui/in-browser/main.ts', outfile: 'page/page.js', inBrowser: true },
+  { entry: 'src/web/ui/in-browser/page.css', outfile: 'page/page.css', inBrowser: true },
 ];
 
 /** Builds `repo` into `out` and returns the stamp. The build is renamed into place, so `out` is never partial. */

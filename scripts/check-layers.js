@@ -12,15 +12,14 @@ Prints each violation with its file, line and rule. Exit codes: 0 no violations,
 
 /** The layers, from top to bottom. A folder may import from itself and from lower layers, but not from its siblings. */
 const layerOrder = [
-  ['cli', 'mcp', 'http'],
-  ['front'],
+  ['cli', 'mcp', 'web'],
+  ['client'],
   ['daemon'],
-  ['grpc'],
+  ['api'],
+  ['deploy'],
   ['cluster'],
-  ['members', 'services'],
-  ['host'],
-  ['service'],
-  ['trial'],
+  ['services'],
+  ['host', 'rollout'],
   ['release'],
   ['base'],
   ['ports'],
@@ -32,9 +31,9 @@ const belowAdapters = ['adapters', 'base', 'ports', 'errors.ts'];
 /** The composition roots. Only they may import adapters and combine the front ends. */
 const roots = [/^src\/daemon\/compose\//, /^src\/cli\/compose\//];
 /** The guard's entry point. It may depend only on our own files and Node.js builtins. */
-const guardEntry = 'src/trial/guard-main.ts';
+const guardEntry = 'src/host/trial/guard-main.ts';
 /** Folders that must get time, timers and randomness through ports. */
-const timeless = [/^src\/cluster\/update\//, /^src\/trial\//];
+const timeless = [/^src\/cluster\/update\//, /^src\/host\/trial\//];
 const timeNames =
   /\b(Date\.now|new Date\(\)|performance\.now|Math\.random|setTimeout|setInterval|setImmediate|process\.hrtime|randomUUID|randomBytes|randomInt)\b/;
 /** AbortSignal.any leaks a reference on its sources in Node.js 20 (nodejs/node#55351). Use src/base/signals.ts. */
@@ -83,7 +82,7 @@ function violatedRule(from, to) {
   if (layerOf(other) < 0) return `${other}/ has no layer in scripts/check-layers.js`;
   if (folder === other) return null;
   // The daemon itself serves the HTTP front end.
-  if (composes && other === 'http') return null;
+  if (composes && other === 'web') return null;
   if (layerOf(other) < layerOf(folder)) return `${folder} may not import upwards`;
   return layerOf(other) === layerOf(folder) && !composes ? `${folder} and ${other} may not import each other` : null;
 }

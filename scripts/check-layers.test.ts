@@ -28,15 +28,15 @@ describe('the layer check', () => {
   });
 
   it('allows an import from a lower layer', () => {
-    const text = "import { nothing } from '../release/store.ts';\nexport const also = nothing;\n";
-    expect(checked({ 'src/trial/guard.ts': text, 'src/release/store.ts': empty })).toEqual([]);
+    const text = "import { nothing } from '../../release/store.ts';\nexport const also = nothing;\n";
+    expect(checked({ 'src/host/trial/guard.ts': text, 'src/release/store.ts': empty })).toEqual([]);
   });
 
   const broken: { rule: string; files: Record<string, string>; says: RegExp }[] = [
     {
       rule: 'an import that goes upwards',
-      files: { 'src/release/store.ts': "import '../trial/guard.ts';\n", 'src/trial/guard.ts': empty },
-      says: /^src\/release\/store\.ts:1: imports '\.\.\/trial\/guard\.ts': release may not import upwards$/,
+      files: { 'src/release/store.ts': "import '../host/trial/guard.ts';\n", 'src/host/trial/guard.ts': empty },
+      says: /^src\/release\/store\.ts:1: imports '\.\.\/host\/trial\/guard\.ts': release may not import upwards$/,
     },
     {
       rule: 'an upward type import, with its line number',
@@ -74,7 +74,7 @@ describe('the layer check', () => {
     {
       rule: "a library among the guard's dependencies",
       files: {
-        'src/trial/guard-main.ts': "import '../base/files.ts';\n",
+        'src/host/trial/guard-main.ts': "import '../../base/files.ts';\n",
         'src/base/files.ts': "import { z } from 'zod';\nexport const t = z;\n",
       },
       says: /^src\/base\/files\.ts:1: imports 'zod': the guard may import only Node\.js builtins and our own files$/,
@@ -91,13 +91,13 @@ describe('the layer check', () => {
     },
     {
       rule: 'a use of AbortSignal.any',
-      files: { 'src/members/m.ts': '/** Not AbortSignal.any: */\nexport const one = AbortSignal.any([]);\n' },
-      says: /^src\/members\/m\.ts:2: AbortSignal\.any: /,
+      files: { 'src/cluster/members/m.ts': '/** Not AbortSignal.any: */\nexport const one = AbortSignal.any([]);\n' },
+      says: /^src\/cluster\/members\/m\.ts:2: AbortSignal\.any: /,
     },
     {
       rule: 'a timer module in the guard',
       files: {
-        'src/trial/guard.ts': "export * from 'node:timers/promises';\n",
+        'src/host/trial/guard.ts': "export * from 'node:timers/promises';\n",
       },
       says: /use the clock port here/,
     },

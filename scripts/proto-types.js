@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Generates the TypeScript types in src/grpc/generated/ from proto/claudecluster.proto. `--check` writes nothing and
+// Generates the TypeScript types in src/api/generated/ from proto/claudecluster.proto. `--check` writes nothing and
 // fails if they are out of date.
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const repo = dirname(dirname(fileURLToPath(import.meta.url)));
-const generatedDir = join(repo, 'src', 'grpc', 'generated');
+const generatedDir = join(repo, 'src', 'api', 'generated');
 
 /** These options must match those of loadProto(), or the types will be wrong. */
 const reading = ['--longs=Number', '--enums=String', '--defaults', '--oneofs'];
@@ -39,7 +39,7 @@ try {
     rmSync(generatedDir, { recursive: true, force: true });
     cpSync(fresh, generatedDir, { recursive: true });
   } else if (JSON.stringify(contents(fresh)) !== JSON.stringify(contents(generatedDir))) {
-    console.error('src/grpc/generated does not match proto/: run `npm run proto` and commit the result');
+    console.error('src/api/generated does not match proto/: run `npm run proto` and commit the result');
     process.exitCode = 1;
   }
 } finally {

@@ -3,8 +3,8 @@
  * asks a voter and retries until it succeeds. Joining and removal are the real code.
  */
 import { keys } from '../src/base/store-keys.ts';
+import { registerMember } from '../src/cluster/members/registration.ts';
 import { forgetNode, joinAsLearner, type RemovalDeps, removeVoter } from '../src/cluster/voters/change.ts';
-import { registerMember } from '../src/members/registration.ts';
 import { bootHost, powerCut } from './world/host.ts';
 import { ownError } from './world/own-error.ts';
 import { clockOf, raftOf } from './world/ports.ts';

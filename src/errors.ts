@@ -89,7 +89,7 @@ export interface ErrorDetail {
   silentVoters?: string[];
   /** The leader and its gRPC address, for a request that only the leader can handle. */
   leader?: { nodeId: string; address: string };
-  /** The refusing node's generation of the cluster (members/generation.ts), for a caller that has since been removed. */
+  /** The refusing node's generation of the cluster (cluster/members/generation.ts), for a caller that has since been removed. */
   founding?: string;
 }
 

@@ -35,7 +35,7 @@ function nameChunks(outputs) {
 }
 
 /** The code that a daemon or a supervisor may load long after its start, when its release may be damaged. */
-const longLived = /^src\/(cli\/commands\/(daemon|supervise|node)|front\/connect|adapters\/rsync\/index)\.ts$/;
+const longLived = /^src\/(cli\/commands\/(daemon|supervise|node)|client\/connect|adapters\/rsync\/index)\.ts$/;
 
 /** Returns the paths of the outputs that `longLived` reaches. */
 function reachedByLongLived(outputs) {

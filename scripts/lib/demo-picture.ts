@@ -1,7 +1,7 @@
 /** Draws what the demo's client saw: one lane per host, with the version that answered. */
-import { html, renderMarkup, styleElement } from '../../src/front/render/html.ts';
-import type { Tree } from '../../src/front/render/tree.ts';
-import { chartStyle } from '../../src/front/timeline/chart.ts';
+import { html, renderMarkup, styleElement } from '../../src/client/render/html.ts';
+import type { Tree } from '../../src/client/render/tree.ts';
+import { chartStyle } from '../../src/client/timeline/chart.ts';
 import type { Period, Traffic } from './web-client.ts';
 
 /** One command of the demo. Times are monotonic. */

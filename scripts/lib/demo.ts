@@ -4,7 +4,7 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import type { Session } from '../../src/front/session.ts';
+import type { Session } from '../../src/client/session.ts';
 import { makeBuild } from '../../test/support/builds.ts';
 import { repoRoot } from '../../test/support/cli.ts';
 import { type DevCluster, startDevCluster, stopDevCluster } from '../../test/support/dev-cluster.ts';

@@ -1,6 +1,6 @@
 /** P4: at a commit, the checked process still runs, is healthy, has caught up and has its heartbeats in the store. */
 import { keys } from '../../src/base/store-keys.ts';
-import type { NodeRecord } from '../../src/members/records.ts';
+import type { NodeRecord } from '../../src/cluster/members/records.ts';
 import { readBack } from '../world/texts.ts';
 import type { Checker, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';

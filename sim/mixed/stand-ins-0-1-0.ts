@@ -4,9 +4,9 @@
  */
 import { ClusterError } from '../../src/errors.ts';
 import { admitEpoch as admitAnyEpoch } from '../../src/host/epoch.ts';
-import { parseProbation } from '../../src/trial/probation-file.ts';
-import { completeReleases } from '../../src/trial/release-integrity.ts';
-import { parseTrial } from '../../src/trial/trial-file.ts';
+import { parseProbation } from '../../src/host/trial/probation-file.ts';
+import { completeReleases } from '../../src/host/trial/release-integrity.ts';
+import { parseTrial } from '../../src/host/trial/trial-file.ts';
 import { damagedFile, linkedBy } from '../world/releases.ts';
 import type { Host } from '../world/types.ts';
 

@@ -30,7 +30,7 @@ const planActive = 'src/cluster/update/plan-node.ts';
 const planNext = 'src/cluster/update/plan-node.ts';
 const activate = 'src/host/commands/activate.ts';
 const quorumCheck = 'src/cluster/quorum-check.ts';
-const trial = 'src/trial/decide.ts';
+const trial = 'src/host/trial/decide.ts';
 
 export const mutants: Mutant[] = [
   one(
@@ -223,7 +223,7 @@ export const mutants: Mutant[] = [
   one(
     'a release on probation is quarantined for damage on one disk',
     'P10',
-    'src/trial/on-probation.ts',
+    'src/host/trial/on-probation.ts',
     "const damage = isComplete(input, release) ? input.verified[release] : '';",
     "const damage = isComplete(input, release) ? '' : input.verified[release];",
   ),
@@ -250,7 +250,7 @@ export const mutants: Mutant[] = [
   one(
     'a rollback removes the trial in place of claiming it',
     'P3',
-    'src/trial/rollback.ts',
+    'src/host/trial/rollback.ts',
     "      { do: 'write', name: progressFile, value: { ...counted, ending: { cause, why } }, bestEffort: true },\n      { do: 'claim', from: 'trial.json', to: 'trial.ending.json' },",
     "      { do: 'write', name: progressFile, value: { ...counted, ending: { cause, why } }, bestEffort: true },\n      { do: 'remove', name: 'trial.json' },",
   ),
@@ -264,7 +264,7 @@ export const mutants: Mutant[] = [
   one(
     'the releases directory is not synced before the switch',
     'P2',
-    'src/trial/arm.ts',
+    'src/host/trial/arm.ts',
     '    disk.fsyncDir(releases);\n',
     '',
   ),
@@ -285,14 +285,14 @@ export const mutants: Mutant[] = [
   one(
     'the guard does not verify releases',
     'P7',
-    'src/trial/guard.ts',
+    'src/host/trial/guard.ts',
     'this.verified[decision.verify] = findReleaseDamage(this.deps.base, decision.verify);',
     "this.verified[decision.verify] = '';",
   ),
   one(
     'a release that keeps restarting is never verified',
     'liveness',
-    'src/trial/decide.ts',
+    'src/host/trial/decide.ts',
     'value.starts % startsPerVerification === 0',
     'value.starts < 0',
   ),

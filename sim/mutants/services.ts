@@ -10,14 +10,18 @@ const mutant = (name: string, promise: string, ...changes: Change[]): Mutant => 
   changes: changes.map(([file, old, fresh]) => ({ file: `src/${file}`, old, new: fresh })),
 });
 
-const planHost = 'cluster/deployments/plan-host.ts';
-const planRotation = 'cluster/deployments/plan-rotation.ts';
+const planHost = 'deploy/plan-host.ts';
+const planRotation = 'deploy/plan-rotation.ts';
 const jobs = 'services/guard/jobs.ts';
 const verify = 'services/guard/verify.ts';
 const commands = 'services/agent/commands.ts';
 
 export const serviceMutants: Mutant[] = [
-  mutant('dist is removed before the switch', 'P2', ['trial/arm.ts', 'disk.fsyncDir(releases);', 'disk.unlink(dist);']),
+  mutant('dist is removed before the switch', 'P2', [
+    'host/trial/arm.ts',
+    'disk.fsyncDir(releases);',
+    'disk.unlink(dist);',
+  ]),
   mutant('a trial has no watcher', 'P3', [
     'services/guard/requests.ts',
     'armTrial: () => unit.watch(),',
@@ -30,7 +34,7 @@ export const serviceMutants: Mutant[] = [
     [commands, ' && healthyForMs >= soakMs', ''],
   ),
   mutant('a failed release is not blocked', 'P10', [
-    'cluster/deployments/service-journal.ts',
+    'deploy/service-journal.ts',
     'const quarantine = reasonToBlock(record);',
     'const quarantine = null;',
   ]),
@@ -38,7 +42,7 @@ export const serviceMutants: Mutant[] = [
     'a blocked release is deployed',
     'P10',
     ['cluster/journal/journal.ts', 'keys.byHand, keys.quarantined(buildHash)]', 'keys.byHand]'],
-    ['cluster/deployments/gather.ts', 'await journal.quarantine(found.target.version.buildHash)', 'null'],
+    ['deploy/gather.ts', 'await journal.quarantine(found.target.version.buildHash)', 'null'],
   ),
   mutant('the leader ignores excuses', 'blame', [planHost, 'if (last.excuse === null)', 'if (true)']),
   mutant("claudecluster's update does not see the host hold", 'one disruption', [
@@ -46,11 +50,7 @@ export const serviceMutants: Mutant[] = [
     'heldBy: hold.deployment,',
     'heldBy: () => null,',
   ]),
-  mutant('stragglers are not brought up to date', 'convergence', [
-    'cluster/deployments/drift.ts',
-    'deploy(isBehind) ??',
-    '',
-  ]),
+  mutant('stragglers are not brought up to date', 'convergence', ['deploy/drift.ts', 'deploy(isBehind) ??', '']),
   mutant('an instance stops before its drain has ended', 'drain', [planRotation, ' && rotation.forMs >= drainMs', '']),
   mutant('the next host does not wait for the previous one to settle', 'settle', [
     planRotation,
@@ -60,36 +60,28 @@ export const serviceMutants: Mutant[] = [
   mutant(
     'atOnce takes out the last host in rotation',
     'minimum in rotation',
-    ['cluster/deployments/preflight.ts', 'Math.min(wanted, placed - 1)', 'wanted'],
-    ['cluster/deployments/plan.ts', ' || isLastInRotation(observation, record, task)', ''],
+    ['deploy/preflight.ts', 'Math.min(wanted, placed - 1)', 'wanted'],
+    ['deploy/plan-deployment.ts', ' || isLastInRotation(observation, record, task)', ''],
   ),
-  mutant('the leader names no last resort', 'convergence', [
-    'cluster/deployments/last-resort.ts',
-    'await set(chosen, true);',
-    ';',
-  ]),
+  mutant('the leader names no last resort', 'convergence', ['deploy/last-resort.ts', 'await set(chosen, true);', ';']),
   mutant('a repeated command starts a job again', 'job once', [
     jobs,
     'if (readNumbered(dirOf(deps.base), id) !== null) return;',
     '',
   ]),
-  mutant('an unknown result needs no answer', 'job once', [
-    'cluster/deployments/refusals.ts',
-    '...refuseUnanswered(input),',
-    '',
-  ]),
+  mutant('an unknown result needs no answer', 'job once', ['deploy/refusals.ts', '...refuseUnanswered(input),', '']),
   mutant('a job that a shutdown ends with code 0 has succeeded', 'job order', [
     jobs,
     "'by-hand') return { state: 'unknown'",
     "'by-hand') return { state: 'succeeded'",
   ]),
   mutant('atOnce begins a host before the releaseCommand', 'job order', [
-    'cluster/deployments/plan.ts',
+    'deploy/plan-deployment.ts',
     "jobsDue?.includes('releaseCommand') &&",
     'false &&',
   ]),
   mutant('a change of labels retires the last host', 'last host', [
-    'cluster/deployments/drift.ts',
+    'deploy/drift.ts',
     'othersServe && has(node)',
     'has(node)',
   ]),
@@ -104,14 +96,10 @@ export const serviceMutants: Mutant[] = [
     '',
   ]),
   mutant('lstat overrules a known damage', 'P7', [verify, 'if (isSuspect && deps.readOnlyReleases)', 'if (false)']),
-  mutant('a damaged release is not repaired', 'convergence', [
-    'cluster/deployments/deployer.ts',
-    'damaged.length > 0',
-    'false',
-  ]),
+  mutant('a damaged release is not repaired', 'convergence', ['deploy/deployer.ts', 'damaged.length > 0', 'false']),
   mutant('the output of a job is not masked', 'no plain text', [jobs, 'maskedTail(deps, lines, keptLines)', 'lines']),
   mutant('hosts with old secrets are not brought up to date', 'convergence', [
-    'cluster/deployments/drift.ts',
+    'deploy/drift.ts',
     ' || lacksSecrets(node)',
     '',
   ]),

@@ -70,12 +70,12 @@ const shortcuts: Replacement[] = [
   ofRelease('readSpec', 'releaseDir', 'ServiceSpec | null'),
   ofRelease('readServiceVersion', 'dir', 'VersionInfo'),
   {
-    file: 'src/cluster/deployments/definition.ts',
-    old: "import { parseAs } from '../../base/parse-as.ts';",
+    file: 'src/deploy/definition.ts',
+    old: "import { parseAs } from '../base/parse-as.ts';",
     new: 'const parseAs = (text) => ({ value: globalThis.simValue(text) });',
   },
   {
-    file: 'src/cluster/deployments/definition.ts',
+    file: 'src/deploy/definition.ts',
     old: 'JSON.stringify(definition)',
     new: 'globalThis.simText(definition)',
   },

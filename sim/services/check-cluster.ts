@@ -2,9 +2,9 @@
 import { keys } from '../../src/base/store-keys.ts';
 import type { UpdateEvent, UpdateRecord } from '../../src/cluster/update/record.ts';
 import { asClusterError } from '../../src/errors.ts';
+import type { Trial } from '../../src/host/trial/trial-file.ts';
 import type { InstanceCommand } from '../../src/ports/services.ts';
-import { emptyRelease } from '../../src/services/base.ts';
-import type { Trial } from '../../src/trial/trial-file.ts';
+import { emptyRelease } from '../../src/services/base-directory.ts';
 import { readBack } from '../world/texts.ts';
 import { isWrongPassword } from './check-secrets.ts';
 import type { ClusterChecker, Instance, UserRequest, World } from './types.ts';

@@ -1,6 +1,6 @@
 /** The state that a cluster must reach after its faults have ended. */
-import { type Definition, maxAttempts } from '../../src/cluster/deployments/definition.ts';
-import { emptyRelease } from '../../src/services/base.ts';
+import { type Definition, maxAttempts } from '../../src/deploy/definition.ts';
+import { emptyRelease } from '../../src/services/base-directory.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { isWrongPassword } from './check-secrets.ts';
 import { findUnrepaired, hasLostRelease } from './damage.ts';

@@ -1,9 +1,10 @@
 /** One run of a daemon: the real service node and the real deployments, on simulated ports. */
 import { serviceOfId } from '../../src/base/service-names.ts';
 import { keys } from '../../src/base/store-keys.ts';
-import { createDeployments, type Deployments } from '../../src/cluster/deployments/deployments.ts';
 import { isEnded } from '../../src/cluster/update/record.ts';
+import { createDeployments, type Deployments } from '../../src/deploy/deployments.ts';
 import { ClusterError } from '../../src/errors.ts';
+import { readDamage } from '../../src/host/trial/release-integrity.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
@@ -11,7 +12,6 @@ import type { InstanceSummary, ServiceAgent } from '../../src/ports/services.ts'
 import { createServiceNode, type ServiceNode, type ServiceNodeDeps } from '../../src/services/agent/node.ts';
 import type { ProbeRequest } from '../../src/services/agent/probe.ts';
 import { createRotationFiles } from '../../src/services/readiness/files.ts';
-import { readDamage } from '../../src/trial/release-integrity.ts';
 import { unavailable } from '../world/network.ts';
 import { clockOf } from '../world/ports.ts';
 import { isInternalErrorLog } from '../world/product-messages.ts';

@@ -1,9 +1,9 @@
 /** One service on one host: the real guard, between models of the service manager and of the application. */
 import { createDisk, switchLink } from '../../src/base/files.ts';
 import { noteCommitted } from '../../src/release/committed.ts';
-import { createServiceBase } from '../../src/services/base.ts';
-import type { ServiceGuardDeps, UnitFacts } from '../../src/services/guard/deps.ts';
+import { createServiceBase } from '../../src/services/base-directory.ts';
 import { afterJob } from '../../src/services/guard/jobs.ts';
+import type { ServiceGuardDeps, UnitFacts } from '../../src/services/guard/ports.ts';
 import { applyRequest } from '../../src/services/guard/requests.ts';
 import { afterExit, beforeStart, type ServiceExit } from '../../src/services/guard/start.ts';
 import { watchTrial } from '../../src/services/guard/watch.ts';

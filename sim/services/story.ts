@@ -2,8 +2,8 @@
 import { keys } from '../../src/base/store-keys.ts';
 import { generationOfEpoch } from '../../src/cluster/complete-recovery.ts';
 import type { Control, ControlAction } from '../../src/cluster/control/control-api.ts';
-import { asKnownRelease, type Definition, newDefinition } from '../../src/cluster/deployments/definition.ts';
-import type { DeployRequest, SecretsChange } from '../../src/cluster/deployments/service-api.ts';
+import { asKnownRelease, type Definition, newDefinition } from '../../src/deploy/definition.ts';
+import type { DeployRequest, SecretsChange } from '../../src/deploy/service-api.ts';
 import type { Placement } from '../../src/ports/services.ts';
 import { sealSecret } from '../../src/services/secrets/seal.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';

@@ -1,15 +1,16 @@
 /** The parts of the simulation of services, as they see each other. */
-import type { Definition } from '../../src/cluster/deployments/definition.ts';
-import type { Deployments } from '../../src/cluster/deployments/deployments.ts';
-import type { DeployRequest } from '../../src/cluster/deployments/service-api.ts';
+
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
+import type { Definition } from '../../src/deploy/definition.ts';
+import type { Deployments } from '../../src/deploy/deployments.ts';
+import type { DeployRequest } from '../../src/deploy/service-api.ts';
+import type { Trial } from '../../src/host/trial/trial-file.ts';
 import type { NodeRole } from '../../src/ports/membership.ts';
 import type { InstanceCommand, InstanceSummary, JobKind, Labels, Rotation } from '../../src/ports/services.ts';
 import type { ServiceNode } from '../../src/services/agent/node.ts';
-import type { JobPlan, ServiceGuardDeps, ServiceReleases, UnitFacts } from '../../src/services/guard/deps.ts';
+import type { JobPlan, ServiceGuardDeps, ServiceReleases, UnitFacts } from '../../src/services/guard/ports.ts';
 import type { ServiceExit } from '../../src/services/guard/start.ts';
 import type { CheckNote, HostRequest } from '../../src/services/service-host.ts';
-import type { Trial } from '../../src/trial/trial-file.ts';
 import type { SimDisk } from '../world/disk.ts';
 import type { Network } from '../world/network.ts';
 import type { Random } from '../world/random.ts';

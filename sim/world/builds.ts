@@ -1,6 +1,6 @@
 /** Simulated builds and the defects that an update must detect. */
 import { createHash } from 'node:crypto';
-import type { VersionInfo } from '../../src/ports/releases.ts';
+import type { VersionInfo } from '../../src/ports/release-info.ts';
 import { sum } from '../../src/release/tree-hash.js';
 import type { Random } from './random.ts';
 

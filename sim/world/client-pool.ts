@@ -1,6 +1,7 @@
 /** Calls from one process of the simulated cluster to the agents of other nodes: over the network, as it is at that moment. */
+
+import { readNodeHealth } from '../../src/api/documents.ts';
 import { ClusterError } from '../../src/errors.ts';
-import { readNodeHealth } from '../../src/grpc/documents.ts';
 import type { AgentClient, ClientPool, NodeHealth } from '../../src/ports/agent.ts';
 import { ownError } from './own-error.ts';
 import { countCall, createBatch, type Proc } from './scheduler.ts';

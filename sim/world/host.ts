@@ -1,8 +1,8 @@
 /** A host: its disk, its boots, and the supervisor that runs guard and daemon on it. */
 
+import type { GuardResult } from '../../src/host/trial/guard.ts';
+import { readLastRollback } from '../../src/host/trial/trial-view.ts';
 import type { NodeRole } from '../../src/ports/membership.ts';
-import type { GuardResult } from '../../src/trial/guard.ts';
-import { readLastRollback } from '../../src/trial/trial-view.ts';
 import { createSimDisk } from './disk.ts';
 import * as fs from './fs-shim.ts';
 import { clockOf } from './ports.ts';

@@ -38,7 +38,7 @@ export interface Network {
   ): Promise<T>;
 }
 
-/** Until a connection on which nothing comes back is given up, as src/grpc/channel.ts has it, ms. */
+/** Until a connection on which nothing comes back is given up, as src/api/channel.ts has it, ms. */
 const keepaliveMs = 8_000;
 
 export function unavailable(what: string): ClusterError {

@@ -2,10 +2,10 @@
 import { parseAs } from '../../src/base/parse-as.ts';
 import { keys } from '../../src/base/store-keys.ts';
 import type { LeadershipHandle } from '../../src/cluster/leadership/leadership.ts';
+import { type NodeRecord, nodeRecordSchema } from '../../src/cluster/members/records.ts';
 import { quorumCheck } from '../../src/cluster/quorum-check.ts';
 import { ClusterError } from '../../src/errors.ts';
 import type { NodeCommandDeps } from '../../src/host/commands/context.ts';
-import { type NodeRecord, nodeRecordSchema } from '../../src/members/records.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { Membership, NodeInfo } from '../../src/ports/membership.ts';
@@ -130,7 +130,7 @@ function nodeInfo(world: World, host: Host, records: Map<string, string>): NodeI
 /** Caches the records of this run, parsed with this version's schema. */
 const read = new Map<string, BeatRecord | null>();
 
-/** null: this version cannot use it, as src/members/membership.ts has it. */
+/** null: this version cannot use it, as src/cluster/members/membership.ts has it. */
 function readRecord(text: string): BeatRecord | null {
   if (!globalThis.simMixed) return readBack(text) as BeatRecord;
   const known = read.get(text);

@@ -2,8 +2,8 @@
 
 import { tryLock } from '../../src/base/lock.ts';
 import { ClusterError } from '../../src/errors.ts';
+import { completeReleases } from '../../src/host/trial/release-integrity.ts';
 import { committedHere } from '../../src/release/committed.ts';
-import { completeReleases } from '../../src/trial/release-integrity.ts';
 import { behaviourOn, filesOf } from './builds.ts';
 import type { DirNode } from './disk.ts';
 import { isServed } from './fetch-rights.ts';

@@ -4,8 +4,8 @@
  */
 import { defaultOptions } from '../../src/cluster/update/options.ts';
 import { checkDueInMs, runsOtherRelease } from '../../src/host/managers/supervisor/guard-runner.ts';
+import { runGuard } from '../../src/host/trial/guard.ts';
 import { noteCommitted } from '../../src/release/committed.ts';
-import { runGuard } from '../../src/trial/guard.ts';
 import { answerDrain, answerHealth, answerTask, reasonsOf, runVerb } from './agent.ts';
 import { startDaemon, stopGracefully } from './daemon.ts';
 import { guardOf, takesOver } from './guard-of.ts';

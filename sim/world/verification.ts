@@ -2,7 +2,7 @@
 import { createReleaseVerifier, type ReleaseVerifier } from '../../src/daemon/release-verifier.ts';
 import { ClusterError } from '../../src/errors.ts';
 import { type VerificationResult, verifyNodeReleases } from '../../src/host/commands/verify.ts';
-import { findReleaseDamage } from '../../src/trial/release-integrity.ts';
+import { findReleaseDamage } from '../../src/host/trial/release-integrity.ts';
 import { clockOf, loggerOf } from './ports.ts';
 import { damaged } from './releases.ts';
 import type { Proc } from './scheduler.ts';

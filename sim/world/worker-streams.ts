@@ -4,7 +4,7 @@
  */
 import { keys } from '../../src/base/store-keys.ts';
 import { agreedProtocol } from '../../src/cluster/journal/agreed-protocol.ts';
-import { createAttached } from '../../src/members/attached.ts';
+import { createAttached } from '../../src/cluster/members/attached.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
 import { call } from './client-pool.ts';
 import { type BeatRecord, clockOf, loggerOf, membershipOf } from './ports.ts';

@@ -30,7 +30,7 @@ export const keys = {
   cas: `${root}/cas`,
   /** The agreed protocol, which all nodes speak (P11). */
   protocol: `${root}/protocol`,
-  /** Join tokens, each on its own lease (members/tokens.ts). */
+  /** Join tokens, each on its own lease (cluster/members/tokens.ts). */
   tokens: `${root}/tokens/`,
   token: (id: string): string => `${root}/tokens/${id}`,
   /**
@@ -48,7 +48,7 @@ export const keys = {
   etcdCertificates: (nodeId: string): string => `${root}/etcd-certificates/${nodeId}`,
   revocations: `${root}/revoked/`,
   revocation: (id: string): string => `${root}/revoked/${id}`,
-  /** The last audit log lines that a node has reported (members/audit-heads.ts). */
+  /** The last audit log lines that a node has reported (cluster/members/audit-heads.ts). */
   audit: (nodeId: string): string => `${root}/audit/${nodeId}`,
   /** The key that a probe writes continuously, and the longest write gaps that it measured (cluster/write-gaps.ts). */
   probe: (nodeId: string): string => `${root}/probe/${nodeId}`,
@@ -74,7 +74,7 @@ export const keys = {
   },
   /** Each node's last evaluated probation rollback. It is outside `quarantine`, which older releases list. */
   fall: (nodeId: string): string => `${root}/falls/${nodeId}`,
-  /** Everything below this prefix has the layout of the keys above (cluster/deployments/service-journal.ts). */
+  /** Everything below this prefix has the layout of the keys above (deploy/service-journal.ts). */
   service: (name: string): string => `${root}/services/${name}/`,
   /** The definitions of all services share a prefix, so that one read finds every change (P12). */
   definitions: `${root}/service-definitions/`,

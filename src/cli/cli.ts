@@ -1,10 +1,10 @@
 /** The command line as a function from arguments to an exit code. Command files are loaded on demand. */
 import { Command, CommanderError } from 'commander';
+import { type Context, jsonLine } from '../client/context.ts';
+import { type ExitCode, exit, exitCodesHelp, exitOfError } from '../client/exit-codes.ts';
+import { errorLines } from '../client/render/error.ts';
+import { paintAll } from '../client/render/text.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import { type Context, jsonLine } from '../front/context.ts';
-import { type ExitCode, exit, exitCodesHelp, exitOfError } from '../front/exit-codes.ts';
-import { errorLines } from '../front/render/error.ts';
-import { paintAll } from '../front/render/text.ts';
 import { examples, type Register, type Registration, withGlobals } from './register.ts';
 
 type Loader = () => Promise<{ register: Register }>;

@@ -1,8 +1,8 @@
 /** An update or a deployment needs confirmation, either at the prompt or by a flag (docs/adr/0017). */
 import { checkHashPrefix } from '../base/build-hash.ts';
 import { shellWord } from '../base/shell.ts';
+import type { Context, GlobalOptions } from '../client/context.ts';
 import { ClusterError } from '../errors.ts';
-import type { Context, GlobalOptions } from '../front/context.ts';
 
 export interface ConsentOptions extends GlobalOptions {
   dryRun?: boolean;

@@ -6,8 +6,8 @@ import type { Command } from 'commander';
 import { createDisk, errno, writeTextAtomic } from '../base/files.ts';
 import { parseAs } from '../base/parse-as.ts';
 import { findPasteArtifact, readPemText, readUserTextOrNull } from '../base/user-text.ts';
+import type { Context, GlobalOptions } from '../client/context.ts';
 import { ClusterError } from '../errors.ts';
-import type { Context, GlobalOptions } from '../front/context.ts';
 import { hostPaths } from '../host/managers/systemd/host-paths.ts';
 import {
   type KeyRing,

@@ -4,12 +4,12 @@
  */
 import { join } from 'node:path';
 import { checkHashPrefix, isBuildHash, resolveHashPrefix } from '../base/build-hash.ts';
+import { type Context, configFile, type GlobalOptions, jsonLine } from '../client/context.ts';
+import { parseCount, parseDuration } from '../client/duration.ts';
+import { type ExitCode, exit, exitOfError } from '../client/exit-codes.ts';
+import { errorLines } from '../client/render/error.ts';
+import { paintAll } from '../client/render/text.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import { type Context, configFile, type GlobalOptions, jsonLine } from '../front/context.ts';
-import { parseCount, parseDuration } from '../front/duration.ts';
-import { type ExitCode, exit, exitOfError } from '../front/exit-codes.ts';
-import { errorLines } from '../front/render/error.ts';
-import { paintAll } from '../front/render/text.ts';
 import { hostPaths } from '../host/managers/systemd/host-paths.ts';
 import type { OpenPipe } from '../ports/transfer.ts';
 import { loadNodeCommandDeps } from './compose/node-command-deps.ts';
@@ -37,7 +37,7 @@ export async function stage(ctx: Context, options: NodeCommandOptions, given: st
     [
       import('../daemon/config.ts'),
       import('../daemon/admit-releases.ts'),
-      import('./compose/releases.ts'),
+      import('./compose/transfer.ts'),
       import('../host/commands/node-commands.ts'),
     ],
   );

@@ -1,7 +1,7 @@
 /** A prompt without echo for a value that may have several lines. */
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
-import type { Output } from '../front/context.ts';
+import type { Output } from '../client/context.ts';
 
 /** The lines of one paste arrive closer together than this. */
 const pasteGapMs = 300;

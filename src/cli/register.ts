@@ -3,9 +3,9 @@
  * demand.
  */
 import type { Command } from 'commander';
+import type { Context, GlobalOptions } from '../client/context.ts';
+import type { ExitCode } from '../client/exit-codes.ts';
 import { ClusterError } from '../errors.ts';
-import type { Context, GlobalOptions } from '../front/context.ts';
-import type { ExitCode } from '../front/exit-codes.ts';
 
 /** Runs a command and keeps its exit code. */
 type Run = (body: Promise<ExitCode>) => Promise<void>;

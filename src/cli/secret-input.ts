@@ -5,8 +5,8 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { errno } from '../base/files.ts';
 import { decodeText } from '../base/user-text.ts';
+import type { Context, Output } from '../client/context.ts';
 import { ClusterError } from '../errors.ts';
-import type { Context, Output } from '../front/context.ts';
 
 /** Far larger than any token, key or secret. */
 const bytesMax = 1 << 20;

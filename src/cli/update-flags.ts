@@ -1,8 +1,8 @@
 /** The flags for the options of an update. One table defines name, help text and parsing of every numeric option. */
 import type { Command } from 'commander';
+import { formatDuration, parseCount, parseDuration } from '../client/duration.ts';
 import { defaultOptions, isShare, type RequestedOptions, type UpdateOptions } from '../cluster/update/options.ts';
 import { ClusterError } from '../errors.ts';
-import { formatDuration, parseCount, parseDuration } from '../front/duration.ts';
 
 type All = Required<UpdateOptions>;
 type NumberOption = { [K in keyof All]: All[K] extends number ? K : never }[keyof All];

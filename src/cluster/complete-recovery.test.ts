@@ -5,10 +5,10 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { record as aRecord } from '../../test/scenarios/sample-record.ts';
 import { jumpingClock } from '../../test/support/jumping-clock.ts';
 import { keys } from '../base/store-keys.ts';
-import { readGeneration, saveGeneration } from '../members/generation.ts';
 import type { Logger } from '../ports/logger.ts';
 import { completeRecovery } from './complete-recovery.ts';
 import { createJournal } from './journal/journal.ts';
+import { readGeneration, saveGeneration } from './members/generation.ts';
 import { memoryStore } from './testing/memory-store.ts';
 
 let data: string;

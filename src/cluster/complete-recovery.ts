@@ -6,17 +6,17 @@ import { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
+import type { Logger } from '../ports/logger.ts';
+import type { Store } from '../ports/store.ts';
+import type { Journal } from './journal/journal.ts';
+import { readLeader } from './leadership/leader-state.ts';
 import {
   firstGeneration,
   isGeneration,
   isLaterGeneration,
   readGeneration,
   saveGeneration,
-} from '../members/generation.ts';
-import type { Logger } from '../ports/logger.ts';
-import type { Store } from '../ports/store.ts';
-import type { Journal } from './journal/journal.ts';
-import { readLeader } from './leadership/leader-state.ts';
+} from './members/generation.ts';
 import { finish } from './update/change.ts';
 
 export interface CompleteRecoveryDeps {

@@ -10,10 +10,10 @@ import type { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
 import type { FetchQuery } from '../host/cluster-queries.ts';
-import { memberRecordSchema, nodeRecordSchema } from '../members/records.ts';
 import type { KeyValue, Store } from '../ports/store.ts';
 import type { CommittedRelease } from './journal/committed-release.ts';
 import type { Journal } from './journal/journal.ts';
+import { memberRecordSchema, nodeRecordSchema } from './members/records.ts';
 import type { UpdateRecord } from './update/record.ts';
 
 /** The inputs of the decision. Releases are buildHashes. */

@@ -8,10 +8,10 @@ import { nodePaths } from '../base/paths.ts';
 import { keys } from '../base/store-keys.ts';
 import { asClusterError } from '../errors.ts';
 import { repairEpoch } from '../host/epoch.ts';
+import { readInstalled } from '../host/trial/trial-view.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Store } from '../ports/store.ts';
-import { readInstalled } from '../trial/trial-view.ts';
 import { readClusterEpoch } from './quorum-check.ts';
 import { isRestartHold, readVoterHold, releaseVoterHold, voterChangeOf } from './voter-hold.ts';
 

@@ -26,7 +26,7 @@
  *   journal/quarantine.ts, journal/committed-release.ts, journal/agreed-protocol.ts, journal/service-formats.ts,
  *   leadership/leader-state.ts
  *
- * Other subsystems are only consulted (voter-hold.ts, backups.ts, voters/) or run between updates (reconcilers/).
+ * Other subsystems are only consulted (voter-hold.ts, backups.ts, members/, voters/) or run between updates (reconcilers/).
  * Only deployments use update/change-job.ts.
  */
 import { asClusterError, ClusterError, errorMeanings } from '../errors.ts';
@@ -35,7 +35,7 @@ import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Membership, NodeInfo } from '../ports/membership.ts';
 import type { Raft } from '../ports/raft.ts';
-import type { LocalReleases } from '../ports/releases.ts';
+import type { LocalReleases } from '../ports/release-info.ts';
 import { format2Needs } from '../release/service-spec.ts';
 import type { Backups } from './backups.ts';
 import { backOffMs, createDaemonSubject, Drive } from './drive.ts';

@@ -1,7 +1,7 @@
 /** Builds the dependencies of a backup on this node, for the daemon and the command line. */
 import type { SaveDeps } from '../host/backup/save.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { ReleaseRef } from '../ports/releases.ts';
+import type { ReleaseRef } from '../ports/release-info.ts';
 import type { SnapshotSource, Store } from '../ports/store.ts';
 import type { NodeConfig } from './config.ts';
 

@@ -6,12 +6,12 @@
 import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
+import { isPem } from '../api/pem-files.ts';
 import { addressPattern, hostAndPort } from '../base/address.ts';
 import { inlineConfig, readInlineConfig } from '../base/inline-config.ts';
 import { decodeText, encodingOf, findPasteArtifact } from '../base/user-text.ts';
 import { lineOf, parseSettings } from '../base/yaml-file.ts';
 import { ClusterError } from '../errors.ts';
-import { isPem } from '../grpc/pem-files.ts';
 import { releaseLimits } from '../release/limits.ts';
 import { releaseRules } from '../release/signed/admit.ts';
 import { dropUnknownKeys } from './unknown-keys.ts';

@@ -3,11 +3,11 @@
  */
 import { statSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { isPem } from '../api/pem-files.ts';
+import { issuingKeysFile } from '../api/trust.ts';
 import { nodePaths } from '../base/paths.ts';
 import { shellWord } from '../base/shell.ts';
 import { ClusterError } from '../errors.ts';
-import { isPem } from '../grpc/pem-files.ts';
-import { issuingKeysFile } from '../grpc/trust.ts';
 import type { NodeConfig } from './config.ts';
 
 export interface InsecurePath {

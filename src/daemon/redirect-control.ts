@@ -1,12 +1,12 @@
 /**
- * The Control API of workers and excluded voters. Every call redirects the client to a voter (grpc/failover-client.ts).
+ * The Control API of workers and excluded voters. Every call redirects the client to a voter (api/failover-client.ts).
  */
 import type { Control } from '../cluster/control/control-api.ts';
-import type { ServiceControl } from '../cluster/deployments/service-api.ts';
+import type { VoterList } from '../cluster/members/ask-voters.ts';
+import { describeExclusion } from '../cluster/members/bootstrap.ts';
+import type { VoterExclusion } from '../cluster/members/generation.ts';
+import type { ServiceControl } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
-import type { VoterList } from '../members/ask-voters.ts';
-import { describeExclusion } from '../members/bootstrap.ts';
-import type { VoterExclusion } from '../members/generation.ts';
 
 /** @param voterList the voters that this worker currently knows */
 export function workerControl(

@@ -1,10 +1,11 @@
 /** Computes a node's own health and its response to a health check. */
+
+import { readProbationView } from '../host/trial/probation-lifecycle.ts';
+import { readLastRollback, readTrialView } from '../host/trial/trial-view.ts';
 import type { LiveWait, NodeHealth } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { ReleaseRef } from '../ports/releases.ts';
+import type { ReleaseRef } from '../ports/release-info.ts';
 import type { DiskSpace } from '../release/disk-space.ts';
-import { readProbationView } from '../trial/probation-lifecycle.ts';
-import { readLastRollback, readTrialView } from '../trial/trial-view.ts';
 import type { EtcdMemberState } from './etcd/member.ts';
 
 export interface SelfFacts {

@@ -2,7 +2,7 @@
  * The queries that a node sends to its cluster, and their transport-independent wire format.
  * A node command is a separate process, and on a busy host it could not connect to every voter in time. It therefore
  * queries its daemon over run/node.sock, and the cluster directly only if no daemon responds. A worker queries a voter
- * (grpc/voter-client.ts).
+ * (api/voter-client.ts).
  */
 import { z } from 'zod';
 import { exchangeLine, serveLines } from '../base/line-socket.ts';

@@ -16,8 +16,8 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { createDisk } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
-import { runGuard } from '../trial/guard.ts';
 import { type ConvertDeps, convertDist } from './convert-dist.ts';
+import { runGuard } from './trial/guard.ts';
 
 const hash = 'a'.repeat(64);
 let base = '';

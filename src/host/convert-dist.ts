@@ -22,8 +22,8 @@ import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import { noteCommitted } from '../release/committed.ts';
 import { removeTree } from '../release/tree.ts';
-import { completeReleases } from '../trial/release-integrity.ts';
-import { convertFile, convertingDir } from '../trial/trial-file.ts';
+import { completeReleases } from './trial/release-integrity.ts';
+import { convertFile, convertingDir } from './trial/trial-file.ts';
 
 export interface ConvertDeps {
   base: string;

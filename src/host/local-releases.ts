@@ -1,8 +1,8 @@
 import { asClusterError } from '../errors.ts';
-import type { LocalReleases } from '../ports/releases.ts';
+import type { LocalReleases } from '../ports/release-info.ts';
 import type { Admit } from '../release/signed/admit.ts';
 import { verifyRelease } from '../release/store.ts';
-import { readInstalled } from '../trial/trial-view.ts';
+import { readInstalled } from './trial/trial-view.ts';
 
 /** Implements the LocalReleases port on a node's disk. A release that `admit` refuses is not a valid update target. */
 export function localReleases(base: string, admit: Admit): LocalReleases {

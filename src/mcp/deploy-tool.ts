@@ -1,16 +1,16 @@
 /** deploy and rollback: plan a deployment, start it once the client confirms the plan (docs/adr/0017), and follow it. */
 import type { CallToolResult } from '@modelcontextprotocol/server';
 import type { z } from 'zod';
-import type { DeployOptions, DeployPlan, DeployRequest } from '../cluster/deployments/service-api.ts';
+import { exit, exitOfRecord } from '../client/exit-codes.ts';
+import { line } from '../client/render/text.ts';
+import { deployPlanLines } from '../client/services/plan-text.ts';
+import { type ShownPlan, shownPlan } from '../client/services/presented-plan.ts';
+import { deployReportOf, unstartedDeployReport } from '../client/services/result.ts';
+import { deployResultLines } from '../client/services/result-text.ts';
+import { uploadService } from '../client/services/upload.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
+import type { DeployOptions, DeployPlan, DeployRequest } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
-import { exit, exitOfRecord } from '../front/exit-codes.ts';
-import { line } from '../front/render/text.ts';
-import { type ShownPlan, shownPlan } from '../front/services/plan.ts';
-import { deployPlanLines } from '../front/services/plan-text.ts';
-import { deployReportOf, unstartedDeployReport } from '../front/services/result.ts';
-import { deployResultLines } from '../front/services/result-text.ts';
-import { uploadService } from '../front/services/upload.ts';
 import { followStarted, type ToolCall } from './follow-started.ts';
 import { createProgress, type Progress } from './progress.ts';
 import { toolResult } from './results.ts';

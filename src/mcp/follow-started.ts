@@ -1,9 +1,9 @@
 /** Answers a call that has started an update or a deployment: with a task, or with progress until it ends. */
 import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server';
+import type { Context } from '../client/context.ts';
+import { line } from '../client/render/text.ts';
+import type { Session } from '../client/session.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
-import type { Context } from '../front/context.ts';
-import { line } from '../front/render/text.ts';
-import type { Session } from '../front/session.ts';
 import { followWithProgress, type Progress } from './progress.ts';
 import { nameOf, toolResult } from './results.ts';
 import { acceptsTasks, asTask } from './tasks.ts';

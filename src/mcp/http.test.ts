@@ -1,10 +1,10 @@
 import { request } from 'node:https';
 import { afterEach, expect, it } from 'vitest';
+import { type Ca, createCa, issueCert } from '../api/ca.ts';
+import { type Tls, tlsFromPem } from '../api/tls.ts';
+import { fingerprint } from '../api/trust.ts';
+import { fakeSession, fakeWorld } from '../client/testing/world.ts';
 import { ClusterError } from '../errors.ts';
-import { fakeSession, fakeWorld } from '../front/testing/world.ts';
-import { type Ca, createCa, issueCert } from '../grpc/ca.ts';
-import { type Tls, tlsFromPem } from '../grpc/tls.ts';
-import { fingerprint } from '../grpc/trust.ts';
 import { type McpHttp, serveMcpHttp } from './http.ts';
 
 const open: McpHttp[] = [];

@@ -10,12 +10,12 @@ import { createServer } from 'node:https';
 import type { TLSSocket } from 'node:tls';
 import { toNodeHandler } from '@modelcontextprotocol/node';
 import { createMcpHandler, InMemoryServerEventBus } from '@modelcontextprotocol/server';
+import { isUnknownCall } from '../api/errors.ts';
+import { identityOfAltName } from '../api/identity.ts';
+import type { Tls } from '../api/tls.ts';
 import { hostAndPort, isLoopback, listenAt } from '../base/address.ts';
+import { type Context, withSession } from '../client/context.ts';
 import { asClusterError } from '../errors.ts';
-import { type Context, withSession } from '../front/context.ts';
-import { isUnknownCall } from '../grpc/errors.ts';
-import { identityOfAltName } from '../grpc/identity.ts';
-import type { Tls } from '../grpc/tls.ts';
 import { createMcpServer } from './server.ts';
 import { notifyResourceChanges } from './subscriptions.ts';
 

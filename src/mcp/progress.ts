@@ -2,14 +2,14 @@
  * Reports the events of an update as MCP progress notifications. Keep-alives prevent client timeouts during long waits.
  */
 import type { ServerContext } from '@modelcontextprotocol/server';
+import type { Context } from '../client/context.ts';
+import { applyEvent, eventText, startView, type View, waitingText } from '../client/live-view.ts';
+import { createMeter, type Meter } from '../client/meter.ts';
+import { readingText } from '../client/render/meter.ts';
+import { withStaging } from '../client/services/staging.ts';
+import type { Session } from '../client/session.ts';
+import { type Followed, followUpdate } from '../client/update-flow.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
-import type { Context } from '../front/context.ts';
-import { applyEvent, eventText, startView, type View, waitingText } from '../front/live-view.ts';
-import { createMeter, type Meter } from '../front/meter.ts';
-import { readingText } from '../front/render/meter.ts';
-import { withStaging } from '../front/services/staging.ts';
-import type { Session } from '../front/session.ts';
-import { type Followed, followUpdate } from '../front/update-flow.ts';
 import type { Clock } from '../ports/clock.ts';
 import { nameOf } from './results.ts';
 

@@ -1,9 +1,9 @@
 /** The error codes that MCP defines, requested over HTTP as a client would. */
 import { CLIENT_CAPABILITIES_META_KEY, createMcpHandler } from '@modelcontextprotocol/server';
 import { expect, it } from 'vitest';
+import { fakeRecord } from '../client/testing/documents.ts';
+import { fakeSession, fakeWorld } from '../client/testing/world.ts';
 import { ClusterError } from '../errors.ts';
-import { fakeRecord } from '../front/testing/documents.ts';
-import { fakeSession, fakeWorld } from '../front/testing/world.ts';
 import { createMcpServer } from './server.ts';
 import { tasksExtension } from './tasks.ts';
 

@@ -1,8 +1,8 @@
 /** The MCP resources that agents can read and subscribe to: the cluster and each update. */
 import { type McpServer, ResourceNotFoundError, ResourceTemplate } from '@modelcontextprotocol/server';
+import { type Context, withSession } from '../client/context.ts';
+import type { Session } from '../client/session.ts';
 import { asClusterError } from '../errors.ts';
-import { type Context, withSession } from '../front/context.ts';
-import type { Session } from '../front/session.ts';
 import { warningsFor } from './results.ts';
 
 export const clusterUri = 'claudecluster://cluster';

@@ -1,13 +1,13 @@
 /** Tool results: readable text together with structured content, and errors that say what to do next (P8). */
 import type { CallToolResult } from '@modelcontextprotocol/server';
+import { errorLines } from '../client/render/error.ts';
+import { reportLines } from '../client/render/report.ts';
+import { type Line, line, paintAll, span } from '../client/render/text.ts';
+import { reportOf } from '../client/report.ts';
+import { jobStateLine, jobsOf, outputLines } from '../client/services/job-text.ts';
+import { deployResultLines } from '../client/services/result-text.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { asClusterError, type ClusterError } from '../errors.ts';
-import { errorLines } from '../front/render/error.ts';
-import { reportLines } from '../front/render/report.ts';
-import { type Line, line, paintAll, span } from '../front/render/text.ts';
-import { reportOf } from '../front/report.ts';
-import { jobStateLine, jobsOf, outputLines } from '../front/services/job-text.ts';
-import { deployResultLines } from '../front/services/result-text.ts';
 
 function textOf(rows: Line[]): string {
   return paintAll(rows, false).trimEnd();

@@ -1,12 +1,12 @@
 /** The tools for services. The cluster checks the role of the server's certificate at every call. */
 import type { CallToolResult, McpServer } from '@modelcontextprotocol/server';
 import type { z } from 'zod';
-import type { ServiceView } from '../cluster/deployments/service-api.ts';
-import type { Context } from '../front/context.ts';
-import { line, span } from '../front/render/text.ts';
-import { collectLogs, logLine } from '../front/services/logs.ts';
-import { detailLines, listLines, partialText, readService, readServices } from '../front/services/partial.ts';
-import type { Session } from '../front/session.ts';
+import type { Context } from '../client/context.ts';
+import { line, span } from '../client/render/text.ts';
+import { collectLogs, logLine } from '../client/services/logs.ts';
+import { detailLines, listLines, partialText, readService, readServices } from '../client/services/partial.ts';
+import type { Session } from '../client/session.ts';
+import type { ServiceView } from '../deploy/service-api.ts';
 import { runDeployment } from './deploy-tool.ts';
 import { toolResult } from './results.ts';
 import {

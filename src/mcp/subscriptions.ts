@@ -1,8 +1,8 @@
 /** Notifies subscribed clients when a resource changes. It polls, because the MCP server is not part of the cluster. */
 import { Transform } from 'node:stream';
 import type { McpServer } from '@modelcontextprotocol/server';
+import { type Context, withSession } from '../client/context.ts';
 import type { ClusterStatus } from '../cluster/control/status.ts';
-import { type Context, withSession } from '../front/context.ts';
 import { clusterUri, updateUri } from './resources.ts';
 
 const pollIntervalMs = 2_000;

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { fakeRecord } from '../front/testing/documents.ts';
+import { fakeRecord } from '../client/testing/documents.ts';
 import { asTask } from './tasks.ts';
 
 it('the status message of an MCP task marks what a node reported as data', () => {

@@ -12,10 +12,10 @@ import {
   type ServerContext,
 } from '@modelcontextprotocol/server';
 import { z } from 'zod';
+import { type Context, withSession } from '../client/context.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { describeWait } from '../cluster/update/waits.ts';
 import { asClusterError } from '../errors.ts';
-import { type Context, withSession } from '../front/context.ts';
 
 export const tasksExtension = 'io.modelcontextprotocol/tasks';
 

@@ -1,10 +1,7 @@
 import { Client } from '@modelcontextprotocol/client';
 import { InMemoryTransport } from '@modelcontextprotocol/server';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { StartRequest } from '../cluster/control/control-api.ts';
-import type { UpdateRecord } from '../cluster/update/record.ts';
-import { ClusterError } from '../errors.ts';
-import type { Session } from '../front/session.ts';
+import type { Session } from '../client/session.ts';
 import {
   fakeEvent,
   fakeEvents,
@@ -13,8 +10,11 @@ import {
   fakeStatus,
   newVersion,
   planHash,
-} from '../front/testing/documents.ts';
-import { fakeSession, fakeWorld, unavailable } from '../front/testing/world.ts';
+} from '../client/testing/documents.ts';
+import { fakeSession, fakeWorld, unavailable } from '../client/testing/world.ts';
+import type { StartRequest } from '../cluster/control/control-api.ts';
+import type { UpdateRecord } from '../cluster/update/record.ts';
+import { ClusterError } from '../errors.ts';
 import { createMcpServer } from './server.ts';
 
 const open: { close(): Promise<void> }[] = [];

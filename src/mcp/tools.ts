@@ -1,13 +1,13 @@
 /** The tools that AI agents see: initiate_rolling_update and its siblings. */
 import type { CallToolResult, McpServer } from '@modelcontextprotocol/server';
+import { type Context, withSession } from '../client/context.ts';
+import { recordHead } from '../client/render/report.ts';
+import { statusLines } from '../client/render/status.ts';
+import { line } from '../client/render/text.ts';
+import { updateToControl, updateToShow } from '../client/select-update.ts';
+import type { Session } from '../client/session.ts';
 import type { ControlAction } from '../cluster/control/control-api.ts';
 import { describeWait } from '../cluster/update/waits.ts';
-import { type Context, withSession } from '../front/context.ts';
-import { recordHead } from '../front/render/report.ts';
-import { statusLines } from '../front/render/status.ts';
-import { line } from '../front/render/text.ts';
-import { updateToControl, updateToShow } from '../front/select-update.ts';
-import type { Session } from '../front/session.ts';
 import { recordLines, toolError, toolResult } from './results.ts';
 import {
   controlInput,

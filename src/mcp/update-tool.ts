@@ -1,18 +1,18 @@
 /** initiate_rolling_update: plan, start and follow an update, with progress per step per node. */
 import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server';
 import type { z } from 'zod';
+import type { Context } from '../client/context.ts';
+import { exitOfRecord } from '../client/exit-codes.ts';
+import { reportLines } from '../client/render/report.ts';
+import { line } from '../client/render/text.ts';
+import { planLines } from '../client/render/update-plan.ts';
+import { refusedReport, reportOf, type UpdateReport } from '../client/report.ts';
+import type { Session } from '../client/session.ts';
+import { ensureReleaseOnLeader } from '../client/update-flow.ts';
 import type { StartRequest } from '../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import type { Context } from '../front/context.ts';
-import { exitOfRecord } from '../front/exit-codes.ts';
-import { planLines } from '../front/render/plan.ts';
-import { reportLines } from '../front/render/report.ts';
-import { line } from '../front/render/text.ts';
-import { refusedReport, reportOf, type UpdateReport } from '../front/report.ts';
-import type { Session } from '../front/session.ts';
-import { ensureReleaseOnLeader } from '../front/update-flow.ts';
 import { followStarted } from './follow-started.ts';
 import { createProgress } from './progress.ts';
 import { toolResult } from './results.ts';

@@ -2,13 +2,13 @@
 
 import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server';
 import { withSignals } from '../base/signals.ts';
+import type { Context } from '../client/context.ts';
+import { startView, type View, waitingLeftMs, waitingText } from '../client/live-view.ts';
+import { recordHead } from '../client/render/report.ts';
+import { type Line, line } from '../client/render/text.ts';
+import type { Session } from '../client/session.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { waitCode } from '../cluster/update/waits.ts';
-import type { Context } from '../front/context.ts';
-import { startView, type View, waitingLeftMs, waitingText } from '../front/live-view.ts';
-import { recordHead } from '../front/render/report.ts';
-import { type Line, line } from '../front/render/text.ts';
-import type { Session } from '../front/session.ts';
 import { createProgress, followWithProgress } from './progress.ts';
 import { recordLines, toolResult } from './results.ts';
 

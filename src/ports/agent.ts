@@ -1,4 +1,4 @@
-import type { ReleaseRef } from './releases.ts';
+import type { ReleaseRef } from './release-info.ts';
 
 /** A trial as the node reports it. */
 export interface TrialView {
@@ -119,7 +119,7 @@ export interface NodeHealth {
   /** This node reaches the cluster only through voters, so 0.1.0 cannot run on it. Absent: false. */
   needsVoter?: boolean;
   /**
-   * The cluster generation of this voter (members/generation.ts). Absent for the first, for workers, and in older
+   * The cluster generation of this voter (cluster/members/generation.ts). Absent for the first, for workers, and in older
    * releases.
    */
   founding?: string;

@@ -1,4 +1,4 @@
-import type { ReleaseRef } from './releases.ts';
+import type { ReleaseRef } from './release-info.ts';
 import type { InstanceSummary, Labels } from './services.ts';
 
 export type NodeRole = 'voter' | 'worker';
@@ -29,7 +29,7 @@ export interface CertificateLife {
   until: string;
   /** The time from issue to expiry. */
   lifeMs: number;
-  /** The node's progress in a CA rotation (members/ca-steps.ts). Absent with the original CAs, or before it starts. */
+  /** The node's progress in a CA rotation (cluster/members/ca-steps.ts). Absent with the original CAs, or before it starts. */
   cas?: string | undefined;
 }
 

@@ -3,7 +3,7 @@
  * what the leader can ask of that node. Names, versions, reasons and log lines come from releases and are untrusted.
  */
 import type { RollbackView, TrialView } from './agent.ts';
-import type { ReleaseRef, VersionInfo } from './releases.ts';
+import type { ReleaseRef, VersionInfo } from './release-info.ts';
 import type { Progress } from './transfer.ts';
 
 export type HealthCheckSpec =

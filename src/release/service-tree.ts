@@ -8,7 +8,7 @@ import { isBuildHash } from '../base/build-hash.ts';
 import { errno, readTextOrNull } from '../base/files.ts';
 import { isServiceName } from '../base/service-names.ts';
 import { ClusterError } from '../errors.ts';
-import type { ReleaseRef, VersionInfo } from '../ports/releases.ts';
+import type { ReleaseRef, VersionInfo } from '../ports/release-info.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { invalidSpecField, specBytesMax, specPatterns } from './service-spec.ts';
 import { dataLinkTarget, printable, serviceStampFile, type TreeHash, type TreeKind } from './tree-hash.js';

@@ -5,7 +5,7 @@
 import { readLinkHash } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
-import type { VersionInfo } from '../ports/releases.ts';
+import type { VersionInfo } from '../ports/release-info.ts';
 import type { Transfer } from '../ports/transfer.ts';
 import { inheritCompileCache, saveCompileCache } from './compile-cache.ts';
 import { findIntactRelease, type Installed, installPartial, removePartialIfBad, withPartialLock } from './install.ts';

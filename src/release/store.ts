@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { checkBuildHash, isBuildHash } from '../base/build-hash.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
-import type { VersionInfo } from '../ports/releases.ts';
+import type { VersionInfo } from '../ports/release-info.ts';
 import { compareTrees, hashRelease, readManifest, readOrder, type TreeHash } from './hash.ts';
 import { checkServiceTree, readServiceVersion, serviceOfBase } from './service-tree.ts';
 import { readVersion } from './version.ts';

@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
 import { ClusterError } from '../errors.ts';
-import type { ReleaseRef, VersionInfo } from '../ports/releases.ts';
+import type { ReleaseRef, VersionInfo } from '../ports/release-info.ts';
 
 type Fields = Record<string, unknown>;
 /** The name of a field, whether it is valid, and what is expected of it. */

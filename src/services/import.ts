@@ -1,8 +1,8 @@
 /** Installs a release that arrived as a list. Root's programs use this file, so it uses only Node.js builtins. */
 import type { Disk } from '../base/files.ts';
+import { readDamage, unmarkDamaged } from '../host/trial/release-integrity.ts';
 import { type AssembleOptions, assembleRelease } from '../release/assemble.ts';
 import { findIntactRelease } from '../release/install.ts';
-import { readDamage, unmarkDamaged } from '../trial/release-integrity.ts';
 
 /** Throws like `assembleRelease`. */
 export async function importList(options: AssembleOptions, disk?: Disk): Promise<void> {

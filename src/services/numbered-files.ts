@@ -2,8 +2,8 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type Disk, quietly, removeDurable, removeStrayTmp, writeJsonAtomic } from '../base/files.ts';
-import { readOrEmpty } from '../trial/guard.ts';
-import { fieldsOf, isCount } from '../trial/trial-file.ts';
+import { readOrEmpty } from '../host/trial/guard.ts';
+import { fieldsOf, isCount } from '../host/trial/trial-file.ts';
 
 export interface NumberedFile {
   /** Hex digits. */

@@ -13,7 +13,7 @@ import {
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { createServiceBase } from './base.ts';
+import { createServiceBase } from './base-directory.ts';
 import { addServiceRelease } from './testing/service-tree.ts';
 import { copyOf, ensureCopy, pruneCopies } from './writable.ts';
 

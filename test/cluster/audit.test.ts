@@ -5,7 +5,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect } from 'vitest';
-import { issueInto, loadCa } from '../../src/grpc/pem-files.ts';
+import { issueInto, loadCa } from '../../src/api/pem-files.ts';
 import { auditFiles } from '../../src/host/audit/files.ts';
 import type { AuditLine } from '../../src/host/audit/line.ts';
 import { makeBuild } from '../support/builds.ts';

@@ -76,7 +76,7 @@ server.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), (error, port
 `;
 
 function scratchRepo(dir: string): string {
-  for (const part of ['src/cli', 'src/trial', 'src/http/ui/in-browser', 'proto', 'packaging'])
+  for (const part of ['src/cli', 'src/host/trial', 'src/web/ui/in-browser', 'proto', 'packaging'])
     mkdirSync(join(dir, part), { recursive: true });
   cpSync(join(repoRoot, 'package.json'), join(dir, 'package.json'));
   for (const file of ['proto/claudecluster.proto', 'packaging/runtime.json'])
@@ -84,12 +84,12 @@ function scratchRepo(dir: string): string {
   symlinkSync(join(repoRoot, 'node_modules'), join(dir, 'node_modules'));
   writeFileSync(join(dir, 'src/cli/main.ts'), program);
   writeFileSync(
-    join(dir, 'src/http/ui/in-browser/main.ts'),
+    join(dir, 'src/web/ui/in-browser/main.ts'),
     "import { h } from 'preact';\ndocument.title = typeof h;\n",
   );
-  writeFileSync(join(dir, 'src/http/ui/in-browser/page.css'), 'p { color: red; }\n');
+  writeFileSync(join(dir, 'src/web/ui/in-browser/page.css'), 'p { color: red; }\n');
   writeFileSync(
-    join(dir, 'src/trial/guard-main.ts'),
+    join(dir, 'src/host/trial/guard-main.ts'),
     "import { readFileSync } from 'node:fs';\nconsole.log(typeof readFileSync);\n",
   );
   return dir;

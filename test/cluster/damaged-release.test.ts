@@ -5,11 +5,11 @@
 import { appendFileSync, chmodSync, lstatSync, readFileSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { endProbation } from '../../src/host/trial/probation-lifecycle.ts';
+import { readDamage } from '../../src/host/trial/release-integrity.ts';
+import { readInstalled, readLastRollback, readTrial } from '../../src/host/trial/trial-view.ts';
 import { committedFile, committedHere } from '../../src/release/committed.ts';
 import { verifyRelease } from '../../src/release/store.ts';
-import { endProbation } from '../../src/trial/probation-lifecycle.ts';
-import { readDamage } from '../../src/trial/release-integrity.ts';
-import { readInstalled, readLastRollback, readTrial } from '../../src/trial/trial-view.ts';
 import { type BuildOptions, makeBuild, readVersion } from '../support/builds.ts';
 import { type CliResult, dist } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';

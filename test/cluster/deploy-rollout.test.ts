@@ -9,7 +9,7 @@ import { json as readJson } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { freePorts } from '../../src/cli/dev/create.ts';
-import type { DeployReport } from '../../src/front/services/result.ts';
+import type { DeployReport } from '../../src/client/services/result.ts';
 import type { LogLine } from '../../src/ports/services.ts';
 import { createFaultInjector } from '../faults/support/fault-injector.ts';
 import { waitForHealthyCluster } from '../faults/support/invariants.ts';

@@ -7,8 +7,8 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { ClusterError } from '../../src/errors.ts';
 import { type RehearseDeps, rehearse } from '../../src/host/commands/rehearse.ts';
+import { beginProbation } from '../../src/host/trial/probation-lifecycle.ts';
 import { diskFreeBytes } from '../../src/release/disk-space.ts';
-import { beginProbation } from '../../src/trial/probation-lifecycle.ts';
 import { bad, bundle, type FakeNode, fakeNode, good, mountSmall } from './fake-node.ts';
 
 let bundles = '';
@@ -17,7 +17,7 @@ let node: FakeNode;
 let deps: RehearseDeps;
 beforeAll(() => {
   bundles = mkdtempSync(join(tmpdir(), 'bundles-'));
-  guardFile = bundle('../../src/trial/guard-main.ts', bundles);
+  guardFile = bundle('../../src/host/trial/guard-main.ts', bundles);
 });
 afterAll(() => rmSync(bundles, { recursive: true, force: true }));
 beforeEach(() => {

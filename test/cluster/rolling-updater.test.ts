@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { importHere } from '../../src/cli/compose/releases.ts';
+import { importHere } from '../../src/cli/compose/transfer.ts';
 import { makeBuild } from '../support/builds.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
 import { patience } from '../support/patience.ts';

@@ -32,7 +32,7 @@ export interface SupervisorLab {
 
 export function supervisorLab(): SupervisorLab {
   const bundles = mkdtempSync(join(tmpdir(), 'bundles-'));
-  const guardFile = bundle('../../src/trial/guard-main.ts', bundles);
+  const guardFile = bundle('../../src/host/trial/guard-main.ts', bundles);
   const driver = bundle('supervise-driver.ts', bundles);
   const running: { child: ChildProcess; node: FakeNode }[] = [];
   const lab: SupervisorLab = {

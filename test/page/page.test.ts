@@ -7,8 +7,6 @@ import { type Browser, chromium, type Page, type Response } from 'playwright-cor
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { findProgram } from '../../scripts/lib/setup.js';
 import { systemClock } from '../../src/adapters/system-clock.ts';
-import type { Control } from '../../src/cluster/control/control-api.ts';
-import type { ClusterStatus } from '../../src/cluster/control/status.ts';
 import {
   fakeEvent,
   fakeRecord,
@@ -16,11 +14,13 @@ import {
   fakeTask,
   newVersion,
   planHash,
-} from '../../src/front/testing/documents.ts';
-import { fakeDeployment, fakeServices, fakeServiceView } from '../../src/front/testing/services.ts';
-import { fakeSession } from '../../src/front/testing/world.ts';
+} from '../../src/client/testing/documents.ts';
+import { fakeDeployment, fakeServices, fakeServiceView } from '../../src/client/testing/services.ts';
+import { fakeSession } from '../../src/client/testing/world.ts';
+import type { Control } from '../../src/cluster/control/control-api.ts';
+import type { ClusterStatus } from '../../src/cluster/control/status.ts';
 import type { AuditLine } from '../../src/host/audit/line.ts';
-import { serveUi, type Ui } from '../../src/http/ui/serve.ts';
+import { serveUi, type Ui } from '../../src/web/ui/serve.ts';
 
 const axe = createRequire(import.meta.url).resolve('axe-core/axe.min.js');
 const pictures = fileURLToPath(new URL('../../.cache/page/', import.meta.url));

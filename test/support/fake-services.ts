@@ -2,10 +2,10 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { keys } from '../../src/base/store-keys.ts';
 import type { Control } from '../../src/cluster/control/control-api.ts';
-import { createDeployments } from '../../src/cluster/deployments/deployments.ts';
-import type { DeployPlan, DeployRequest } from '../../src/cluster/deployments/service-api.ts';
 import { memoryStore } from '../../src/cluster/testing/memory-store.ts';
 import { isEnded, type UpdateRecord } from '../../src/cluster/update/record.ts';
+import { createDeployments } from '../../src/deploy/deployments.ts';
+import type { DeployPlan, DeployRequest } from '../../src/deploy/service-api.ts';
 import { ClusterError } from '../../src/errors.ts';
 import type { TrialView } from '../../src/ports/agent.ts';
 import type { Clock } from '../../src/ports/clock.ts';
@@ -27,7 +27,7 @@ import type {
   ServiceRollback,
   ServiceSpec,
 } from '../../src/ports/services.ts';
-import { emptyRelease, emptyReleaseRef } from '../../src/services/base.ts';
+import { emptyRelease, emptyReleaseRef } from '../../src/services/base-directory.ts';
 import { secretDigest } from '../../src/services/secrets/revisions.ts';
 import { steppedClock } from './stepped-clock.ts';
 

@@ -1,6 +1,6 @@
 /** Writes the files that a voter needs to issue certificates. */
-import { createCa, crossSignCa } from '../../src/grpc/ca.ts';
-import { writeIssuingKeys, writeTrust } from '../../src/grpc/trust.ts';
+import { createCa, crossSignCa } from '../../src/api/ca.ts';
+import { writeIssuingKeys, writeTrust } from '../../src/api/trust.ts';
 
 /** @param data the voter's data directory; the cluster id is `c` */
 export async function letIssue(data: string): Promise<void> {

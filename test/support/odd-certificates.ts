@@ -1,5 +1,5 @@
 import { webcrypto } from 'node:crypto';
-import { type Ca, issueCert } from '../../src/grpc/ca.ts';
+import { type Ca, issueCert } from '../../src/api/ca.ts';
 
 /** Issues a certificate with any number of URIs, which the product never does. */
 export async function certificateWith(ca: Ca, uris: string[]): Promise<{ certPem: string; keyPem: string }> {

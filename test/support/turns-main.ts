@@ -3,8 +3,8 @@
  * bundles this file and runs it with --expose-gc. `turns.js LOOP TURN…` prints `heapUsed` at each given iteration.
  */
 import { createLeadership } from '../../src/cluster/leadership/leadership.ts';
-import { createHeartbeat } from '../../src/members/heartbeat.ts';
-import { createMembership } from '../../src/members/membership.ts';
+import { createHeartbeat } from '../../src/cluster/members/heartbeat.ts';
+import { createMembership } from '../../src/cluster/members/membership.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { Store } from '../../src/ports/store.ts';

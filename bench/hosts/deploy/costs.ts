@@ -1,8 +1,8 @@
 /** Measures what good deployments cost, from outside and identically for every method. No load balancer is involved. */
 import { execFileSync } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { eventText } from '../../../src/client/live-view.ts';
 import type { UpdateEvent } from '../../../src/cluster/update/record.ts';
-import { eventText } from '../../../src/front/live-view.ts';
 import { nowMs, waitFor } from '../../../test/support/wait.ts';
 import { median } from '../../harness.ts';
 import { formatTrace, type TracedProcess } from '../../process-trace.ts';

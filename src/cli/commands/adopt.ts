@@ -1,6 +1,6 @@
 /** `claudecluster services adopt` and `services release-to-host`. Both work on this host alone. */
 import type { Command } from 'commander';
-import { exitCodesHelp } from '../../front/exit-codes.ts';
+import { exitCodesHelp } from '../../client/exit-codes.ts';
 import { examples, optionsOf, type Registration, withGlobals } from '../register.ts';
 
 const collect = (value: string, before: string[] = []): string[] => [...before, value];

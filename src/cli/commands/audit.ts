@@ -1,11 +1,11 @@
 /** `claudecluster audit …`: reads this node's audit log from its local files, or the latest entries from all voters. */
 import { nodePaths } from '../../base/paths.ts';
+import { type Context, configFile, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { parseCount } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { lastChanges } from '../../client/last-changes.ts';
+import { line as oneLine, paintAll } from '../../client/render/text.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, configFile, type GlobalOptions, jsonLine } from '../../front/context.ts';
-import { parseCount } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { lastChanges } from '../../front/last-changes.ts';
-import { line as oneLine, paintAll } from '../../front/render/text.ts';
 import { auditFiles, completeLines, lastLines } from '../../host/audit/files.ts';
 import { type AuditLine, parseLine } from '../../host/audit/line.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';

@@ -1,10 +1,10 @@
 /** `claudecluster backup …`: manages the backups of the store on this host. */
 import { join, resolve } from 'node:path';
+import { type Context, configFile, type GlobalOptions, jsonLine, wantsColor } from '../../client/context.ts';
+import { formatBytes } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { type Line, line, paintAll, table } from '../../client/render/text.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, configFile, type GlobalOptions, jsonLine, wantsColor } from '../../front/context.ts';
-import { formatBytes } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { type Line, line, paintAll, table } from '../../front/render/text.ts';
 import type { BackupManifest } from '../../host/backup/files.ts';
 import type { BackupFinding } from '../../host/backup/verify.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';

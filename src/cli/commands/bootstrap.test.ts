@@ -2,7 +2,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { createCa, issueCert } from '../../grpc/ca.ts';
+import { createCa, issueCert } from '../../api/ca.ts';
 import { runCli } from '../cli.ts';
 import { fakeWorld } from '../testing/fakes.ts';
 

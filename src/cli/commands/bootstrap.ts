@@ -1,9 +1,9 @@
 /** `claudecluster bootstrap`: records once which cluster a node creates or joins. A node never decides that itself. */
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { type Context, configFile, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { line, paintAll } from '../../client/render/text.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, configFile, type GlobalOptions, jsonLine } from '../../front/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { line, paintAll } from '../../front/render/text.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface BootstrapOptions extends GlobalOptions {
@@ -41,9 +41,9 @@ async function bootstrap(ctx: Context, options: BootstrapOptions): Promise<ExitC
   ] = await Promise.all([
     import('../../daemon/config.ts'),
     import('../../base/paths.ts'),
-    import('../../members/bootstrap-files.ts'),
+    import('../../cluster/members/bootstrap-files.ts'),
     import('../../base/files.ts'),
-    import('../../grpc/identity.ts'),
+    import('../../api/identity.ts'),
   ]);
   const config = loadNodeConfig(configFile(ctx, options));
   const { cert } = config.tls;

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { parse, stringify } from 'yaml';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
-import { type Ca, createCa, issueCert } from '../../grpc/ca.ts';
-import type { CaStep } from '../../members/ca-steps.ts';
+import { type Ca, createCa, issueCert } from '../../api/ca.ts';
+import type { CaStep } from '../../cluster/members/ca-steps.ts';
 import { fakeSession, fakeStatus, fakeWorld, run, unavailable } from '../testing/fakes.ts';
 
 const root = tempDir('ca');

@@ -4,12 +4,12 @@
  * (daemon/certificates/ca-rotation.ts).
  */
 import { errno } from '../../base/files.ts';
+import { type Context, configFile, deliver, type GlobalOptions, jsonLine, withSession } from '../../client/context.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import type { Session } from '../../client/session.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
+import { type CaStep, caSteps, continueRotationCommand, lateNodes } from '../../cluster/members/ca-steps.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type Context, configFile, deliver, type GlobalOptions, jsonLine, withSession } from '../../front/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import type { Session } from '../../front/session.ts';
-import { type CaStep, caSteps, continueRotationCommand, lateNodes } from '../../members/ca-steps.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface RotateOptions extends GlobalOptions {
@@ -169,8 +169,8 @@ async function startRotation(
     import('../host/new-cluster.ts'),
     import('../../base/sealed.ts'),
     import('../../daemon/config.ts'),
-    import('../../grpc/tls.ts'),
-    import('../../grpc/trust.ts'),
+    import('../../api/tls.ts'),
+    import('../../api/trust.ts'),
     import('node:fs'),
     import('node:path'),
   ]);

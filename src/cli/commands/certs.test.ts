@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
+import { type MemberRequest, memberRequestSchema } from '../../cluster/members/client-requests.ts';
 import { ClusterError } from '../../errors.ts';
-import { type MemberRequest, memberRequestSchema } from '../../members/client-requests.ts';
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
 describe('certs revoke', () => {

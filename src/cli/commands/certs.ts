@@ -1,12 +1,13 @@
 /** `claudecluster certs …`: shows, renews and revokes certificates. */
+
+import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { line, paintAll, table } from '../../client/render/text.ts';
+import type { Session } from '../../client/session.ts';
 import type { Control } from '../../cluster/control/control-api.ts';
 import type { NodeStatusView } from '../../cluster/control/status.ts';
+import type { MemberAnswer } from '../../cluster/members/client-requests.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { line, paintAll, table } from '../../front/render/text.ts';
-import type { Session } from '../../front/session.ts';
-import type { MemberAnswer } from '../../members/client-requests.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 export const register: Register = ({ program, ctx, run }) => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
+import type { Session, TaskEnd } from '../../client/session.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Session, TaskEnd } from '../../front/session.ts';
 import type { Task } from '../../ports/agent.ts';
 import {
   fakeEvents,

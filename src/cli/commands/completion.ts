@@ -4,9 +4,9 @@
  */
 import type { Command } from 'commander';
 import { quoted } from '../../base/shell.ts';
+import { exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { ownVersion } from '../../client/own-version.ts';
 import { ClusterError } from '../../errors.ts';
-import { exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { ownVersion } from '../../front/own-version.ts';
 import { examples, type Register, withGlobals } from '../register.ts';
 
 export const register: Register = ({ program, ctx, run }) => {

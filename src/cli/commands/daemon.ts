@@ -1,8 +1,8 @@
 /** `claudecluster daemon` */
 import { setFlagsFromString } from 'node:v8';
+import { type Context, configFile, type GlobalOptions } from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { tuneV8 } from '../../daemon/v8-tuning.ts';
-import { type Context, configFile, type GlobalOptions } from '../../front/context.ts';
-import { type ExitCode, exit } from '../../front/exit-codes.ts';
 import type { RunCli } from '../compose/in-daemon.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 

@@ -2,17 +2,17 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
-import type { ServiceControl } from '../../cluster/deployments/service-api.ts';
-import type { Deployment, Failure, JobRecord, NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
-import { waitReason } from '../../cluster/update/waits.ts';
 import {
   fakeDeployment,
   fakeDeployPlan,
   fakeServiceDetail,
   fakeServices,
   fakeServiceView,
-} from '../../front/testing/services.ts';
-import { emptyRelease, emptyReleaseRef } from '../../services/base.ts';
+} from '../../client/testing/services.ts';
+import type { Deployment, Failure, JobRecord, NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import { waitReason } from '../../cluster/update/waits.ts';
+import type { ServiceControl } from '../../deploy/service-api.ts';
+import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
 import { fakeEvent, fakeEvents, fakeSession, fakeTask, fakeWorld, run, unavailable } from '../testing/fakes.ts';
 
 let cwd: string;

@@ -1,10 +1,10 @@
 /** `claudecluster deploy` */
 import { Option } from 'commander';
-import { type Context, wantsColor } from '../../front/context.ts';
-import { clean, paintAll } from '../../front/render/text.ts';
-import { noteLine } from '../../front/services/plan-text.ts';
-import { packApplication, pushApplication } from '../../front/services/upload.ts';
-import type { Session } from '../../front/session.ts';
+import { type Context, wantsColor } from '../../client/context.ts';
+import { clean, paintAll } from '../../client/render/text.ts';
+import { noteLine } from '../../client/services/plan-text.ts';
+import { packApplication, pushApplication } from '../../client/services/upload.ts';
+import type { Session } from '../../client/session.ts';
 import type { PackedService } from '../../services/pack/pack.ts';
 import { isConfirmed } from '../consent.ts';
 import { optionsOf, type Register } from '../register.ts';

@@ -1,10 +1,10 @@
 /** `claudecluster dev …`: runs a development cluster on this machine. */
 import { Option } from 'commander';
 import { shellWord } from '../../base/shell.ts';
+import { type Context, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { parseCount, parseDuration } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine } from '../../front/context.ts';
-import { parseCount, parseDuration } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface UpOptions extends GlobalOptions {

@@ -1,10 +1,10 @@
 /** `claudecluster exec NODE -- CMD…` */
 import { constants } from 'node:os';
+import { type Context, type GlobalOptions, jsonLine, withSession } from '../../client/context.ts';
+import { parseDuration } from '../../client/duration.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import type { NodeEndpoint, Session, TaskEnd } from '../../client/session.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine, withSession } from '../../front/context.ts';
-import { parseDuration } from '../../front/duration.ts';
-import { type ExitCode, exit } from '../../front/exit-codes.ts';
-import type { NodeEndpoint, Session, TaskEnd } from '../../front/session.ts';
 import type { Task } from '../../ports/agent.ts';
 import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';
 

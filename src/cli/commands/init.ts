@@ -1,7 +1,8 @@
 /** `claudecluster init`: creates a cluster with this host as its first node. */
+
+import { type Context, deliver, type GlobalOptions } from '../../client/context.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type Context, deliver, type GlobalOptions } from '../../front/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface InitOptions extends GlobalOptions {

@@ -1,9 +1,9 @@
 /** `claudecluster join`: makes this host a node of a running cluster. */
 import { existsSync } from 'node:fs';
 import { Option } from 'commander';
+import { type Context, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine } from '../../front/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 import { readSecretInput } from '../secret-input.ts';
 
@@ -70,7 +70,7 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
     import('../../host/managers/systemd/host-paths.ts'),
     import('../../host/managers/systemd/systemctl.ts'),
     import('../../host/managers/systemd/as-owner.ts'),
-    import('../../front/own-version.ts'),
+    import('../../client/own-version.ts'),
   ]);
   const paths = hostPaths();
   const at = joinAddress(host);

@@ -7,10 +7,10 @@ import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { isBuildHash } from '../../base/build-hash.ts';
+import { type Context, configFile, jsonLine } from '../../client/context.ts';
+import { parseCount } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, configFile, jsonLine } from '../../front/context.ts';
-import { parseCount } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { trustKeys } from '../../release/signed/admit.ts';
 import {

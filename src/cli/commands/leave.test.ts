@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type { Context } from '../../front/context.ts';
-import { fakeRecord, fakeStatus } from '../../front/testing/documents.ts';
-import { fakeWorld } from '../../front/testing/world.ts';
+import type { Context } from '../../client/context.ts';
+import { fakeRecord, fakeStatus } from '../../client/testing/documents.ts';
+import { fakeWorld } from '../../client/testing/world.ts';
 import { leaveCluster } from '../host/leave-cluster.ts';
 import { canStopBeforeRemoval, confirmLeave, faultToleranceWarning, refuseDuringUpdate } from './leave.ts';
 

@@ -3,10 +3,10 @@ import { existsSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { hostAndPort } from '../../base/address.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { type Context, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine } from '../../front/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface LeaveOptions extends GlobalOptions {
@@ -40,7 +40,7 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
   const { nodeId, base } = config;
   const [{ leaveCluster, refuseRunningServices, statusUnlessRemoved }, { issuingKeysFile }] = await Promise.all([
     import('../host/leave-cluster.ts'),
-    import('../../grpc/trust.ts'),
+    import('../../api/trust.ts'),
   ]);
   const status = await statusUnlessRemoved(ctx, paths, config);
   refuseDuringUpdate(status, nodeId, existsSync(nodePaths(base).trial));

@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
+import type { Session } from '../../client/session.ts';
+import { fakeServiceDetail, fakeServices } from '../../client/testing/services.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Session } from '../../front/session.ts';
-import { fakeServiceDetail, fakeServices } from '../../front/testing/services.ts';
 import type { LogPage } from '../../ports/services.ts';
 import { type FakeWorld, fakeSession, fakeStatus, fakeWorld, newRelease, run, unavailable } from '../testing/fakes.ts';
 

@@ -1,12 +1,13 @@
 /** `claudecluster logs` */
+
+import { type Context, type GlobalOptions, wantsColor, withSession } from '../../client/context.ts';
+import { parseCount, parseDuration } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { jsonForTerminal, line, paintAll } from '../../client/render/text.ts';
+import { type CollectedLogs, collectLogs, followLogs, type LogRequest, logLine } from '../../client/services/logs.ts';
+import { partialText } from '../../client/services/partial.ts';
+import { versionText } from '../../client/services/words.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, wantsColor, withSession } from '../../front/context.ts';
-import { parseCount, parseDuration } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { jsonForTerminal, line, paintAll } from '../../front/render/text.ts';
-import { type CollectedLogs, collectLogs, followLogs, type LogRequest, logLine } from '../../front/services/logs.ts';
-import { partialText } from '../../front/services/partial.ts';
-import { versionText } from '../../front/services/words.ts';
 import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';
 
 interface LogsOptions extends GlobalOptions {

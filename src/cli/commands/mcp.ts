@@ -1,7 +1,8 @@
 /** `claudecluster mcp` */
+
+import { type Context, configFile, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, configFile, type GlobalOptions, jsonLine } from '../../front/context.ts';
-import { type ExitCode, exit } from '../../front/exit-codes.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface McpOptions extends GlobalOptions {

@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
-import type { ServiceControl } from '../../cluster/deployments/service-api.ts';
-import { fakeServices } from '../../front/testing/services.ts';
+import { fakeServices } from '../../client/testing/services.ts';
+import type { ServiceControl } from '../../deploy/service-api.ts';
 import { fakeSession, fakeWorld, run, unavailable } from '../testing/fakes.ts';
 
 const nodes = (words: string[], services: Partial<ServiceControl> = {}) =>

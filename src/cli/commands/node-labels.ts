@@ -1,8 +1,9 @@
 /** `claudecluster nodes list` and `nodes label` */
+
+import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { line, paintAll, table } from '../../client/render/text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
-import { type ExitCode, exit } from '../../front/exit-codes.ts';
-import { line, paintAll, table } from '../../front/render/text.ts';
 import type { Labels } from '../../ports/services.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { formatLabels, labelRule, parseLabel } from '../../services/labels.ts';

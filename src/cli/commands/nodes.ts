@@ -1,8 +1,9 @@
 /** `claudecluster nodes …` */
+
+import { type Context, type GlobalOptions, jsonLine, withSession } from '../../client/context.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { line, paintAll } from '../../client/render/text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine, withSession } from '../../front/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { line, paintAll } from '../../front/render/text.ts';
 import { examples, optionsOf, type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { labelNode, listNodes } from './node-labels.ts';
 import { deliverToken } from './token.ts';

@@ -1,6 +1,10 @@
 /** `claudecluster notify …`: manages the webhooks that receive notifications. */
 import { Option } from 'commander';
 import { findPasteArtifact } from '../../base/user-text.ts';
+import { type Context, deliver, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import { parseCount, parseDuration } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { fit, jsonForTerminal, type Line, paintAll, span, table } from '../../client/render/text.ts';
 import {
   type ChatFormat,
   chatFormats,
@@ -14,10 +18,6 @@ import {
   type ReceiverRow,
 } from '../../cluster/notifications/request.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, deliver, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
-import { parseCount, parseDuration } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { fit, jsonForTerminal, type Line, paintAll, span, table } from '../../front/render/text.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 import { readSecretInput } from '../secret-input.ts';
 

@@ -1,8 +1,8 @@
 import { afterEach, expect, it, vi } from 'vitest';
 import { inlineConfig } from '../../base/inline-config.ts';
+import { configFile } from '../../client/context.ts';
+import { fakeServices, fakeServiceView } from '../../client/testing/services.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
-import { configFile } from '../../front/context.ts';
-import { fakeServices, fakeServiceView } from '../../front/testing/services.ts';
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
 afterEach(() => void vi.unstubAllEnvs());

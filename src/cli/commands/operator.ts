@@ -1,11 +1,11 @@
 /** `claudecluster operator …`: issues client certificates for users and programs outside the cluster. */
 import { stringify } from 'yaml';
 import { isAddress } from '../../base/address.ts';
-import type { ServiceControl } from '../../cluster/deployments/service-api.ts';
+import { type Context, configFile, deliver, type GlobalOptions, jsonLine, withSession } from '../../client/context.ts';
+import { parseCount } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import type { ServiceControl } from '../../deploy/service-api.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, configFile, deliver, type GlobalOptions, jsonLine, withSession } from '../../front/context.ts';
-import { parseCount } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface OperatorOptions extends GlobalOptions {
@@ -73,9 +73,9 @@ async function create(ctx: Context, name: string, options: OperatorOptions): Pro
   const invalid = outside?.find((address) => !isAddress(address));
   if (invalid !== undefined) throw new ClusterError('usage', `invalid --address ${invalid}`, { wanted: 'HOST:PORT' });
   const [{ createRequest }, { fingerprint }, { serviceUris }] = await Promise.all([
-    import('../../grpc/ca.ts'),
-    import('../../grpc/trust.ts'),
-    import('../../grpc/identity.ts'),
+    import('../../api/ca.ts'),
+    import('../../api/trust.ts'),
+    import('../../api/identity.ts'),
   ]);
   const rights = { role, ...(services && { services }) };
   serviceUris(rights); // Refuses a wrong combination before anything is created.

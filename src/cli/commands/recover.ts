@@ -3,9 +3,9 @@ import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { hostAndPort } from '../../base/address.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { type Context, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine } from '../../front/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import type { SnapshotTool } from '../../host/backup/snapshot-tool.ts';
 import type { Recovery } from '../../host/recover/progress.ts';
 import type { RecoverDeps, Recovered, RecoverySource } from '../host/recover.ts';
@@ -151,7 +151,7 @@ async function checkRecoveryAllowed(
 ): Promise<void> {
   const [{ probeVoters }, { refuseRecovery }] = await Promise.all([
     import('../compose/probe-voters.ts'),
-    import('../../members/may-recover.ts'),
+    import('../../cluster/members/may-recover.ts'),
   ]);
   const onTrial = existsSync(nodePaths(config.base).trial);
   const seen = await probeVoters(config, etcd);

@@ -4,7 +4,6 @@ import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { checkHashPrefix, isBuildHash, resolveHashPrefix } from '../../base/build-hash.ts';
 import { createDisk, writeTextAtomic } from '../../base/files.ts';
-import { ClusterError } from '../../errors.ts';
 import {
   type Context,
   type GlobalOptions,
@@ -12,11 +11,12 @@ import {
   jsonLine,
   wantsColor,
   withSession,
-} from '../../front/context.ts';
-import { parseCount } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { releasesTable } from '../../front/render/report.ts';
-import { line, paintAll } from '../../front/render/text.ts';
+} from '../../client/context.ts';
+import { parseCount } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { releasesTable } from '../../client/render/report.ts';
+import { line, paintAll } from '../../client/render/text.ts';
+import { ClusterError } from '../../errors.ts';
 import { newestKeySet, publicKeyOf, signersOf } from '../../release/signed/keys.ts';
 import {
   defaultDays,

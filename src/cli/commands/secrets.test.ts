@@ -1,8 +1,8 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: .env files have such references
 import { PassThrough } from 'node:stream';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import type { ServiceControl } from '../../cluster/deployments/service-api.ts';
-import { fakeDeployment, fakeServices } from '../../front/testing/services.ts';
+import { fakeDeployment, fakeServices } from '../../client/testing/services.ts';
+import type { ServiceControl } from '../../deploy/service-api.ts';
 import { createKeyPair, openSecret } from '../../services/secrets/seal.ts';
 import { runCli } from '../cli.ts';
 import { readPasted } from '../read-pasted.ts';

@@ -1,11 +1,11 @@
 /** `claudecluster secrets …`. Values are encrypted here, so no daemon sees them. */
 import { checkServiceName, isServiceName } from '../../base/service-names.ts';
+import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { line, paintAll, table } from '../../client/render/text.ts';
+import { noteLine } from '../../client/services/plan-text.ts';
+import type { Session } from '../../client/session.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
-import { type ExitCode, exit } from '../../front/exit-codes.ts';
-import { line, paintAll, table } from '../../front/render/text.ts';
-import { noteLine } from '../../front/services/plan-text.ts';
-import type { Session } from '../../front/session.ts';
 import type { Placement } from '../../ports/services.ts';
 import { minMaskedChars } from '../../services/secrets/mask.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';

@@ -1,9 +1,10 @@
 /** `claudecluster self-test` */
+
+import { type Context, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { errorLines } from '../../client/render/error.ts';
+import { paintAll } from '../../client/render/text.ts';
 import { asClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine } from '../../front/context.ts';
-import { type ExitCode, exit } from '../../front/exit-codes.ts';
-import { errorLines } from '../../front/render/error.ts';
-import { paintAll } from '../../front/render/text.ts';
 import { ownCompileCache } from '../../release/compile-cache.ts';
 import { selfTest } from '../compose/self-test.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';

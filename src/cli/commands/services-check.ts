@@ -1,15 +1,15 @@
 /** `claudecluster services check` */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { type Context, type GlobalOptions, jsonLine, wantsColor } from '../../client/context.ts';
+import { formatBytes, parseCount } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { createMeter, displayOnStderr } from '../../client/meter.ts';
+import { paintAll, short, span } from '../../client/render/text.ts';
+import { noteLine } from '../../client/services/plan-text.ts';
+import { placementText } from '../../client/services/service-text.ts';
+import { packApplication } from '../../client/services/upload.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine, wantsColor } from '../../front/context.ts';
-import { formatBytes, parseCount } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { createMeter, displayOnStderr } from '../../front/meter.ts';
-import { paintAll, short, span } from '../../front/render/text.ts';
-import { noteLine } from '../../front/services/plan-text.ts';
-import { placementText } from '../../front/services/service-text.ts';
-import { packApplication } from '../../front/services/upload.ts';
 import { examples, optionsOf, type Registration, withGlobals } from '../register.ts';
 import { manifestHelp, versionHelp } from '../services/flags.ts';
 

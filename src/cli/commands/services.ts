@@ -1,9 +1,9 @@
 /** `claudecluster services …` */
 import { checkServiceName } from '../../base/service-names.ts';
-import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
-import { type ExitCode, exit } from '../../front/exit-codes.ts';
-import { type Line, line, paintAll } from '../../front/render/text.ts';
-import { detailLines, listLines, readService, readServices } from '../../front/services/partial.ts';
+import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { type Line, line, paintAll } from '../../client/render/text.ts';
+import { detailLines, listLines, readService, readServices } from '../../client/services/partial.ts';
 import { examples, optionsOf, type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { changeNamedService, changeService } from '../services/change.ts';
 import { answerHelp, type ChangeOptions, withChangeFlags, withRolloutFlags } from '../services/flags.ts';

@@ -1,14 +1,15 @@
 /** `claudecluster status` */
+
+import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import { parseDuration } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { errorLines } from '../../client/render/error.ts';
+import { statusLines } from '../../client/render/status.ts';
+import { type Line, paintAll } from '../../client/render/text.ts';
+import { servicesStatusLines } from '../../client/services/service-text.ts';
+import type { Session } from '../../client/session.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { asClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
-import { parseDuration } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { errorLines } from '../../front/render/error.ts';
-import { statusLines } from '../../front/render/status.ts';
-import { type Line, paintAll } from '../../front/render/text.ts';
-import { servicesStatusLines } from '../../front/services/service-text.ts';
-import type { Session } from '../../front/session.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface StatusOptions extends GlobalOptions {
@@ -50,7 +51,7 @@ function serviceLines(session: Session): Promise<Line[]> {
 
 async function watchStatus(ctx: Context, session: Session, json: boolean, everyMs: number): Promise<ExitCode> {
   const stop = ctx.interrupts();
-  const { createLiveScreen } = await import('../../front/live-screen.ts');
+  const { createLiveScreen } = await import('../../client/live-screen.ts');
   const screen = createLiveScreen(ctx.stdout, wantsColor(ctx));
   let last = '';
   const show = async (rows: Line[], document: unknown): Promise<void> => {

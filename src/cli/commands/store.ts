@@ -1,7 +1,7 @@
 /** `claudecluster store …` */
-import { type Context, configFile, type GlobalOptions, jsonLine } from '../../front/context.ts';
-import { formatBytes } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
+import { type Context, configFile, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { formatBytes } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 export const register: Register = ({ program, ctx, run }) => {

@@ -3,10 +3,10 @@ import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { Option } from 'commander';
 import { nodePaths } from '../../base/paths.ts';
+import { type Context, configFile, type GlobalOptions } from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import { asClusterError } from '../../errors.ts';
-import { type Context, configFile, type GlobalOptions } from '../../front/context.ts';
-import { type ExitCode, exit } from '../../front/exit-codes.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
@@ -36,7 +36,7 @@ export async function supervise(ctx: Context, options: SuperviseOptions): Promis
       import('../../host/managers/supervisor/supervise.ts'),
       import('../../host/managers/supervisor/handover.ts'),
       import('../../host/convert-dist.ts'),
-      import('../compose/releases.ts'),
+      import('../compose/transfer.ts'),
     ],
   );
   const [{ verifyRelease }, { stderrDestination }, { pino }] = await Promise.all([

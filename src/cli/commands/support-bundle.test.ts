@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { tokenText } from '../../members/tokens.ts';
+import { tokenText } from '../../cluster/members/tokens.ts';
 import { fakeWorld, run, unavailable } from '../testing/fakes.ts';
 
 const base = mkdtempSync(join(tmpdir(), 'claudecluster-bundle-'));

@@ -5,10 +5,10 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { errno } from '../../base/files.ts';
+import { type Context, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { formatBytes } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine } from '../../front/context.ts';
-import { formatBytes } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface BundleOptions extends GlobalOptions {

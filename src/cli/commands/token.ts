@@ -1,11 +1,12 @@
 /** `claudecluster token …`: manages join tokens. */
+
+import { type Context, deliver, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import { parseCount, parseDuration } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { line, paintAll, table } from '../../client/render/text.ts';
 import type { Control } from '../../cluster/control/control-api.ts';
+import { parseToken } from '../../cluster/members/tokens.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, deliver, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
-import { parseCount, parseDuration } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { line, paintAll, table } from '../../front/render/text.ts';
-import { parseToken } from '../../members/tokens.ts';
 import type { NodeRole } from '../../ports/membership.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 

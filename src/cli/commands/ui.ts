@@ -1,8 +1,9 @@
 /** `claudecluster ui` */
+
+import { type Context, configFile, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { parseCount } from '../../client/duration.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, configFile, type GlobalOptions, jsonLine } from '../../front/context.ts';
-import { parseCount } from '../../front/duration.ts';
-import { type ExitCode, exit } from '../../front/exit-codes.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface UiOptions extends GlobalOptions {

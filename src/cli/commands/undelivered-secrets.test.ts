@@ -1,8 +1,8 @@
 import { beforeAll, describe, expect, it } from 'vitest';
+import { createCa, issueCert } from '../../api/ca.ts';
+import { fingerprint } from '../../api/trust.ts';
+import type { MemberRequest } from '../../cluster/members/client-requests.ts';
 import type { NotificationRequest } from '../../cluster/notifications/request.ts';
-import { createCa, issueCert } from '../../grpc/ca.ts';
-import { fingerprint } from '../../grpc/trust.ts';
-import type { MemberRequest } from '../../members/client-requests.ts';
 import { fakeSession, fakeWorld, run, unavailable } from '../testing/fakes.ts';
 
 const token = `CC1.${'a'.repeat(64)}.0123456789ab.${'b'.repeat(40)}`;

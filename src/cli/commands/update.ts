@@ -1,17 +1,17 @@
 /** `claudecluster update` */
 
 import { join } from 'node:path';
+import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import { type ExitCode, exit, exitCodesHelp, exitOfError, exitOfPlan } from '../../client/exit-codes.ts';
+import { showProgress, verboseHelp } from '../../client/follow.ts';
+import { paintAll } from '../../client/render/text.ts';
+import { planLines } from '../../client/render/update-plan.ts';
+import { refusedReport } from '../../client/report.ts';
+import type { Session } from '../../client/session.ts';
+import { ensureReleaseOnLeader } from '../../client/update-flow.ts';
 import type { StartRequest } from '../../cluster/control/control-api.ts';
 import type { UpdatePlan } from '../../cluster/update/request.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
-import { type ExitCode, exit, exitCodesHelp, exitOfError, exitOfPlan } from '../../front/exit-codes.ts';
-import { showProgress, verboseHelp } from '../../front/follow.ts';
-import { planLines } from '../../front/render/plan.ts';
-import { paintAll } from '../../front/render/text.ts';
-import { refusedReport } from '../../front/report.ts';
-import type { Session } from '../../front/session.ts';
-import { ensureReleaseOnLeader } from '../../front/update-flow.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { checkConsent, isConfirmed } from '../consent.ts';
 import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';

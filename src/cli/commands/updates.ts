@@ -4,22 +4,22 @@ import { writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { checkServiceName, serviceOfId } from '../../base/service-names.ts';
+import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import { parseCount } from '../../client/duration.ts';
+import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { showProgress, verboseHelp } from '../../client/follow.ts';
+import { failureLines, nodesTable, recordHead, reportLines, updatesTable } from '../../client/render/report.ts';
+import { type Line, line, paintAll } from '../../client/render/text.ts';
+import { reportOf } from '../../client/report.ts';
+import { deploymentOf, updateToControl, updateToShow } from '../../client/select-update.ts';
+import { showDeployment } from '../../client/services/progress.ts';
+import { deployReportOf } from '../../client/services/result.ts';
+import { deployResultLines } from '../../client/services/result-text.ts';
+import { deploymentsTable } from '../../client/services/service-text.ts';
+import type { Session } from '../../client/session.ts';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../front/context.ts';
-import { parseCount } from '../../front/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../front/exit-codes.ts';
-import { showProgress, verboseHelp } from '../../front/follow.ts';
-import { failureLines, nodesTable, recordHead, reportLines, updatesTable } from '../../front/render/report.ts';
-import { type Line, line, paintAll } from '../../front/render/text.ts';
-import { reportOf } from '../../front/report.ts';
-import { deploymentOf, updateToControl, updateToShow } from '../../front/select-update.ts';
-import { showDeployment } from '../../front/services/progress.ts';
-import { deployReportOf } from '../../front/services/result.ts';
-import { deployResultLines } from '../../front/services/result-text.ts';
-import { deploymentsTable } from '../../front/services/service-text.ts';
-import type { Session } from '../../front/session.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
 interface ServiceOptions extends GlobalOptions {
@@ -169,10 +169,10 @@ function recordBody(record: UpdateRecord): Line[] {
 export async function report(ctx: Context, id: string, options: ReportOptions): Promise<ExitCode> {
   const [{ readUpdateEvents, timelineOf }, { renderMarkup }, { timelineChart }, { reportPage, reportTitle }] =
     await Promise.all([
-      import('../../front/timeline/timeline.ts'),
-      import('../../front/render/html.ts'),
-      import('../../front/timeline/chart.ts'),
-      import('../../front/timeline/report-page.ts'),
+      import('../../client/timeline/timeline.ts'),
+      import('../../client/render/html.ts'),
+      import('../../client/timeline/chart.ts'),
+      import('../../client/timeline/report-page.ts'),
     ]);
   return withSession(ctx, options, async (session) => {
     const next = 'start one with: claudecluster update DIST';

@@ -1,7 +1,7 @@
 /** Writes manually run node commands to the same audit log as remote requests. */
 import { nodePaths } from '../../base/paths.ts';
+import { type Context, configFile, type GlobalOptions } from '../../client/context.ts';
 import { asClusterError } from '../../errors.ts';
-import { type Context, configFile, type GlobalOptions } from '../../front/context.ts';
 import { createAudit } from '../../host/audit/audit.ts';
 import { calledByDaemon } from '../../host/tasks/request.ts';
 import { loadNodeCommandDeps } from './node-command-deps.ts';

@@ -1,11 +1,12 @@
 /** Runs `claudecluster backup` on this host as the daemon's user, because the daemon must own the files. */
+
+import type { Context } from '../../client/context.ts';
+import { ownVersion } from '../../client/own-version.ts';
 import { recordBackup } from '../../cluster/backups.ts';
 import { saveDeps } from '../../daemon/backup.ts';
 import { etcdTlsPaths, isInstalled, loadNodeConfig, type NodeConfig, withEtcd } from '../../daemon/config.ts';
 import { externalEtcdRefusal } from '../../daemon/etcd/external.ts';
 import type { ClusterError } from '../../errors.ts';
-import type { Context } from '../../front/context.ts';
-import { ownVersion } from '../../front/own-version.ts';
 import type { BackupManifest } from '../../host/backup/files.ts';
 import { saveBackup } from '../../host/backup/save.ts';
 import { becomeDaemonUser } from './node-command-deps.ts';
@@ -34,7 +35,7 @@ export async function saveHere(configFile: string, ctx: Pick<Context, 'clock' | 
   const [{ createEtcdStore }, { createEtcdSnapshots }, { loadTls }, version] = await Promise.all([
     import('../../adapters/etcd/store.ts'),
     import('../../adapters/etcd/snapshot.ts'),
-    import('../../grpc/tls.ts'),
+    import('../../api/tls.ts'),
     ownVersion(ctx.bundle),
   ]);
   const member = etcd.client;

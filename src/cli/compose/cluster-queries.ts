@@ -50,10 +50,10 @@ function queriesViaStore(config: NodeConfig, clock: Clock): ClusterQueries {
 function queriesViaVoters(config: NodeConfig, clock: Clock, inStore: ClusterQueries): ClusterQueries {
   const asked = async (): Promise<ClusterQueries> => {
     const [{ askVoters, createVoterList }, { connectVoter }, { loadProto }, { loadTls }] = await Promise.all([
-      import('../../members/ask-voters.ts'),
-      import('../../grpc/voter-client.ts'),
-      import('../../grpc/proto.ts'),
-      import('../../grpc/tls.ts'),
+      import('../../cluster/members/ask-voters.ts'),
+      import('../../api/voter-client.ts'),
+      import('../../api/proto.ts'),
+      import('../../api/tls.ts'),
     ]);
     const { own: base, etcd } = config;
     const voterList = createVoterList({ base, configured: config, clock, logger: quiet });
@@ -88,7 +88,7 @@ async function withCluster<T>(config: NodeConfig, clock: Clock, work: (deps: Quo
     import('../../adapters/etcd/store.ts'),
     import('../../adapters/etcd/maintenance.ts'),
     import('../../cluster/raft.ts'),
-    import('../../grpc/tls.ts'),
+    import('../../api/tls.ts'),
   ]);
   const endpoints = storeEndpoints({ etcd });
   const tls = loadPems(etcdTlsPaths(config));

@@ -4,15 +4,15 @@
  */
 import { createEtcdMaintenance } from '../../adapters/etcd/maintenance.ts';
 import { createEtcdStore } from '../../adapters/etcd/store.ts';
+import { loadTls } from '../../api/tls.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { keys } from '../../base/store-keys.ts';
+import type { Context } from '../../client/context.ts';
 import { type Compacted, compactStore } from '../../cluster/compact-store.ts';
 import { readVoterHold } from '../../cluster/voter-hold.ts';
 import { etcdTlsPaths, withEtcd } from '../../daemon/config.ts';
 import { externalEtcdRefusal } from '../../daemon/etcd/external.ts';
 import { otherMembers } from '../../daemon/etcd/other-members.ts';
-import type { Context } from '../../front/context.ts';
-import { loadTls } from '../../grpc/tls.ts';
 import { ownNode } from './backup.ts';
 
 /** Throws ClusterError like `compactStore`, and 'config' or 'refused' on a node without its own etcd member. */

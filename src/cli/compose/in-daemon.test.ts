@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { Context } from '../../front/context.ts';
+import type { Context } from '../../client/context.ts';
 import type { TaskRequest } from '../../host/tasks/request.ts';
 import { nodeCommandsInDaemon, type RunCli } from './in-daemon.ts';
 

@@ -5,8 +5,8 @@
 import { statSync } from 'node:fs';
 import { chmod, cp, mkdtemp, readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import type { InspectedRelease } from '../../client/context.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { InspectedRelease } from '../../front/context.ts';
 import { unpackArchive } from '../../release/archive.ts';
 import { hashRelease } from '../../release/hash.ts';
 import { verifyTree } from '../../release/store.ts';

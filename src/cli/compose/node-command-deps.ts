@@ -1,7 +1,8 @@
 /** Builds the dependencies of the node commands on this host. */
+
+import type { Context } from '../../client/context.ts';
 import { admitReleases } from '../../daemon/admit-releases.ts';
 import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
-import type { Context } from '../../front/context.ts';
 import type { NodeCommandDeps } from '../../host/commands/node-commands.ts';
 import type { HostNodeCommands } from '../../host/managers/systemd/host-commands.ts';
 import { createNodeCommandQueries } from './cluster-queries.ts';

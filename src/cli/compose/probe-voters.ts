@@ -2,15 +2,20 @@
 import { createEtcdMaintenance } from '../../adapters/etcd/maintenance.ts';
 import { createEtcdStore } from '../../adapters/etcd/store.ts';
 import { systemClock as clock } from '../../adapters/system-clock.ts';
+import { GrpcClientPool } from '../../api/client-pool.ts';
+import { loadTls } from '../../api/tls.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { keys } from '../../base/store-keys.ts';
+import {
+  findLaterGeneration,
+  firstGeneration,
+  readGeneration,
+  readOtherVoters,
+} from '../../cluster/members/generation.ts';
+import type { RecoverFacts } from '../../cluster/members/may-recover.ts';
 import type { ManagedEtcd } from '../../daemon/compose/context.ts';
 import { etcdTlsPaths, type NodeConfig } from '../../daemon/config.ts';
 import { otherMembers } from '../../daemon/etcd/other-members.ts';
-import { GrpcClientPool } from '../../grpc/client-pool.ts';
-import { loadTls } from '../../grpc/tls.ts';
-import { findLaterGeneration, firstGeneration, readGeneration, readOtherVoters } from '../../members/generation.ts';
-import type { RecoverFacts } from '../../members/may-recover.ts';
 
 /** Long enough for an election to finish, in ms. */
 const answerMs = 4_000;

@@ -3,11 +3,11 @@
  * are needed (P9). Our own transfers use the same channel without a separate process (adapters/rsync/relay.ts).
  */
 import { runRsh } from '../../adapters/rsync/rsh.ts';
+import { loadTls } from '../../api/tls.ts';
+import { openTransferPipe, type TransferPipe, type TransferRequest } from '../../api/transfer-client.ts';
+import type { ExitCode } from '../../client/exit-codes.ts';
 import { type ClientConfig, loadClientConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
-import type { ExitCode } from '../../front/exit-codes.ts';
-import { loadTls } from '../../grpc/tls.ts';
-import { openTransferPipe, type TransferPipe, type TransferRequest } from '../../grpc/transfer-client.ts';
 
 /** @param endpoint HOST:PORT, or NODE@HOST:PORT to accept only that node */
 export function openPipeTo(

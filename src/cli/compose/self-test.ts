@@ -1,7 +1,7 @@
 /** Checks during staging that a build loads on this host with this Node.js. It is fast and has no side effects. */
 import satisfies from 'semver/functions/satisfies.js';
+import { ownVersion } from '../../client/own-version.ts';
 import { ClusterError } from '../../errors.ts';
-import { ownVersion } from '../../front/own-version.ts';
 
 /** Returns the checks that passed. Throws ClusterError 'self-test-failed' or 'release-invalid'. */
 export async function selfTest(bundle: string, nodeVersion: string): Promise<string[]> {
@@ -21,7 +21,7 @@ export async function selfTest(bundle: string, nodeVersion: string): Promise<str
       next: 'install a Node.js version in this range on the host',
     });
   }
-  const { loadProto } = await import('../../grpc/proto.ts');
+  const { loadProto } = await import('../../api/proto.ts');
   const { Server } = await import('@grpc/grpc-js');
   const proto = loadProto();
   new Server().addService(proto.agent, {});
@@ -31,7 +31,7 @@ export async function selfTest(bundle: string, nodeVersion: string): Promise<str
     import('../../daemon/config.ts'),
     import('../commands/node.ts'),
     import('./audit-manual-command.ts'),
-    import('./releases.ts'),
+    import('./transfer.ts'),
     import('../../host/commands/node-commands.ts'),
   ]);
   // Every command parses its configuration, so the compile cache should have the parser.

@@ -1,14 +1,14 @@
 /** Serves the MCP tools over HTTPS from this machine, with the configured certificate. */
 import { resolve } from 'node:path';
+import { outOfScope } from '../../api/service-rights.ts';
+import { loadTls } from '../../api/tls.ts';
 import { errno } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { readPemFile } from '../../base/user-text.ts';
+import type { Context, McpListening } from '../../client/context.ts';
+import { ownVersion } from '../../client/own-version.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Context, McpListening } from '../../front/context.ts';
-import { ownVersion } from '../../front/own-version.ts';
-import { outOfScope } from '../../grpc/service-rights.ts';
-import { loadTls } from '../../grpc/tls.ts';
 import { serveMcpHttp } from '../../mcp/http.ts';
 
 export async function serveMcpHere(ctx: Context, file: string, http: McpListening): Promise<void> {

@@ -1,11 +1,11 @@
 /** Serves the web UI from this machine with the operator's certificate, until it is interrupted. */
 import { systemClock } from '../../adapters/system-clock.ts';
+import { outOfScope } from '../../api/service-rights.ts';
+import { loadTls } from '../../api/tls.ts';
 import { whenAborted } from '../../base/signals.ts';
+import type { Context } from '../../client/context.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
-import type { Context } from '../../front/context.ts';
-import { outOfScope } from '../../grpc/service-rights.ts';
-import { loadTls } from '../../grpc/tls.ts';
-import { serveUi } from '../../http/ui/serve.ts';
+import { serveUi } from '../../web/ui/serve.ts';
 
 /** @param show called with each single-use login URL */
 export async function serveUiHere(

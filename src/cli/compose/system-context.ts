@@ -6,8 +6,8 @@ import { createInterface } from 'node:readline/promises';
 import { systemClock } from '../../adapters/system-clock.ts';
 import { errno } from '../../base/files.ts';
 import { nodeCommandNice } from '../../base/priority.ts';
-import type { Context, Output, OutputFailure } from '../../front/context.ts';
-import { cleanOutput } from '../../front/render/text.ts';
+import type { Context, Output, OutputFailure } from '../../client/context.ts';
+import { cleanOutput } from '../../client/render/text.ts';
 
 /** `exitProcess` exits the process on a second signal, for a user who does not want to wait for a graceful stop. */
 export function systemContext(process: NodeJS.Process, exitProcess: (code: number) => void): Context {
@@ -62,7 +62,7 @@ export function systemContext(process: NodeJS.Process, exitProcess: (code: numbe
     },
     async connect(file, via) {
       const [{ connectSession }, { rsync }] = await Promise.all([
-        import('../../front/connect.ts'),
+        import('../../client/connect.ts'),
         import('../../adapters/rsync/index.ts'),
       ]);
       const warn = (text: string): void => void this.stderr.write(`${text}\n`);

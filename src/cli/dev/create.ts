@@ -6,14 +6,14 @@ import { existsSync, mkdirSync, readFileSync, renameSync, symlinkSync, writeFile
 import { createServer, type Server } from 'node:net';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
+import { type Ca, createCa, crossSignCa, issueCert } from '../../api/ca.ts';
+import { loadCa, writeCa, writeIdentity } from '../../api/pem-files.ts';
+import { hasTrust, writeIssuingKeys, writeTrust } from '../../api/trust.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { shellWord } from '../../base/shell.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Ca, createCa, crossSignCa, issueCert } from '../../grpc/ca.ts';
-import { loadCa, writeCa, writeIdentity } from '../../grpc/pem-files.ts';
-import { hasTrust, writeIssuingKeys, writeTrust } from '../../grpc/trust.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { VersionInfo } from '../../ports/releases.ts';
+import type { VersionInfo } from '../../ports/release-info.ts';
 import { refuseForeignDirectory } from './directory.ts';
 import {
   bootstrapOf,

@@ -3,8 +3,8 @@ import { existsSync, lstatSync, mkdirSync, readdirSync, rmdirSync, type Stats } 
 import { readdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { errno, quietly } from '../../base/files.ts';
+import type { Context } from '../../client/context.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Context } from '../../front/context.ts';
 import { removeTree } from '../../release/tree.ts';
 import { devPaths } from './layout.ts';
 import { canonical } from './processes.ts';

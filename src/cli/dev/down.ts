@@ -1,7 +1,7 @@
 /** `dev down`: stops a local cluster, and optionally removes it. */
 import { existsSync, lstatSync } from 'node:fs';
+import type { Context } from '../../client/context.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Context } from '../../front/context.ts';
 import { readDevCluster } from './create.ts';
 import { removeCluster } from './directory.ts';
 import { type DevCluster, devPaths } from './layout.ts';

@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { stringify } from 'yaml';
 import { quoted } from '../../base/shell.ts';
-import type { Bootstrap } from '../../members/bootstrap-files.ts';
+import type { Bootstrap } from '../../cluster/members/bootstrap-files.ts';
 import type { NodeRole } from '../../ports/membership.ts';
 
 export interface DevNode {

@@ -3,17 +3,17 @@ import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { quietly } from '../../base/files.ts';
 import { shellWord } from '../../base/shell.ts';
+import type { Context } from '../../client/context.ts';
+import { formatDuration } from '../../client/duration.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { findPrograms } from '../../daemon/etcd/find.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { Context } from '../../front/context.ts';
-import { formatDuration } from '../../front/duration.ts';
 import { saveCompileCache } from '../../release/compile-cache.ts';
 import { runSelfTest } from '../../release/self-test.ts';
 import { releasePath } from '../../release/store.ts';
 import { resumeServices } from '../../services/supervisor/control.ts';
 import { assignPort, readinessClaim } from '../../services/supervisor/ports.ts';
-import { importHere } from '../compose/releases.ts';
+import { importHere } from '../compose/transfer.ts';
 import {
   type CreateDeps,
   completeCertificates,

@@ -1,11 +1,12 @@
 /**
  * Sends a request to the voters with this node's certificate, because root's certificate may have fewer permissions.
  */
+
+import { loadProto } from '../../api/proto.ts';
+import { loadTls } from '../../api/tls.ts';
+import { connectVoter } from '../../api/voter-client.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import { asClusterError, type ErrorCode } from '../../errors.ts';
-import { loadProto } from '../../grpc/proto.ts';
-import { loadTls } from '../../grpc/tls.ts';
-import { connectVoter } from '../../grpc/voter-client.ts';
 
 /** Allows time for the voter to transfer Raft leadership before it responds. */
 const answerMs = 30_000;

@@ -5,8 +5,8 @@
 import { existsSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { lockHolder, tryLock } from '../../base/lock.ts';
+import type { Context } from '../../client/context.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { Context } from '../../front/context.ts';
 import { daemonUnit, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { type Systemctl, showUnit } from '../../host/managers/systemd/systemctl.ts';
 import type { Clock } from '../../ports/clock.ts';

@@ -3,10 +3,10 @@
  */
 import { createPrivateKey, randomInt } from 'node:crypto';
 import { isIP } from 'node:net';
+import { type Ca, createCa, crossSignCa, issueCert } from '../../api/ca.ts';
+import { type Issuer, type IssuingKeys, issuers, type Trust } from '../../api/trust.ts';
 import { hostAndPort } from '../../base/address.ts';
-import { type Ca, createCa, crossSignCa, issueCert } from '../../grpc/ca.ts';
-import { type Issuer, type IssuingKeys, issuers, type Trust } from '../../grpc/trust.ts';
-import { rootAt } from '../../members/revocations.ts';
+import { rootAt } from '../../cluster/members/revocations.ts';
 import type { NodeAddresses } from './host-check.ts';
 import type { KeyPair, NodeFiles } from './node-files.ts';
 

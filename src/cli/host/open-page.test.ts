@@ -5,10 +5,10 @@ import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import { stringify } from 'yaml';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
+import { type Ca, createCa, issueCert } from '../../api/ca.ts';
+import { type Tls, tlsFromPem } from '../../api/tls.ts';
 import { listenAt } from '../../base/address.ts';
-import { type Ca, createCa, issueCert } from '../../grpc/ca.ts';
-import { type Tls, tlsFromPem } from '../../grpc/tls.ts';
-import { createVoterPage } from '../../http/ui/voter-page.ts';
+import { createVoterPage } from '../../web/ui/voter-page.ts';
 import { fakeSession, fakeWorld } from '../testing/fakes.ts';
 import { openPage } from './open-page.ts';
 

@@ -7,14 +7,14 @@ import { request as requestSecurely } from 'node:https';
 import { text as readText } from 'node:stream/consumers';
 import { rootCertificates } from 'node:tls';
 import { z } from 'zod';
+import { createRequest } from '../../api/ca.ts';
+import { provenVoter } from '../../api/page-proof.ts';
+import { loadTls, type Tls } from '../../api/tls.ts';
 import { isLoopback } from '../../base/address.ts';
 import { parseAs } from '../../base/parse-as.ts';
+import type { Context } from '../../client/context.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Context } from '../../front/context.ts';
-import { createRequest } from '../../grpc/ca.ts';
-import { provenVoter } from '../../grpc/page-proof.ts';
-import { loadTls, type Tls } from '../../grpc/tls.ts';
 
 const answerMs = 10_000;
 const codeSchema = z.looseObject({ code: z.string().min(1) });

@@ -9,20 +9,20 @@ import { writeTextAtomic } from '../../base/files.ts';
 import { tryLock } from '../../base/lock.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { readUserText } from '../../base/user-text.ts';
-import { readKeys, requestsFor, writeCertificates } from '../../daemon/certificates/own-files.ts';
-import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
-import { findNextEtcd } from '../../daemon/etcd/find.ts';
-import { ClusterError } from '../../errors.ts';
-import type { Context } from '../../front/context.ts';
-import { asOwner, lookUpUser, type Owner } from '../../host/managers/systemd/as-owner.ts';
-import { daemonUnit, daemonUser, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { systemctl } from '../../host/managers/systemd/systemctl.ts';
+import type { Context } from '../../client/context.ts';
 import {
   type ReadvertiseAnswer,
   type ReadvertiseRequest,
   readvertiseAnswerSchema,
-} from '../../members/node-requests.ts';
-import { readHolders } from '../../trial/holders-file.ts';
+} from '../../cluster/members/node-requests.ts';
+import { readKeys, requestsFor, writeCertificates } from '../../daemon/certificates/own-files.ts';
+import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
+import { findNextEtcd } from '../../daemon/etcd/find.ts';
+import { ClusterError } from '../../errors.ts';
+import { asOwner, lookUpUser, type Owner } from '../../host/managers/systemd/as-owner.ts';
+import { daemonUnit, daemonUser, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { systemctl } from '../../host/managers/systemd/systemctl.ts';
+import { readHolders } from '../../host/trial/holders-file.ts';
 import { askAsNode, type VoterRequest } from './ask-as-node.ts';
 import { hostOf } from './host-check.ts';
 import { listenAt } from './node-files.ts';

@@ -17,15 +17,23 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { parse, parseDocument, stringify } from 'yaml';
+import { readIssuingCas } from '../../api/trust.ts';
 import { writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { unsealChunks } from '../../base/sealed.ts';
 import { readPemFile, readUserText } from '../../base/user-text.ts';
+import type { Context } from '../../client/context.ts';
+import {
+  firstGeneration,
+  isGeneration,
+  isLaterGeneration,
+  nextGeneration,
+  readGeneration,
+  saveGeneration,
+} from '../../cluster/members/generation.ts';
 import type { ManagedEtcd } from '../../daemon/compose/context.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { Context } from '../../front/context.ts';
-import { readIssuingCas } from '../../grpc/trust.ts';
 import { createAudit } from '../../host/audit/audit.ts';
 import type { SnapshotTool } from '../../host/backup/snapshot-tool.ts';
 import { readSnapshot } from '../../host/backup/verify.ts';
@@ -44,14 +52,6 @@ import {
 } from '../../host/recover/progress.ts';
 import { restoreSnapshot } from '../../host/recover/restore.ts';
 import { type LogEntry, writesAfter } from '../../host/recover/wal.ts';
-import {
-  firstGeneration,
-  isGeneration,
-  isLaterGeneration,
-  nextGeneration,
-  readGeneration,
-  saveGeneration,
-} from '../../members/generation.ts';
 import { stopDaemon } from './archive-node.ts';
 import { createClusterFiles } from './new-cluster.ts';
 import { writeVoterFiles } from './node-files.ts';

@@ -6,13 +6,13 @@
  */
 import { copyFileSync, existsSync, readFileSync, renameSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { fingerprint, readTrust } from '../../api/trust.ts';
+import { lifetimeOf } from '../../api/validity.ts';
 import { hostAndPort } from '../../base/address.ts';
 import { nodePaths } from '../../base/paths.ts';
+import type { Context } from '../../client/context.ts';
 import { loadNodeConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Context } from '../../front/context.ts';
-import { fingerprint, readTrust } from '../../grpc/trust.ts';
-import { lifetimeOf } from '../../grpc/validity.ts';
 import { asOwner, lookUpUser } from '../../host/managers/systemd/as-owner.ts';
 import { daemonUser, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { Clock } from '../../ports/clock.ts';

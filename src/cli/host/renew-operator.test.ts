@@ -3,10 +3,10 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { stringify } from 'yaml';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import { type Ca, createCa, issueCert } from '../../api/ca.ts';
+import { loadTls } from '../../api/tls.ts';
 import { createDisk, type DiskHook } from '../../base/files.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
-import { type Ca, createCa, issueCert } from '../../grpc/ca.ts';
-import { loadTls } from '../../grpc/tls.ts';
 import { fakeSession, fakeWorld } from '../testing/fakes.ts';
 import { renewOperator } from './renew-operator.ts';
 

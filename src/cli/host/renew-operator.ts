@@ -1,16 +1,16 @@
 /** Renews the certificate and trusted CAs of a client configuration, before it expires or during a CA rotation. */
 import { parseDocument } from 'yaml';
+import { createRequest } from '../../api/ca.ts';
+import { isPem } from '../../api/pem-files.ts';
+import { loadTls, nextKey } from '../../api/tls.ts';
+import { fingerprint } from '../../api/trust.ts';
+import { lifetimeOf } from '../../api/validity.ts';
 import { createDisk, renameDurable, writeTextAtomic } from '../../base/files.ts';
 import { inlineConfig } from '../../base/inline-config.ts';
 import { readUserText } from '../../base/user-text.ts';
+import type { Context } from '../../client/context.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Context } from '../../front/context.ts';
-import { createRequest } from '../../grpc/ca.ts';
-import { isPem } from '../../grpc/pem-files.ts';
-import { loadTls, nextKey } from '../../grpc/tls.ts';
-import { fingerprint } from '../../grpc/trust.ts';
-import { lifetimeOf } from '../../grpc/validity.ts';
 
 const dayMs = 86_400_000;
 

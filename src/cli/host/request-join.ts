@@ -3,15 +3,15 @@
  * verifies the root, the root verifies the node CA, and that CA verifies the voter.
  */
 import { request as httpsRequest, type RequestOptions } from 'node:https';
+import { createRequest } from '../../api/ca.ts';
+import { checkNodeIdentity } from '../../api/tls.ts';
+import { checkTrust, type IssuingKeys, type Trust, trustSchema } from '../../api/trust.ts';
 import { hostAndPort } from '../../base/address.ts';
 import { unseal } from '../../base/sealed.ts';
+import { type JoinAnswer, joinAnswerSchema, joinPendingSchema } from '../../cluster/members/node-requests.ts';
+import { parseToken } from '../../cluster/members/tokens.ts';
 import { asClusterError, ClusterError, type ErrorCode, errorCodes } from '../../errors.ts';
-import { createRequest } from '../../grpc/ca.ts';
-import { checkNodeIdentity } from '../../grpc/tls.ts';
-import { checkTrust, type IssuingKeys, type Trust, trustSchema } from '../../grpc/trust.ts';
-import { type JoinAnswer, joinAnswerSchema, joinPendingSchema } from '../../members/node-requests.ts';
-import { parseToken } from '../../members/tokens.ts';
-import type { VersionInfo } from '../../ports/releases.ts';
+import type { VersionInfo } from '../../ports/release-info.ts';
 import { signedSchema } from '../../release/signed/keys.ts';
 import type { HostEtcd, NodeAddresses } from './host-check.ts';
 import type { NodeFiles } from './node-files.ts';

@@ -1,8 +1,9 @@
 /** Waits until this host's node is healthy and active, and prints each new reason for waiting. */
+
+import type { Context } from '../../client/context.ts';
+import { formatDuration } from '../../client/duration.ts';
 import type { NodeStatusView } from '../../cluster/control/status.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { Context } from '../../front/context.ts';
-import { formatDuration } from '../../front/duration.ts';
 
 const pollMs = 500;
 /** A node that was registered counts as removed after it is missing from this many consecutive polls. */

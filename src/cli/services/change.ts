@@ -1,17 +1,17 @@
 /** The steps of every command that changes a service: plan, confirm, start, watch. */
 import { checkServiceName } from '../../base/service-names.ts';
-import type { DeployRequest } from '../../cluster/deployments/service-api.ts';
+import { type Context, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import { type ExitCode, exit, exitOfError, exitOfPlan } from '../../client/exit-codes.ts';
+import { createMeter, displayOnStderr, type Meter } from '../../client/meter.ts';
+import { line, paintAll } from '../../client/render/text.ts';
+import { deployPlanLines } from '../../client/services/plan-text.ts';
+import { shownPlan } from '../../client/services/presented-plan.ts';
+import { showDeployment } from '../../client/services/progress.ts';
+import { type DeployReport, deployReportOf, unstartedDeployReport } from '../../client/services/result.ts';
+import type { SummaryInput } from '../../client/services/summary.ts';
+import type { Session } from '../../client/session.ts';
+import type { DeployRequest } from '../../deploy/service-api.ts';
 import { asClusterError } from '../../errors.ts';
-import { type Context, jsonLine, wantsColor, withSession } from '../../front/context.ts';
-import { type ExitCode, exit, exitOfError, exitOfPlan } from '../../front/exit-codes.ts';
-import { createMeter, displayOnStderr, type Meter } from '../../front/meter.ts';
-import { line, paintAll } from '../../front/render/text.ts';
-import { shownPlan } from '../../front/services/plan.ts';
-import { deployPlanLines } from '../../front/services/plan-text.ts';
-import { showDeployment } from '../../front/services/progress.ts';
-import { type DeployReport, deployReportOf, unstartedDeployReport } from '../../front/services/result.ts';
-import type { SummaryInput } from '../../front/services/summary.ts';
-import type { Session } from '../../front/session.ts';
 import { checkConsent, isConfirmed } from '../consent.ts';
 import { type ChangeOptions, deployOptionsOf } from './flags.ts';
 import { checkSummaryFile, writeSummary } from './summary-file.ts';

@@ -1,9 +1,9 @@
 /** The flags and help texts that all commands which change a service share. */
 import type { Command } from 'commander';
-import type { DeployOptions } from '../../cluster/deployments/service-api.ts';
+import { exitCodesHelp } from '../../client/exit-codes.ts';
+import { verboseHelp } from '../../client/follow.ts';
+import type { DeployOptions } from '../../deploy/service-api.ts';
 import { ClusterError } from '../../errors.ts';
-import { exitCodesHelp } from '../../front/exit-codes.ts';
-import { verboseHelp } from '../../front/follow.ts';
 import type { ConsentOptions } from '../consent.ts';
 import { examples, withGlobals, withVia } from '../register.ts';
 import { updateOptionsOf } from '../update-flags.ts';

@@ -2,10 +2,10 @@
 import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
+import { type Context, jsonLine, wantsColor } from '../../client/context.ts';
+import { clean, line, paintAll } from '../../client/render/text.ts';
+import { noteLine } from '../../client/services/plan-text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type Context, jsonLine, wantsColor } from '../../front/context.ts';
-import { clean, line, paintAll } from '../../front/render/text.ts';
-import { noteLine } from '../../front/services/plan-text.ts';
 import { findManifest, manifestName } from '../../services/pack/manifest.ts';
 import { proposeManifest } from '../../services/pack/propose.ts';
 import { refuseHome } from '../../services/pack/secrets.ts';

@@ -3,8 +3,8 @@ import { createReadStream } from 'node:fs';
 import { resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
 import { decodeText } from '../../base/user-text.ts';
+import type { Context } from '../../client/context.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Context } from '../../front/context.ts';
 import { isReservedName, isSecretName, maxSecrets, maxValueBytes } from '../../services/secrets/format.ts';
 import { readInput } from '../secret-input.ts';
 

@@ -1,10 +1,10 @@
 /** The file of `--summary`. */
 import { accessSync, constants, statSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import type { Context } from '../../client/context.ts';
+import { clean } from '../../client/render/text.ts';
+import { type SummaryInput, summaryMarkdown } from '../../client/services/summary.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { Context } from '../../front/context.ts';
-import { clean } from '../../front/render/text.ts';
-import { type SummaryInput, summaryMarkdown } from '../../front/services/summary.ts';
 
 /** Returns the absolute path. Throws ClusterError 'usage', so that a wrong path is noticed before the deployment. */
 export function checkSummaryFile({ cwd }: Context, file: string): string {

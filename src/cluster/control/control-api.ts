@@ -1,3 +1,4 @@
+import type { TargetNode } from '../../services/pack/pack.ts';
 import type {
   CertificateCheck,
   CertificateVerdict,
@@ -6,8 +7,7 @@ import type {
   SessionAnswer,
   SessionOwner,
   SessionRequest,
-} from '../../members/client-requests.ts';
-import type { TargetNode } from '../../services/pack/pack.ts';
+} from '../members/client-requests.ts';
 import type { ClusterNotification } from '../notifications/notification.ts';
 import type { NotificationRequest, NotificationResponse } from '../notifications/request.ts';
 import type { RequestedOptions } from '../update/options.ts';
@@ -58,7 +58,7 @@ export interface ReleaseRow {
 
 /**
  * The cluster's API for the CLI and MCP. src/cluster/control/control.ts implements it on a node, and
- * src/grpc/control-client.ts on the client. All methods throw ClusterError.
+ * src/api/control-client.ts on the client. All methods throw ClusterError.
  */
 export interface Control {
   status(): Promise<ClusterStatus>;

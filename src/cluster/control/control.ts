@@ -1,24 +1,24 @@
 /**
  * Implements the Control API for the CLI and MCP. Any voter serves reads and event streams from the replicated store.
  * For a request that only the leader can serve, it names the leader, and the client connects there with its own
- * certificate (ADR 27). src/grpc/control-client.ts implements the same interface on the client.
+ * certificate (ADR 27). src/api/control-client.ts implements the same interface on the client.
  */
 import { isBuildHash } from '../../base/build-hash.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import type { ClientPool } from '../../ports/agent.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Membership } from '../../ports/membership.ts';
+import type { Raft } from '../../ports/raft.ts';
+import type { VersionInfo } from '../../ports/release-info.ts';
+import type { Store } from '../../ports/store.ts';
+import type { Journal } from '../journal/journal.ts';
 import type {
   MemberAnswer,
   MemberRequest,
   SessionAnswer,
   SessionOwner,
   SessionRequest,
-} from '../../members/client-requests.ts';
-import type { ClientPool } from '../../ports/agent.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { Membership } from '../../ports/membership.ts';
-import type { Raft } from '../../ports/raft.ts';
-import type { VersionInfo } from '../../ports/releases.ts';
-import type { Store } from '../../ports/store.ts';
-import type { Journal } from '../journal/journal.ts';
+} from '../members/client-requests.ts';
 import { lastNotifications } from '../notifications/outbox.ts';
 import type { NotificationRequest, NotificationResponse } from '../notifications/request.ts';
 import type { Change } from '../update/change.ts';

@@ -5,15 +5,15 @@
 import pMap from 'p-map';
 import { quotaBytes } from '../../base/store-limits.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { readCaProgress } from '../../members/ca-steps.ts';
 import type { ClientPool, LiveWait, NodeHealth } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';
 import type { Raft } from '../../ports/raft.ts';
-import type { VersionInfo } from '../../ports/releases.ts';
+import type { VersionInfo } from '../../ports/release-info.ts';
 import type { Store } from '../../ports/store.ts';
 import { readBackupStatus } from '../backups.ts';
 import type { Journal } from '../journal/journal.ts';
+import { readCaProgress } from '../members/ca-steps.ts';
 import { lagOf } from '../observe.ts';
 import { quorumWithout } from '../update/observation.ts';
 import type { UpdateRecord } from '../update/record.ts';

@@ -1,10 +1,10 @@
 /** The document of `status --json`, shared by the CLI, MCP and gRPC. Older releases may omit any optional field. */
 import type { ErrorDetail } from '../../errors.ts';
-import type { CaProgress } from '../../members/ca-steps.ts';
 import type { TrialView } from '../../ports/agent.ts';
 import type { HostPackage, NodeRole, NodeStatus } from '../../ports/membership.ts';
-import type { ReleaseRef } from '../../ports/releases.ts';
+import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { BackupStatus } from '../backups.ts';
+import type { CaProgress } from '../members/ca-steps.ts';
 import type { UpdateRecord } from '../update/record.ts';
 
 export interface NodeStatusView {

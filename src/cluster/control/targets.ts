@@ -4,8 +4,8 @@ import type { Membership, NodeInfo } from '../../ports/membership.ts';
 import type { Store } from '../../ports/store.ts';
 import { format2Needs } from '../../release/service-spec.ts';
 import type { TargetNode } from '../../services/pack/pack.ts';
-import { createLabelReader, withLabels } from '../deployments/labels.ts';
 import { parseRunningRecord } from '../journal/stored-record.ts';
+import { createLabelReader, withLabels } from '../members/labels.ts';
 
 /** Returns what the node must update before it reads format 2. An offline node counts with what it last reported. */
 export function outdatedPart({ protocol, host, lastContract, olderSupervisor }: NodeInfo): TargetNode['outdated'] {

@@ -3,12 +3,12 @@ import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import type { VersionInfo } from '../../ports/releases.ts';
+import type { VersionInfo } from '../../ports/release-info.ts';
 import type { Store } from '../../ports/store.ts';
 import { refusal } from '../update/refusals.ts';
 import type { Refusal } from '../update/request.ts';
 
-/** A part of deployments/definition.ts. */
+/** A part of deploy/definition.ts. */
 const definitionSchema = z.object({
   name: z.string(),
   current: z.string().nullable(),

@@ -4,10 +4,10 @@
  */
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
-import { type LeaderRecord, leaderRecordSchema } from '../../members/records.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Leadership } from '../../ports/raft.ts';
 import type { Compare, KeyValue, Lease, Op, Store } from '../../ports/store.ts';
+import { type LeaderRecord, leaderRecordSchema } from '../members/records.ts';
 
 /** The leader and epoch keys as read. */
 export interface LeaderKeys {

@@ -8,11 +8,11 @@ import { parseAs } from '../../base/parse-as.ts';
 import { withSignals } from '../../base/signals.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
-import { nodeRecordSchema } from '../../members/records.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Leadership } from '../../ports/raft.ts';
 import type { Compare, Lease, Op, Store, Watch } from '../../ports/store.ts';
+import { nodeRecordSchema } from '../members/records.ts';
 import {
   createLeaderState,
   type LeaderKeys,

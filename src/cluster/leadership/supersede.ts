@@ -7,11 +7,11 @@ import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
-import { nodeRecordSchema } from '../../members/records.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
 import { agreedProtocol } from '../journal/agreed-protocol.ts';
+import { nodeRecordSchema } from '../members/records.ts';
 import type { LeadershipHandle } from './leadership.ts';
 
 export interface SupersedeDeps {

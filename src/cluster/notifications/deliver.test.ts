@@ -99,8 +99,11 @@ function lead(
   };
   const deps = { store: world.store, journal, clock, logger, status: readStatus, hook, send, everyMs };
   const knownNodes = () => status.nodes.map((node) => ({ ...node, healthy: isCalm }));
-  const deployments = { control: { list: async () => [] }, journalOf: () => ({ ...journal, get: async () => null }) };
-  void runNotifications({ ...deps, knownNodes, deployments, leads: () => !ending.signal.aborted }, ending.signal);
+  const createServiceGatherer = () => async () => {};
+  void runNotifications(
+    { ...deps, knownNodes, createServiceGatherer, leads: () => !ending.signal.aborted },
+    ending.signal,
+  );
   return () => ending.abort();
 }
 

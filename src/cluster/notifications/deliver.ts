@@ -8,7 +8,6 @@ import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
 import type { Delivery } from '../../ports/webhooks.ts';
 import { createGatherer, type GatherDeps } from './gather.ts';
-import { createServiceGatherer, type ServiceGatherDeps } from './gather-services.ts';
 import type { ClusterNotification } from './notification.ts';
 import { notificationsAfter } from './outbox.ts';
 import {
@@ -23,7 +22,8 @@ import {
 export interface NotificationsDeps extends GatherDeps, Omit<DeliverDeps, 'store' | 'logger'> {
   store: GatherDeps['store'] & DeliverDeps['store'];
   logger: GatherDeps['logger'] & DeliverDeps['logger'];
-  deployments: ServiceGatherDeps['deployments'];
+  /** Returns a function that appends the notifications about services. Each leadership gets a new one. */
+  createServiceGatherer(): () => Promise<void>;
   /** Interval between polls, ms. */
   everyMs: number;
 }
@@ -35,7 +35,7 @@ const servicesEvery = 3;
 export async function runNotifications(deps: NotificationsDeps, signal: AbortSignal): Promise<void> {
   const { clock, logger, everyMs } = deps;
   let gather = createGatherer(deps);
-  let gatherServices = createServiceGatherer(deps);
+  let gatherServices = deps.createServiceGatherer();
   let polls = 0;
   const deliver = createDeliverer(deps);
   let failed = false;
@@ -51,7 +51,7 @@ export async function runNotifications(deps: NotificationsDeps, signal: AbortSig
       } else {
         // Drop the in-memory state. The next leader continues from the store, even if it is this node.
         gather = createGatherer(deps);
-        gatherServices = createServiceGatherer(deps);
+        gatherServices = deps.createServiceGatherer();
       }
       failed = false;
     } catch (thrown) {

@@ -9,7 +9,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';
 import type { Raft } from '../../ports/raft.ts';
-import type { LocalReleases } from '../../ports/releases.ts';
+import type { LocalReleases } from '../../ports/release-info.ts';
 import type { Journal } from '../journal/journal.ts';
 import type { Failure } from '../update/record.ts';
 import type { UpdateRequest } from '../update/request.ts';

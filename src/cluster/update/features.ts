@@ -5,7 +5,7 @@
  * of their own, and the code that uses them calls `speaks` first. Pure.
  */
 import { ClusterError } from '../../errors.ts';
-import type { VersionInfo } from '../../ports/releases.ts';
+import type { VersionInfo } from '../../ports/release-info.ts';
 import type { NodeObservation } from './observation.ts';
 import {
   type FailureKind,

@@ -1,7 +1,7 @@
 /** Phase 0: computes the plan of an update before any node is touched, and the initial record from that plan. Pure. */
 import { createHash } from 'node:crypto';
 import { ClusterError } from '../../errors.ts';
-import type { VersionInfo } from '../../ports/releases.ts';
+import type { VersionInfo } from '../../ports/release-info.ts';
 import { updateProtocol } from './features.ts';
 import { type NodeObservation, quorumWithout } from './observation.ts';
 import type { UpdateOptions } from './options.ts';

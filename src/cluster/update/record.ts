@@ -4,7 +4,7 @@
  * change.ts enforces the legal transitions, and `scripts/draw-states.js` draws docs/states.svg from the same tables.
  */
 import type { NodeRole } from '../../ports/membership.ts';
-import type { ReleaseRef, VersionInfo } from '../../ports/releases.ts';
+import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import type { InstanceState, JobKind, JobStatus, Placement, ServiceSpec } from '../../ports/services.ts';
 import type { UpdateOptions } from './options.ts';
 

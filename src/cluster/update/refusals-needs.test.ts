@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { createNode, observe, type World } from '../../../test/scenarios/world.ts';
-import type { ReleaseNeeds, VersionInfo } from '../../ports/releases.ts';
+import type { ReleaseNeeds, VersionInfo } from '../../ports/release-info.ts';
 import { lowestProtocol } from './features.ts';
 import type { NodeObservation } from './observation.ts';
 import { refuseNeeds } from './refusals.ts';

@@ -5,9 +5,9 @@
  */
 import satisfies from 'semver/functions/satisfies.js';
 import { quotaBytes, requestBytes } from '../../base/store-limits.ts';
-import { continueRotationCommand } from '../../members/ca-steps.ts';
 import type { NodeHealth } from '../../ports/agent.ts';
-import type { ReleaseNeeds, VersionInfo } from '../../ports/releases.ts';
+import type { ReleaseNeeds, VersionInfo } from '../../ports/release-info.ts';
+import { continueRotationCommand } from '../members/ca-steps.ts';
 import { canLoseData, dataLossWarning, refuseNextStart } from '../voters/etcd-versions.ts';
 import { features, lowestProtocol, speaks } from './features.ts';
 import { describeQuorum, findNode, type NodeObservation, type Observation, quorumWithout } from './observation.ts';

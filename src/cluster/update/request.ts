@@ -1,6 +1,6 @@
 /** The types of an update request and of its result: the plan with its refusals (P8). */
 import type { NodeRole } from '../../ports/membership.ts';
-import type { ReleaseRef, VersionInfo } from '../../ports/releases.ts';
+import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import type { Observation } from './observation.ts';
 import type { RequestedOptions, UpdateOptions } from './options.ts';
 import type { UpdateRecord } from './record.ts';

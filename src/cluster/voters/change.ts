@@ -5,10 +5,10 @@
  */
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { memberOf, peerAddressOf } from '../../members/peer-address.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Raft, RaftAdmin, RaftMember } from '../../ports/raft.ts';
 import type { Store } from '../../ports/store.ts';
+import { memberOf, peerAddressOf } from '../members/peer-address.ts';
 import { quorumOf } from '../update/observation.ts';
 import { acquireVoterHold, releaseVoterHold, type VoterChange } from '../voter-hold.ts';
 

@@ -5,10 +5,10 @@
  */
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
-import { hasNeverStarted, peerAddressOf, peerOfRecord } from '../../members/peer-address.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Raft, RaftMember } from '../../ports/raft.ts';
+import { hasNeverStarted, peerAddressOf, peerOfRecord } from '../members/peer-address.ts';
 import { readVoterHold, releaseVoterHold, type VoterHold, voterChangeOf } from '../voter-hold.ts';
 import { changeVoters, type RemovalDeps, removeUnderHold, retryMemberChange } from './change.ts';
 

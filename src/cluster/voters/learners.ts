@@ -4,12 +4,12 @@
  */
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
-import type { LiveMembership } from '../../members/membership.ts';
-import { peerAddressOf, peerOfRecord } from '../../members/peer-address.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Raft, RaftAdmin, RaftMember } from '../../ports/raft.ts';
 import type { Store } from '../../ports/store.ts';
+import type { LiveMembership } from '../members/membership.ts';
+import { peerAddressOf, peerOfRecord } from '../members/peer-address.ts';
 import { changeVoters, removeUnderHold } from './change.ts';
 
 export interface LearnerWatchDeps {

@@ -3,20 +3,21 @@
  * name. A new voter starts as a learner, and the leader promotes it when it has caught up
  * (cluster/voters/learners.ts).
  */
+
+import { issueCert } from '../../api/ca.ts';
+import { readIssuingCas } from '../../api/trust.ts';
 import { seal } from '../../base/sealed.ts';
 import { keys } from '../../base/store-keys.ts';
+import { refuseDuringCaRotation } from '../../cluster/members/ca-steps.ts';
+import type { JoinAnswer, JoinPending, JoinRequest } from '../../cluster/members/node-requests.ts';
+import { peerAddressOf } from '../../cluster/members/peer-address.ts';
+import { isApproved, registerMember } from '../../cluster/members/registration.ts';
+import { rootAt } from '../../cluster/members/revocations.ts';
+import { checkJoinToken, redeemToken } from '../../cluster/members/tokens.ts';
 import { joinAsLearner } from '../../cluster/voters/change.ts';
 import { refuseEtcd } from '../../cluster/voters/etcd-versions.ts';
 import { ClusterError } from '../../errors.ts';
-import { issueCert } from '../../grpc/ca.ts';
-import { readIssuingCas } from '../../grpc/trust.ts';
 import type { Audit } from '../../host/audit/audit.ts';
-import { refuseDuringCaRotation } from '../../members/ca-steps.ts';
-import type { JoinAnswer, JoinPending, JoinRequest } from '../../members/node-requests.ts';
-import { peerAddressOf } from '../../members/peer-address.ts';
-import { isApproved, registerMember } from '../../members/registration.ts';
-import { rootAt } from '../../members/revocations.ts';
-import { checkJoinToken, redeemToken } from '../../members/tokens.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Membership, NodeRole } from '../../ports/membership.ts';

@@ -1,15 +1,16 @@
 /** Handles an operator's membership requests: join tokens, certificates, CA rotation and the removal of nodes. */
+
+import { issueCert } from '../../api/ca.ts';
+import { fingerprint, readIssuingCas, readTrust } from '../../api/trust.ts';
 import { keys } from '../../base/store-keys.ts';
+import { refuseDuringCaRotation } from '../../cluster/members/ca-steps.ts';
+import type { MemberAnswer, MemberRequest } from '../../cluster/members/client-requests.ts';
+import { refuseWithServices, runningServices } from '../../cluster/members/instances.ts';
+import { memberOf } from '../../cluster/members/peer-address.ts';
+import { type Revocation, rootAt } from '../../cluster/members/revocations.ts';
+import { createToken, listTokens, revokeToken, tokenText } from '../../cluster/members/tokens.ts';
 import { forgetNode, removeVoter } from '../../cluster/voters/change.ts';
 import { ClusterError } from '../../errors.ts';
-import { issueCert } from '../../grpc/ca.ts';
-import { fingerprint, readIssuingCas, readTrust } from '../../grpc/trust.ts';
-import { refuseDuringCaRotation } from '../../members/ca-steps.ts';
-import type { MemberAnswer, MemberRequest } from '../../members/client-requests.ts';
-import { refuseWithServices, runningServices } from '../../members/instances.ts';
-import { memberOf } from '../../members/peer-address.ts';
-import { type Revocation, rootAt } from '../../members/revocations.ts';
-import { createToken, listTokens, revokeToken, tokenText } from '../../members/tokens.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Membership } from '../../ports/membership.ts';

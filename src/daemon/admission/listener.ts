@@ -4,17 +4,22 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createServer, type Server } from 'node:https';
+import { createPendingHandshakes, peerOf, trackHandshakes } from '../../api/pending-handshakes.ts';
+import { serveRenewedCertificates, type Tls } from '../../api/tls.ts';
+import { readTrust } from '../../api/trust.ts';
 import { hostAndPort } from '../../base/address.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { rateLimitedWarn } from '../../base/rate-limited-warn.ts';
 import { keys } from '../../base/store-keys.ts';
+import {
+  type JoinAnswer,
+  type JoinPending,
+  type JoinRequest,
+  joinRequestSchema,
+} from '../../cluster/members/node-requests.ts';
+import { listTokens } from '../../cluster/members/tokens.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { createPendingHandshakes, peerOf, trackHandshakes } from '../../grpc/pending-handshakes.ts';
-import { serveRenewedCertificates, type Tls } from '../../grpc/tls.ts';
-import { readTrust } from '../../grpc/trust.ts';
 import type { Audit } from '../../host/audit/audit.ts';
-import { type JoinAnswer, type JoinPending, type JoinRequest, joinRequestSchema } from '../../members/node-requests.ts';
-import { listTokens } from '../../members/tokens.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';

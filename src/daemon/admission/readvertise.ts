@@ -4,11 +4,11 @@
  * (P1) and releases it when it is healthy again (cluster/self-maintenance.ts).
  */
 import { keys } from '../../base/store-keys.ts';
+import type { ReadvertiseAnswer, ReadvertiseRequest } from '../../cluster/members/node-requests.ts';
+import { peerAddressOf } from '../../cluster/members/peer-address.ts';
+import { changeMember } from '../../cluster/members/registration.ts';
 import { acquireRestartHold, readvertiseHold } from '../../cluster/voter-hold.ts';
 import { ClusterError } from '../../errors.ts';
-import type { ReadvertiseAnswer, ReadvertiseRequest } from '../../members/node-requests.ts';
-import { peerAddressOf } from '../../members/peer-address.ts';
-import { changeMember } from '../../members/registration.ts';
 import type { RaftMember } from '../../ports/raft.ts';
 import { issueNodeCertificates } from '../certificates/issue.ts';
 import type { ChangeMembersDeps } from './change-members.ts';

@@ -3,12 +3,18 @@
  * (follow-ca-rotation.ts). The next step begins only when every online node has completed the previous one (ADR 38).
  */
 import { z } from 'zod';
+import { checkTrust, fingerprint, type Issuer, issuers, readTrust, type Trust, trustSchema } from '../../api/trust.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
+import {
+  type CaProgress,
+  type CaStep,
+  caSteps,
+  continueRotationCommand,
+  lateNodes,
+} from '../../cluster/members/ca-steps.ts';
+import type { MemberRequest } from '../../cluster/members/client-requests.ts';
 import { ClusterError } from '../../errors.ts';
-import { checkTrust, fingerprint, type Issuer, issuers, readTrust, type Trust, trustSchema } from '../../grpc/trust.ts';
-import { type CaProgress, type CaStep, caSteps, continueRotationCommand, lateNodes } from '../../members/ca-steps.ts';
-import type { MemberRequest } from '../../members/client-requests.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';

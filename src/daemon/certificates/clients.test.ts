@@ -1,12 +1,12 @@
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { systemClock as clock } from '../../adapters/system-clock.ts';
+import { createCa, createRequest, issueCert } from '../../api/ca.ts';
+import { identityOfPem } from '../../api/identity.ts';
+import { fingerprint, writeIssuingKeys, writeTrust } from '../../api/trust.ts';
+import { lifetimeOf } from '../../api/validity.ts';
 import { keys } from '../../base/store-keys.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
-import { createCa, createRequest, issueCert } from '../../grpc/ca.ts';
-import { identityOfPem } from '../../grpc/identity.ts';
-import { fingerprint, writeIssuingKeys, writeTrust } from '../../grpc/trust.ts';
-import { lifetimeOf } from '../../grpc/validity.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { openPageSession, renewClientCertificate } from './clients.ts';
 import { recordIssued, revoke } from './revoke.ts';

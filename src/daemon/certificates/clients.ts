@@ -1,9 +1,10 @@
 /** Issues the certificates that a user or program obtains with an existing one: page sessions and renewals. */
+
+import { issueCert } from '../../api/ca.ts';
+import type { Role } from '../../api/identity.ts';
+import { readIssuingCas } from '../../api/trust.ts';
+import type { SessionAnswer, SessionOwner, SessionRequest } from '../../cluster/members/client-requests.ts';
 import { ClusterError } from '../../errors.ts';
-import { issueCert } from '../../grpc/ca.ts';
-import type { Role } from '../../grpc/identity.ts';
-import { readIssuingCas } from '../../grpc/trust.ts';
-import type { SessionAnswer, SessionOwner, SessionRequest } from '../../members/client-requests.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';

@@ -5,9 +5,9 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { letIssue } from '../../../test/support/issuing.ts';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import { createCa, issueCert } from '../../api/ca.ts';
+import type { Revocation } from '../../cluster/members/revocations.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
-import { createCa, issueCert } from '../../grpc/ca.ts';
-import type { Revocation } from '../../members/revocations.ts';
 import { etcdRevokedFile, etcdSerialsOf, recordOwnSerials, writeEtcdRevoked } from './etcd-revoked.ts';
 
 const data = tempDir('etcd-revoked');

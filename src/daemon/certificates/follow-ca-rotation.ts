@@ -3,14 +3,14 @@
  * repeats an interrupted step: files are replaced atomically, and only if they differ.
  */
 import { createPublicKey, X509Certificate } from 'node:crypto';
+import { loadPems, loadTls, type Tls } from '../../api/tls.ts';
+import { type IssuingKeys, readIssuingCas, readTrust, writeIssuingKeys, writeTrust } from '../../api/trust.ts';
 import type { LivePem } from '../../base/live-tls.ts';
 import { unseal } from '../../base/sealed.ts';
 import { keys } from '../../base/store-keys.ts';
+import { caProgressMarker, caSteps } from '../../cluster/members/ca-steps.ts';
+import type { News } from '../../cluster/members/news.ts';
 import { asClusterError } from '../../errors.ts';
-import { loadPems, loadTls, type Tls } from '../../grpc/tls.ts';
-import { type IssuingKeys, readIssuingCas, readTrust, writeIssuingKeys, writeTrust } from '../../grpc/trust.ts';
-import { caProgressMarker, caSteps } from '../../members/ca-steps.ts';
-import type { News } from '../../members/news.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';

@@ -1,8 +1,8 @@
 /** Issues the certificates of a node for its addresses, when it joins, moves or renews them. */
 import { isIP } from 'node:net';
+import { issueCert } from '../../api/ca.ts';
+import { readIssuingCas } from '../../api/trust.ts';
 import { hostAndPort } from '../../base/address.ts';
-import { issueCert } from '../../grpc/ca.ts';
-import { readIssuingCas } from '../../grpc/trust.ts';
 
 const dayMs = 86_400_000;
 

@@ -1,8 +1,9 @@
 /** Reads and writes a node's certificate files, including a voter's for etcd. Renewal keeps the keys. */
+
+import { createRequest } from '../../api/ca.ts';
+import { isPem, type TlsPaths } from '../../api/pem-files.ts';
 import { writeTextAtomic } from '../../base/files.ts';
 import { readPemText } from '../../base/user-text.ts';
-import { createRequest } from '../../grpc/ca.ts';
-import { isPem, type TlsPaths } from '../../grpc/pem-files.ts';
 import type { NodeConfig } from '../config.ts';
 
 /** One value per certificate: a path, a key or a request. */

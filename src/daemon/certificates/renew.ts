@@ -3,16 +3,16 @@
  * our own connections read `tls`. A voter issues its own certificates; a worker asks a voter (ADR 34).
  */
 import { readFileSync } from 'node:fs';
+import { isPem } from '../../api/pem-files.ts';
+import { loadPems, loadTls, type Tls } from '../../api/tls.ts';
+import { type CertificateLifetime, lifetimeOf, renewalMs } from '../../api/validity.ts';
 import type { LivePem } from '../../base/live-tls.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
+import type { VoterExchange } from '../../cluster/members/ask-voters.ts';
+import { type RenewAnswer, type RenewRequest, renewAnswerSchema } from '../../cluster/members/node-requests.ts';
+import { memberRecordSchema } from '../../cluster/members/records.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { isPem } from '../../grpc/pem-files.ts';
-import { loadPems, loadTls, type Tls } from '../../grpc/tls.ts';
-import { type CertificateLifetime, lifetimeOf, renewalMs } from '../../grpc/validity.ts';
-import type { VoterExchange } from '../../members/ask-voters.ts';
-import { type RenewAnswer, type RenewRequest, renewAnswerSchema } from '../../members/node-requests.ts';
-import { memberRecordSchema } from '../../members/records.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
+import { createCa, issueCert } from '../../api/ca.ts';
+import { fingerprint } from '../../api/trust.ts';
+import type { Revocation } from '../../cluster/members/revocations.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
-import { createCa, issueCert } from '../../grpc/ca.ts';
-import { fingerprint } from '../../grpc/trust.ts';
-import type { Revocation } from '../../members/revocations.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { followRevoked, recordIssued, revoke } from './revoke.ts';
 

@@ -2,19 +2,19 @@
  * Certificate revocation: an entry in the store that lasts until the certificate expires, and that every voter follows.
  */
 import { z } from 'zod';
+import { fingerprint } from '../../api/trust.ts';
+import { lifetimeOf } from '../../api/validity.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
+import { type Revocation, revocationSchema, rootAt } from '../../cluster/members/revocations.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { fingerprint } from '../../grpc/trust.ts';
-import { lifetimeOf } from '../../grpc/validity.ts';
-import { type Revocation, revocationSchema, rootAt } from '../../members/revocations.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
 import { whenChanged } from '../when-changed.ts';
 
 const dayMs = 86_400_000;
-/** The longest lifetime of a user's certificate (members/client-requests.ts). */
+/** The longest lifetime of a user's certificate (cluster/members/client-requests.ts). */
 const longestMs = 3_650 * dayMs;
 /** Poll interval, in ms. It catches changes that the watch misses. Every second poll shares a request with others. */
 const pollMs = 2_500;

@@ -2,9 +2,11 @@
  * Assembles the agent of every node: its tasks, hooks and release verification, and the AgentService through which the
  * cluster checks its health, drains it, runs tasks and transfers releases.
  */
+
+import { createAgentService } from '../../api/agent-service.ts';
 import { cachedFor } from '../../base/cached.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { createAgentService } from '../../grpc/agent-service.ts';
+import { recoveredGeneration } from '../../cluster/members/generation.ts';
 import { lastChanges } from '../../host/audit/files.ts';
 import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import { type VerificationResult, verifyNodeReleases } from '../../host/commands/verify.ts';
@@ -17,19 +19,18 @@ import { probeSystemd } from '../../host/managers/systemd/systemctl.ts';
 import { runSandboxed } from '../../host/sandbox/client.ts';
 import { createTaskRegistry, type RunInDaemon, type TaskRegistry } from '../../host/tasks/registry.ts';
 import { calledByDaemon } from '../../host/tasks/request.ts';
-import { recoveredGeneration } from '../../members/generation.ts';
+import { createRollbackReadinessCheck } from '../../host/trial/rollback-readiness.ts';
+import { readInstalled } from '../../host/trial/trial-view.ts';
 import type { LiveWait, NextEtcd } from '../../ports/agent.ts';
 import { releaseHashes, verifyRelease } from '../../release/store.ts';
-import { createRollbackReadinessCheck } from '../../trial/rollback-readiness.ts';
-import { readInstalled } from '../../trial/trial-view.ts';
 import { idleCheckMs, isInstalled } from '../config.ts';
 import { createFetchRights } from '../fetch-rights.ts';
 import type { NodeSocket } from '../node-socket.ts';
 import { createReleaseVerifier, type ReleaseVerifier } from '../release-verifier.ts';
 import { healthReport } from '../self-health.ts';
 import type { NodeContext } from './context.ts';
-import { composeReleases } from './releases.ts';
 import type { SelfStatus } from './self.ts';
+import { composeReleases } from './serve-releases.ts';
 import type { LocalServices } from './services.ts';
 
 export interface AgentParts {

@@ -3,16 +3,22 @@
  * and the Control API.
  */
 import { createWebhookSender } from '../../adapters/webhooks.ts';
+import type { GrpcClientPool } from '../../api/client-pool.ts';
+import { createControlClient } from '../../api/control-client.ts';
+import { refusalOfPem } from '../../api/revoked.ts';
 import { serviceOfId } from '../../base/service-names.ts';
 import { answerClusterQueries } from '../../cluster/answer-queries.ts';
 import { type Backups, createBackups } from '../../cluster/backups.ts';
 import { createControl } from '../../cluster/control/control.ts';
 import type { Control } from '../../cluster/control/control-api.ts';
 import { explainOutages, type OutageDeps } from '../../cluster/control/lost-quorum.ts';
-import { type KnownAddress, type Survey, surveyHosts } from '../../cluster/control/survey.ts';
-import { createDeployments, type Deployments } from '../../cluster/deployments/deployments.ts';
 import { createJournal, type Journal } from '../../cluster/journal/journal.ts';
 import { createLeadership, type LeadershipHandle } from '../../cluster/leadership/leadership.ts';
+import { knownClusterId } from '../../cluster/members/bootstrap-files.ts';
+import { readOtherVoters } from '../../cluster/members/generation.ts';
+import { createHeartbeat, type Heartbeat } from '../../cluster/members/heartbeat.ts';
+import { createMembership, type LiveMembership } from '../../cluster/members/membership.ts';
+import { approveMember } from '../../cluster/members/registration.ts';
 import { changeReceivers } from '../../cluster/notifications/change-receivers.ts';
 import { runNotifications } from '../../cluster/notifications/deliver.ts';
 import { type ClusterNotification, cloudEvent, messageFor } from '../../cluster/notifications/notification.ts';
@@ -20,19 +26,14 @@ import type { Receiver } from '../../cluster/notifications/receivers.ts';
 import { createRaft, type RaftView } from '../../cluster/raft.ts';
 import { isEnded } from '../../cluster/update/record.ts';
 import { RollingUpdater } from '../../cluster/updater.ts';
+import { createDeployments, type Deployments } from '../../deploy/deployments.ts';
+import { createServiceGatherer } from '../../deploy/notifications/gather-services.ts';
+import { type KnownAddress, type Survey, surveyHosts } from '../../deploy/survey.ts';
 import { ClusterError } from '../../errors.ts';
-import type { GrpcClientPool } from '../../grpc/client-pool.ts';
-import { createControlClient } from '../../grpc/control-client.ts';
-import { refusalOfPem } from '../../grpc/revoked.ts';
 import { saveBackup } from '../../host/backup/save.ts';
 import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import { runNotificationHook } from '../../host/hooks.ts';
 import { localReleases } from '../../host/local-releases.ts';
-import { knownClusterId } from '../../members/bootstrap-files.ts';
-import { readOtherVoters } from '../../members/generation.ts';
-import { createHeartbeat, type Heartbeat } from '../../members/heartbeat.ts';
-import { createMembership, type LiveMembership } from '../../members/membership.ts';
-import { approveMember } from '../../members/registration.ts';
 import type { Store } from '../../ports/store.ts';
 import type { Delivery } from '../../ports/webhooks.ts';
 import { releasePath } from '../../release/store.ts';
@@ -279,7 +280,7 @@ export function composeNotifications(
         clock,
         logger,
         leads,
-        deployments,
+        createServiceGatherer: () => createServiceGatherer({ store, deployments, clock, logger }),
         status: () => control.status(),
         knownNodes: () => membership.lastView().nodes,
         send: createNotificationSender(clusterId),

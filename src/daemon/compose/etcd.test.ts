@@ -6,7 +6,7 @@ import { systemClock as clock } from '../../adapters/system-clock.ts';
 import type { StoreContext } from './context.ts';
 import { composeMember } from './etcd.ts';
 
-vi.mock('../../members/bootstrap.ts', () => ({ prepareEtcdStart: () => ({ kind: 'existing' }) }));
+vi.mock('../../cluster/members/bootstrap.ts', () => ({ prepareEtcdStart: () => ({ kind: 'existing' }) }));
 
 it.each([
   ['3.4.23', 'nothing', 'ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true'],

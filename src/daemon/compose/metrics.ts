@@ -1,13 +1,13 @@
 /** Serves /metrics, if the configuration has an address for it. */
 import { keys } from '../../base/store-keys.ts';
 import type { Control } from '../../cluster/control/control-api.ts';
-import type { ServiceControl } from '../../cluster/deployments/service-api.ts';
 import type { Journal } from '../../cluster/journal/journal.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
+import type { ServiceControl } from '../../deploy/service-api.ts';
 import { asClusterError } from '../../errors.ts';
+import { readTrialView } from '../../host/trial/trial-view.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Store } from '../../ports/store.ts';
-import { readTrialView } from '../../trial/trial-view.ts';
 import type { WriteProbe } from '../write-probe.ts';
 import type { NodeContext } from './context.ts';
 import type { SelfStatus } from './self.ts';
@@ -34,8 +34,8 @@ export async function serveMetrics(
   if (config.metrics === undefined || signal.aborted) return;
   try {
     const [{ createMetrics }, { listenHttp }] = await Promise.all([
-      import('../../http/metrics.ts'),
-      import('../../http/listener.ts'),
+      import('../../web/metrics.ts'),
+      import('../../web/listener.ts'),
     ]);
     const notOnWorker = async (): Promise<never> => {
       throw new Error('a worker has no cluster metrics');

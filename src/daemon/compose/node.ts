@@ -8,11 +8,11 @@
  */
 
 import { systemClock } from '../../adapters/system-clock.ts';
+import { canIssue } from '../../api/trust.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { canIssue } from '../../grpc/trust.ts';
 import type { RunInDaemon } from '../../host/tasks/registry.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { ReleaseRef } from '../../ports/releases.ts';
+import type { ReleaseRef } from '../../ports/release-info.ts';
 import { writeEtcdRevoked } from '../certificates/etcd-revoked.ts';
 import { renewAtStart } from '../certificates/renew.ts';
 import type { NodeConfig } from '../config.ts';

@@ -1,11 +1,11 @@
 /** Serves a voter's page to users who log in with a certificate, and to anonymous viewers if configured. */
 
+import { GrpcClientPool } from '../../api/client-pool.ts';
+import { createControlClient } from '../../api/control-client.ts';
+import { documentFor } from '../../api/redact.ts';
 import { asClusterError } from '../../errors.ts';
-import { GrpcClientPool } from '../../grpc/client-pool.ts';
-import { createControlClient } from '../../grpc/control-client.ts';
-import { documentFor } from '../../grpc/redact.ts';
-import type { PageClient } from '../../http/ui/site.ts';
-import type { VoterPage } from '../../http/ui/voter-page.ts';
+import type { PageClient } from '../../web/ui/site.ts';
+import type { VoterPage } from '../../web/ui/voter-page.ts';
 import { isInstalled, type NodeConfig } from '../config.ts';
 import type { NodeContext } from './context.ts';
 
@@ -28,7 +28,7 @@ export async function serveVoterPage(context: NodeContext, api: LocalApi, signal
   const listen = listenAddress(config);
   if (listen === null || signal.aborted) return;
   try {
-    const { listenHttp } = await import('../../http/listener.ts');
+    const { listenHttp } = await import('../../web/listener.ts');
     /** Created for the first visitor, since most voters never have one. */
     let page: Promise<VoterPage> | null = null;
     const listener = await listenHttp({
@@ -58,7 +58,7 @@ async function openPage(
   { config, clock, logger, tls, revoked, audit }: NodeContext,
   api: LocalApi,
 ): Promise<VoterPage> {
-  const { createVoterPage } = await import('../../http/ui/voter-page.ts');
+  const { createVoterPage } = await import('../../web/ui/voter-page.ts');
   const { nodeId, advertise } = config;
   const isOpen = config.http?.anonymous === true;
   return createVoterPage({

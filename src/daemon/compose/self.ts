@@ -1,13 +1,13 @@
 /** Assembles a node's own status, which it reports with every heartbeat. */
 import { dirname, join } from 'node:path';
-import type { Tls } from '../../grpc/tls.ts';
-import { lifetimeOf } from '../../grpc/validity.ts';
+import type { Tls } from '../../api/tls.ts';
+import { lifetimeOf } from '../../api/validity.ts';
+import type { HeartbeatFields, HeartbeatLoop } from '../../cluster/members/heartbeat.ts';
 import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
-import type { HeartbeatFields, HeartbeatLoop } from '../../members/heartbeat.ts';
+import { readTrial } from '../../host/trial/trial-view.ts';
 import type { CertificateLife } from '../../ports/membership.ts';
 import { hasOlderSupervisor } from '../../services/supervisor/control.ts';
-import { readTrial } from '../../trial/trial-view.ts';
 import { isInstalled } from '../config.ts';
 import type { EtcdMember } from '../etcd/member.ts';
 import { watchPlatform } from '../platform.ts';

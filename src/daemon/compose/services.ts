@@ -1,10 +1,10 @@
 /** Assembles the services of a voter or worker: the host that runs them, their agent, and their transfers. */
 import { join } from 'node:path';
+import type { NodeServices } from '../../api/instance-service.ts';
+import { transfersWith } from '../../api/transfer-client.ts';
 import { readBootId } from '../../base/boot.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { NodeServices } from '../../grpc/instance-service.ts';
-import { transfersWith } from '../../grpc/transfer-client.ts';
 import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
@@ -13,7 +13,7 @@ import { runListJob } from '../../release/list-transfer.ts';
 import { heldError } from '../../services/agent/hold.ts';
 import { createServiceNode, type ServiceNode } from '../../services/agent/node.ts';
 import { probeLoopback } from '../../services/agent/probe.ts';
-import { createServiceTransfers, type ServiceTransfersDeps } from '../../services/agent/releases.ts';
+import { createServiceTransfers, type ServiceTransfersDeps } from '../../services/agent/transfers.ts';
 import { watchDirectories } from '../../services/agent/watch-files.ts';
 import {
   createRotationFiles,
@@ -31,7 +31,7 @@ import { createSystemdHost } from '../../services/systemd/host.ts';
 import { servicePaths } from '../../services/systemd/paths.ts';
 import { isInstalled, type NodeConfig } from '../config.ts';
 import type { NodeContext } from './context.ts';
-import { transferOf } from './releases.ts';
+import { transferOf } from './serve-releases.ts';
 
 export interface LocalServicesDeps {
   questions: ClusterQueries;

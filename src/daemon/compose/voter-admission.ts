@@ -1,8 +1,8 @@
 /** Runs a voter's part in membership changes: it admits hosts, promotes learners and completes interrupted changes. */
 
+import type { JoinRequest } from '../../cluster/members/node-requests.ts';
 import { finishVoterChanges } from '../../cluster/voters/finish.ts';
 import { watchLearners } from '../../cluster/voters/learners.ts';
-import type { JoinRequest } from '../../members/node-requests.ts';
 import { trustedKeys } from '../../release/signed/admit.ts';
 import { admit } from '../admission/admit.ts';
 import { runJoinListener } from '../admission/listener.ts';

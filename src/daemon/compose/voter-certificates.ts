@@ -1,7 +1,7 @@
 /** Assembles a voter's certificate maintenance: renewal, revocation and CA rotation. */
 
+import type { Revocation } from '../../cluster/members/revocations.ts';
 import { acquireRestartHold, cancelRestartHold, caRotationHold } from '../../cluster/voter-hold.ts';
-import type { Revocation } from '../../members/revocations.ts';
 import { recordOwnSerials, writeEtcdRevoked } from '../certificates/etcd-revoked.ts';
 import { followCaRotation } from '../certificates/follow-ca-rotation.ts';
 import { createRenewal, issueAsMember, issueOwn, type Renewal } from '../certificates/renew.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { tempDir } from '../../../test/support/temp.ts';
-import { saveGeneration } from '../../members/generation.ts';
+import { saveGeneration } from '../../cluster/members/generation.ts';
 import type { NodeContext } from './context.ts';
 import { composeExclusionCheck, type ExclusionCheckDeps } from './voter-exclusion.ts';
 

@@ -1,9 +1,10 @@
 /**
  * Asks the other voters whether the cluster was recovered without this one, and takes it out of service if so (ADR 35).
  */
+
+import type { GrpcClientPool } from '../../api/client-pool.ts';
+import { readGeneration, readOtherVoters, saveExclusion, watchGenerations } from '../../cluster/members/generation.ts';
 import { asClusterError } from '../../errors.ts';
-import type { GrpcClientPool } from '../../grpc/client-pool.ts';
-import { readGeneration, readOtherVoters, saveExclusion, watchGenerations } from '../../members/generation.ts';
 import type { Presence } from './cluster.ts';
 import type { NodeContext } from './context.ts';
 

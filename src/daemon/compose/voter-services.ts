@@ -1,11 +1,11 @@
 /** Assembles what a voter serves: the node socket, the gRPC services, metrics and the page. */
 
+import { createGrpcServer, type GrpcServer } from '../../api/server.ts';
+import { createWorkerService } from '../../api/worker-service.ts';
+import type { Attached } from '../../cluster/members/attached.ts';
+import { callersFromStore } from '../../cluster/members/callers.ts';
+import { recoveredGeneration } from '../../cluster/members/generation.ts';
 import { readClusterEpoch } from '../../cluster/quorum-check.ts';
-import { createGrpcServer, type GrpcServer } from '../../grpc/server.ts';
-import { createWorkerService } from '../../grpc/worker-service.ts';
-import type { Attached } from '../../members/attached.ts';
-import { callersFromStore } from '../../members/callers.ts';
-import { recoveredGeneration } from '../../members/generation.ts';
 import { changeMembers } from '../admission/change-members.ts';
 import { readvertise } from '../admission/readvertise.ts';
 import { type Renewal, renewWorkerCertificate } from '../certificates/renew.ts';

@@ -9,15 +9,15 @@
  * - voter-exclusion.ts: detects a recovery that excluded this voter
  */
 
+import { GrpcClientPool } from '../../api/client-pool.ts';
 import { supersedeOlderLeader } from '../../cluster/leadership/supersede.ts';
+import { createAttached } from '../../cluster/members/attached.ts';
+import { isNamed, knownClusterId } from '../../cluster/members/bootstrap-files.ts';
+import { readExclusion } from '../../cluster/members/generation.ts';
+import { servicesField } from '../../cluster/members/instances.ts';
+import { maxReportBytes } from '../../cluster/members/records.ts';
 import { watchDamaged } from '../../cluster/reconcilers/damaged-releases.ts';
 import { runSelfMaintenance } from '../../cluster/self-maintenance.ts';
-import { GrpcClientPool } from '../../grpc/client-pool.ts';
-import { createAttached } from '../../members/attached.ts';
-import { isNamed, knownClusterId } from '../../members/bootstrap-files.ts';
-import { readExclusion } from '../../members/generation.ts';
-import { servicesField } from '../../members/instances.ts';
-import { maxReportBytes } from '../../members/records.ts';
 import { reportAuditHead } from '../audit-head.ts';
 import { createVoterLifecycle } from '../lifecycle/node.ts';
 import type { NodeLifecycle } from '../lifecycle/parts.ts';

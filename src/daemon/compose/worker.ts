@@ -1,23 +1,24 @@
 /** Assembles a worker: the parts of every node, and a link to its voters instead of a store (ADR 19). */
+
+import { createGrpcServer } from '../../api/server.ts';
+import { connectVoter } from '../../api/voter-client.ts';
 import { keys } from '../../base/store-keys.ts';
 import { answerClusterQueries } from '../../cluster/answer-queries.ts';
 import { createJournal } from '../../cluster/journal/journal.ts';
+import { createVoterList } from '../../cluster/members/ask-voters.ts';
+import { checkClusterId } from '../../cluster/members/bootstrap.ts';
+import { isNamed } from '../../cluster/members/bootstrap-files.ts';
+import { callersFromVoters } from '../../cluster/members/callers.ts';
+import { reportedClock } from '../../cluster/members/clock-skew.ts';
+import { createHeartbeatLoop, createNodeLease, putOnLease } from '../../cluster/members/heartbeat.ts';
+import { servicesField } from '../../cluster/members/instances.ts';
+import { createLink, type DirectConnection, type Link } from '../../cluster/members/link.ts';
+import { createMembership } from '../../cluster/members/membership.ts';
+import { olderReportBytes } from '../../cluster/members/records.ts';
+import { registerMember } from '../../cluster/members/registration.ts';
 import { createRaftObserver } from '../../cluster/raft.ts';
 import { repairOwnEpoch } from '../../cluster/self-maintenance.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { createGrpcServer } from '../../grpc/server.ts';
-import { connectVoter } from '../../grpc/voter-client.ts';
-import { createVoterList } from '../../members/ask-voters.ts';
-import { checkClusterId } from '../../members/bootstrap.ts';
-import { isNamed } from '../../members/bootstrap-files.ts';
-import { callersFromVoters } from '../../members/callers.ts';
-import { reportedClock } from '../../members/clock-skew.ts';
-import { createHeartbeatLoop, createNodeLease, putOnLease } from '../../members/heartbeat.ts';
-import { servicesField } from '../../members/instances.ts';
-import { createLink, type DirectConnection, type Link } from '../../members/link.ts';
-import { createMembership } from '../../members/membership.ts';
-import { olderReportBytes } from '../../members/records.ts';
-import { registerMember } from '../../members/registration.ts';
 import { reportAuditHead } from '../audit-head.ts';
 import { createWorkerCaRotation } from '../certificates/follow-ca-rotation.ts';
 import { createRenewal, issueByVoter } from '../certificates/renew.ts';

@@ -1,12 +1,12 @@
 /** Saves what this node knows about other nodes, for the guard and the next start, which cannot ask the cluster. */
 
 import { nodePaths } from '../../base/paths.ts';
+import { saveOtherVoters } from '../../cluster/members/generation.ts';
+import { othersOf } from '../../cluster/members/news.ts';
 import { asClusterError } from '../../errors.ts';
-import { saveOtherVoters } from '../../members/generation.ts';
-import { othersOf } from '../../members/news.ts';
+import { type Holder, writeHolders } from '../../host/trial/holders-file.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import { type Holder, writeHolders } from '../../trial/holders-file.ts';
 
 export interface HolderParts {
   base: string;
@@ -15,7 +15,7 @@ export interface HolderParts {
 }
 
 /**
- * Saves which nodes run which release, so that the guard can name one to copy from (trial/holders-file.ts). Never
+ * Saves which nodes run which release, so that the guard can name one to copy from (host/trial/holders-file.ts). Never
  * throws.
  */
 export function rememberHolders({ base, nodeId, logger }: HolderParts, holders: readonly Holder[]): void {
@@ -29,7 +29,7 @@ export function rememberHolders({ base, nodeId, logger }: HolderParts, holders: 
   }
 }
 
-/** Saves the other voters for the next start (members/generation.ts). Never throws. */
+/** Saves the other voters for the next start (cluster/members/generation.ts). Never throws. */
 export function rememberOtherVoters({ base, nodeId, logger }: HolderParts, nodes: readonly NodeInfo[]): void {
   try {
     saveOtherVoters(nodePaths(base).data, nodes, nodeId);

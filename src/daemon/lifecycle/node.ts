@@ -3,13 +3,14 @@
  * steps are in voter.ts and worker.ts. cleanup.ts removes incomplete releases, and shutdown.ts stops the node.
  * ../compose/ assembles the parts that parts.ts describes.
  */
+
+import type { GrpcServer } from '../../api/server.ts';
 import { whenAborted, withSignals } from '../../base/signals.ts';
 import { asClusterError } from '../../errors.ts';
-import type { GrpcServer } from '../../grpc/server.ts';
 import { endProbationViaHelper } from '../../host/managers/systemd/host-commands.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { watchProbation } from '../../trial/probation-lifecycle.ts';
-import { readTrial, writeHealthyMarker } from '../../trial/trial-view.ts';
+import { watchProbation } from '../../host/trial/probation-lifecycle.ts';
+import { readTrial, writeHealthyMarker } from '../../host/trial/trial-view.ts';
 import { idleCheckMs, isInstalled } from '../config.ts';
 import { unhealthyReasons } from '../self-health.ts';
 import { createReleaseCleanup } from './cleanup.ts';

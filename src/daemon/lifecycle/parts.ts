@@ -1,21 +1,21 @@
 /** The parts that a node's lifecycle runs. compose/voter.ts and compose/worker.ts assemble them. */
 
+import type { GrpcServer } from '../../api/server.ts';
 import type { Backups } from '../../cluster/backups.ts';
-import type { Deployments } from '../../cluster/deployments/deployments.ts';
 import type { Journal } from '../../cluster/journal/journal.ts';
 import type { LeadershipHandle } from '../../cluster/leadership/leadership.ts';
+import type { Attached } from '../../cluster/members/attached.ts';
+import type { BootstrapPaths } from '../../cluster/members/bootstrap-files.ts';
+import type { Heartbeat, HeartbeatLoop } from '../../cluster/members/heartbeat.ts';
+import type { LiveMembership } from '../../cluster/members/membership.ts';
 import type { RaftView } from '../../cluster/raft.ts';
 import type { RollingUpdater } from '../../cluster/updater.ts';
-import type { GrpcServer } from '../../grpc/server.ts';
+import type { Deployments } from '../../deploy/deployments.ts';
 import type { Hooks } from '../../host/hooks.ts';
 import type { TaskRegistry } from '../../host/tasks/registry.ts';
-import type { Attached } from '../../members/attached.ts';
-import type { BootstrapPaths } from '../../members/bootstrap-files.ts';
-import type { Heartbeat, HeartbeatLoop } from '../../members/heartbeat.ts';
-import type { LiveMembership } from '../../members/membership.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { ReleaseRef, VersionInfo } from '../../ports/releases.ts';
+import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import type { Store } from '../../ports/store.ts';
 import type { Renewal } from '../certificates/renew.ts';
 import type { NodeConfig } from '../config.ts';

@@ -1,5 +1,5 @@
 /** Shuts a node down in the least disruptive order: drain, hand over, stop tasks, stop heartbeats, stop the server. */
-import type { GrpcServer } from '../../grpc/server.ts';
+import type { GrpcServer } from '../../api/server.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { LifecycleParts, RoleLifecycle } from './parts.ts';
 

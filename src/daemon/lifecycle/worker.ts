@@ -1,8 +1,8 @@
 /** The lifecycle of a worker. It reports to a voter and gets the cluster state from it. It never leads. */
 
+import type { HeartbeatLoop } from '../../cluster/members/heartbeat.ts';
+import type { Link } from '../../cluster/members/link.ts';
 import { ClusterError } from '../../errors.ts';
-import type { HeartbeatLoop } from '../../members/heartbeat.ts';
-import type { Link } from '../../members/link.ts';
 import { rememberHolders } from './known-nodes.ts';
 import type { LifecycleParts, RoleLifecycle } from './parts.ts';
 import { shutdownStepMs, within } from './shutdown.ts';

@@ -6,7 +6,7 @@ import { keys } from '../../base/store-keys.ts';
 import { readPemFile } from '../../base/user-text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { ReleaseRef } from '../../ports/releases.ts';
+import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { SnapshotSource, Store } from '../../ports/store.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
 import {

@@ -5,12 +5,12 @@ import { createDisk, quietly } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
 import { noteCommitted } from '../../release/committed.ts';
-import { armTrial, disarm, switchTo, type TrialOptions, trialOptions } from '../../trial/arm.ts';
-import { endProbation } from '../../trial/probation-lifecycle.ts';
-import { completeReleases } from '../../trial/release-integrity.ts';
-import type { Trial } from '../../trial/trial-file.ts';
-import { readInstalled, readLastRollback, readTrial, readTrialView } from '../../trial/trial-view.ts';
 import { admitEpoch } from '../epoch.ts';
+import { armTrial, disarm, switchTo, type TrialOptions, trialOptions } from '../trial/arm.ts';
+import { endProbation } from '../trial/probation-lifecycle.ts';
+import { completeReleases } from '../trial/release-integrity.ts';
+import type { Trial } from '../trial/trial-file.ts';
+import { readInstalled, readLastRollback, readTrial, readTrialView } from '../trial/trial-view.ts';
 import {
   exclusively,
   guard,

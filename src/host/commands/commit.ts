@@ -5,11 +5,11 @@ import { createDisk, errno, quietly, removeDurable, renameDurable, writeJsonAtom
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { noteCommitted } from '../../release/committed.ts';
-import { beginProbation } from '../../trial/probation-lifecycle.ts';
-import { markDamaged } from '../../trial/release-integrity.ts';
-import { committedTrialFile, lastCommitFile, progressPath, type Trial } from '../../trial/trial-file.ts';
-import { readHealthyMarker, readInstalled, readLastRollback, readTrial } from '../../trial/trial-view.ts';
 import { admitEpoch } from '../epoch.ts';
+import { beginProbation } from '../trial/probation-lifecycle.ts';
+import { markDamaged } from '../trial/release-integrity.ts';
+import { committedTrialFile, lastCommitFile, progressPath, type Trial } from '../trial/trial-file.ts';
+import { readHealthyMarker, readInstalled, readLastRollback, readTrial } from '../trial/trial-view.ts';
 import {
   exclusively,
   guard,

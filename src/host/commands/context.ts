@@ -10,10 +10,10 @@ import type { TrialView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceManager } from '../../ports/service-manager.ts';
 import type { Admit } from '../../release/signed/admit.ts';
-import { type GuardResult, runGuard } from '../../trial/guard.ts';
-import type { RollbackCause, Trial } from '../../trial/trial-file.ts';
-import { readInstalled, readTrialView } from '../../trial/trial-view.ts';
 import type { Hooks } from '../hooks.ts';
+import { type GuardResult, runGuard } from '../trial/guard.ts';
+import type { RollbackCause, Trial } from '../trial/trial-file.ts';
+import { readInstalled, readTrialView } from '../trial/trial-view.ts';
 
 export interface NodeCommandDeps {
   base: string;

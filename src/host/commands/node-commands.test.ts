@@ -19,10 +19,10 @@ import { tryLock } from '../../base/lock.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { hashTreeSync } from '../../release/tree-hash.js';
-import { runGuard } from '../../trial/guard.ts';
-import { readProbationView } from '../../trial/probation-lifecycle.ts';
-import { readHealthyMarker, readLastRollback, readTrialView, writeHealthyMarker } from '../../trial/trial-view.ts';
 import { readEpoch } from '../epoch.ts';
+import { runGuard } from '../trial/guard.ts';
+import { readProbationView } from '../trial/probation-lifecycle.ts';
+import { readHealthyMarker, readLastRollback, readTrialView, writeHealthyMarker } from '../trial/trial-view.ts';
 import { activate, commit, type NodeCommandDeps, nodeStatus, rollback, stage } from './node-commands.ts';
 
 const good = 'a'.repeat(64);

@@ -4,20 +4,20 @@
  * release.
  * - activate.ts, commit.ts, rollback.ts, rehearse.ts, verify.ts: one command each
  * - context.ts: their shared parts
- * - trial/arm.ts: the disk changes of an activation
- * - trial/guard.ts: the rollback
+ * - host/trial/arm.ts: the disk changes of an activation
+ * - host/trial/guard.ts: the rollback
  * - cli/node-commands.ts: the command-line options
  */
 
 import { readTextOrNull } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { ProbationView, RollbackView, TrialView } from '../../ports/agent.ts';
-import type { VersionInfo } from '../../ports/releases.ts';
-import { readProbationView } from '../../trial/probation-lifecycle.ts';
-import { completeReleases, readDamage } from '../../trial/release-integrity.ts';
-import { parseTrial } from '../../trial/trial-file.ts';
-import { readHealthyMarker, readInstalled, readLastRollback, readTrialView } from '../../trial/trial-view.ts';
+import type { VersionInfo } from '../../ports/release-info.ts';
 import { readEpoch } from '../epoch.ts';
+import { readProbationView } from '../trial/probation-lifecycle.ts';
+import { completeReleases, readDamage } from '../trial/release-integrity.ts';
+import { parseTrial } from '../trial/trial-file.ts';
+import { readHealthyMarker, readInstalled, readLastRollback, readTrialView } from '../trial/trial-view.ts';
 import { type NodeCommandDeps, requireBuildHash } from './context.ts';
 
 export { type ActivateRequest, activate } from './activate.ts';

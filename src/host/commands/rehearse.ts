@@ -23,10 +23,10 @@ import { errno, quietly, readLinkHash, readTextOrNull } from '../../base/files.t
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { askGuard, guardLimitMs } from '../../trial/guard-process.ts';
-import { completeReleases } from '../../trial/release-integrity.ts';
-import { progressPath, type Trial } from '../../trial/trial-file.ts';
-import { readInstalled, readTrial } from '../../trial/trial-view.ts';
+import { askGuard, guardLimitMs } from '../trial/guard-process.ts';
+import { completeReleases } from '../trial/release-integrity.ts';
+import { progressPath, type Trial } from '../trial/trial-file.ts';
+import { readInstalled, readTrial } from '../trial/trial-view.ts';
 import { requireBuildHash } from './context.ts';
 
 interface RehearsalCheck {

@@ -3,10 +3,10 @@ import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
 import { readTextOrNull } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
-import type { GuardResult } from '../../trial/guard.ts';
-import { lastCommitFile, type Trial } from '../../trial/trial-file.ts';
-import { readHealthyMarker, readInstalled, readLastRollback, readTrial } from '../../trial/trial-view.ts';
 import { refuseStaleEpoch } from '../epoch.ts';
+import type { GuardResult } from '../trial/guard.ts';
+import { lastCommitFile, type Trial } from '../trial/trial-file.ts';
+import { readHealthyMarker, readInstalled, readLastRollback, readTrial } from '../trial/trial-view.ts';
 import {
   exclusively,
   guard,

@@ -7,8 +7,8 @@ import { systemClock } from '../../adapters/system-clock.ts';
 import { committedHere } from '../../release/committed.ts';
 import { verifyRelease } from '../../release/store.ts';
 import { removeTree } from '../../release/tree.ts';
-import { markDamaged, readDamage } from '../../trial/release-integrity.ts';
-import type { Trial } from '../../trial/trial-file.ts';
+import { markDamaged, readDamage } from '../trial/release-integrity.ts';
+import type { Trial } from '../trial/trial-file.ts';
 import { damageOf, readLastVerification, verifyNodeReleases, whyDamaged } from './verify.ts';
 
 let base: string;

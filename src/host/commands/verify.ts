@@ -11,15 +11,9 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import type { DamageView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { noteCommitted } from '../../release/committed.ts';
-import {
-  completeReleases,
-  type Damage,
-  markDamaged,
-  readDamage,
-  unmarkDamaged,
-} from '../../trial/release-integrity.ts';
-import { fieldsOf, isCount, parseTrial, type Trial } from '../../trial/trial-file.ts';
-import { readInstalled, readTrial } from '../../trial/trial-view.ts';
+import { completeReleases, type Damage, markDamaged, readDamage, unmarkDamaged } from '../trial/release-integrity.ts';
+import { fieldsOf, isCount, parseTrial, type Trial } from '../trial/trial-file.ts';
+import { readInstalled, readTrial } from '../trial/trial-view.ts';
 
 export interface VerificationDeps {
   base: string;

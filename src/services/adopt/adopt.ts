@@ -16,14 +16,14 @@ import { diskError, installPartial } from '../../release/install.ts';
 import { removeDirectory } from '../../release/prune.ts';
 import { partialPath } from '../../release/store.ts';
 import { removeTree } from '../../release/tree.ts';
-import { createServiceBase } from '../base.ts';
+import { createServiceBase } from '../base-directory.ts';
 import { stampService } from '../pack/pack.ts';
 import { type ServicePaths, servicePaths, servicesOf } from '../systemd/paths.ts';
 import { createSystemdGuard, noReleaseWork, type SystemdGuard } from '../systemd/unit.ts';
 import { checkSettings, hasGuard } from './bypass.ts';
 import { planAdoptedStart, withAdoption } from './guard.ts';
 import { copyRegularFile, withPinnedParent } from './host-files.ts';
-import { type AdoptionPlan, requireUnused } from './plan.ts';
+import { type AdoptionPlan, requireUnused } from './plan-adoption.ts';
 import {
   type AdoptionRecord,
   adoptedFiles,

@@ -4,7 +4,7 @@ import { constants } from 'node:os';
 import { basename } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { readTextOrNull, writeTextAtomic } from '../../base/files.ts';
-import { readInstalled } from '../../trial/trial-view.ts';
+import { readInstalled } from '../../host/trial/trial-view.ts';
 import { afterExit, type ServiceExit } from '../guard/start.ts';
 import { eventFile, readUnitStart } from '../systemd/events.ts';
 import { createJournal } from '../systemd/journal.ts';

@@ -1,7 +1,7 @@
 /** Gives the job of an adopted service the user, the variables and the directories of its unit. */
 import { join } from 'node:path';
 import { writeDropIn } from '../../host/managers/systemd/unit-conf.ts';
-import type { JobPlan } from '../guard/deps.ts';
+import type { JobPlan } from '../guard/ports.ts';
 import type { SystemdGuard } from '../systemd/unit.ts';
 import { type AdoptionRecord, formatMounts, isPlainPath, isWithin } from './record.ts';
 import { type UnitSettings, variablesOf, wordsOf } from './unit-settings.ts';

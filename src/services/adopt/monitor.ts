@@ -8,7 +8,7 @@ import { isServiceName } from '../../base/service-names.ts';
 import { ClusterError } from '../../errors.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { createHostDisk, type RootLog, rootClock } from '../../host/managers/systemd/root-ports.ts';
-import { isCount } from '../../trial/trial-file.ts';
+import { isCount } from '../../host/trial/trial-file.ts';
 import { readProcess } from '../guard/files.ts';
 import { eventFile } from '../systemd/events.ts';
 import { ownerOfPort } from '../systemd/listeners.ts';

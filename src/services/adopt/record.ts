@@ -14,8 +14,8 @@ import { isBuildHash } from '../../base/build-hash.ts';
 import { type Disk, readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { fieldsOf } from '../../host/trial/trial-file.ts';
 import type { Adoption } from '../../ports/services.ts';
-import { fieldsOf } from '../../trial/trial-file.ts';
 import { type ServicePaths, servicesOf } from '../systemd/paths.ts';
 
 /** An entry of the code directory that stays on the host, whatever a release has at that path. */

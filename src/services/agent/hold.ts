@@ -7,8 +7,8 @@ import { readTextOrNull } from '../../base/files.ts';
 import { lockHolder } from '../../base/lock.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
+import { parseTrial } from '../../host/trial/trial-file.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { parseTrial } from '../../trial/trial-file.ts';
 
 export interface Holder {
   service: string;

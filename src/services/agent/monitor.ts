@@ -1,5 +1,6 @@
 /** Follows the health of one instance: closely while it starts or is on trial, and cheaply while it is idle. */
 import { asClusterError } from '../../errors.ts';
+import { readInstalled } from '../../host/trial/trial-view.ts';
 import {
   type Adoption,
   crashCounting,
@@ -9,12 +10,11 @@ import {
   type ServiceSpec,
 } from '../../ports/services.ts';
 import { releasePath } from '../../release/store.ts';
-import { readInstalled } from '../../trial/trial-view.ts';
-import { emptyRelease } from '../base.ts';
+import { emptyRelease } from '../base-directory.ts';
 import { summariseDamage } from '../guard/damage.ts';
-import type { InstanceFiles } from '../guard/deps.ts';
 import { isStopped, readRevisions } from '../guard/files.ts';
 import { readServiceRollback } from '../guard/instance.ts';
+import type { InstanceFiles } from '../guard/ports.ts';
 import { orElse } from '../guard/run.ts';
 import { describeExit } from '../guard/start.ts';
 import { readLocalRollback } from '../local-rollback/mark.ts';

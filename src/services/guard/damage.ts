@@ -6,11 +6,11 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { readDamage } from '../../host/trial/release-integrity.ts';
+import { readInstalled } from '../../host/trial/trial-view.ts';
 import type { InstanceSummary, ServiceRollback } from '../../ports/services.ts';
 import { committedHere } from '../../release/committed.ts';
-import { readDamage } from '../../trial/release-integrity.ts';
-import { readInstalled } from '../../trial/trial-view.ts';
-import { emptyRelease } from '../base.ts';
+import { emptyRelease } from '../base-directory.ts';
 import { readFields } from './files.ts';
 
 /** The installed release, and the three that a host keeps for a rollback. */

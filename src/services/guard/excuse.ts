@@ -1,7 +1,7 @@
 /** Decides whether the host, and not the release, explains a failed trial (P10). Pure. */
 import type { Excuse } from '../../ports/services.ts';
 import type { CheckNote } from '../service-host.ts';
-import type { UnitFacts } from './deps.ts';
+import type { UnitFacts } from './ports.ts';
 
 export interface ExcuseInput {
   /** The cause of the rollback; null while the trial is open. */

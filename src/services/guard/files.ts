@@ -4,8 +4,7 @@ import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
-import type { ServiceSpec } from '../../ports/services.ts';
-import { type GuardResult, readOrEmpty } from '../../trial/guard.ts';
+import { type GuardResult, readOrEmpty } from '../../host/trial/guard.ts';
 import {
   committedTrialFile,
   fieldsOf,
@@ -17,11 +16,12 @@ import {
   progressPath,
   type Trial,
   type TrialProgress,
-} from '../../trial/trial-file.ts';
-import { readInstalled } from '../../trial/trial-view.ts';
+} from '../../host/trial/trial-file.ts';
+import { readInstalled } from '../../host/trial/trial-view.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
 import type { CheckNote, ServiceProcess } from '../service-host.ts';
 import { readSpec } from '../spec.ts';
-import type { InstanceFiles, ServiceGuardDeps } from './deps.ts';
+import type { InstanceFiles, ServiceGuardDeps } from './ports.ts';
 
 /** `process.json`: the latest start, and what happened to the processes of its trial in this boot. */
 export interface ProcessRecord extends ServiceProcess {

@@ -1,20 +1,20 @@
 /** Reads the state of a service from its files. It changes nothing, so the daemon can use it on root's directories. */
 import { join } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
+import type { RollbackRecord } from '../../host/trial/evidence.ts';
+import { readOrEmpty } from '../../host/trial/guard.ts';
+import { completeReleases, readDamage } from '../../host/trial/release-integrity.ts';
+import { endedTrialFile, isCount, parseTrial, type Trial } from '../../host/trial/trial-file.ts';
+import { readInstalled, readLastRollback, readTrialView } from '../../host/trial/trial-view.ts';
 import type { TrialView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { InstanceReport, ServiceRollback } from '../../ports/services.ts';
-import type { RollbackRecord } from '../../trial/evidence.ts';
-import { readOrEmpty } from '../../trial/guard.ts';
-import { completeReleases, readDamage } from '../../trial/release-integrity.ts';
-import { endedTrialFile, isCount, parseTrial, type Trial } from '../../trial/trial-file.ts';
-import { readInstalled, readLastRollback, readTrialView } from '../../trial/trial-view.ts';
-import { emptyRelease } from '../base.ts';
+import { emptyRelease } from '../base-directory.ts';
 import type { CheckNote } from '../service-host.ts';
 import { readVerdict } from './damage.ts';
-import type { InstanceFiles, UnitFacts } from './deps.ts';
 import { diskFullExcuse, type ExcuseInput, findExcuse } from './excuse.ts';
 import { isStopped, readFields, readProcess, readProgress, readRevisions, runFile, specOf } from './files.ts';
+import type { InstanceFiles, UnitFacts } from './ports.ts';
 
 type Reader = InstanceFiles & { clock: Clock };
 export type ServiceRollbackRecord = RollbackRecord & ServiceRollback;

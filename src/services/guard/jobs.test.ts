@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
 import { createHost } from '../../../test/support/service-guard.ts';
 import { addServiceRelease } from '../testing/service-tree.ts';
-import type { JobPlan } from './deps.ts';
 import { afterJob, jobId, jobStatus } from './jobs.ts';
+import type { JobPlan } from './ports.ts';
 import { applyRequest } from './requests.ts';
 import type { ServiceExit } from './start.ts';
 

@@ -8,14 +8,14 @@ import { isBuildHash } from '../../base/build-hash.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { requireBuildHash } from '../../host/commands/context.ts';
+import { isCount, isRevision, isText } from '../../host/trial/trial-file.ts';
 import type { JobKind, JobStatus } from '../../ports/services.ts';
-import { isCount, isRevision, isText } from '../../trial/trial-file.ts';
 import { listNumbered, type NumberedFile, pruneNumbered, readNumbered, writeNumbered } from '../numbered-files.ts';
 import { openRevision } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
-import type { InstanceFiles, JobPlan, JobRunner, ServiceGuardDeps } from './deps.ts';
 import { environmentExcuse } from './excuse.ts';
 import { readFields, runFile, specOf, writeRunFile } from './files.ts';
+import type { InstanceFiles, JobPlan, JobRunner, ServiceGuardDeps } from './ports.ts';
 import { factsOf, maskedTail, orElse } from './run.ts';
 import { describeExit, type ServiceExit } from './start.ts';
 

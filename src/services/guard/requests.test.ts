@@ -3,7 +3,7 @@ import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { createHost, type Host } from '../../../test/support/service-guard.ts';
-import { emptyRelease } from '../base.ts';
+import { emptyRelease } from '../base-directory.ts';
 import { readProcess } from './files.ts';
 import { applyRequest } from './requests.ts';
 import { afterExit, beforeStart } from './start.ts';

@@ -14,17 +14,17 @@ import {
   requireUpdateId,
 } from '../../host/commands/context.ts';
 import { rollback } from '../../host/commands/rollback.ts';
+import { unmarkDamaged } from '../../host/trial/release-integrity.ts';
+import { readInstalled, readLastRollback } from '../../host/trial/trial-view.ts';
 import type { Fenced } from '../../ports/services.ts';
-import { unmarkDamaged } from '../../trial/release-integrity.ts';
-import { readInstalled, readLastRollback } from '../../trial/trial-view.ts';
-import { createServiceBase, emptyRelease } from '../base.ts';
+import { createServiceBase, emptyRelease } from '../base-directory.ts';
 import { openRevision } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
 import { readSpec } from '../spec.ts';
-import type { ServiceGuardDeps } from './deps.ts';
 import { hasInstalledSecrets, isStopped, readFields, readProcess, readRevisions, stopMark } from './files.ts';
 import { openTrial } from './instance.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
+import type { ServiceGuardDeps } from './ports.ts';
 import { markHealthy, runServiceGuard } from './run.ts';
 import { hashBeforeImport, isMismatch, verifyForUse } from './verify.ts';
 

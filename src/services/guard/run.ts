@@ -1,19 +1,18 @@
 /** One run of the guard on a service's base directory. It never hashes a release, so it takes milliseconds. */
 import { type Disk, errno, quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import type { TrialInput } from '../../host/trial/decision.ts';
+import type { RollbackRecord } from '../../host/trial/evidence.ts';
+import { type GuardDeps, type GuardResult, runGuard } from '../../host/trial/guard.ts';
+import { readDamage } from '../../host/trial/release-integrity.ts';
+import type { Trial } from '../../host/trial/trial-file.ts';
+import { readHealthyMarker } from '../../host/trial/trial-view.ts';
 import { checkResponseMark, type Excuse } from '../../ports/services.ts';
-import type { TrialInput } from '../../trial/decision.ts';
-import type { RollbackRecord } from '../../trial/evidence.ts';
-import { type GuardDeps, type GuardResult, runGuard } from '../../trial/guard.ts';
-import { readDamage } from '../../trial/release-integrity.ts';
-import type { Trial } from '../../trial/trial-file.ts';
-import { readHealthyMarker } from '../../trial/trial-view.ts';
-import { emptyRelease } from '../base.ts';
+import { emptyRelease } from '../base-directory.ts';
 import { createMask } from '../secrets/mask.ts';
 import { readRevision, storedValues } from '../secrets/revisions.ts';
 import type { CheckNote, ServiceProcess } from '../service-host.ts';
 import { unverifiedFile } from './damage.ts';
-import type { ServiceGuardDeps, UnitFacts } from './deps.ts';
 import { diskFullExcuse, findExcuse } from './excuse.ts';
 import {
   hasInstalledSecrets,
@@ -32,6 +31,7 @@ import {
   type ServiceRollbackRecord,
   trialClock,
 } from './instance.ts';
+import type { ServiceGuardDeps, UnitFacts } from './ports.ts';
 import { shortenStackTraces } from './stack-traces.ts';
 
 /** Disk errors do not throw. Unless `reason` is 'start', the caller restarts the service after a rollback. */

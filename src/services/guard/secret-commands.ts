@@ -1,14 +1,14 @@
 /** The commands that need the host's private key. No result or error contains a value. */
 import { ClusterError } from '../../errors.ts';
 import type { SealedSecrets, SecretCommands } from '../../ports/services.ts';
-import { createServiceBase } from '../base.ts';
+import { createServiceBase } from '../base-directory.ts';
 import { isPublicKey, isSealedSecrets } from '../secrets/format.ts';
 import { ensureHostKey } from '../secrets/host-key.ts';
 import { openKnown, readRevision, writeRevision } from '../secrets/revisions.ts';
 import { wrapKey } from '../secrets/seal.ts';
-import type { ServiceGuardDeps } from './deps.ts';
 import { readRevisions } from './files.ts';
 import { unfinishedJob } from './jobs.ts';
+import type { ServiceGuardDeps } from './ports.ts';
 import { asRequestError } from './requests.ts';
 
 type Deps = Pick<ServiceGuardDeps, 'base' | 'runDir' | 'bootId' | 'service' | 'disk' | 'keyFile'>;

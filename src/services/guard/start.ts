@@ -2,13 +2,12 @@
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError } from '../../errors.ts';
+import type { GuardDeps } from '../../host/trial/guard.ts';
+import { progressPath, type Trial, type TrialProgress } from '../../host/trial/trial-file.ts';
+import { readInstalled } from '../../host/trial/trial-view.ts';
 import { crashCounting, type ServiceSpec } from '../../ports/services.ts';
-import type { GuardDeps } from '../../trial/guard.ts';
-import { progressPath, type Trial, type TrialProgress } from '../../trial/trial-file.ts';
-import { readInstalled } from '../../trial/trial-view.ts';
-import { emptyRelease } from '../base.ts';
+import { emptyRelease } from '../base-directory.ts';
 import { openRevision } from '../secrets/revisions.ts';
-import type { ServiceGuardDeps } from './deps.ts';
 import { environmentExcuse } from './excuse.ts';
 import {
   isStopped,
@@ -20,6 +19,7 @@ import {
   writeRunFile,
 } from './files.ts';
 import { openTrial, stopDelayMs } from './instance.ts';
+import type { ServiceGuardDeps } from './ports.ts';
 import { factsOf, markHealthy, runServiceGuard } from './run.ts';
 
 export interface StartPlan {

@@ -3,15 +3,15 @@ import { existsSync } from 'node:fs';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { asClusterError } from '../../errors.ts';
+import { completeReleases, markDamaged, readDamage, unmarkDamaged } from '../../host/trial/release-integrity.ts';
+import type { Trial } from '../../host/trial/trial-file.ts';
+import { readInstalled } from '../../host/trial/trial-view.ts';
 import { committedHere } from '../../release/committed.ts';
-import { completeReleases, markDamaged, readDamage, unmarkDamaged } from '../../trial/release-integrity.ts';
-import type { Trial } from '../../trial/trial-file.ts';
-import { readInstalled } from '../../trial/trial-view.ts';
-import { emptyRelease } from '../base.ts';
+import { emptyRelease } from '../base-directory.ts';
 import { damagedTrialFile, isOnDisk, neededReleases, unverifiedFile } from './damage.ts';
-import type { ServiceGuardDeps, ServiceReleases } from './deps.ts';
 import { readFields } from './files.ts';
 import { openTrial } from './instance.ts';
+import type { ServiceGuardDeps, ServiceReleases } from './ports.ts';
 
 type HashDeps = Pick<ServiceGuardDeps, 'base' | 'clock' | 'disk'> & { releases: Pick<ServiceReleases, 'hash'> };
 

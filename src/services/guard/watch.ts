@@ -1,11 +1,11 @@
 /** The deadline watcher of one service. It needs no daemon, no leader and nothing of the release on trial (P3). */
 import { asClusterError } from '../../errors.ts';
-import { checkDueInMs } from '../../trial/check-due.ts';
-import type { GuardResult } from '../../trial/guard.ts';
-import { readInstalled } from '../../trial/trial-view.ts';
-import type { ServiceGuardDeps } from './deps.ts';
+import { checkDueInMs } from '../../host/trial/check-due.ts';
+import type { GuardResult } from '../../host/trial/guard.ts';
+import { readInstalled } from '../../host/trial/trial-view.ts';
 import { hasInstalledSecrets, readProcess } from './files.ts';
 import { openTrial, trialClock } from './instance.ts';
+import type { ServiceGuardDeps } from './ports.ts';
 import { acceptNote, runServiceGuard } from './run.ts';
 import { hashFailedRelease, hasUnverifiedTrial, verifyRollbackTargets } from './verify.ts';
 

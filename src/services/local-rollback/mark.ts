@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import { type Disk, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { isText } from '../../trial/trial-file.ts';
+import { isText } from '../../host/trial/trial-file.ts';
 import { readFields } from '../guard/files.ts';
 
 interface Mark {

@@ -12,7 +12,7 @@ import { createMonitor, type InstanceStatus, type Monitor, type MonitorDeps } fr
 import { readInstance } from '../guard/instance.ts';
 import type { HostRequest } from '../service-host.ts';
 import { readSpec } from '../spec.ts';
-import type { LocalPlan } from './plan.ts';
+import type { LocalPlan } from './choose-release.ts';
 
 export interface LocalResult {
   /** 'failed': the target is installed but not healthy, or its trial has not ended. */

@@ -3,7 +3,7 @@ import { join, relative } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
 import { writeProject } from '../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
-import { createCa } from '../../grpc/ca.ts';
+import { createCa } from '../../api/ca.ts';
 import type { Progress } from '../../ports/transfer.ts';
 import { cacheDirectory, openDigestCache } from './digest-cache.ts';
 import type { ListedFile } from './draft.ts';

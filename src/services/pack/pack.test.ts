@@ -17,7 +17,7 @@ import ignore from 'ignore';
 import { afterAll, expect, it } from 'vitest';
 import { writeProject } from '../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
-import { createCa } from '../../grpc/ca.ts';
+import { createCa } from '../../api/ca.ts';
 import { hashRelease } from '../../release/hash.ts';
 import { checkServiceTree } from '../../release/service-tree.ts';
 import { linksToHostDirectory, removeTree } from '../../release/tree.ts';

@@ -17,7 +17,7 @@ import {
 import { basename, join, resolve } from 'node:path';
 import { setFlagsFromString } from 'node:v8';
 import { ClusterError } from '../../errors.ts';
-import type { VersionInfo } from '../../ports/releases.ts';
+import type { VersionInfo } from '../../ports/release-info.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { Progress } from '../../ports/transfer.ts';
 import type { UnpackedArchive } from '../../release/archive.ts';

@@ -4,9 +4,9 @@
  */
 import { existsSync } from 'node:fs';
 import { quietly } from '../../base/files.ts';
+import { readInstalled } from '../../host/trial/trial-view.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec, Rotation } from '../../ports/services.ts';
-import { readInstalled } from '../../trial/trial-view.ts';
 import { waitAtMost } from '../agent/announce.ts';
 import { checkHealth, healthOf } from '../agent/checks.ts';
 import type { Probe } from '../agent/probe.ts';

@@ -10,9 +10,9 @@ import { join } from 'node:path';
 import { isAddress } from '../../base/address.ts';
 import { makeDir, quietly, writeTextAtomic } from '../../base/files.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { readOrEmpty } from '../../host/trial/guard.ts';
+import { isCount, isText } from '../../host/trial/trial-file.ts';
 import type { Rotation } from '../../ports/services.ts';
-import { readOrEmpty } from '../../trial/guard.ts';
-import { isCount, isText } from '../../trial/trial-file.ts';
 import { readFields } from '../guard/files.ts';
 
 export interface Verdict {

@@ -5,8 +5,9 @@
  * - revisions.ts: the encrypted secrets on a host
  * - mask.ts: hides values in output
  */
+
+import { isRevision } from '../../host/trial/trial-file.ts';
 import type { SealedSecret, SealedSecrets } from '../../ports/services.ts';
-import { isRevision } from '../../trial/trial-file.ts';
 
 export { isRevision };
 

@@ -1,6 +1,6 @@
 /** Runs the jobs of one service, as its job unit does on an installed host. The guard records them. */
 import { asClusterError } from '../../errors.ts';
-import type { JobPlan, JobRunner } from '../guard/deps.ts';
+import type { JobPlan, JobRunner } from '../guard/ports.ts';
 import type { ServiceExit } from '../guard/start.ts';
 import { type Launched, type LaunchOptions, launch } from './launch.ts';
 import { leftoverGraceMs, shutdownGraceMs } from './runner.ts';

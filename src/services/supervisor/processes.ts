@@ -4,9 +4,9 @@
  */
 import { asIdentity, type ProcessIdentity, readBootId, statFields } from '../../base/boot.ts';
 import { quietly } from '../../base/files.ts';
+import { readOrEmpty } from '../../host/trial/guard.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceLimits } from '../../ports/services.ts';
-import { readOrEmpty } from '../../trial/guard.ts';
 import { readFields } from '../guard/files.ts';
 import { namesIn, type ServicePaths } from './layout.ts';
 

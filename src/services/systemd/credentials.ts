@@ -2,9 +2,9 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { createDisk, readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
-import { fieldsOf } from '../../trial/trial-file.ts';
+import { fieldsOf } from '../../host/trial/trial-file.ts';
 import { nodeVariables } from '../environment.ts';
-import type { ServiceGuardDeps } from '../guard/deps.ts';
+import type { ServiceGuardDeps } from '../guard/ports.ts';
 import { storedValues } from '../secrets/revisions.ts';
 import type { ServicePaths } from './paths.ts';
 

@@ -24,7 +24,7 @@ import type { JobStatus, LogPage } from '../../ports/services.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
 import { discard, emptyTrash } from '../../release/trash.ts';
 import { withAdoptedUnits } from '../adopt/host.ts';
-import { createServiceInbox } from '../base.ts';
+import { createServiceInbox } from '../base-directory.ts';
 import { hasData } from '../data.ts';
 import { readProcess, specOf } from '../guard/files.ts';
 import { jobId } from '../guard/jobs.ts';

@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { errno } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
-import { fieldsOf } from '../../trial/trial-file.ts';
+import { fieldsOf } from '../../host/trial/trial-file.ts';
 
 export interface JournalEntry {
   cursor: string;

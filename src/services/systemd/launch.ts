@@ -3,8 +3,8 @@ import { accessSync, closeSync, constants, openSync, readSync, statSync } from '
 import { join, resolve } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { readInstalled } from '../../host/trial/trial-view.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { readInstalled } from '../../trial/trial-view.ts';
 import { createData } from '../data.ts';
 import { readEnvFile } from '../env-file.ts';
 import { defaultPath, serviceEnvironment } from '../environment.ts';

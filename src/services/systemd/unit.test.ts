@@ -5,7 +5,7 @@ import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { switchLink } from '../../base/files.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { createServiceBase } from '../base.ts';
+import { createServiceBase } from '../base-directory.ts';
 import { jobId, jobStatus } from '../guard/jobs.ts';
 import { applyRequest } from '../guard/requests.ts';
 import { addServiceRelease } from '../testing/service-tree.ts';

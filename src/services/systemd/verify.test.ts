@@ -6,7 +6,7 @@ import { writeList } from '../../release/hash.ts';
 import { releasePath, verifyRelease } from '../../release/store.ts';
 import { listOfTree } from '../../release/stored-list.ts';
 import { removeTree } from '../../release/tree.ts';
-import { createServiceBase } from '../base.ts';
+import { createServiceBase } from '../base-directory.ts';
 import { addServiceRelease } from '../testing/service-tree.ts';
 import { createSharedHash } from './verify.ts';
 

@@ -1,7 +1,7 @@
 /** Writes small service releases for tests. */
 import { mkdirSync, mkdtempSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import type { VersionInfo } from '../../ports/releases.ts';
+import type { VersionInfo } from '../../ports/release-info.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { serviceOfBase, serviceStamp, specFile } from '../../release/service-tree.ts';
 import { hashServiceTreeSync, serviceStampFile } from '../../release/tree-hash.js';

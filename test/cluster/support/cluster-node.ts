@@ -3,10 +3,10 @@ import { createEtcdMaintenance } from '../../../src/adapters/etcd/maintenance.ts
 import { createEtcdStore } from '../../../src/adapters/etcd/store.ts';
 import { systemClock as clock } from '../../../src/adapters/system-clock.ts';
 import { createLeadership, type LeadershipHandle } from '../../../src/cluster/leadership/leadership.ts';
+import { createHeartbeat, type Heartbeat } from '../../../src/cluster/members/heartbeat.ts';
+import { createMembership, type LiveMembership } from '../../../src/cluster/members/membership.ts';
+import { registerMember } from '../../../src/cluster/members/registration.ts';
 import { createRaft, type RaftView } from '../../../src/cluster/raft.ts';
-import { createHeartbeat, type Heartbeat } from '../../../src/members/heartbeat.ts';
-import { createMembership, type LiveMembership } from '../../../src/members/membership.ts';
-import { registerMember } from '../../../src/members/registration.ts';
 import type { RaftAdmin } from '../../../src/ports/raft.ts';
 import type { Store } from '../../../src/ports/store.ts';
 import { silent, type TestEtcd } from './etcd.ts';

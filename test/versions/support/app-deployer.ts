@@ -1,10 +1,10 @@
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import { createControlClient } from '../../../src/grpc/control-client.ts';
-import { fromStatus, isUnknownCall } from '../../../src/grpc/errors.ts';
-import { loadCa } from '../../../src/grpc/pem-files.ts';
-import { loadProto } from '../../../src/grpc/proto.ts';
+import { createControlClient } from '../../../src/api/control-client.ts';
+import { fromStatus, isUnknownCall } from '../../../src/api/errors.ts';
+import { loadCa } from '../../../src/api/pem-files.ts';
+import { loadProto } from '../../../src/api/proto.ts';
 import type { DevCluster } from '../../support/dev-cluster.ts';
 import { tlsFor } from '../../support/grpc-fixture.ts';
 

@@ -22,7 +22,7 @@ import {
 import { makeDir, quietly, readTextOrNull, removeDurable, writeJsonAtomic } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import type { Clock } from '../../../ports/clock.ts';
-import { startLine } from '../../../trial/evidence.ts';
+import { startLine } from '../../trial/evidence.ts';
 
 export interface Exit {
   exitCode: number | null;

@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { systemClock } from '../../../adapters/system-clock.ts';
-import { beginProbation } from '../../../trial/probation-lifecycle.ts';
-import type { Trial } from '../../../trial/trial-file.ts';
+import { beginProbation } from '../../trial/probation-lifecycle.ts';
+import type { Trial } from '../../trial/trial-file.ts';
 import { checkDueInMs, runsOtherRelease } from './guard-runner.ts';
 
 const [good, next, old] = ['a', 'b', 'c'].map((one) => one.repeat(64)) as [string, string, string];

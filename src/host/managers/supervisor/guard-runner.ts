@@ -15,13 +15,13 @@ import type { Logger } from '../../../ports/logger.ts';
 import { committedHere } from '../../../release/committed.ts';
 import { readManifest } from '../../../release/hash.ts';
 import { releasePath, verifyRelease } from '../../../release/store.ts';
-import { runGuard } from '../../../trial/guard.ts';
-import { askGuard, type GuardAnswer, guardLimitMs } from '../../../trial/guard-process.ts';
-import { type Probation, parseProbation } from '../../../trial/probation-file.ts';
-import { completeReleases } from '../../../trial/release-integrity.ts';
-import { parseTrial } from '../../../trial/trial-file.ts';
+import { runGuard } from '../../trial/guard.ts';
+import { askGuard, type GuardAnswer, guardLimitMs } from '../../trial/guard-process.ts';
+import { type Probation, parseProbation } from '../../trial/probation-file.ts';
+import { completeReleases } from '../../trial/release-integrity.ts';
+import { parseTrial } from '../../trial/trial-file.ts';
 
-export { checkDueInMs } from '../../../trial/check-due.ts';
+export { checkDueInMs } from '../../trial/check-due.ts';
 
 export interface GuardRun extends GuardAnswer {
   /** Names the guard that responded, for the log. */

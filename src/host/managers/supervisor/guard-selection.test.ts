@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { storeRelease } from '../../../../test/support/releases.ts';
 import { removeDir, tempDir } from '../../../../test/support/temp.ts';
 import { noteCommitted } from '../../../release/committed.ts';
-import { guardLimitMs } from '../../../trial/guard-process.ts';
+import { guardLimitMs } from '../../trial/guard-process.ts';
 import { guardCandidates, guardRun, whyNotTrusted } from './guard-runner.ts';
 
 /** A guard that identifies itself. */

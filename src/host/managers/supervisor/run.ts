@@ -4,7 +4,7 @@
  */
 import { quietly } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
-import { guardLimitMs } from '../../../trial/guard-process.ts';
+import { guardLimitMs } from '../../trial/guard-process.ts';
 import {
   type Daemon,
   type Exit,

@@ -16,7 +16,7 @@ import { hashOfTarget, quietly, readLinkHash } from '../../../base/files.ts';
 import { lockHolder } from '../../../base/lock.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import { ClusterError } from '../../../errors.ts';
-import { readTrial } from '../../../trial/trial-view.ts';
+import { readTrial } from '../../trial/trial-view.ts';
 import {
   askSupervisor,
   type SupervisorReply,

@@ -6,8 +6,8 @@ import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { type Disk, quietly, readTextOrNull, writeJsonAtomic } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
-import { holdersFile, parseHolders, writeHolders } from '../../../trial/holders-file.ts';
-import { fieldsOf, isCount, parseMarker } from '../../../trial/trial-file.ts';
+import { holdersFile, parseHolders, writeHolders } from '../../trial/holders-file.ts';
+import { fieldsOf, isCount, parseMarker } from '../../trial/trial-file.ts';
 import { type Owner, readSmall } from './as-owner.ts';
 import { daemonUnit, type HostPaths } from './host-paths.ts';
 
@@ -66,7 +66,7 @@ export function copyHealthMarker(
 const journalLines = 300;
 
 /**
- * Copies the daemon's recent output from the journal to the file that the guard reads (trial/evidence.ts), because an
+ * Copies the daemon's recent output from the journal to the file that the guard reads (host/trial/evidence.ts), because an
  * installed host has no log file. Never throws: a rollback works without it.
  */
 export function copyJournal(base: string, disk: Disk): void {

@@ -4,8 +4,6 @@
  */
 import { takeCommandLock } from '../../../base/lock.ts';
 import { nodePaths } from '../../../base/paths.ts';
-import type { ProbationWatchDeps } from '../../../trial/probation-lifecycle.ts';
-import { readInstalled, readTrial } from '../../../trial/trial-view.ts';
 import type { CommitRequest } from '../../commands/commit.ts';
 import {
   type NodeCommandDeps,
@@ -16,6 +14,8 @@ import {
 import type { ActivateRequest, RollbackRequest } from '../../commands/node-commands.ts';
 import type { VerificationResult } from '../../commands/verify.ts';
 import { admitEpoch, refuseStaleEpoch } from '../../epoch.ts';
+import type { ProbationWatchDeps } from '../../trial/probation-lifecycle.ts';
+import { readInstalled, readTrial } from '../../trial/trial-view.ts';
 import { callRootHelper, type RootHelperClientDeps } from './helper-client.ts';
 
 export interface HostNodeCommands {

@@ -8,8 +8,8 @@ import { systemClock } from '../../../adapters/system-clock.ts';
 import { readBootId } from '../../../base/boot.ts';
 import { createDisk, type DiskHook, switchLink } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
-import { writeHolders } from '../../../trial/holders-file.ts';
-import type { Trial } from '../../../trial/trial-file.ts';
+import { writeHolders } from '../../trial/holders-file.ts';
+import type { Trial } from '../../trial/trial-file.ts';
 import {
   afterExit,
   beforeStart,

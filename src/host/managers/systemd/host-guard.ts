@@ -1,5 +1,5 @@
 /**
- * The guard of an installed host. It makes the usual decisions (src/trial/), but comes with the package and runs as
+ * The guard of an installed host. It makes the usual decisions (src/host/trial/), but comes with the package and runs as
  * root. `start` runs before each start of the daemon, and `ended` after each exit. `watch` runs during a trial, in its
  * own unit and cgroup.
  */
@@ -9,9 +9,9 @@ import { monotonicMs, readBootId } from '../../../base/boot.ts';
 import { type Disk, quietly, readLinkHash } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import type { Clock } from '../../../ports/clock.ts';
-import { startLine } from '../../../trial/evidence.ts';
-import { type GuardResult, runGuard } from '../../../trial/guard.ts';
-import { parseTrial } from '../../../trial/trial-file.ts';
+import { startLine } from '../../trial/evidence.ts';
+import { type GuardResult, runGuard } from '../../trial/guard.ts';
+import { parseTrial } from '../../trial/trial-file.ts';
 import { checkDueInMs, probationOn, runsOtherRelease, textOf } from '../supervisor/guard-runner.ts';
 import type { Owner } from './as-owner.ts';
 import {

@@ -10,7 +10,7 @@ import { readTextOrNull } from '../../../base/files.ts';
 import { parseAs } from '../../../base/parse-as.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { HostPackage } from '../../../ports/membership.ts';
-import { fieldsOf } from '../../../trial/trial-file.ts';
+import { fieldsOf } from '../../trial/trial-file.ts';
 
 /**
  * The contract version that this package provides, as in packaging/package.json. Contract 2 adds services, and contract 3

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../../test/support/temp.ts';
 import { nodePaths } from '../../../base/paths.ts';
-import { rollbackRecord, startLine } from '../../../trial/evidence.ts';
+import { rollbackRecord, startLine } from '../../trial/evidence.ts';
 import { createRootLog } from './root-ports.ts';
 
 let dir = '';

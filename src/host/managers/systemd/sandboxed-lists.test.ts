@@ -11,7 +11,7 @@ import { assembleRelease } from '../../../release/assemble.ts';
 import { incomingPath } from '../../../release/receive.ts';
 import { releasePath } from '../../../release/store.ts';
 import { removeTree } from '../../../release/tree.ts';
-import { createServiceBase } from '../../../services/base.ts';
+import { createServiceBase } from '../../../services/base-directory.ts';
 import { writeServiceTree } from '../../../services/testing/service-tree.ts';
 import { serveSandbox } from '../../sandbox/server.ts';
 import { sandboxOf } from './host-paths.ts';

@@ -7,9 +7,9 @@ import { asClusterError } from '../../../errors.ts';
 import type { Progress } from '../../../ports/transfer.ts';
 import { brokenTransfer } from '../../../release/exchange.ts';
 import { type ListJob, type RunListJob, runListJob } from '../../../release/list-transfer.ts';
-import { fieldsOf } from '../../../trial/trial-file.ts';
 import { runSandboxed } from '../../sandbox/client.ts';
 import { runTask } from '../../tasks/run.ts';
+import { fieldsOf } from '../../trial/trial-file.ts';
 import { type HostPaths, sandboxOf } from './host-paths.ts';
 
 /** Not a program: the sandbox's server runs the job itself, which saves a start of Node.js and a pipe. */

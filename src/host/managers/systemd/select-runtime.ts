@@ -4,7 +4,7 @@ import { readTextOrNull } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import { runtimeOf, runtimePath, runtimeProgram } from '../../../release/runtime.ts';
 import { hashTreeSync } from '../../../release/tree-hash.js';
-import { parseLastExit } from '../../../trial/trial-file.ts';
+import { parseLastExit } from '../../trial/trial-file.ts';
 
 /**
  * Returns the Node.js binary for the release in `run`, or '' if there is none. The launcher uses the package's binary

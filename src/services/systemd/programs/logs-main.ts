@@ -1,8 +1,8 @@
 /** Answers the daemon's log queries. It can read the whole journal, and returns only the lines of services. */
 import { ClusterError } from '../../../errors.ts';
 import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
+import { isCount, isText } from '../../../host/trial/trial-file.ts';
 import type { LogQuery } from '../../../ports/services.ts';
-import { isCount, isText } from '../../../trial/trial-file.ts';
 import { createMask } from '../../secrets/mask.ts';
 import { readMasks } from '../credentials.ts';
 import { createJournal } from '../journal.ts';

@@ -2,7 +2,7 @@
  * `guard start|ended|watch`, which runs as root on an installed host. With `--base BASE` it acts like a release's own
  * guard, for rehearsals. Exit codes: 0 success, 1 failure (the reason is logged), 2 usage.
  */
-import { guardCommand } from '../../../../trial/guard-command.ts';
+import { guardCommand } from '../../../trial/guard-command.ts';
 import { lookUpUser } from '../as-owner.ts';
 import {
   afterExit,

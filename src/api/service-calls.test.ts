@@ -1,0 +1,328 @@
+/** Tests the calls about services against real gRPC servers: rights, audit entries, failover and older nodes. */
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { auditInMemory } from '../../test/support/audit.ts';
+import { createFixture, type Fixture, fakeReport, leading, tlsFor } from '../../test/support/grpc-fixture.ts';
+import { fakeStatus } from '../client/testing/documents.ts';
+import { fakeDeployment, fakeServiceDetail, fakeServices } from '../client/testing/services.ts';
+import { ClusterError } from '../errors.ts';
+import type { AuditEvent } from '../host/audit/line.ts';
+import type { InstanceCommand, InstanceCommands, ServiceAgent } from '../ports/services.ts';
+import { createKeyPair, sealSecret } from '../services/secrets/seal.ts';
+import { GrpcClientPool } from './client-pool.ts';
+import { createControlClient } from './control-client.ts';
+import type { Role } from './identity.ts';
+import type { NodeServices } from './instance-service.ts';
+import { loadProto } from './proto.ts';
+import { lacksServices } from './service-client.ts';
+import { openTransferPipe } from './transfer-client.ts';
+
+const proto = loadProto();
+const hash = 'a'.repeat(64);
+const deploy = { service: 'shop', action: 'deploy', release: hash, by: '' } as const;
+const fence = { updateId: fakeDeployment().id, epoch: 3 };
+const { publicKey } = createKeyPair();
+const secret = sealSecret('shop', 'TOKEN', 'x'.repeat(30_000), [publicKey]);
+const setSecret = { service: 'shop', action: 'secrets' as const, secrets: { set: [secret], remove: ['OLD'] }, by: '' };
+const channel = { connectTimeoutMs: 30_000 };
+const nodeServices: NodeServices = {
+  agent: { call: (async (_, command) => (command === 'report' ? fakeReport : null)) as ServiceAgent['call'] },
+  logs: async () => ({ lines: [], cursor: '', more: false }),
+  exists: async (service) => service === 'shop',
+  mayFetch: async (_, service) => service === 'shop',
+  serveTransfer: async () => ({ exitCode: 0, stderr: '' }),
+  finishPush: async () => {},
+};
+
+let fixture: Fixture;
+const closers: (() => void)[] = [];
+beforeAll(async () => {
+  fixture = await createFixture();
+}, 120_000);
+afterAll(async () => {
+  for (const close of closers) close();
+  await fixture.close();
+});
+
+async function serve(options: Parameters<Fixture['serve']>[0] = {}): Promise<string> {
+  const control = { status: async () => fakeStatus() };
+  return (await fixture.serve({ control, services: fakeServices(), nodeServices, ...options })).address;
+}
+
+async function as(role: Role, address: string, ...others: string[]) {
+  const tls = await tlsFor(fixture.ca, role, 'ann');
+  const { services, close } = createControlClient({ addresses: [address, ...others], tls, proto, channel });
+  const pool = new GrpcClientPool({ tls, proto, channel });
+  closers.push(close, () => pool.closeAll());
+  const transfer = async (direction: 'push' | 'pull', service: string) => {
+    const request = { direction, hash, service, capabilities: '', proto, channel: { ...channel, nodes: ['n1'] } };
+    const pipe = await openTransferPipe(address, tls, request);
+    pipe.output.resume();
+    return pipe.end;
+  };
+  const logs = () => pool.getConnection(address, 'n1').serviceLogs({ service: 'shop', limit: 10 });
+  return { services, pool, transfer, logs, agent: pool.serviceAgents({ nodeId: 'n1', address }) };
+}
+
+describe('permissions for services', () => {
+  it.each([
+    [
+      'operator',
+      'list show create plan deploy stop remove logs push pushNew pull pullOther secrets setSecret recipients labels label',
+    ],
+    ['deployer', 'list show plan deploy stop logs push pull pullOther secrets labels'],
+    ['app-deployer', 'list show plan deploy logs push'],
+    ['viewer', 'list show labels'],
+    ['node', 'list show pull report command'],
+  ] as const)('role %s may only: %s', async (role, expected) => {
+    const { services, transfer, logs, agent } = await as(role, await serve());
+    const calls = {
+      list: services.list,
+      show: () => services.show('shop'),
+      create: () => services.create('shop', ''),
+      plan: () => services.plan(deploy),
+      deploy: () => services.start(deploy),
+      stop: () => services.start({ ...deploy, action: 'stop' }),
+      remove: () => services.start({ ...deploy, action: 'remove', isOperator: true }),
+      logs,
+      push: () => transfer('push', 'shop'),
+      pushNew: () => transfer('push', 'blog'),
+      pull: () => transfer('pull', 'shop'),
+      pullOther: () => transfer('pull', 'blog'),
+      report: () => agent.call('shop', 'report', {}),
+      command: () => agent.call('shop', 'rollback', fence),
+      secrets: () => services.secrets('shop'),
+      setSecret: () => services.start(setSecret),
+      recipients: () => services.recipients('shop'),
+      labels: services.labels,
+      label: () => services.label('n1', { zone: 'b' }),
+    };
+    const allowed: string[] = [];
+    for (const [name, call] of Object.entries<() => Promise<unknown>>(calls)) {
+      await call().then(
+        () => allowed.push(name),
+        (error) => expect(error, name).toMatchObject({ code: 'denied' }),
+      );
+    }
+    expect(allowed.join(' ')).toBe(expected);
+  });
+
+  it("the certificate decides the caller's name and role", async () => {
+    const start = vi.fn(async () => fakeDeployment());
+    const { services } = await as('deployer', await serve({ services: { start } }));
+    expect(await services.start({ ...deploy, by: 'root', isOperator: true })).toEqual(fakeDeployment());
+    expect(start).toHaveBeenCalledWith({ ...deploy, by: 'deployer/ann (as root)', isOperator: false });
+  });
+
+  it.each([
+    ['viewer', []],
+    ['deployer', ['secret']],
+  ] as const)("a %s sees %j of the application's output", async (role, evidence) => {
+    const detail = fakeServiceDetail();
+    for (const row of detail.releases) {
+      row.failure = {
+        nodeId: 'n1',
+        kind: 'start',
+        phase: 'trial',
+        seen: '',
+        wanted: '',
+        next: '',
+        evidence: ['secret'],
+      };
+    }
+    const { services } = await as(role, await serve({ services: { show: async () => detail } }));
+    expect((await services.show('shop')).releases[0]?.failure?.evidence).toEqual(evidence);
+  });
+});
+
+it('every change of a service is audited, and a report costs no entry and no lookup of the leader', async () => {
+  const events: AuditEvent[] = [];
+  const now = vi.fn(leading.callers.now);
+  const address = await serve({
+    audit: auditInMemory(events),
+    rights: { ...leading, callers: { ...leading.callers, now } },
+  });
+  const { agent } = await as('node', address);
+  expect(await agent.call('shop', 'report', {})).toEqual(fakeReport);
+  expect([events, now.mock.calls]).toEqual([[], []]);
+  const { services, transfer } = await as('operator', address);
+  await services.create('shop', '');
+  await transfer('push', 'shop');
+  await services.start(deploy);
+  await agent.call('shop', 'rollback', fence);
+  expect(events.filter(({ outcome }) => outcome === 'done').map(({ what }) => what)).toEqual([
+    'service shop: create',
+    `service shop: push of ${hash}`,
+    `service shop: deploy ${hash}, by unknown`,
+    `service shop: rollback ${JSON.stringify(fence)}`,
+  ]);
+});
+
+it('secrets, labels and answers arrive unchanged, and the audit log has only the names of secrets', async () => {
+  const events: AuditEvent[] = [];
+  const start = vi.fn(async () => fakeDeployment());
+  const recipients = vi.fn(async () => [{ nodeId: 'n1', publicKey }]);
+  const address = await serve({ audit: auditInMemory(events), services: fakeServices({ start, recipients }) });
+  const { services } = await as('operator', address);
+  const hosts = { names: [], roles: [], labels: [{ zone: 'b' }] };
+  expect(await services.recipients('shop', hosts)).toEqual([{ nodeId: 'n1', publicKey }]);
+  expect(recipients).toHaveBeenCalledWith('shop', hosts);
+  expect(await services.label('n1', { zone: 'b', old: null })).toEqual({ zone: 'b' });
+  await expect(services.label('n1', { 'a b': 'c' })).rejects.toMatchObject({ code: 'usage' });
+  for (const request of [
+    setSecret,
+    { service: 'shop', action: 'deploy', options: { answer: 'done' }, by: '' },
+    { service: 'shop', action: 'remove', options: { keepData: true }, by: '' },
+  ] as const) {
+    await services.start(request);
+    expect(start).toHaveBeenLastCalledWith({ ...request, by: 'operator/ann', isOperator: true });
+  }
+  expect(events.filter(({ outcome }) => outcome === 'done').map(({ what }) => what)).toEqual([
+    'label n1 {"zone":"b","old":null}',
+    'service shop: secrets {"set":["TOKEN"],"remove":["OLD"]}, by unknown',
+    'service shop: deploy, by unknown {"answer":"done"}',
+    'service shop: remove, by unknown {"keepData":true}',
+  ]);
+});
+
+it("the leader's commands and their results lose no field, and the audit log gets no ciphertext", async () => {
+  const revision = 'b'.repeat(32);
+  const sealed = { revision, secrets: [secret] };
+  const kind = 'releaseCommand';
+  const key = secret.keys[publicKey] ?? '';
+  // A new optional field does not compile until it is added here.
+  type Sample<C extends InstanceCommand> = [
+    Required<InstanceCommands[C]['request']>,
+    Required<InstanceCommands[C]['result']>,
+  ];
+  const samples: { [C in Exclude<InstanceCommand, 'inspect'>]: Sample<C> } = {
+    report: [
+      {},
+      {
+        ...fakeReport,
+        startsAtBoot: true,
+        localRollback: fence.updateId,
+        passingSince: 5,
+        outageIn: 'd1',
+        loopbackOnly: true,
+        soakLeftMs: 5,
+        staging: { files: 1, filesTotal: 2, bytes: 3, bytesTotal: 4 },
+        changed: [{ release: fakeReport.installed, why: 'server.js' }],
+        rotation: { state: 'draining', forMs: 1.5, listens: true, asked: true },
+        secrets: { installed: revision, running: '', committed: '' },
+        adopted: { unit: 'shop.service', code: '/srv', user: 'www', asRoot: true, original: hash, bypassed: 'edited' },
+      },
+    ],
+    facts: [
+      { requires: ['A'], withData: false },
+      {
+        missing: [],
+        envFile: '',
+        envProblem: '',
+        assignsPorts: true,
+        diskAvailableBytes: 1,
+        data: ['/uploads'],
+        secrets: [['TOKEN', hash]],
+      },
+    ],
+    stage: [
+      { release: hash, from: { nodeId: 'n2', address: 'n2:1' }, timeoutMs: 1, builtAt: '2026-01-01T00:00:00.000Z' },
+      { bytesTransferred: 1 },
+    ],
+    hold: [{ ...fence, held: true, drainMs: 5000 }, null],
+    lastResort: [{ epoch: 3, on: true }, null],
+    startJob: [{ ...fence, kind, release: hash, secrets: '' }, null],
+    stopJob: [{ ...fence, kind }, null],
+    job: [
+      { updateId: fence.updateId, kind },
+      { state: 'failed', why: 'exit code 1', lines: ['no'], lineCount: 9 },
+    ],
+    hostKey: [{}, { publicKey }],
+    storeSecrets: [{ epoch: 3, sealed }, { missing: ['TOKEN'] }],
+    shareSecrets: [{ epoch: 3, sealed, publicKey }, { keys: { TOKEN: key } }],
+    activate: [{ ...fence, release: hash, trialMs: 1, healthTimeoutMs: 1, bootsMax: 3, secrets: revision }, null],
+    commit: [{ ...fence, incarnation: 'i' }, null],
+    rollback: [fence, null],
+    operate: [{ ...fence, action: 'stop' }, null],
+    remove: [{ epoch: 3, keepData: true }, null],
+  };
+  const events: AuditEvent[] = [];
+  const call = vi.fn();
+  const { agent } = await as('node', await serve({ audit: auditInMemory(events), nodeServices: { agent: { call } } }));
+  for (const [command, [request, result]] of Object.entries(samples)) {
+    call.mockResolvedValue(result);
+    expect(await agent.call('shop', command as InstanceCommand, request)).toEqual(result);
+    expect(call).toHaveBeenLastCalledWith('shop', command, request);
+  }
+  const log = events.map(({ what }) => what).join('\n');
+  expect(log).toContain(`storeSecrets {"epoch":3,"revision":"${revision}","names":["TOKEN"]}`);
+  for (const absent of [key, secret.box.slice(0, 20), ': job ']) expect(log).not.toContain(absent);
+});
+
+it("a deployment's call survives when an update closes its connection to the node", async () => {
+  const address = await serve();
+  const { agent, pool } = await as('node', address);
+  const pending = agent.call('shop', 'rollback', fence);
+  pool.closeConnection(address);
+  await expect(pending).resolves.toBeNull();
+});
+
+describe('the start of a deployment', () => {
+  const failing = (error: ClusterError) => () => Promise.reject(error);
+  const lost = new ClusterError('unavailable', 'no answer');
+
+  it('skips an unavailable node and follows the redirect to the leader', async () => {
+    const leader = { nodeId: 'n1', address: await serve() };
+    const follower = await serve({
+      services: { start: failing(new ClusterError('not-leader', 'ask n1', { leader })) },
+    });
+    const { services } = await as(
+      'deployer',
+      await serve({ control: { status: failing(lost) }, services: {} }),
+      follower,
+    );
+    await expect(services.start(deploy)).resolves.toMatchObject({ service: 'shop' });
+  });
+
+  it('is not repeated after a lost answer', async () => {
+    const start = vi.fn(failing(lost));
+    const { services } = await as(
+      'deployer',
+      await serve({ services: { start } }),
+      await serve({ services: { start } }),
+    );
+    await expect(services.start(deploy)).rejects.toMatchObject({
+      detail: { next: expect.stringContaining('services show shop') },
+    });
+    expect(start).toHaveBeenCalledOnce();
+  });
+});
+
+it('a release without services is named in a refusal, and receives no push', async () => {
+  const older = <Methods extends object>(methods: Methods) =>
+    Object.fromEntries(
+      Object.entries(methods).filter(([name]) => !/Service|Instance|Deployment/.test(name)),
+    ) as Methods;
+  const status = fakeStatus();
+  const serveRsync = vi.fn();
+  const address = await serve({
+    proto: { ...proto, agent: older(proto.agent), cluster: older(proto.cluster) },
+    control: { status: async () => status },
+    agent: { serveRsync },
+  });
+  const newer = {
+    address: await serve({ tls: await tlsFor(fixture.ca, 'node', 'n3') }),
+    release: { ...fakeReport.release, buildHash: '3'.repeat(64) },
+  };
+  status.nodes = status.nodes.slice(0, 3).map((node) => ({ ...node, ...(node.nodeId === 'n3' ? newer : { address }) }));
+  const { services, transfer, logs } = await as('operator', address);
+  const refusal = (who: RegExp) => ({
+    code: 'refused',
+    message: expect.stringMatching(who),
+    detail: { next: expect.stringContaining('claudecluster update') },
+  });
+  await expect(services.list()).rejects.toSatisfy(lacksServices);
+  await expect(services.start(deploy)).rejects.toMatchObject(refusal(/^n1, n2 run /));
+  await expect(logs()).rejects.toMatchObject(refusal(/^n1 runs /));
+  await expect(transfer('push', 'shop')).rejects.toMatchObject(refusal(/^n1 runs /));
+  expect(serveRsync).not.toHaveBeenCalled();
+});

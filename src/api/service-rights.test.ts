@@ -1,0 +1,248 @@
+/** What the holder of a CI file for `shop`, and of the key of a worker that runs it, can do with each gRPC method. */
+import { once } from 'node:events';
+import type { MethodDefinition } from '@grpc/grpc-js';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { auditInMemory } from '../../test/support/audit.ts';
+import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
+import { fakeStatus } from '../client/testing/documents.ts';
+import { fakeDeployment, fakeServiceDetail, fakeServices, fakeServiceView } from '../client/testing/services.ts';
+import { fakeSession } from '../client/testing/world.ts';
+import { endpointsOf } from '../cluster/control/endpoints.ts';
+import type { Deployment } from '../cluster/update/record.ts';
+import type { ServiceView } from '../deploy/service-api.ts';
+import { ClusterError } from '../errors.ts';
+import type { AuditEvent } from '../host/audit/line.ts';
+import { methodRoles } from './authorise.ts';
+import { issueCert } from './ca.ts';
+import { type Channel, createChannel } from './channel.ts';
+import { fromStatus } from './errors.ts';
+import { type Identity, identityOfAltName } from './identity.ts';
+import { loadProto } from './proto.ts';
+import { createNodeScope, mayUseService, needControl } from './service-rights.ts';
+
+const proto = loadProto();
+const methods = { ...proto.agent, ...proto.cluster, ...proto.worker } as unknown as Record<
+  string,
+  MethodDefinition<object, { json: string }>
+>;
+const buildHash = 'a'.repeat(64);
+const own = fakeDeployment().id;
+const other = own.replace('shop', 'shop-admin');
+const ofSecrets = `${own}5`;
+const json = (value: object) => ({ json: JSON.stringify(value) });
+const change = (action: string, more = {}) => json({ service: 'shop', action, release: buildHash, by: '', ...more });
+const transfer = (direction: string, service = '') => ({ open: { direction, service, buildHash } });
+
+type Row = [method: string, request: object, allowed: '' | 'ci' | 'worker' | 'ci worker'];
+const each = (names: string, allowed: Row[2]): Row[] => names.split(' ').map((name) => [name, {}, allowed]);
+
+const table: Row[] = [
+  ...each('ExecuteTask Drain ListChanges ReportInstance CommandInstance PlanUpdate StartUpdate SetQuarantine', ''),
+  ...each('ApproveNode ChangeMembers ListNotices ChangeNotices CheckCertificate CreateService', ''),
+  ...each('ListSecrets ListRecipients ListLabels ChangeLabels', ''),
+  ...each('HealthCheck GetStatus ListUpdates ListReleases Attach Ask', 'worker'),
+  ...each('ListEndpoints ListTargets SurveyHosts', 'ci'),
+  ['ListServices', {}, 'ci worker'],
+  ['GetService', { service: 'shop' }, 'ci worker'],
+  ['GetService', { service: 'shop-admin' }, 'worker'],
+  ['GetStaging', { service: 'shop' }, 'ci'],
+  ['GetStaging', { service: 'shop-admin' }, ''],
+  ['Transfer', transfer('PULL'), 'worker'],
+  ['Transfer', transfer('PUSH'), ''],
+  ['TransferService', transfer('PUSH', 'shop'), 'ci'],
+  ['TransferService', transfer('PULL', 'shop'), 'worker'],
+  ['TransferService', transfer('PUSH', 'blog'), ''],
+  ['TransferService', transfer('PULL', 'blog'), ''],
+  ['ReadServiceLog', json({ service: 'shop', limit: 1 }), 'ci'],
+  ['ReadServiceLog', json({ service: 'blog', limit: 1 }), ''],
+  ...['GetUpdate', 'WatchUpdate'].flatMap((method): Row[] => [
+    [method, { updateId: own }, 'ci worker'],
+    ...[other, 'u-1', ''].map((updateId): Row => [method, { updateId }, 'worker']),
+  ]),
+  ['ControlUpdate', { updateId: own, action: 'abort' }, 'ci'],
+  ...[other, ofSecrets, 'u-1', ''].map((updateId): Row => ['ControlUpdate', { updateId, action: 'abort' }, '']),
+  ...['pause', 'resume', 'revert'].map((action): Row => ['ControlUpdate', { updateId: own, action }, '']),
+  ...['PlanDeployment', 'StartDeployment'].flatMap((method): Row[] => [
+    [method, change('deploy'), 'ci'],
+    [method, change('rollback'), 'ci'],
+    [method, change('deploy', { service: 'blog' }), ''],
+    [method, change('deploy', { options: { answer: 'again' } }), ''],
+    [method, change('secrets', { secrets: { set: [], remove: ['A'] }, isOperator: true }), ''],
+    ...['restart', 'stop', 'start', 'remove'].map((action): Row => [method, change(action), '']),
+  ]),
+  ['OpenSession', json({ csr: 'x', renews: true }), 'ci'],
+  ['OpenSession', json({ csr: 'x' }), ''],
+  ['Tunnel', { nodeId: 'n1' }, 'ci'],
+  ['Tunnel', { nodeId: 'n2' }, 'ci'],
+  ['Tunnel', { nodeId: 'n3' }, ''],
+  ['Tunnel', { nodeId: 'unknown' }, ''],
+];
+
+/** n1 is a voter. n2 and n3 are workers, and only n2 runs shop. */
+const status = fakeStatus();
+status.nodes = status.nodes.slice(0, 3).map((node) => ({ ...node, role: node.nodeId === 'n1' ? 'voter' : 'worker' }));
+const detail = fakeServiceDetail({ nodes: fakeServiceView().nodes.filter(({ nodeId }) => nodeId === 'n2') });
+
+function recordOf(id: string) {
+  const record = fakeDeployment({ id });
+  return {
+    ...record,
+    deployment: {
+      ...(record.deployment as Deployment),
+      action: id === ofSecrets ? 'secrets' : 'deploy',
+      jobs: { releaseCommand: { nodeId: 'n2', state: 'succeeded', why: '', lines: ['migrated'], lineCount: 1 } },
+    } satisfies Deployment,
+  };
+}
+
+let fixture: Fixture;
+let callers: Record<'ci' | 'worker' | 'viewer', Channel>;
+const audited: AuditEvent[] = [];
+
+beforeAll(async () => {
+  fixture = await createFixture();
+  const worker = async () => ({ role: 'worker', approved: true, leader: 'n1' }) as const;
+  const { address }: { address: string } = await fixture.serve({
+    control: fakeSession({ status: async () => status, getUpdate: async (id) => recordOf(id) }).control,
+    services: fakeServices({ list: async () => [detail, fakeServiceView({ name: 'blog' })], show: async () => detail }),
+    nodeServices: {
+      logs: async () => ({ lines: [], cursor: '', more: false }),
+      exists: async () => true,
+      mayFetch: async (_, service) => service === 'shop',
+      serveTransfer: async () => ({ exitCode: 0, stderr: '' }),
+      finishPush: async () => {},
+    },
+    workers: {
+      Attach: (call: { end(): void }) => call.end(),
+      Ask: (_: unknown, reply: (error: null, answer: object) => void) => reply(null, {}),
+    },
+    placeOf: async () => address,
+    rights: { callers: { member: worker, now: worker }, olderBuilds: false },
+    audit: auditInMemory(audited),
+  });
+  const as = async (role: Identity['role'], name: string) =>
+    createChannel(address, await tlsFor(fixture.ca, role, name), { connectTimeoutMs: 30_000 });
+  callers = { ci: await as('app-deployer', 'ci'), worker: await as('node', 'n2'), viewer: await as('viewer', 'tv') };
+});
+afterAll(async () => {
+  for (const channel of Object.values(callers)) channel.close();
+  await fixture.close();
+});
+
+/** Calls a method of any kind with one message, and returns the JSON of its answers. */
+async function call(who: keyof typeof callers, name: string, request: object = {}): Promise<string> {
+  const stream = await callers[who].duplex(methods[name] as (typeof methods)[string], { timeoutMs: 30_000 });
+  let answers = '';
+  stream.on('data', (message) => {
+    answers += message.json;
+  });
+  stream.end(request);
+  await once(stream, 'status').catch((error) => Promise.reject(fromStatus(error, 'n1')));
+  return answers;
+}
+
+it('the table of rights has every method, and an app-deployer has no method outside it', () => {
+  expect(new Set(table.map(([name]) => name))).toEqual(new Set(Object.keys(methods)));
+  const standard = [...methodRoles].filter(([path]) => !path.startsWith('/claudecluster.'));
+  expect(standard.flatMap(([, roles]) => roles)).not.toContain('app-deployer');
+});
+
+it.each(table)('%s %j is allowed for [%s], and a denial is audited', async (method, request, allowed) => {
+  for (const who of ['ci', 'worker'] as const) {
+    const outcome = await call(who, method, request).then(
+      () => 'allowed',
+      (error: ClusterError) => error.code,
+    );
+    expect(outcome, who).toBe(allowed.includes(who) ? 'allowed' : 'denied');
+    const entries = audited.splice(0);
+    if (outcome === 'denied') expect(entries.at(-1)).toMatchObject({ method, outcome });
+  }
+});
+
+it('without a store an app-deployer still sees and reaches only the voters and the hosts of its services', async () => {
+  const outage = new ClusterError('unavailable', 'quorum lost', { silentVoters: ['n4'] });
+  const nodeOf = (nodeId: string, role: 'voter' | 'worker') => ({
+    nodeId,
+    role,
+    address: '',
+    status: 'active' as const,
+  });
+  const on = (name: string, nodeId: string) => ({ name, nodes: [{ nodeId }] }) as ServiceView;
+  const nodes = [nodeOf('n1', 'voter'), nodeOf('n2', 'worker'), nodeOf('n3', 'worker')];
+  const survey = async () => ({ nodes, services: [on('shop', 'n2'), on('blog', 'n3')] });
+  const fail = () => Promise.reject(outage);
+  const scope = createNodeScope({ endpoints: fail, survey }, { show: fail });
+  const caller = { clusterId: 'c1', role: 'app-deployer', name: 'ci', services: ['shop'] } as Identity;
+  await scope.needTunnel(caller, 'n2');
+  await expect(scope.needTunnel(caller, 'n3')).rejects.toMatchObject({ code: 'denied' });
+  expect(await scope.survey(caller)).toEqual({ nodes: nodes.slice(0, 2), services: [on('shop', 'n2')] });
+});
+
+it('an app-deployer sees only its services, their hosts and the voters', async () => {
+  expect(JSON.parse(await call('ci', 'ListServices'))).toEqual([detail]);
+  expect(JSON.parse(await call('ci', 'ListEndpoints'))).toEqual({
+    leader: status.cluster.leader,
+    nodes: Object.entries({ n1: 'voter', n2: 'worker' }).map(([nodeId, role]) => ({
+      nodeId,
+      address: expect.any(String),
+      role,
+      status: 'active',
+    })),
+  });
+});
+
+it.each([
+  ['ci', ['migrated']],
+  ['worker', []],
+  ['viewer', []],
+] as const)("%s sees %j of a job's output", async (who, lines) => {
+  const { deployment } = JSON.parse(await call(who, 'GetUpdate', { updateId: own }));
+  expect(deployment.jobs.releaseCommand).toMatchObject({ state: 'succeeded', lines });
+});
+
+it.each([
+  ['operator', true, 'allowed'],
+  ['deployer', false, 'allowed'],
+  ['deployer', true, 'denied'],
+  ['app-deployer', true, 'denied'],
+] as const)('an abort by role %s of an adopted service with asRoot %s is %s', async (role, asRoot, expected) => {
+  const adopted = { unit: 'shop.service', code: '/srv', user: 'www', asRoot, original: buildHash };
+  const show = async () => ({ ...detail, nodes: detail.nodes.map((node) => ({ ...node, adopted })) });
+  const caller = { clusterId: 'c1', role, name: 'ann', services: ['shop'] };
+  const checked = needControl({ getUpdate: async (id) => recordOf(id) }, { show }, caller, own, 'abort');
+  expect(
+    await checked.then(
+      () => 'allowed',
+      (error: ClusterError) => error.code,
+    ),
+  ).toBe(expected);
+});
+
+it('tunnels share one lookup, and an app-deployer loses the hosts of a removed service', async () => {
+  const ci: Identity = { clusterId: 'c1', role: 'app-deployer', name: 'ci', services: ['shop'] };
+  const show = vi.fn(async () => detail);
+  let nowMs = 0;
+  const scope = createNodeScope({ endpoints: async () => endpointsOf(status) }, { show }, () => nowMs);
+  for (const nodeId of ['n1', 'n2']) await scope.needTunnel(ci, nodeId);
+  expect(show).toHaveBeenCalledOnce();
+  show.mockRejectedValue(new ClusterError('not-found', 'removed'));
+  await expect(scope.needTunnel({ ...ci, services: ['blog'] }, 'n2')).rejects.toMatchObject({ code: 'denied' });
+  nowMs = 10_000;
+  await expect(scope.needTunnel(ci, 'n2')).rejects.toMatchObject({ code: 'denied' });
+});
+
+it.each(['DNS:shop', 'URI:claudecluster-service:*', 'DNS:"x, URI:claudecluster-service:shop, y"'])(
+  'an app-deployer whose certificate has %s has no service',
+  (entry) => {
+    const identity = identityOfAltName(`URI:claudecluster://c1/app-deployer/ci, ${entry}`) as Identity;
+    expect([identity.services, mayUseService(identity, 'shop')]).toEqual([[], false]);
+  },
+);
+
+it.each([
+  ['app-deployer', []],
+  ['app-deployer', ['a,b']],
+  ['deployer', ['shop']],
+] as const)('the CA refuses role %s with the services %j', async (role, services) => {
+  await expect(issueCert(fixture.ca, { role, services, name: 'ci', days: 1 })).rejects.toMatchObject({ code: 'usage' });
+});

@@ -1,0 +1,153 @@
+/**
+ * What a user may do with a service, beyond the methods of its role (authorise.ts). An app-deployer is limited to the
+ * services in its certificate. Every check throws ClusterError 'denied', whether or not the service exists.
+ */
+import { serviceOfId } from '../base/service-names.ts';
+import type { Control, ControlAction } from '../cluster/control/control-api.ts';
+import type { Endpoints } from '../cluster/control/endpoints.ts';
+import type { DeployRequest, ServiceControl } from '../deploy/service-api.ts';
+import type { Survey } from '../deploy/survey.ts';
+import { asClusterError, ClusterError, isStoreOutage } from '../errors.ts';
+import type { Identity, Role } from './identity.ts';
+
+const actionRoles: Record<DeployRequest['action'], readonly Role[]> = {
+  deploy: ['operator', 'deployer', 'app-deployer'],
+  rollback: ['operator', 'deployer', 'app-deployer'],
+  restart: ['operator', 'deployer'],
+  stop: ['operator', 'deployer'],
+  start: ['operator', 'deployer'],
+  remove: ['operator'],
+  secrets: ['operator'],
+};
+
+/** @param what completes "may not …" */
+export function outOfScope({ role, name, services = [] }: Identity, what: string): ClusterError {
+  return new ClusterError('denied', `${role} ${name} may not ${what}`, {
+    seen: `a certificate that deploys, rolls back and reads logs of ${services.join(', ')}`,
+    next: 'ask an operator',
+  });
+}
+
+export const mayUseService = ({ role, services = [] }: Identity, service: string): boolean =>
+  role !== 'app-deployer' || services.includes(service);
+
+/** Returns the name. */
+export function needService(caller: Identity, service: string): string {
+  if (mayUseService(caller, service)) return service;
+  throw outOfScope(caller, `access the service ${service}`);
+}
+
+/** Checks the right to read an update or a deployment. */
+export function needRecord(caller: Identity, id: string): void {
+  const service = serviceOfId(id);
+  if (service !== null) needService(caller, service);
+  else if (caller.role === 'app-deployer') throw outOfScope(caller, 'access updates of claudecluster');
+}
+
+export function needAction(caller: Identity, { service, action, options }: DeployRequest): void {
+  const { role, name } = caller;
+  needService(caller, service);
+  // The answer requires a look at the database, and a pipeline would repeat it blindly.
+  if (role === 'app-deployer' && options?.answer !== undefined) {
+    throw outOfScope(caller, 'decide the result of a releaseCommand');
+  }
+  if (actionRoles[action].includes(role)) return;
+  const verb = action === 'secrets' ? 'change the secrets of' : action;
+  const instead =
+    action === 'remove' && role === 'deployer' ? `, or stop it with \`claudecluster stop ${service}\`` : '';
+  throw new ClusterError('denied', `${role} ${name} may not ${verb} the service ${service}`, {
+    seen: `role ${role}`,
+    wanted: `role ${actionRoles[action].join(' or ')}`,
+    next: `ask an operator${instead}`,
+  });
+}
+
+/** Checks the right to pause, resume, abort or revert. */
+export async function needControl(
+  control: Pick<Control, 'getUpdate'>,
+  services: Pick<ServiceControl, 'show'>,
+  caller: Identity,
+  id: string,
+  action: ControlAction,
+): Promise<void> {
+  needRecord(caller, id);
+  const service = serviceOfId(id);
+  if (service === null || caller.role === 'operator') return;
+  const asRoot = (await services.show(service)).nodes.find(({ adopted }) => adopted?.asRoot);
+  if (asRoot !== undefined) {
+    throw new ClusterError('denied', `${caller.role} ${caller.name} may not ${action} ${id}`, {
+      seen: `${service} runs as root on ${asRoot.nodeId}`,
+      wanted: 'role operator',
+      next: `as an operator, run \`claudecluster updates ${action} ${id}\``,
+    });
+  }
+  if (caller.role !== 'app-deployer') return;
+  // It only aborts what it could have started. So it cannot block a change of secrets, or end a pause.
+  if (action === 'abort') {
+    const { kind, deployment } = await control.getUpdate(id);
+    if (kind === 'update' && deployment && actionRoles[deployment.action].includes(caller.role)) return;
+  }
+  throw outOfScope(caller, `${action} ${id}`);
+}
+
+/** The nodes that an app-deployer sees and reaches: the voters, and the hosts of its services. */
+export interface NodeScope {
+  endpoints(caller: Identity): Promise<Endpoints>;
+  /** Without the store, the hosts of a service are those that report it. */
+  survey(caller: Identity): Promise<Survey>;
+  needTunnel(caller: Identity, nodeId: string): Promise<void>;
+}
+
+/** `logs` opens a tunnel to each host, and they share one lookup for this long. */
+const freshMs = 10_000;
+
+export function createNodeScope(
+  control: Pick<Control, 'endpoints'> & { survey?: (() => Promise<Survey>) | undefined },
+  services: Pick<ServiceControl, 'show'>,
+  nowMs = () => performance.now(),
+): NodeScope {
+  const recent = new Map<string, { found: Pick<Endpoints, 'nodes'>; atMs: number }>();
+  const hostsOf = async (service: string): Promise<string[]> => {
+    try {
+      const { nodes, releases } = await services.show(service);
+      // A host on which the first release failed runs nothing now, but it has the log.
+      return [...nodes, ...releases.flatMap(({ failure }) => failure ?? [])].map(({ nodeId }) => nodeId);
+    } catch (thrown) {
+      if (asClusterError(thrown).code === 'not-found') return [];
+      throw thrown;
+    }
+  };
+  const narrow = (own: readonly string[], all: Endpoints['nodes'], hosts: Set<string>): Endpoints['nodes'] => {
+    const nodes = all.filter((one) => one.role === 'voter' || hosts.has(one.nodeId));
+    for (const [key, { atMs }] of recent) if (nowMs() - atMs >= freshMs) recent.delete(key);
+    recent.set(String(own), { found: { nodes }, atMs: nowMs() });
+    return nodes;
+  };
+  const survey: NodeScope['survey'] = async (caller) => {
+    if (control.survey === undefined) throw new ClusterError('unavailable', 'only a voter asks the other hosts');
+    const all = await control.survey();
+    if (caller.role !== 'app-deployer') return all;
+    const own = all.services.filter(({ name }) => mayUseService(caller, name));
+    const hosts = new Set(own.flatMap(({ nodes }) => nodes.map(({ nodeId }) => nodeId)));
+    return { services: own, nodes: narrow(caller.services ?? [], all.nodes, hosts) };
+  };
+  const endpoints: NodeScope['endpoints'] = async ({ services: own = [] }) => {
+    const [{ leader, nodes }, lists] = await Promise.all([control.endpoints(), Promise.all(own.map(hostsOf))]);
+    return { leader, nodes: narrow(own, nodes, new Set(lists.flat())) };
+  };
+  return {
+    endpoints,
+    survey,
+    async needTunnel(caller, nodeId) {
+      if (caller.role !== 'app-deployer') return;
+      const has = ({ nodes }: Pick<Endpoints, 'nodes'>): boolean => nodes.some((node) => node.nodeId === nodeId);
+      const last = recent.get(String(caller.services));
+      if (last !== undefined && nowMs() - last.atMs < freshMs && has(last.found)) return;
+      const found = await endpoints(caller).catch((thrown: unknown) => {
+        if (isStoreOutage(asClusterError(thrown))) return survey(caller);
+        throw thrown;
+      });
+      if (!has(found)) throw outOfScope(caller, `connect to ${nodeId}`);
+    },
+  };
+}

@@ -1,0 +1,110 @@
+/** The gRPC handlers of WorkerService, on voters. The certificate identifies the worker, never its report (P9). */
+import { Metadata, type ServerDuplexStream, type UntypedServiceImplementation } from '@grpc/grpc-js';
+import { parseAs } from '../base/parse-as.ts';
+import type { Attached, Attachment } from '../cluster/members/attached.ts';
+import {
+  type LeaveAnswer,
+  leaveRequestSchema,
+  type ReadvertiseAnswer,
+  type ReadvertiseRequest,
+  type RenewAnswer,
+  type RenewRequest,
+  readvertiseRequestSchema,
+  renewRequestSchema,
+} from '../cluster/members/node-requests.ts';
+import { maxReportBytes, type NodeRecord, nodeRecordSchema } from '../cluster/members/records.ts';
+import { ClusterError } from '../errors.ts';
+import { answerQuery, type ClusterQueries } from '../host/cluster-queries.ts';
+import type { Logger } from '../ports/logger.ts';
+import { callerOf, fail, send, unary } from './calls.ts';
+import { attachPath, checkNode, type NodeRights } from './node-rights.ts';
+import type { DocumentMessage } from './proto.ts';
+import { checkNodeId, checkText } from './request-checks.ts';
+
+const maxQuestionLength = 4 * 1024;
+
+export interface WorkerServiceDeps {
+  attached: Attached;
+  /** @param nodeId the caller */
+  answers(nodeId: string): ClusterQueries;
+  rights: NodeRights;
+  /** Changes a node's address. Throws ClusterError. */
+  readvertise(nodeId: string, request: ReadvertiseRequest): Promise<ReadvertiseAnswer>;
+  /** Removes a node at its own request. Throws ClusterError. */
+  leave(nodeId: string): Promise<LeaveAnswer>;
+  /** Renews the certificate of a node that cannot issue its own. Throws ClusterError. */
+  renew(nodeId: string, request: RenewRequest): Promise<RenewAnswer>;
+  logger: Logger;
+}
+
+type Call = ServerDuplexStream<DocumentMessage, DocumentMessage>;
+
+/** Throws ClusterError 'usage', or 'denied' for a report in another node's name. */
+function readReport(json: string, caller: string): NodeRecord {
+  checkText('a report', json, maxReportBytes);
+  const parsed = parseAs(json, nodeRecordSchema);
+  if ('problem' in parsed) throw new ClusterError('usage', 'invalid node report', { seen: parsed.problem });
+  if (parsed.value.nodeId === caller) return parsed.value;
+  throw new ClusterError('denied', `${caller} may not report as ${parsed.value.nodeId}`, {
+    seen: parsed.value.nodeId,
+    wanted: caller,
+    next: 'use the certificate of that node',
+  });
+}
+
+/**
+ * Answers reports in order. Uses events, because async iteration would destroy the call when the worker closes its
+ * half.
+ */
+function serveReports(call: Call, worker: string, attachment: Attachment, { rights, logger }: WorkerServiceDeps): void {
+  let over = false;
+  const end = (thrown: unknown): void => {
+    if (over) return;
+    over = true;
+    logger.debug({ worker, error: String(thrown) }, 'worker stream closed');
+    void attachment.close(false);
+    fail(call, thrown);
+  };
+  const answer = async ({ json }: DocumentMessage): Promise<void> => {
+    await checkNode(worker, attachPath, rights); // The worker may have been removed since its stream began.
+    const reply = await attachment.report(readReport(json, worker));
+    if (await send(call, { json: JSON.stringify(reply) })) call.resume();
+  };
+  attachment.ended.addEventListener('abort', () => end(attachment.ended.reason), { once: true });
+  call.on('data', (message: DocumentMessage) => {
+    call.pause();
+    answer(message).catch(end);
+  });
+  call.on('end', () => {
+    if (!call.cancelled && !attachment.ended.aborted) void attachment.close(true).then(() => call.end());
+  });
+  call.on('cancelled', () => void attachment.close(false));
+}
+
+/** Handlers of WorkerService, for createGrpcServer. */
+export function createWorkerService(deps: WorkerServiceDeps): UntypedServiceImplementation {
+  const { attached, answers, logger } = deps;
+  return {
+    Attach: (call: Call) => {
+      call.on('error', () => {}); // It ends as `cancelled`.
+      try {
+        const { name } = callerOf(call);
+        checkNodeId(name);
+        const attachment = attached.attach(name);
+        call.sendMetadata(new Metadata()); // Confirms that this voter accepts the stream.
+        serveReports(call, name, attachment, deps);
+      } catch (thrown) {
+        fail(call, thrown);
+      }
+    },
+    Ask: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, { name }) => {
+      checkText('a query', json, maxQuestionLength);
+      const moves = parseAs(json, readvertiseRequestSchema);
+      if ('value' in moves) return { json: JSON.stringify(await deps.readvertise(name, moves.value)) };
+      if ('value' in parseAs(json, leaveRequestSchema)) return { json: JSON.stringify(await deps.leave(name)) };
+      const renews = parseAs(json, renewRequestSchema);
+      if ('value' in renews) return { json: JSON.stringify(await deps.renew(name, renews.value)) };
+      return { json: await answerQuery(json, answers(name)) };
+    }),
+  } as unknown as UntypedServiceImplementation;
+}

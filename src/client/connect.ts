@@ -1,0 +1,87 @@
+/** Implements a session over gRPC: control, services, watch, push and exec, with the configured certificate. */
+
+import { GrpcClientPool } from '../api/client-pool.ts';
+import { loadProto } from '../api/proto.ts';
+import { loadTls } from '../api/tls.ts';
+import { transfersWith } from '../api/transfer-client.ts';
+import { watchResilient } from '../api/watch-resilient.ts';
+import { loadClientConfig } from '../daemon/config.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Transfer } from '../ports/transfer.ts';
+import { pushRelease } from '../release/transfer.ts';
+import { uploadRelease } from '../release/upload.ts';
+import { createRouting } from './routing.ts';
+import type { Session } from './session.ts';
+
+/** Long enough for a complete release over a slow connection. */
+const pushTimeoutMs = 3_600_000;
+/** Each open tunnel counts against the caller's quota on the voter, so only this many stay open between log pages. */
+const maxLogTunnels = 8;
+
+/** The local dependencies of a session. */
+export interface SessionDeps {
+  clock: Clock;
+  /** For the proxy variables. */
+  env: NodeJS.ProcessEnv;
+  /** Transfers releases. */
+  transfer: Transfer;
+  /** Receives warnings, such as unknown configuration keys. */
+  warn: (text: string) => void;
+}
+
+/**
+ * Creates a session, which connects on the first request. Throws ClusterError 'config' for an unusable file.
+ * @param via nodeId of a voter to tunnel through. It is resolved immediately, which may throw 'not-found'.
+ */
+export async function connectSession(file: string, deps: SessionDeps, via?: string): Promise<Session> {
+  const config = loadClientConfig(file);
+  config.warnings.forEach(deps.warn);
+  const { clock, transfer, env, warn } = deps;
+  const tls = loadTls(config.tls);
+  const proto = loadProto();
+  const reach = await createRouting({ config, tls, proto, env, warn }, via);
+  const { control, channel } = reach;
+  const pool = new GrpcClientPool({ tls, proto, channel });
+  const keptOpen = new Set<string>();
+  const serviceLogs: Session['serviceLogs'] = async (node, query) => {
+    if (!reach.usesTunnels || keptOpen.size < maxLogTunnels) keptOpen.add(node.nodeId);
+    const temporary = keptOpen.has(node.nodeId) ? null : new GrpcClientPool({ tls, proto, channel });
+    try {
+      return await (temporary ?? pool).getConnection(await reach.to(node), node.nodeId).serviceLogs(query);
+    } finally {
+      temporary?.closeAll();
+    }
+  };
+  return {
+    control,
+    services: control.services,
+    endpoints: control.endpoints,
+    survey: control.survey,
+    serviceLogs,
+    watch: (updateId, after, signal, onReconnect) =>
+      watchResilient(control, updateId, signal, { clock, after, onLost: ({ message }) => onReconnect(message) }),
+    push: async (node, dir, hash) =>
+      pushRelease({
+        transfer,
+        dir,
+        hash,
+        openPipe: transfersWith({ ...node, address: await reach.to(node) }, tls, { proto }),
+        timeoutMs: pushTimeoutMs,
+      }),
+    upload: async (node, service, source, onProgress) => {
+      const openPipe = transfersWith({ ...node, address: await reach.to(node) }, tls, { service, proto });
+      return {
+        bytesTransferred: await uploadRelease({ source, openPipe, transfer, timeoutMs: pushTimeoutMs, onProgress }),
+      };
+    },
+    exec: async (node, task, sinks, signal) =>
+      pool
+        .getConnection(await reach.to(node), node.nodeId)
+        .executeTaskStream(task, { onStdout: sinks.stdout, onStderr: sinks.stderr, signal }),
+    lastChanges: async (node, count) => pool.getConnection(await reach.to(node), node.nodeId).lastChanges(count),
+    close: async () => {
+      pool.closeAll();
+      reach.close();
+    },
+  };
+}

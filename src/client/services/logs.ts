@@ -1,0 +1,252 @@
+/** Collects the log of a service from its hosts and merges it by time, once or continuously. */
+import { isBuildHash, isHashPrefix } from '../../base/build-hash.ts';
+import { checkServiceName } from '../../base/service-names.ts';
+import type { ServiceDetail } from '../../deploy/service-api.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { ReleaseRef } from '../../ports/release-info.ts';
+import type { LogLine, LogQuery } from '../../ports/services.ts';
+import { type Line, releaseText, short, span } from '../render/text.ts';
+import type { NodeEndpoint, Session } from '../session.ts';
+import { plainOutput, withoutRepeats } from './error-line.ts';
+import { locateService, type PartialView } from './partial.ts';
+import { listText } from './words.ts';
+
+const hostsAtOnce = 16;
+const pollMs = 500;
+/** How often a follower looks for new hosts, and how long it leaves an unreachable host alone. */
+const refreshMs = 5000;
+const pageLines = 1000;
+/** Bounds the latest lines of one host. A page has at most a megabyte. */
+const maxPages = 32;
+/** A follower stops reading while this many lines wait to be printed. */
+const maxWaitingLines = 20_000;
+
+export interface LogRequest {
+  service: string;
+  /** Default: all hosts of the service. */
+  nodes?: string[] | undefined;
+  /** A version, which means its newest release, or a prefix of a buildHash. Default: all releases. */
+  release?: string | undefined;
+  sinceMs?: number | undefined;
+  /** How many of the latest lines to return, from all hosts together. */
+  limit: number;
+}
+
+export type HostLogLine = LogLine & { nodeId: string };
+
+export interface CollectedLogs {
+  /** The last lines of the requested release if it failed; by default those of a failed latest deployment. */
+  failure: { release: ReleaseRef; nodeId: string; seen: string; lines: string[] } | null;
+  /** Oldest first, by the hosts' own clocks. */
+  lines: HostLogLine[];
+  unreachable: { nodeId: string; why: string }[];
+  /** Present if the store does not respond, so that only the responding hosts of the service are known. */
+  partial?: PartialView;
+}
+
+/** Throws ClusterError 'not-found' or 'denied'. A host that does not respond is only named in the result. */
+export async function collectLogs(session: Session, request: LogRequest): Promise<CollectedLogs> {
+  return (await readLatest(session, request)).logs;
+}
+
+/** Passes the latest lines to `print`, and then new ones until `signal` aborts. Each outage is named once. */
+export async function followLogs(
+  clock: Clock,
+  session: Session,
+  request: LogRequest,
+  signal: AbortSignal,
+  print: (logs: CollectedLogs) => Promise<void>,
+): Promise<void> {
+  const startedMs = clock.nowMs();
+  const { logs, query, cursors, hosts } = await readLatest(session, request);
+  await print(logs);
+  const waiting: CollectedLogs = { failure: null, lines: [], unreachable: [] };
+  const retryAtMs = new Map(logs.unreachable.map(({ nodeId }) => [nodeId, startedMs + refreshMs]));
+  const known = new Map(hosts.map((host) => [host.nodeId, host]));
+  const busy = new Set<string>();
+  const limited = createLimiter(hostsAtOnce);
+  let denied: ClusterError | null = null;
+
+  const read = async (host: Host): Promise<void> => {
+    const { nodeId } = host;
+    try {
+      for (let more = true; more && !signal.aborted && waiting.lines.length < maxWaitingLines; ) {
+        const cursor = cursors.get(nodeId);
+        const from = cursor ? { cursor } : { sinceMs: Math.ceil(clock.nowMs() - startedMs) + (request.sinceMs ?? 0) };
+        const page = await readPage(session, host, { ...query, ...from, limit: pageLines }, cursors);
+        waiting.lines.push(...page.lines);
+        retryAtMs.delete(nodeId);
+        more = page.more && cursors.get(nodeId) !== cursor;
+      }
+    } catch (thrown) {
+      const error = asClusterError(thrown);
+      if (error.code === 'denied') denied = error;
+      else if (!retryAtMs.has(nodeId)) waiting.unreachable.push({ nodeId, why: error.message });
+      retryAtMs.set(nodeId, clock.nowMs() + refreshMs);
+    } finally {
+      busy.delete(nodeId);
+    }
+  };
+  let refreshAtMs = startedMs + refreshMs;
+  const refresh = async (): Promise<void> => {
+    refreshAtMs = Number.POSITIVE_INFINITY;
+    // The known hosts still serve their logs while no voter responds.
+    const found = await findHosts(session, request).catch(() => null);
+    for (const host of found?.hosts ?? []) known.set(host.nodeId, host);
+    refreshAtMs = clock.nowMs() + refreshMs;
+  };
+
+  // No request is awaited here, so a host that hangs does not delay the lines of the others.
+  while (!signal.aborted) {
+    if (clock.nowMs() >= refreshAtMs) void refresh();
+    for (const [nodeId, host] of known) {
+      if (busy.has(nodeId) || clock.nowMs() < (retryAtMs.get(nodeId) ?? 0)) continue;
+      busy.add(nodeId);
+      void limited(() => read(host));
+    }
+    await clock.sleep(pollMs, signal);
+    await print({ failure: null, lines: byTime(waiting.lines.splice(0)), unreachable: waiting.unreachable.splice(0) });
+    if (denied !== null) throw denied;
+  }
+}
+
+/** "2026-02-17T15:00:00.000Z host1 1.8.0 | listening" */
+export function logLine({ at, nodeId, version, release, text }: HostLogLine): Line {
+  const source = ` ${version || short(release) || '-'} | `;
+  return [span(at && `${at} `, 'dim'), span(nodeId, 'bold'), span(source, 'dim'), span(plainOutput(text))];
+}
+
+interface Host extends NodeEndpoint {
+  /** It is offline and was not asked for by name, so waiting for it is pointless. */
+  isSkipped: boolean;
+}
+
+async function readLatest(session: Session, request: LogRequest) {
+  const { service, sinceMs, limit } = request;
+  const { detail, hosts } = await findHosts(session, request);
+  const release = request.release === undefined ? undefined : resolveRelease(detail, request.release);
+  const query = { service, ...(release === undefined ? {} : { release }) };
+  const latest = { ...query, limit: Math.max(1, limit), ...(sinceMs === undefined ? {} : { sinceMs }) };
+  const logs: CollectedLogs = { failure: failureOf(detail, request, release), lines: [], unreachable: [] };
+  if (detail.partial !== undefined) logs.partial = detail.partial;
+  const cursors = new Map<string, string>();
+  const read = async (host: Host): Promise<void> => {
+    try {
+      for await (const lines of latestPages(session, host, latest, cursors)) {
+        if (limit > 0) logs.lines = byTime([...lines, ...logs.lines]).slice(-limit);
+      }
+    } catch (thrown) {
+      const error = asClusterError(thrown);
+      if (error.code === 'denied' || error.code === 'usage') throw error;
+      logs.unreachable.push({ nodeId: host.nodeId, why: error.message });
+    }
+  };
+  const limited = createLimiter(hostsAtOnce);
+  await Promise.all(hosts.map((host) => limited(() => read(host))));
+  return { logs, query, cursors, hosts };
+}
+
+/** Yields the last `limit` lines of a host, the newest page first. */
+async function* latestPages(
+  session: Session,
+  host: Host,
+  query: LogQuery,
+  cursors: Map<string, string>,
+): AsyncGenerator<HostLogLine[]> {
+  let page = await readPage(session, host, query, cursors);
+  let { limit } = query;
+  for (let count = 1; ; count++) {
+    yield page.lines;
+    limit -= page.lines.length;
+    if (page.earlier === undefined || limit <= 0) return;
+    if (count === maxPages) throw new ClusterError('refused', `lines before its last ${maxPages} MB are left out`);
+    // A follower continues from the newest page, so these cursors are dropped.
+    page = await readPage(session, host, { ...query, limit, cursor: page.earlier }, new Map());
+  }
+}
+
+async function readPage(
+  session: Session,
+  { nodeId, address, isSkipped }: Host,
+  query: LogQuery,
+  cursors: Map<string, string>,
+): Promise<{ lines: HostLogLine[]; more: boolean; earlier: string | undefined }> {
+  if (isSkipped) throw new ClusterError('unavailable', 'the node is offline');
+  const { lines, cursor, more, earlier } = await session.serviceLogs({ nodeId, address }, query);
+  if (cursor !== '') cursors.set(nodeId, cursor);
+  return { lines: lines.map((one) => ({ ...one, nodeId })), more, earlier };
+}
+
+async function findHosts(
+  session: Session,
+  { service, nodes: named = [] }: LogRequest,
+): Promise<{ detail: ServiceDetail & Pick<CollectedLogs, 'partial'>; hosts: Host[] }> {
+  const [detail, nodes] = await locateService(session, checkServiceName(service));
+  const unknown = named.find((name) => !nodes.some(({ nodeId }) => nodeId === name));
+  if (unknown !== undefined) {
+    const wanted = `one of ${listText(nodes.map(({ nodeId }) => nodeId))}`;
+    throw new ClusterError('not-found', 'unknown node', { seen: unknown, wanted, next: 'claudecluster status' });
+  }
+  // A host on which the first release failed runs nothing now, but it has the log.
+  const involved = [...detail.nodes, ...detail.releases.flatMap(({ failure }) => failure ?? [])];
+  const wanted = new Set(named.length > 0 ? named : involved.map(({ nodeId }) => nodeId));
+  const hosts = nodes
+    .filter(({ nodeId }) => wanted.has(nodeId))
+    .map(({ nodeId, address, status }) => ({ nodeId, address, isSkipped: status === 'offline' && named.length === 0 }));
+  return { detail, hosts };
+}
+
+function resolveRelease({ name, releases, deployments }: ServiceDetail, given: string): string {
+  const known = [...deployments.map(({ target }) => target), ...releases];
+  const named = known.find(({ version }) => version === given);
+  if (named !== undefined || isBuildHash(given)) return named?.buildHash ?? given;
+  const hashes = known
+    .map(({ buildHash }) => buildHash)
+    .filter((hash) => isHashPrefix(given) && hash.startsWith(given));
+  const [only, another] = new Set(hashes);
+  if (only !== undefined && another === undefined) return only;
+  throw new ClusterError('not-found', `${given} matches ${only ? 'several releases' : 'no release'} of ${name}`, {
+    seen: listText(releases.map(releaseText)) || 'it has no releases',
+    wanted: 'a version, or at least 8 digits of a release hash',
+    next: `claudecluster services show ${name}`,
+  });
+}
+
+function failureOf(
+  { releases, deployment }: ServiceDetail,
+  { nodes = [], sinceMs, limit }: LogRequest,
+  release: string | undefined,
+): CollectedLogs['failure'] {
+  // The recorded lines have no times, so a request for a period gets them only if it names the release.
+  const latest =
+    deployment?.outcome === 'committed' || sinceMs !== undefined ? undefined : deployment?.target.buildHash;
+  const row = releases.find(({ buildHash }) => buildHash === (release ?? latest));
+  if (!row?.failure || row.failure.kind === 'internal' || row.failure.kind === 'operator' || limit === 0) return null;
+  const { buildHash, version, gitCommit } = row;
+  const { nodeId, seen, evidence } = row.failure;
+  if (nodes.length > 0 && !nodes.includes(nodeId)) return null;
+  return { release: { buildHash, version, gitCommit }, nodeId, seen, lines: withoutRepeats(evidence) };
+}
+
+/** The sort is stable, so lines of the same millisecond keep their order. */
+function byTime(lines: HostLogLine[]): HostLogLine[] {
+  return lines.sort((one, other) => Date.parse(one.at) - Date.parse(other.at) || 0);
+}
+
+/** Returns a function that runs jobs in order, at most `max` at once. */
+function createLimiter(max: number): (job: () => Promise<void>) => Promise<void> {
+  const queue: (() => void)[] = [];
+  let running = 0;
+  return async (job) => {
+    if (running < max) running++;
+    else await new Promise<void>((start) => queue.push(start));
+    try {
+      await job();
+    } finally {
+      const next = queue.shift();
+      if (next) next();
+      else running--;
+    }
+  };
+}

@@ -1,0 +1,94 @@
+/** Reads services from the store, or else from the hosts that respond. Only commands that change nothing use this. */
+
+import type { ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
+import type { Survey } from '../../deploy/survey.ts';
+import { asClusterError, ClusterError, isStoreOutage } from '../../errors.ts';
+import { type Line, line } from '../render/text.ts';
+import type { Session } from '../session.ts';
+import { serviceDetailLines, servicesLines } from './service-text.ts';
+import { listText } from './words.ts';
+
+/** Why a view has only what the responding hosts know. */
+export interface PartialView {
+  reason: string;
+  /** The nodes that it lacks. */
+  unreachable: string[];
+}
+
+type MaybePartial<T> = T & { partial?: PartialView };
+
+/** Returns `read`, or `instead` with a survey if the store does not respond. Throws ClusterError. */
+async function orFromHosts<T>(
+  { survey }: Session,
+  read: Promise<T>,
+  instead: (found: Survey, partial: PartialView, outage: ClusterError) => T,
+): Promise<T> {
+  try {
+    return await read;
+  } catch (thrown) {
+    const outage = asClusterError(thrown);
+    // A voter of an older release knows no survey.
+    const found = isStoreOutage(outage) ? await survey().catch(() => null) : null;
+    if (found === null) throw thrown;
+    const unreachable = found.nodes.flatMap(({ nodeId, status }) => (status === 'offline' ? nodeId : []));
+    return instead(found, { reason: outage.message, unreachable }, outage);
+  }
+}
+
+export function readServices(session: Session): Promise<MaybePartial<{ services: ServiceView[] }>> {
+  const read = session.services.list().then((services) => ({ services }));
+  return orFromHosts<MaybePartial<{ services: ServiceView[] }>>(session, read, ({ services }, partial) => ({
+    services,
+    partial,
+  }));
+}
+
+export function readService(session: Session, name: string): Promise<MaybePartial<ServiceDetail>> {
+  return orFromHosts(session, session.services.show(name), (...survey) => detailOf(name, ...survey));
+}
+
+/** Returns a service with the addresses of the nodes. */
+export function locateService(session: Session, name: string): Promise<[MaybePartial<ServiceDetail>, Survey['nodes']]> {
+  const read = Promise.all([session.services.show(name), session.endpoints().then(({ nodes }) => nodes)]);
+  return orFromHosts(session, read, (found, ...why) => [detailOf(name, found, ...why), found.nodes]);
+}
+
+function detailOf(
+  name: string,
+  found: Survey,
+  partial: PartialView,
+  outage: ClusterError,
+): MaybePartial<ServiceDetail> {
+  const view = found.services.find((one) => one.name === name);
+  if (view === undefined)
+    throw new ClusterError(outage.code, `${outage.message}, and no responding host runs ${name}`, outage.detail);
+  const running = new Map(
+    view.nodes.flatMap(({ release }) => (release ? [[release.buildHash, release] as const] : [])),
+  );
+  const releases = [...running.values()].map((one) => ({
+    ...one,
+    role: 'other' as const,
+    blocked: null,
+    failure: null,
+  }));
+  return { ...view, releases, deployments: [], partial };
+}
+
+export function partialText({ reason, unreachable }: PartialView): string {
+  const missing = unreachable.length === 0 ? '' : ` It lacks ${listText(unreachable)}.`;
+  return `Partial view (${reason}): it shows only what the responding hosts know.${missing}`;
+}
+
+const partialLines = (partial?: PartialView): Line[] => (partial ? [line(partialText(partial), 'warn'), []] : []);
+
+export function listLines({ services, partial }: MaybePartial<{ services: ServiceView[] }>): Line[] {
+  const isEmpty = partial !== undefined && services.length === 0;
+  return [
+    ...partialLines(partial),
+    ...(isEmpty ? [line('No responding host runs a service.')] : servicesLines(services)),
+  ];
+}
+
+export function detailLines(detail: MaybePartial<ServiceDetail>): Line[] {
+  return [...partialLines(detail.partial), ...serviceDetailLines(detail)];
+}

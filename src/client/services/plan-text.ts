@@ -1,0 +1,119 @@
+/** Renders the plan of a deployment: one sentence, then its warnings and refusals. */
+import type { DeployOptions, DeployPlan, PlannedHost } from '../../deploy/service-api.ts';
+import { formatBytes } from '../duration.ts';
+import { type Line, line, releaseText, span, table } from '../render/text.ts';
+import { refusalLines } from '../render/update-plan.ts';
+import type { ShownPlan } from './presented-plan.ts';
+import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
+
+/** `detailed` adds the order of the hosts and the plan's hash. */
+export function deployPlanLines(
+  plan: ShownPlan,
+  { detailed = false, options = {} }: { detailed?: boolean; options?: DeployOptions | undefined } = {},
+): Line[] {
+  if (plan.unchanged) return [...unchangedLines(plan), ...plan.notes.map(noteLine)];
+  const isRefused = plan.refusals.length > 0;
+  const rows = isRefused ? [] : [...intentLines(plan), ...stepLines(plan, options), ...dataLines(plan, options)];
+  rows.push(...plan.notes.map(noteLine));
+  if (detailed && plan.order.length > 0) rows.push([], ...detailLines(plan));
+  if (!isRefused) return rows;
+  const refused = [
+    span(`Refused to ${actionText(plan.action)} ${plan.service}.`, 'bad'),
+    span(' Nothing was changed.'),
+  ];
+  return [...rows, refused, ...plan.refusals.flatMap(refusalLines)];
+}
+
+export const noteLine = (text: string): Line => [span('Note: ', 'warn'), span(text)];
+
+function hostsThat({ order }: DeployPlan, ...does: PlannedHost['does'][]): string {
+  return listText(order.filter((host) => does.includes(host.does)).map(({ nodeId }) => nodeId));
+}
+
+function intentLines(plan: DeployPlan): Line[] {
+  const facts = [`about ${secondsText(plan.expectedMs)}`];
+  if (plan.action === 'deploy') facts.unshift(versionText(plan.target), formatBytes(plan.sizeBytes));
+  const rows = [[span(plan.service, 'bold'), span(` ${intentText(plan)}  `), span(facts.join(', '), 'dim')]];
+  const retired = hostsThat(plan, 'retire');
+  if (retired && plan.action !== 'remove') rows.push(line(`Then it stops running on ${retired}.`));
+  return [...rows, ...laterLines(plan)];
+}
+
+function laterLines(plan: DeployPlan): Line[] {
+  const later = hostsThat(plan, 'later');
+  return later ? [line(`Offline, left for later: ${later}.`, 'warn')] : [];
+}
+
+function unchangedLines(plan: DeployPlan): Line[] {
+  const hosts = hostsText(plan.order.filter(({ state }) => state === 'healthy').length);
+  return [
+    line(`${plan.service} ${versionText(plan.target)} already runs on ${hosts}: nothing to do.`, 'good'),
+    ...laterLines(plan),
+  ];
+}
+
+function stepLines({ jobs = [], rotation, order }: DeployPlan, { canary, canaryMs }: DeployOptions): Line[] {
+  const [first, second] = order.filter(({ does }) => does === 'change');
+  const texts: string[] = [];
+  if (jobs.includes('releaseCommand')) texts.push('releaseCommand runs once, before the first host changes.');
+  if (rotation && first) {
+    const time = (ms: number): string => (ms === 0 ? '0s' : secondsText(ms));
+    texts.push(`Load balancer: drain ${time(rotation.drainMs)}, settle ${time(rotation.settleMs)}.`);
+  }
+  if (canary && first && second)
+    texts.push(
+      `${first.nodeId} is the canary. The others follow ${canaryMs ? `after ${secondsText(canaryMs)}` : 'when you resume'}.`,
+    );
+  if (jobs.includes('afterCommand')) texts.push('afterCommand runs once, after all hosts are committed.');
+  return texts.map((text) => line(text));
+}
+
+/** Lists every directory once, with its hosts. */
+function dataLines({ deletes = [] }: DeployPlan, { keepData }: DeployOptions): Line[] {
+  if (keepData) return [line('Its data directories stay on the hosts.')];
+  const hostsByPath = new Map<string, string[]>();
+  for (const { nodeId, paths } of deletes) {
+    for (const path of paths) hostsByPath.set(path, [...(hostsByPath.get(path) ?? []), nodeId]);
+  }
+  if (hostsByPath.size === 0) return [];
+  return [
+    [span('These data directories will be deleted.', 'bad'), span(' To keep them, pass --keep-data.')],
+    ...[...hostsByPath].map(([path, hosts]) => line(`  ${path} on ${listText(hosts)}`)),
+  ];
+}
+
+function intentText(plan: DeployPlan): string {
+  const { action, target } = plan;
+  if (action === 'remove') return `will be removed from ${hostsThat(plan, 'change', 'retire') || 'the cluster'}.`;
+  const hosts = hostsThat(plan, 'change');
+  if (action === 'secrets')
+    return hosts
+      ? `will restart with the changed secrets on ${hosts}.`
+      : 'will get the changed secrets without a restart.';
+  if (hosts === '') return action === 'rollback' ? `will be set to ${versionText(target)}.` : 'restarts on no host.';
+  if (action !== 'deploy' && action !== 'rollback') return `will ${action} on ${hosts}.`;
+  if (plan.isNew) return `is new. It will run on ${hosts}.`;
+  const before = plan.order.flatMap(({ from, does }) => (does === 'change' && realRelease(from)) || []);
+  const replaced = before.filter(({ buildHash }) => buildHash !== target.buildHash);
+  const versions = listText([...new Set(replaced.map((release) => versionText(release, target)))]);
+  if (versions === '') return `will run ${versionText(target)} on ${hosts}.`;
+  const verb = action === 'rollback' ? 'roll back' : 'change';
+  return `will ${verb} from ${versions} to ${versionText(target, replaced[0])} on ${hosts}.`;
+}
+
+function detailLines(plan: DeployPlan): Line[] {
+  const actions = { change: plan.action, retire: 'remove', nothing: 'none', later: 'later' };
+  const rows = plan.order.map(({ nodeId, from, state, does }, index) => [
+    line(String(index + 1)),
+    line(nodeId, 'bold'),
+    line(state),
+    line(releaseText(realRelease(from))),
+    line(actions[does] ?? does),
+  ]);
+  return [
+    ...table(['#', 'HOST', 'STATE', 'CURRENT', 'ACTION'], rows, '  '),
+    [],
+    line(`${hostsText(plan.atOnce)} at a time; ${hostsText(plan.keepServing)} will keep serving.`),
+    [span('Plan hash: '), span(plan.planHash, 'bold')],
+  ];
+}

@@ -1,0 +1,266 @@
+/** Shows a deployment until it ends. A terminal and a pipe get the same lines; a terminal also shows the busy hosts. */
+
+import {
+  inFlightPhases,
+  type NodeTask,
+  type TaskPhase,
+  type UpdateEvent,
+  type UpdateRecord,
+  type Waiting,
+} from '../../cluster/update/record.ts';
+import { describeWait, waitCode } from '../../cluster/update/waits.ts';
+import { withVersions } from '../../deploy/task-rules.ts';
+import { type Context, jsonLine, wantsColor } from '../context.ts';
+import { type ExitCode, exitOfRecord } from '../exit-codes.ts';
+import { alreadyEnded, type FollowRequest, redrawMs, reportDetached, showJson, showLog } from '../follow.ts';
+import { disconnectWarningMs, eventText, wholeSeconds } from '../live-view.ts';
+import { barTiming, besideDisplay, createMeter, type Display, displayOnStderr } from '../meter.ts';
+import { createHeldLine } from '../progress-log.ts';
+import { type Reading, readingLine } from '../render/meter.ts';
+import { type Line, line, paintAll, span } from '../render/text.ts';
+import type { Session } from '../session.ts';
+import { type Followed, followUpdate } from '../update-flow.ts';
+import { isJobOpen, jobStateLine, jobsOf, outputLines } from './job-text.ts';
+import { deployReportOf, withDroppedTasks } from './result.ts';
+import { deployResultLines, isUntouched, labelled, labelWidth, taskLines } from './result-text.ts';
+import { withStaging } from './staging.ts';
+import { hostsText, secondsText } from './words.ts';
+
+interface DeploymentRequest extends FollowRequest {
+  record: UpdateRecord;
+  /** Returns the time of the whole command, if that command began the deployment. */
+  commandMs?(): number;
+  /** Receives the final record, and the time that the report names. */
+  onEnded?(record: UpdateRecord, commandMs: number | undefined): void;
+}
+
+/** Returns the exit code. An interrupt ends only the view. */
+export async function showDeployment(ctx: Context, session: Session, request: DeploymentRequest): Promise<ExitCode> {
+  const signal = ctx.interrupts();
+  const printed = new Set<string>();
+  const followed = alreadyEnded(request) ?? (await follow(ctx, session, request, signal, printed));
+  if (followed.kind === 'lost' && followed.why.code === 'operator-needed') throw followed.why;
+  const record = followed.kind === 'ended' ? withDroppedTasks(followed.record, request.record) : request.record;
+  const report = deployReportOf(record, request.pushedBytes, ctx.clock.nowMs() - request.startedMs);
+  if (followed.kind !== 'ended') {
+    const { service, action, target } = report;
+    return reportDetached(ctx, request, followed, { service, action, target, nodes: [] });
+  }
+  // The current health says nothing about a deployment that ended earlier. The result is complete without it.
+  const isNew = !request.json && request.record.outcome === null;
+  const now = isNew ? await session.services.show(record.service).catch(() => null) : null;
+  const commandMs = request.commandMs?.();
+  request.onEnded?.(record, commandMs);
+  if (request.json) await jsonLine(ctx, { ...report, commandMs });
+  else {
+    const tasks = record.tasks.filter((task) => !printed.has(keyOf(task)));
+    const jobs = request.verbose ? [] : jobsOf(record).filter(({ kind }) => !printed.has(kind));
+    await ctx.stdout.write(paintAll(deployResultLines(record, { now, tasks, jobs, commandMs }), wantsColor(ctx)));
+  }
+  return exitOfRecord(record);
+}
+
+function follow(
+  ctx: Context,
+  session: Session,
+  request: DeploymentRequest,
+  signal: AbortSignal,
+  printed: Set<string>,
+): Promise<Followed> {
+  const metered = (display: Display): Session => withStaging(session, request.record, createMeter(ctx.clock, display));
+  const display = displayOnStderr(ctx, request.verbose);
+  const show = request.json ? showJson : request.verbose ? showLog : null;
+  if (show !== null) return show(besideDisplay(ctx, display), metered(display), request, signal);
+  const view: HostsView = { printed, staging: null };
+  if (!ctx.stdout.isTty || display.hide === undefined)
+    return showHosts(besideDisplay(ctx, display), metered(display), request, signal, view);
+  // Two live views on one terminal would erase each other, so the bar becomes a line below the hosts.
+  const keep = async (staging: Reading | null = null): Promise<void> => void Object.assign(view, { staging });
+  return showHosts(ctx, metered({ ...barTiming, show: keep, hide: keep }), request, signal, view);
+}
+
+interface HostsView {
+  /** The keys of the tasks and the jobs whose result is printed. */
+  printed: Set<string>;
+  staging: Reading | null;
+}
+
+const keyOf = ({ nodeId, direction, phase }: NodeTask): string => `${nodeId} ${direction} ${phase}`;
+
+/** The record grows with the hosts, so it is read less often in a large cluster. */
+const readPauseMsPerHost = 5;
+
+/** Prints the result of each task and job when it has one. */
+async function showHosts(
+  ctx: Context,
+  session: Session,
+  request: DeploymentRequest,
+  signal: AbortSignal,
+  view: HostsView,
+): Promise<Followed> {
+  const { clock, stdout } = ctx;
+  const { printed } = view;
+  const screen = stdout.isTty ? (await import('../live-screen.ts')).createLiveScreen(stdout, wantsColor(ctx)) : null;
+  const ended = new AbortController();
+  const remarks = createRemarks(ctx, request.record);
+  const firstSeenMs = new Map<string, number>();
+  let { record } = request;
+  let lastEvent = 0;
+  let lost: { why: string; sinceMs: number } | null = null;
+
+  const ageMs = (key: string): number => {
+    const sinceMs = firstSeenMs.get(key) ?? clock.nowMs();
+    firstSeenMs.set(key, sinceMs);
+    return clock.nowMs() - sinceMs;
+  };
+  const print = async (rows: Line[]): Promise<void> => {
+    if (rows.length === 0) return;
+    remarks.drop();
+    // Both writes are queued at once, so that no frame is drawn between them.
+    await Promise.all([screen?.clear(), stdout.write(paintAll(rows, wantsColor(ctx)))]);
+  };
+  const readRecord = async (): Promise<void> => {
+    // A failed read is repeated in the next round.
+    const read = lastEvent > record.lastEvent ? await session.control.getUpdate(record.id).catch(() => null) : null;
+    if (read !== null && read.lastEvent > record.lastEvent) record = read;
+  };
+  const printResults = async (): Promise<void> => {
+    const shown = record;
+    // While earlier events are replayed, the migration belongs above the hosts.
+    const isReplaying = Math.max(lastEvent, request.after) < request.record.lastEvent;
+    if (isReplaying && shown.deployment?.jobs?.releaseCommand && !printed.has('releaseCommand')) return;
+    const width = labelWidth(shown);
+    const rows = shown.tasks.flatMap((task) => {
+      const lines = printed.has(keyOf(task)) ? [] : taskLines(shown, task, width);
+      if (lines.length > 0) printed.add(keyOf(task));
+      return lines;
+    });
+    await print(rows);
+  };
+  const printJob = async (nodeId: string, job: NonNullable<UpdateEvent['job']>): Promise<void> => {
+    const width = labelWidth(request.record);
+    const rows = outputLines(job.lines, job.omitted).map((text) => labelled('', width, text));
+    if (!printed.has(`${job.kind} started`)) {
+      printed.add(`${job.kind} started`);
+      rows.unshift(labelled(nodeId, width, jobStateLine({ ...job, state: 'running' })));
+      // The result of the last host belongs above it.
+      if (job.kind === 'afterCommand') await readRecord().then(printResults);
+    }
+    if (!isJobOpen(job)) {
+      printed.add(job.kind);
+      rows.push(labelled(nodeId, width, jobStateLine(job)));
+    }
+    await print(rows);
+  };
+  const repaint = async (): Promise<void> => {
+    while (!ended.signal.aborted) {
+      await printResults();
+      const isLost = lost !== null && clock.nowMs() - lost.sinceMs >= disconnectWarningMs;
+      const warning = isLost ? [line(`no response from the cluster: ${lost?.why}`, 'warn')] : [];
+      const bar = view.staging === null ? [] : [readingLine(view.staging, stdout.columns())];
+      await screen?.draw([...busyLines(record, ageMs, stdout.rows() - 4 - bar.length), ...bar, ...warning]);
+      await clock.sleep(redrawMs, ended.signal);
+    }
+  };
+  const refresh = async (): Promise<void> => {
+    while (!ended.signal.aborted) {
+      await readRecord();
+      await clock.sleep(redrawMs + readPauseMsPerHost * record.tasks.length, ended.signal);
+    }
+  };
+
+  const painting = repaint();
+  // The last read may hang on a lost connection. Its deadline ends it, so it is not awaited.
+  void refresh();
+  const followed = await followUpdate(ctx, session, request.updateId, request.after, signal, {
+    event: async (event) => {
+      lost = null;
+      lastEvent = event.number;
+      if (event.job) await printJob(event.nodeId ?? '', event.job);
+      else if (screen === null) await remarks.event(event);
+    },
+    reconnecting: (why) => {
+      lost = { why, sinceMs: lost?.sinceMs ?? clock.nowMs() };
+      if (screen === null) remarks.hold(`looking for the leader: ${why}`);
+    },
+  });
+  ended.abort();
+  remarks.drop();
+  await painting;
+  await screen?.clear();
+  await screen?.end();
+  return followed;
+}
+
+/** Without a terminal, stderr reports a pause or a new leader at once, and any other step after a silence. */
+function createRemarks(ctx: Context, record: UpdateRecord) {
+  const held = createHeldLine(ctx.clock);
+  const print = (text: string): Promise<void> => ctx.stderr.write(paintAll([line(text)], false));
+  const hold = (text: string): void => held.hold(() => print(text));
+  let lastPauseMs: number | undefined;
+  const event = async (next: UpdateEvent): Promise<void> => {
+    const pause = next.waiting && waitCode(next.waiting) === 'operator' ? next.waiting : null;
+    if (pause !== null) held.drop();
+    if (pause !== null && pause.atMostMs !== lastPauseMs) await print(waitText(record, pause));
+    else if (next.kind === 'leader') await print(eventText(next));
+    else if (pause === null) hold(eventText(next));
+    lastPauseMs = pause?.atMostMs;
+  };
+  return { event, hold, drop: held.drop };
+}
+
+/** @param ageMs the time since the leader recorded the wait */
+function waitText(record: UpdateRecord, waiting: Waiting, ageMs = 0): string {
+  const { service } = record;
+  if (waitCode(waiting) !== 'operator')
+    return `waiting for ${withVersions(record, describeWait(waiting))}: ${waiting.seen}`;
+  if (waiting.atMostMs > 0) {
+    const left = secondsText(waiting.atMostMs - waiting.waitedMs - ageMs);
+    return `Canary on ${waiting.nodeId}. Continuing in ${left}, or now with: claudecluster updates resume --service ${service}`;
+  }
+  return `Paused. Continue with: claudecluster updates resume --service ${service}  (${waiting.seen})`;
+}
+
+const activities: Partial<Record<TaskPhase, string>> = {
+  pending: 'receiving the release',
+  staged: 'waiting',
+  draining: 'preparing',
+  activating: 'starting',
+  trial: 'healthy, on trial',
+  'rolling-back': 'rolling back',
+};
+
+/** A line for at most `maxHosts` hosts without a result, the busy ones first, and what the deployment waits for. */
+function busyLines(record: UpdateRecord, ageMs: (key: string) => number, maxHosts: number): Line[] {
+  const { tasks, waiting, deployment } = record;
+  const width = labelWidth(record);
+  const open = [...tasks.filter(({ phase }) => inFlightPhases.includes(phase)), ...tasks.filter(isUntouched)];
+  const isCheck =
+    waiting !== null && ['health', 'stability', 'response', 'staging', 'rotation-drain'].includes(waitCode(waiting));
+  const stops = deployment?.action === 'stop' || deployment?.action === 'remove';
+  const rows = open.slice(0, Math.max(1, maxHosts)).map((task) => {
+    const activity = activities[task.phase] ?? task.phase;
+    if (isUntouched(task)) return labelled(task.nodeId, width, line(`· ${stops ? 'waiting' : activity}`, 'dim'));
+    const seen = task.failure?.seen ?? (isCheck && waiting.nodeId === task.nodeId ? waiting.seen : '');
+    const drains =
+      waiting?.nodeId === task.nodeId
+        ? waitCode(waiting) === 'rotation-drain'
+        : task.phase === 'draining' && Boolean(deployment?.rotation?.drainMs);
+    const label = drains ? 'draining' : stops && task.failure === null ? 'stopping' : activity;
+    return labelled(task.nodeId, width, [
+      span(`▸ ${label}`, 'warn'),
+      span(`  ${wholeSeconds(ageMs(keyOf(task)))}  `),
+      span(seen, 'dim'),
+    ]);
+  });
+  if (open.length > rows.length) rows.push(line(`… ${hostsText(open.length - rows.length)} more`, 'dim'));
+  if (waiting === null || isCheck) return rows;
+  if (waitCode(waiting) === 'settle') {
+    const settling = [
+      span('▸ back in rotation, settling', 'warn'),
+      span(`  ${wholeSeconds(ageMs(`${waiting.what} ${record.state}`))}`),
+    ];
+    return [labelled(waiting.nodeId ?? '', width, settling), ...rows];
+  }
+  return [...rows, line(waitText(record, waiting, ageMs(`${waiting.what} ${record.epoch} ${waiting.waitedMs}`)))];
+}

@@ -1,0 +1,234 @@
+/** Renders what a deployment did: a line for each host, then a summary. */
+import { shellWord } from '../../base/shell.ts';
+import type { Failure, NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import type { ServiceView } from '../../deploy/service-api.ts';
+import { checkResponseMark } from '../../ports/services.ts';
+import { emptyRelease } from '../../services/base-directory.ts';
+import { type Line, line, short, span } from '../render/text.ts';
+import { plainOutput, tellingLine } from './error-line.ts';
+import { isJobOpen, type Job, jobStateLine, jobsOf, outputLines, schemaNote } from './job-text.ts';
+import { noteLine } from './plan-text.ts';
+import { deployReportOf, droppedHosts } from './result.ts';
+import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
+
+interface ResultOptions {
+  /** The service right after the deployment. */
+  now?: ServiceView | null;
+  /** The tasks and the jobs that get lines of their own. Default: all. */
+  tasks?: NodeTask[];
+  jobs?: Job[];
+  /** The time of the whole command. Default: that of the record. */
+  commandMs?: number | undefined;
+}
+
+export function deployResultLines(record: UpdateRecord, options: ResultOptions = {}): Line[] {
+  const { now = null, tasks = record.tasks, jobs = jobsOf(record) } = options;
+  const { commandMs = Date.parse(record.endedAt) - Date.parse(record.startedAt) } = options;
+  const width = labelWidth(record);
+  const linesOf = (kind: Job['kind']): Line[] => jobs.flatMap((job) => (job.kind === kind ? jobLines(job, width) : []));
+  return [
+    ...linesOf('releaseCommand'),
+    ...tasks.flatMap((task) => taskLines(record, task, width)),
+    ...linesOf('afterCommand'),
+    ...(record.outcome === null ? [] : untouchedLines(record, width)),
+    ...summaryLines(record, now, commandMs),
+  ];
+}
+
+function jobLines(job: Job, width: number): Line[] {
+  const output = outputLines(job.lines, job.lineCount - job.lines.length);
+  return [labelled(job.nodeId, width, jobStateLine(job)), ...output.map((text) => labelled('', width, text))];
+}
+
+export const isUntouched = ({ phase }: NodeTask): boolean => phase === 'pending' || phase === 'staged';
+
+function untouchedHosts(record: UpdateRecord): string[] {
+  const tasks = record.tasks.filter((task) => task.direction === 'forward' && isUntouched(task));
+  return [...tasks.map(({ nodeId }) => nodeId), ...droppedHosts(record)];
+}
+
+const maxGroupWidth = 32;
+
+function groupLabel(names: string[]): string {
+  const label = names.join(', ');
+  return names.length > 1 && label.length > maxGroupWidth ? hostsText(names.length) : label;
+}
+
+/** The width of the column of host names. After a failure it includes the group of untouched hosts. */
+export function labelWidth(record: UpdateRecord): number {
+  const group = record.failure === null ? 0 : groupLabel(untouchedHosts(record)).length + 1;
+  return record.tasks.reduce((most, { nodeId }) => Math.max(most, nodeId.length), group);
+}
+
+export const labelled = (label: string, width: number, text: Line): Line => [
+  span(label.padEnd(width), 'bold'),
+  span('  '),
+  ...text,
+];
+
+/** The result of a task, or no lines while it has none. */
+export function taskLines(record: UpdateRecord, task: NodeTask, width: number): Line[] {
+  return resultOf(record, task).map((text, index) => labelled(index === 0 ? task.nodeId : '', width, text));
+}
+
+function resultOf(record: UpdateRecord, task: NodeTask): Line[] {
+  const why = task.failure === null ? [] : [failureLine(task.failure), ...responseLines(task.failure)];
+  switch (task.phase) {
+    case 'committed':
+      return [
+        task.direction === 'back' ? revertedLine(record, task) : [span('✓ ', 'good'), span(doneText(record, task))],
+      ];
+    case 'skipped':
+      return [line('no change needed', 'dim')];
+    case 'rolled-back':
+      return [...why, line(rolledBackText(record, task))];
+    case 'failed':
+      return task.failure?.phase === 'rolling-back' ? [...why, line('its rollback is not confirmed', 'bad')] : why;
+    default:
+      return [];
+  }
+}
+
+const timeOf = ({ durations }: NodeTask, ...parts: string[]): number =>
+  parts.reduce((sum, part) => sum + (durations[part] ?? 0), 0);
+
+function doneText({ deployment }: UpdateRecord, task: NodeTask): string {
+  if (task.to === emptyRelease) return 'stopped and removed';
+  if (deployment?.action === 'stop') return 'stopped';
+  // A node commits only after the soak time. A new leader has measured just a part of it.
+  const stableMs = deployment?.soakMs ?? 0;
+  const healthy = `healthy after ${secondsText(timeOf(task, 'activate', 'health'))}`;
+  return stableMs === 0 ? healthy : `${healthy}, stable for ${secondsText(stableMs)}`;
+}
+
+function revertedLine(record: UpdateRecord, { nodeId }: NodeTask): Line {
+  if (record.deployment?.action === 'secrets') return [span('↺ ', 'warn'), span('reverted to the previous secrets')];
+  const before = realRelease(record.tasks.find((task) => task.nodeId === nodeId)?.from ?? null);
+  return [span('↺ ', 'warn'), span(before ? `reverted to ${versionText(before, record.target)}` : 'stopped again')];
+}
+
+function rolledBackText({ target, deployment }: UpdateRecord, task: NodeTask): string {
+  // Without a measured wait, the sum would only be the time of the command.
+  const waitedMs = timeOf(task, 'health', 'stability', 'rollback');
+  const after = waitedMs === 0 ? '' : ` after ${secondsText(waitedMs + timeOf(task, 'activate'))}`;
+  const before = realRelease(task.from);
+  if (before && deployment?.action === 'secrets') return `rolled back to the previous secrets${after}`;
+  return before
+    ? `rolled back to ${versionText(before, target)}${after}`
+    : `stopped${after}: it has no earlier release`;
+}
+
+const isResponse = (text: string): boolean => text.startsWith(checkResponseMark);
+
+const responseLines = ({ evidence }: Failure): Line[] =>
+  evidence
+    .filter(isResponse)
+    .slice(-2)
+    .map((text) => line(plainOutput(text), 'dim'));
+
+/** "failed: started 3 times, exit code 1: Cannot find module 'pg'" */
+export function failureLine({ kind, seen, evidence, excused }: Failure): Line {
+  if (kind === 'operator') return [span('interrupted: ', 'warn'), span(seen)];
+  const telling = excused || kind === 'internal' ? '' : tellingLine(evidence.filter((one) => !isResponse(one)));
+  return [span(kind === 'job' ? '' : 'failed: ', 'bad'), span(seen.includes(telling) ? seen : `${seen}: ${telling}`)];
+}
+
+function untouchedLines(record: UpdateRecord, width: number): Line[] {
+  const served = new Set(record.deployment?.served);
+  const hosts = untouchedHosts(record);
+  const group = (names: string[], text: string): Line[] =>
+    names.length === 0 ? [] : [labelled(groupLabel(names), width, line(text))];
+  return [
+    ...group(
+      hosts.filter((name) => served.has(name)),
+      'not touched, served throughout',
+    ),
+    ...group(
+      hosts.filter((name) => !served.has(name)),
+      'not touched',
+    ),
+  ];
+}
+
+function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: number): Line[] {
+  const { service, outcome, operatorMust } = record;
+  if (outcome === null) return [line(`The deployment of ${service} is still in progress.`, 'warn')];
+  const took = span(`  Took ${secondsText(commandMs)}`, 'dim');
+  const rows = outcome === 'committed' ? [[span(successText(record, now), 'good'), took]] : [];
+  if (record.failure?.kind === 'job') rows.push(...jobFailureLines(record, record.failure));
+  else if (outcome !== 'committed') rows.push(...setbackLines(record));
+  const cutOff = listText(record.tasks.filter((task) => task.loopbackOnly).map(({ nodeId }) => nodeId));
+  if (cutOff && outcome === 'committed')
+    rows.push(
+      noteLine(
+        `${service} now listens on loopback only on ${cutOff}, so other machines can no longer reach it. If they should, listen on 0.0.0.0.`,
+      ),
+    );
+  const schema = schemaNote(record);
+  if (schema !== null) rows.push(noteLine(schema));
+  return operatorMust === null ? rows : [...rows, [span('Action required: ', 'bad'), span(operatorMust)]];
+}
+
+function jobFailureLines(record: UpdateRecord, { seen, next }: Failure): Line[] {
+  const version = versionText(record.target);
+  // A job that has ended has a line of its own.
+  const isShown = jobsOf(record).some((job) => !isJobOpen(job) && job.state !== 'succeeded');
+  const verdict =
+    record.outcome === 'committed'
+      ? `${version} stays committed, but its afterCommand has not succeeded.`
+      : `No host was changed, and ${version} is not blocked.`;
+  return [
+    ...(isShown ? [] : [line(seen)]),
+    line(verdict, 'bad'),
+    ...(next && record.operatorMust === null ? [[span('Next: ', 'dim'), span(next)]] : []),
+  ];
+}
+
+function successText({ service, target, tasks, deployment }: UpdateRecord, now: ServiceView | null): string {
+  if (deployment?.action === 'remove') {
+    const kept = deployment.keepData
+      ? 'Its data and environment files'
+      : 'Environment files, and state outside `data`,';
+    return `${service} is removed. ${kept} stay on the hosts.`;
+  }
+  const done = tasks.filter(({ to, phase }) => to !== emptyRelease && (phase === 'committed' || phase === 'skipped'));
+  // Offline hosts have no task, and retired hosts no longer count.
+  const all = new Set([...tasks, ...(now?.nodes ?? [])].map(({ nodeId }) => nodeId));
+  for (const { nodeId, to } of tasks) if (to === emptyRelease) all.delete(nodeId);
+  const hosts = `${done.length} of ${hostsText(all.size)}`;
+  if (deployment?.action === 'secrets') {
+    return done.length === 0
+      ? `The secrets of ${service} are saved for its next deployment or start.`
+      : `${service} runs with the changed secrets on ${hosts}.`;
+  }
+  if (deployment?.action === 'stop') return `${service} is stopped on ${hosts}.`;
+  if (deployment?.action === 'rollback' && (now?.stopped ?? done.length === 0)) {
+    return `${service} stays stopped. \`claudecluster start ${service}\` starts ${versionText(target)}.`;
+  }
+  return `${service} ${versionText(target)} runs on ${hosts}.`;
+}
+
+function setbackLines(record: UpdateRecord): Line[] {
+  const { service, failure, target, tasks } = record;
+  const { action, blocked, nodes } = deployReportOf(record, 0, 0);
+  const namesake = tasks.find(({ from }) => from?.version === target.version && from.buildHash !== target.buildHash);
+  const version = versionText(target, namesake?.from);
+  const switches = action === 'deploy' || action === 'rollback';
+  const rows: Line[] = [];
+  if (failure !== null && !tasks.some((task) => task.failure?.seen === failure.seen)) {
+    rows.push(labelled(failure.nodeId, labelWidth(record), failureLine(failure)));
+  }
+  const kept = nodes.filter(({ after }) => after?.buildHash === target.buildHash).map(({ nodeId }) => nodeId);
+  if (switches && kept.length > 0) rows.push(line(`${version} still runs on ${listText(kept)}.`, 'warn'));
+  let verdict = `Could not ${actionText(action)} ${service} on all hosts.`;
+  if (blocked) verdict = `${version} is blocked on all hosts.`;
+  else if (failure === null || failure.kind === 'operator')
+    verdict = `The deployment of ${service} was ${record.state}.`;
+  else if (switches) verdict = `This failure does not count against ${version}.`;
+  const release = namesake || !/^\w/.test(target.version) ? short(target.buildHash) : shellWord(target.version);
+  const hasLog = blocked || (failure !== null && failure.kind !== 'internal' && failure.evidence.length > 0);
+  const log = `  Log: claudecluster logs ${service}${switches ? ` --release ${release}` : ''}`;
+  rows.push([span(verdict, 'bad'), span(hasLog ? log : '')]);
+  if (!blocked && failure?.next && record.operatorMust === null) rows.push([span('Next: ', 'dim'), span(failure.next)]);
+  return rows;
+}

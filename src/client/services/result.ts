@@ -1,0 +1,76 @@
+/** The final report of a deployment: the last line of `deploy --json`. */
+import type { Deployment, UpdateRecord } from '../../cluster/update/record.ts';
+import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
+import type { ShownPlan } from './presented-plan.ts';
+import { realRelease } from './words.ts';
+
+/** A node's `before` and `after` are also null where the service does not run. */
+export interface DeployReport
+  extends UpdateReport,
+    Pick<Deployment, 'jobs' | 'migratedBy'>,
+    Pick<ShownPlan, 'unchanged'> {
+  /** Null if the manifest could not be read. */
+  service: string | null;
+  action: Deployment['action'];
+  /** This deployment blocked its target. */
+  blocked: boolean;
+  /** The time of the whole command that began it, without the waits for the user's answers. */
+  commandMs?: number;
+}
+
+export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: number): DeployReport {
+  const { service, deployment } = record;
+  const report = withoutEmptyRelease(reportOf(record, pushedBytes, elapsedMs));
+  for (const nodeId of droppedHosts(record)) {
+    report.nodes.push({ nodeId, before: null, after: null, phase: 'pending', durationsMs: {}, bytesTransferred: 0 });
+  }
+  return {
+    service,
+    action: deployment?.action ?? 'deploy',
+    ...report,
+    blocked: deployment?.blocked === true,
+    ...(deployment?.jobs ? { jobs: deployment.jobs } : {}),
+    ...(deployment?.migratedBy ? { migratedBy: deployment.migratedBy } : {}),
+  };
+}
+
+/** The report of a deployment that never started. Without a plan, the fields of `target` are empty. */
+export function unstartedDeployReport(
+  { service, action }: Pick<DeployReport, 'service' | 'action'>,
+  plan: ShownPlan | null,
+  pushedBytes: number,
+  elapsedMs: number,
+): DeployReport {
+  const report = {
+    service,
+    action,
+    ...withoutEmptyRelease(refusedReport(plan, pushedBytes, elapsedMs)),
+    blocked: false,
+  };
+  if (!plan?.unchanged) return report;
+  const nodes = report.nodes.map((node, index) =>
+    plan.order[index]?.does === 'later' ? node : { ...node, phase: 'skipped' },
+  );
+  return { ...report, outcome: 'committed', nodes, unchanged: true };
+}
+
+/** The untouched hosts whose tasks a revert has removed from the record. */
+export function droppedHosts({ tasks, deployment }: UpdateRecord): string[] {
+  const known = new Set(tasks.map(({ nodeId }) => nodeId));
+  return (deployment?.untouched ?? []).filter((nodeId) => !known.has(nodeId));
+}
+
+/** Takes the tasks of those hosts from an earlier version of the record, for their release and their state. */
+export function withDroppedTasks(record: UpdateRecord, earlier: UpdateRecord): UpdateRecord {
+  const dropped = new Set(droppedHosts(record));
+  return { ...record, tasks: [...record.tasks, ...earlier.tasks.filter(({ nodeId }) => dropped.has(nodeId))] };
+}
+
+function withoutEmptyRelease(report: UpdateReport): UpdateReport {
+  return {
+    ...report,
+    // Scripts read `target.version` whatever the outcome is.
+    target: realRelease(report.target) ?? { buildHash: '', version: '', gitCommit: '' },
+    nodes: report.nodes.map((node) => ({ ...node, before: realRelease(node.before), after: realRelease(node.after) })),
+  };
+}

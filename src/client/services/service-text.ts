@@ -1,0 +1,139 @@
+/** Renders services: their list, one service in detail, and their line in `status`. */
+import type {
+  DeploymentSummary,
+  InstanceView,
+  ServiceDetail,
+  ServiceReleaseRow,
+  ServiceView,
+} from '../../deploy/service-api.ts';
+import type { Placement } from '../../ports/services.ts';
+import { formatLabels } from '../../services/labels.ts';
+import { minuteOf, outcomeCell, userOf } from '../render/report.ts';
+import { type Line, line, releaseText, type Style, short, span, table } from '../render/text.ts';
+import { noteLine } from './plan-text.ts';
+import { crashLoopText, listText, mixedReleasesText, realRelease, restartsText, versionText } from './words.ts';
+
+/** The list shows this many hosts of a service, the unhealthy ones first. */
+const maxListedHosts = 10;
+const maxShownDeployments = 10;
+const instanceHead = ['HOST', 'RELEASE', 'STATE', 'URL', ''];
+
+export const isWell = ({ healthy, crashLoop }: InstanceView): boolean => healthy && !crashLoop;
+
+export function servicesLines(services: ServiceView[]): Line[] {
+  if (services.length === 0) return [line('No services yet. Deploy one with: claudecluster deploy DIR')];
+  return services.flatMap((service, index) => {
+    const { name, nodes } = service;
+    const hidden = nodes.length - maxListedHosts;
+    const shown = hidden > 0 ? nodes.toSorted((one, other) => Number(isWell(one)) - Number(isWell(other))) : nodes;
+    return [
+      ...(index === 0 ? [] : [[]]),
+      headLine(service),
+      ...instancesTable(shown.slice(0, maxListedHosts)),
+      ...(hidden > 0 ? [line(`  … ${hidden} more: claudecluster services show ${name}`, 'dim')] : []),
+      ...notesOf(service),
+    ];
+  });
+}
+
+export function serviceDetailLines(service: ServiceDetail): Line[] {
+  const { hosts, nodes, releases, deployments } = service;
+  const sections = [
+    instancesTable(nodes),
+    adoptionTable(nodes),
+    notesOf(service),
+    releases.length === 0 ? [] : table(['RELEASE', 'VERSION', ''], releases.map(releaseRow), '  '),
+    deployments.length === 0 ? [] : deploymentsTable(deployments.slice(0, maxShownDeployments), '  '),
+  ];
+  const body = sections.flatMap((rows) => (rows.length === 0 ? [] : [[], ...rows]));
+  return [headLine(service), line(`hosts: ${placementText(hosts)}`), ...body];
+}
+
+export function placementText({ names, roles, labels = [] }: Placement): string {
+  const labelled = labels.map((all) => `nodes with ${formatLabels(all).join(' and ')}`);
+  return [...names, ...roles.map((role) => `all ${role}s`), ...labelled].join(', ') || 'all nodes';
+}
+
+export function deploymentsTable(deployments: DeploymentSummary[], indent = ''): Line[] {
+  if (deployments.length === 0) return [line('No deployments recorded.')];
+  const rows = deployments.map((one) => [
+    line(one.id, 'bold'),
+    line(one.action),
+    outcomeCell(one),
+    line(releaseText(realRelease(one.target))),
+    line(userOf(one.startedBy) || '-'),
+    line(minuteOf(one.startedAt)),
+  ]);
+  return table(['DEPLOYMENT', 'ACTION', 'OUTCOME', 'RELEASE', 'BY', 'STARTED'], rows, indent);
+}
+
+/** One line that names the services with problems first, or nothing without services. */
+export function servicesStatusLines(services: ServiceView[]): Line[] {
+  if (services.length === 0) return [];
+  const isBad = (service: ServiceView): boolean => healthOf(service).style === 'bad';
+  const sorted = services.toSorted((one, other) => Number(isBad(other)) - Number(isBad(one)));
+  const text = listText(sorted.map((service) => `${service.name} (${healthOf(service).text})`));
+  return [[], [span('services '), span(text, services.some(isBad) ? 'bad' : 'plain')]];
+}
+
+function healthOf(service: ServiceView): { text: string; style: Style } {
+  const { release, stopped, nodes, deployment } = service;
+  const healthy = nodes.filter((node) => node.healthy).length;
+  const text = `${healthy} of ${nodes.length} healthy`;
+  if (deployment?.outcome === null) return { text: `${text}, ${deployment.action} in progress`, style: 'warn' };
+  if (crashLoopText(service)) return { text: `${text}, ${crashLoopText(service)}`, style: 'bad' };
+  if (nodes.some(({ adopted }) => adopted?.bypassed)) return { text: `${text}, guard bypassed`, style: 'bad' };
+  if (healthy === 0 && release === null && nodes.some(({ adopted }) => adopted)) return { text, style: 'bad' };
+  if (healthy === 0 && release === null) return { text: 'not deployed', style: 'dim' };
+  if (healthy === 0 && stopped) return { text: 'stopped', style: 'warn' };
+  return { text, style: healthy > 0 && healthy === nodes.length ? 'good' : 'bad' };
+}
+
+function headLine(service: ServiceView): Line {
+  const { text, style } = healthOf(service);
+  const release = realRelease(service.release);
+  const mixed = mixedReleasesText(service);
+  const units = listText([...new Set(service.nodes.flatMap(({ adopted }) => adopted?.unit ?? []))]);
+  return [
+    span(service.name, 'bold'),
+    span(release ? ` ${versionText(release)}  ` : '  '),
+    span(text, style),
+    ...(mixed ? [span(`  running ${mixed}`, 'warn')] : []),
+    ...(units ? [span(`  adopted: ${units}`, 'dim')] : []),
+  ];
+}
+
+function instancesTable(nodes: InstanceView[]): Line[] {
+  const rows = nodes.map((node) => {
+    const { nodeId, release, state, healthy, onTrial, crashLoop, url, reason, lastCrash } = node;
+    const style = crashLoop || state === 'unhealthy' ? 'bad' : healthy ? 'good' : 'warn';
+    const remarks = [reason === state || reason === lastCrash ? '' : reason, restartsText(node)];
+    return [
+      line(nodeId),
+      line(releaseText(realRelease(release))),
+      line(crashLoop ? 'crash loop' : onTrial ? `${state}, on trial` : state, style),
+      line(url ?? '-'),
+      line(remarks.filter(Boolean).join('; ')),
+    ];
+  });
+  return rows.length === 0 ? [] : table(instanceHead, rows, '  ');
+}
+
+function notesOf({ notes = [] }: ServiceView): Line[] {
+  return notes.map((note) => [span('  '), ...noteLine(note)]);
+}
+
+function adoptionTable(nodes: InstanceView[]): Line[] {
+  const rows = nodes.flatMap(({ nodeId, adopted }) => {
+    if (adopted === undefined) return [];
+    const { unit, code, user, asRoot, bypassed } = adopted;
+    const guard = bypassed ? line('bypassed', 'bad') : line('active', 'good');
+    return [[line(nodeId), line(unit), line(code), line(asRoot ? `${user} (--as-root)` : user), guard]];
+  });
+  return rows.length === 0 ? [] : table(['HOST', 'UNIT', 'CODE', 'USER', 'GUARD'], rows, '  ');
+}
+
+function releaseRow({ buildHash, version, role, blocked }: ServiceReleaseRow): Line[] {
+  const remarks = [...(role === 'other' ? [] : [role]), ...(blocked ? [`blocked: ${blocked.why}`] : [])];
+  return [line(short(buildHash), 'bold'), line(version), line(remarks.join(', '), blocked ? 'bad' : 'plain')];
+}

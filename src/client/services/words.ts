@@ -1,0 +1,67 @@
+/** How texts about services name releases, hosts and times. */
+
+import type { Deployment } from '../../cluster/update/record.ts';
+import type { InstanceView, ServiceView } from '../../deploy/service-api.ts';
+import type { ReleaseRef } from '../../ports/release-info.ts';
+import { crashCounting } from '../../ports/services.ts';
+import { emptyRelease } from '../../services/base-directory.ts';
+import { formatDuration } from '../duration.ts';
+import { short } from '../render/text.ts';
+
+/** Returns null for the empty release, which only means that nothing runs. */
+export function realRelease(release: ReleaseRef | null): ReleaseRef | null {
+  return release?.buildHash === emptyRelease ? null : release;
+}
+
+/** "1.8.0". The hash is added if `other` is a different release with the same version. */
+export function versionText({ version, buildHash }: ReleaseRef, other?: ReleaseRef | null): string {
+  if (version === '') return short(buildHash);
+  return other?.version === version && other.buildHash !== buildHash ? `${version} (${short(buildHash)})` : version;
+}
+
+const verbs: Partial<Record<Deployment['action'], string>> = {
+  rollback: 'roll back',
+  secrets: 'change the secrets of',
+};
+
+/** The verb that fits before the name of the service. */
+export const actionText = (action: Deployment['action']): string => verbs[action] ?? action;
+
+const maxNames = 6;
+
+/** "host1, host2 and host3". A long list ends with a count. */
+export function listText(names: string[]): string {
+  const shown =
+    names.length > maxNames ? [...names.slice(0, maxNames - 1), `${names.length - maxNames + 1} more`] : names;
+  return shown.length < 2 ? shown.join('') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`;
+}
+
+export const hostsText = (count: number): string => `${count} ${count === 1 ? 'host' : 'hosts'}`;
+
+/** "4 restarts in 10 min, last: exit code 1", or '' without any. */
+export function restartsText({ restarts = 0, lastCrash }: InstanceView): string {
+  if (restarts === 0) return '';
+  const count = restarts === 1 ? '1 restart' : `${restarts}${restarts >= crashCounting.max ? '+' : ''} restarts`;
+  return `${count} in ${crashCounting.windowMs / 60_000} min, last: ${lastCrash}`;
+}
+
+/** "crash loop on 2 hosts", or '' without one. */
+export function crashLoopText({ nodes }: ServiceView): string {
+  const count = nodes.filter(({ crashLoop }) => crashLoop).length;
+  return count === 0 ? '' : `crash loop on ${hostsText(count)}`;
+}
+
+/** The releases that hosts run, as in "1.0.0 on 2 hosts and 2.0.0 on 1 host". '' if all run the committed one. */
+export function mixedReleasesText({ nodes, release: committed }: ServiceView): string {
+  const running = nodes.flatMap(({ release }) => realRelease(release) ?? []);
+  if (committed === null || running.every(({ buildHash }) => buildHash === committed.buildHash)) return '';
+  const releases = [...new Map(running.map((one) => [one.buildHash, one])).values()];
+  const countOf = ({ buildHash }: ReleaseRef): number => running.filter((one) => one.buildHash === buildHash).length;
+  return listText(releases.map((one) => `${versionText(one, committed)} on ${hostsText(countOf(one))}`));
+}
+
+/** "0.8s", "38s", "2m 05s". */
+export function secondsText(ms: number): string {
+  if (ms < 4950) return `${Number((Math.max(100, ms) / 1000).toFixed(1))}s`;
+  return ms < 59_500 ? `${Math.round(ms / 1000)}s` : formatDuration(Math.max(60_000, ms));
+}

@@ -1,0 +1,101 @@
+/** The instances of services in a node's record: how they are read, how large they get, and what they prevent. */
+import { z } from 'zod';
+import { isBuildHash } from '../../base/build-hash.ts';
+import { isServiceName } from '../../base/service-names.ts';
+import { ClusterError } from '../../errors.ts';
+import { crashCounting, type InstanceSummary } from '../../ports/services.ts';
+
+type Instances = Record<string, InstanceSummary>;
+
+const text = (length: number) => z.string().transform((value) => value.slice(0, length));
+const adoptionSchema = z.object({
+  unit: text(256),
+  code: text(512).catch(''),
+  user: text(64).catch(''),
+  /** In doubt, only operators deploy. */
+  asRoot: z.boolean().catch(true),
+  original: text(64).catch(''),
+  bypassed: text(400).exactOptional(),
+});
+const summarySchema = z.object({
+  release: text(64),
+  version: text(128).catch(''),
+  state: z.enum(['healthy', 'starting', 'unhealthy', 'stopped', 'absent']).catch('unhealthy'),
+  reason: text(120).optional().catch(undefined),
+  port: z.int().min(1).max(65_535).optional().catch(undefined),
+  onTrial: z.literal(true).optional().catch(undefined),
+  secrets: text(64).optional().catch(undefined),
+  lastResort: z.literal(true).optional().catch(undefined),
+  adopted: adoptionSchema.optional().catch(undefined),
+  restarts: z.int().min(0).max(crashCounting.max).optional().catch(undefined),
+  lastCrash: text(120).optional().catch(undefined),
+  outageIn: text(100).optional().catch(undefined),
+  localRollback: text(64).optional().catch(undefined),
+  damaged: z.array(z.string().refine(isBuildHash)).max(8).optional().catch(undefined),
+  damage: text(200).optional().catch(undefined),
+});
+
+/** It never fails: an invalid entry must hide neither the node nor its other instances (P11). */
+export const instancesSchema = z.unknown().transform((value): Instances => {
+  const instances: Instances = {};
+  for (const [name, entry] of typeof value === 'object' && value !== null ? Object.entries(value) : []) {
+    const { data } = summarySchema.safeParse(entry);
+    if (data === undefined || !isServiceName(name)) continue;
+    const { release, version, state, ...optional } = data;
+    const present = Object.fromEntries(Object.entries(optional).filter(([, one]) => one));
+    instances[name] = { release, version, state, ...present };
+  }
+  return instances;
+});
+
+/** Room for the other fields of a record. */
+const otherFieldsBytes = 2_048;
+
+/** The `services` field of a record of at most `recordBytes`. If it is too large, reasons go first, then instances. */
+export function servicesField(instances: Instances, recordBytes: number): { services?: Instances } {
+  const entries = Object.entries(instances);
+  if (entries.length === 0) return {};
+  const bytesOf = (value: unknown): number => Buffer.byteLength(JSON.stringify(value));
+  let leftBytes = recordBytes - otherFieldsBytes;
+  if (bytesOf(instances) <= leftBytes) return { services: instances };
+  const services: Instances = {};
+  entries.sort(([, one], [, two]) => Number(one.state === 'absent') - Number(two.state === 'absent'));
+  for (const [name, { reason: _, lastCrash: _why, damage: _how, ...summary }] of entries) {
+    leftBytes -= bytesOf({ [name]: summary });
+    if (leftBytes >= 0) services[name] = summary;
+  }
+  return { services };
+}
+
+/** The services that run on a node, or are about to. */
+export function runningServices(instances: Instances = {}): string[] {
+  const runs = ({ state, onTrial }: InstanceSummary): boolean => onTrial || (state !== 'absent' && state !== 'stopped');
+  return Object.entries(instances).flatMap(([name, one]) => (runs(one) ? [name] : []));
+}
+
+/**
+ * Throws ClusterError 'refused' if the node runs services, because nothing would manage them after its removal.
+ * @param others the nodes that could run the first service instead
+ * @param adopted those of the services that run under a unit of the host
+ */
+export function refuseWithServices(nodeId: string, services: string[], others: string[], adopted: string[] = []): void {
+  if (adopted.length > 0) {
+    const commands = adopted.map((name) => `\`claudecluster services release-to-host ${name}\``).join(', ');
+    throw new ClusterError('refused', `${nodeId} still runs ${services.join(', ')}`, {
+      nodeId,
+      wanted: 'a node without adopted services',
+      next: `as root on ${nodeId}, run ${commands}; this restarts nothing`,
+    });
+  }
+  const [first] = services;
+  if (first === undefined) return;
+  const hosts = others.length > 10 ? 'list the other nodes under `hosts`' : `set \`hosts: [${others.join(', ')}]\``;
+  const move =
+    others.length === 0 ? '' : `${hosts} in the claudecluster.yaml of ${first} and run \`claudecluster deploy\`, or `;
+  const rest = services.length === 1 ? '' : `; do the same for ${services.slice(1).join(', ')}`;
+  throw new ClusterError('refused', `${nodeId} still runs ${services.join(', ')}`, {
+    nodeId,
+    wanted: 'a node without running services',
+    next: `${move}remove ${first} from all nodes: \`claudecluster services remove ${first}\`${rest}`,
+  });
+}

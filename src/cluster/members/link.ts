@@ -1,0 +1,312 @@
+/**
+ * A worker's link to its cluster (ADR 19): a stream of reports to one voter, and to another when that stream ends.
+ * Voters of 0.1.0 do not implement the stream. While no voter accepts it, a worker whose configuration has `etcd` uses
+ * the store directly.
+ */
+import { withSignals } from '../../base/signals.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { ClusterQueries } from '../../host/cluster-queries.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import {
+  askVoters,
+  exchangeWithVoters,
+  type QueryConnection,
+  type VoterExchange,
+  type VoterList,
+} from './ask-voters.ts';
+import { clockDifference } from './clock-skew.ts';
+import type { News, Reply } from './news.ts';
+import type { NodeRecord } from './records.ts';
+
+/** Initial and maximum backoff in ms after no voter accepted the stream. Jitter shortens it by up to half. */
+const pauses = { first: 200, most: 2_000 };
+/** The backoff in ms while the direct connection to the store is in use, so there is no hurry. */
+const fallbackPauses = { first: 4_000, most: 60_000 };
+
+/** The fallback for voters of 0.1.0: the worker holds its own lease and writes its record to the store. */
+export interface DirectConnection {
+  report(record: NodeRecord): Promise<Reply>;
+  questions: ClusterQueries;
+  /** Revokes the lease. Never rejects. */
+  close(): Promise<void>;
+}
+
+export interface LinkDeps extends Omit<VoterDialerDeps, 'onTaken'> {
+  book: VoterList;
+  /** Opened only if no voter accepts the stream. null if the configuration gives no access to the store. */
+  direct: (() => DirectConnection) | null;
+  /** Called after each new connection, which needs a report immediately. */
+  onDirectChange(): void;
+}
+
+export interface Link {
+  /** Maintains a connection until `signal` aborts. Never rejects. */
+  run(signal: AbortSignal): Promise<void>;
+  /** Resolves when the report is recorded. Throws ClusterError 'unavailable' while there is no connection. */
+  report(record: NodeRecord): Promise<void>;
+  questions: ClusterQueries;
+  /** For requests other than the queries of node commands. */
+  voters: VoterExchange;
+  /** The latest cluster state from a voter, or null if none has arrived. */
+  news(): News | null;
+  /** Calls the listener whenever the cluster state changes. */
+  onNews(listener: (news: News) => void): void;
+  /** How far this node's clock is ahead of its voter's; undefined if the voter does not report its time. */
+  clockAheadMs(): number | undefined;
+  /** Closes the link gracefully after the last report. Never rejects. */
+  goodbye(): Promise<void>;
+}
+
+/** Holds reports back until a voter has accepted the stream or all voters have been tried once. */
+function createGate(): { opened: Promise<void>; open(): void } {
+  let open = (): void => undefined;
+  const opened = new Promise<void>((done) => {
+    open = done;
+  });
+  return { opened, open: () => open() };
+}
+
+interface Fallback {
+  /** Returns null unless the connection is open. */
+  way(): DirectConnection | null;
+  /** Returns true if this call opened the connection. Never throws. */
+  open(why: string): boolean;
+  /** Never rejects. */
+  close(): Promise<void>;
+}
+
+/** Manages the direct connection to the store while no voter accepts the stream. */
+function createFallback({ direct, logger }: Pick<LinkDeps, 'direct' | 'logger'>): Fallback {
+  let way: DirectConnection | null = null;
+  let lastLogged = '';
+  return {
+    way: () => way,
+    open(seen) {
+      if (way !== null || direct === null) return false;
+      try {
+        way = direct();
+        logger.info({ seen }, 'no voter accepts the stream; connecting to the store directly');
+        return true;
+      } catch (thrown) {
+        // The etcd certificate may have been removed. Keep trying the voters.
+        const { message } = asClusterError(thrown);
+        if (message !== lastLogged)
+          logger.warn(
+            { seen, error: message },
+            'no voter accepts the stream, and the direct connection to the store failed',
+          );
+        lastLogged = message;
+        return false;
+      }
+    },
+    async close() {
+      const before = way;
+      way = null;
+      await before?.close();
+    },
+  };
+}
+
+export function createLink(deps: LinkDeps): Link {
+  const { clock, book, dial } = deps;
+  const asked = createGate();
+  const way = createVoterDialer({
+    ...deps,
+    onTaken: () => {
+      asked.open();
+      deps.onDirectChange();
+    },
+  });
+  const listeners: ((news: News) => void)[] = [];
+  const store = createFallback(deps);
+  let known: News | null = null;
+  let aheadMs: number | undefined;
+  let hinted = new AbortController();
+
+  const toAsk = { addresses: () => book.dialOrder(), dial, warm: way.voter };
+
+  const applyReply = ({ news, wall }: Reply): void => {
+    aheadMs = clockDifference(clock.wallIso(), wall);
+    if (news === undefined) return;
+    known = news;
+    book.learn(news.voters, news.voterIds);
+    for (const listener of listeners) listener(news);
+    hinted.abort(); // A voter may have been updated to a build that accepts the stream.
+  };
+  const pause = async (failed: number, signal: AbortSignal): Promise<void> => {
+    const { first, most } = store.way() === null ? pauses : fallbackPauses;
+    const jitter = Number.parseInt(clock.randomId(4), 16) / 2 ** 32;
+    const longMs = Math.min(most, first * 2 ** Math.min(failed, 16)) * (1 - jitter / 2);
+    hinted = new AbortController();
+    await withSignals([signal, hinted.signal], (either) => clock.sleep(longMs, either));
+  };
+
+  return {
+    async run(signal) {
+      let last: string | undefined;
+      for (let failed = 0; !signal.aborted; ) {
+        const servedBy = await way.follow(last, signal);
+        asked.open();
+        if (signal.aborted) return;
+        last = servedBy ?? last;
+        if (servedBy !== null) {
+          failed = 0;
+          continue;
+        }
+        if (store.open(way.problem())) deps.onDirectChange();
+        await pause(failed, signal);
+        failed = hinted.signal.aborted ? 0 : failed + 1;
+      }
+    },
+    async report(record) {
+      await asked.opened;
+      const direct = way.voter() === null ? store.way() : null;
+      if (direct !== null) return applyReply(await direct.report(record));
+      if (way.voter() === null) {
+        const next = 'check that the voters are running and are listed under `voters` in config.yaml';
+        throw new ClusterError('unavailable', 'this node is not connected to a voter', { seen: way.problem(), next });
+      }
+      applyReply(await way.report(record));
+      // The worker's own lease had to keep it online until the voter had written its record.
+      void store.close();
+    },
+    questions: askVoters({ ...toAsk, otherwise: () => store.way()?.questions ?? null }),
+    voters: exchangeWithVoters(toAsk),
+    news: () => known,
+    onNews: (listener) => void listeners.push(listener),
+    clockAheadMs: () => aheadMs,
+    async goodbye() {
+      await way.goodbye();
+      await store.close();
+    },
+  };
+}
+
+/** How long to wait for a voter to accept the stream. */
+const attachMs = 1_500;
+/**
+ * A stream that ends sooner counts as a failure. Otherwise two daemons with one name would displace each other in a
+ * tight loop.
+ */
+const steadyMs = 1_000;
+
+/**
+ * A stream lasts between half of this time and all of it, so workers that gathered on one voter gradually spread out
+ * again.
+ */
+const maxLifeMs = 24 * 3_600_000;
+
+/** A stream that a voter has accepted. */
+export interface VoterStream {
+  /** Resolves when the report is recorded. Throws ClusterError, which ends the stream. */
+  report(record: NodeRecord): Promise<Reply>;
+  /** Announces a shutdown, so that the node goes offline immediately. Never rejects. */
+  goodbye(): Promise<void>;
+  /** Aborts, with a ClusterError as its reason. */
+  ended: AbortSignal;
+}
+
+export interface VoterConnection extends QueryConnection {
+  /** Opens a stream for at most `lifeMs`. Throws ClusterError unless the voter accepts it within `timeoutMs`. */
+  attach(timeoutMs: number, lifeMs: number): Promise<VoterStream>;
+}
+
+export interface VoterDialerDeps {
+  clock: Clock;
+  logger: Logger;
+  book: Pick<VoterList, 'dialOrder'>;
+  /** The stream is closed if a report is not acknowledged within this time. */
+  leaseMs: number;
+  dial(address: string): VoterConnection;
+  /** Called when a voter accepts the stream, which needs a report immediately. */
+  onTaken(): void;
+}
+
+export interface VoterDialer {
+  /**
+   * Tries each voter until one provides a working stream, and returns its address when that stream ends. Returns null
+   * if every voter failed. Never rejects.
+   */
+  follow(last: string | undefined, signal: AbortSignal): Promise<string | null>;
+  /** Returns the connection of the current stream, or null. */
+  voter(): VoterConnection | null;
+  /** Throws ClusterError if the report may not have been recorded. */
+  report(record: NodeRecord): Promise<Reply>;
+  /** Describes the last connection failure. */
+  problem(): string;
+  /** Closes the current stream gracefully. Never rejects. */
+  goodbye(): Promise<void>;
+}
+
+interface ActiveStream {
+  voter: VoterConnection;
+  stream: VoterStream;
+  /** When the first report was acknowledged, or null. */
+  provedMs: number | null;
+}
+
+export function createVoterDialer({ clock, logger, book, leaseMs, dial, onTaken }: VoterDialerDeps): VoterDialer {
+  let active: ActiveStream | null = null;
+  let problem = 'no voter is known';
+
+  /** Holds a stream until it ends. Returns false if it failed or ended too soon. */
+  const hold = async (address: string, signal: AbortSignal): Promise<boolean> => {
+    const voter = dial(address);
+    const lifeMs = Math.round(maxLifeMs * (1 - Number.parseInt(clock.randomId(4), 16) / 2 ** 33));
+    try {
+      const now: ActiveStream = { voter, stream: await voter.attach(attachMs, lifeMs), provedMs: null };
+      if (signal.aborted) return false;
+      active = now;
+      onTaken();
+      await withSignals([now.stream.ended, signal], aborted);
+      if (signal.aborted) return true; // The last report is still to come.
+      active = null;
+      problem = asClusterError(now.stream.ended.reason).message;
+      logger.info({ voter: address, error: problem }, 'disconnected from voter');
+      return now.provedMs !== null && clock.nowMs() - now.provedMs >= steadyMs;
+    } catch (thrown) {
+      problem = asClusterError(thrown).message;
+      return false;
+    } finally {
+      if (active?.voter !== voter) voter.close();
+    }
+  };
+
+  return {
+    async follow(last, signal) {
+      for (const address of book.dialOrder(last)) {
+        if (!signal.aborted && (await hold(address, signal))) return address;
+      }
+      return null;
+    },
+    voter: () => active?.voter ?? null,
+    async report(record) {
+      const now = active;
+      if (now === null)
+        throw new ClusterError('unavailable', 'this node is not connected to a voter', { seen: problem });
+      const answered = new AbortController();
+      const tooLate = clock.sleep(leaseMs, answered.signal).then(() => null);
+      const reply = await Promise.race([now.stream.report(record), tooLate]).finally(() => answered.abort());
+      if (reply === null) {
+        now.voter.close();
+        throw new ClusterError('unavailable', `${now.voter.address} did not acknowledge a report within ${leaseMs} ms`);
+      }
+      if (now.provedMs === null) logger.info({ voter: now.voter.address }, 'connected to voter');
+      now.provedMs ??= clock.nowMs();
+      return reply;
+    },
+    problem: () => problem,
+    async goodbye() {
+      await active?.stream.goodbye();
+      active?.voter.close();
+    },
+  };
+}
+
+function aborted(signal: AbortSignal): Promise<void> {
+  return new Promise((done) => {
+    if (signal.aborted) done();
+    signal.addEventListener('abort', () => done(), { once: true });
+  });
+}

@@ -1,0 +1,91 @@
+/**
+ * The records that nodes write about themselves. The schemas are loose, because old and new builds read each other's
+ * records during an update: unknown fields are kept, missing fields have defaults, and an unknown value never hides a
+ * node (P11).
+ */
+import { z } from 'zod';
+import type { NodeRole } from '../../ports/membership.ts';
+import { instancesSchema } from './instances.ts';
+
+/** The largest record that a voter accepts from a worker, and the limit of voters before protocol 3. */
+export const maxReportBytes = 64 * 1024;
+export const olderReportBytes = 8 * 1024;
+
+const releaseRef = z.looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() });
+const protocol = z.looseObject({ min: z.int(), max: z.int() });
+/** An unknown role counts as voter. That is the safer choice: voters are updated one at a time, with a reservation. */
+const role = z.string().transform((value): NodeRole => (value === 'worker' ? 'worker' : 'voter'));
+/** An unknown status is kept. It is not `active`, so preflight reports it. */
+const status = z
+  .string()
+  .min(1)
+  .transform((value) => value as 'active' | 'draining');
+
+/** Clients print these words, so they are short and plain. */
+const word = z.string().regex(/^[\w.]{1,20}$/);
+export const platformSchema = z.object({ arch: word, node: word.exactOptional(), python: word.exactOptional() });
+
+/** /claudecluster/nodes/<id>: exists while the node is online. */
+export const nodeRecordSchema = z.looseObject({
+  nodeId: z.string().min(1),
+  address: z.string(),
+  role,
+  status,
+  incarnation: z.string().min(1),
+  /** Grows with every heartbeat of this incarnation. */
+  seq: z.int().nonnegative(),
+  release: releaseRef.nullable(),
+  /** buildHash on trial. */
+  trial: z.string().nullable().default(null),
+  /** The node's own health assessment. Older builds omit it. */
+  healthy: z.boolean().optional(),
+  /** The voter that keeps this worker's record on the voter's lease. Absent if the node writes its own record. */
+  via: z.string().optional(),
+  /** The node's configuration gives no access to the store, so 0.1.0 cannot run there. */
+  needsVoter: z.boolean().optional(),
+  /** A release on the node's disk is damaged; its health check has the details. Older builds omit it. */
+  damaged: z.boolean().optional(),
+  /** On an installed host: the versions of its package. */
+  host: z.looseObject({ package: z.string(), helper: z.string(), guard: z.string(), contract: z.int() }).optional(),
+  /** Without systemd: its service supervisor reads only format 1. */
+  olderSupervisor: z.boolean().optional(),
+  /** What the host offers to services, and its limit for an upload. Older builds omit both. */
+  platform: platformSchema.optional().catch(undefined),
+  pushBytesMax: z.int().positive().optional().catch(undefined),
+  /** The certificate's expiry date (ISO 8601) and total lifetime. Older builds omit it. */
+  certificate: z.looseObject({ until: z.string(), lifeMs: z.number(), cas: z.string().optional() }).optional(),
+  /** The node's wall clock at the time of writing, ISO 8601. Absent for attached workers and older builds. */
+  wall: z.string().optional(),
+  /** How far a worker's clock is ahead of its voter's. Absent below one minute, and for older builds. */
+  clockAheadMs: z.number().optional(),
+  /** Its instances, by service. Absent if it has none, and for older builds. */
+  services: instancesSchema.optional(),
+  protocol,
+  /** In hex. A hand-over attaches the leadership to this lease. */
+  leaseId: z.string(),
+  heartbeatMs: z.int().positive(),
+  leaseMs: z.int().positive().default(5_000),
+  /** The ID of the node's etcd member, in hex. null if it runs none or does not know the ID yet. */
+  memberId: z.string().nullable().default(null),
+});
+export type NodeRecord = z.infer<typeof nodeRecordSchema>;
+
+/** /claudecluster/members/<id>: persists while the node is offline. */
+export const memberRecordSchema = z.looseObject({
+  nodeId: z.string().min(1),
+  address: z.string(),
+  role,
+  approved: z.boolean(),
+  protocol,
+  /** The release of the node's last start. */
+  release: releaseRef.nullable().default(null),
+  /** Copied from the live record, so that it is also known for an offline node. */
+  needsVoter: z.boolean().optional(),
+  /** `host.contract`, copied for the same reason. */
+  contract: z.int().optional(),
+});
+export type MemberRecord = z.infer<typeof memberRecordSchema>;
+
+/** /claudecluster/leader. */
+export const leaderRecordSchema = z.looseObject({ node: z.string().min(1), epoch: z.int().positive() });
+export type LeaderRecord = z.infer<typeof leaderRecordSchema>;

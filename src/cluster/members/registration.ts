@@ -1,0 +1,94 @@
+/**
+ * Registers nodes in the store, and records an operator's approval. If the configuration requires approval, a token
+ * alone admits no host: until it is approved, the host gets no certificate, no key and no Raft membership. An approval
+ * covers one key, not another host with the same token and name.
+ */
+import { createHash } from 'node:crypto';
+import { z } from 'zod';
+import { parseAs } from '../../base/parse-as.ts';
+import { keys } from '../../base/store-keys.ts';
+import { ClusterError } from '../../errors.ts';
+import type { Store } from '../../ports/store.ts';
+import type { JoinRequest } from './node-requests.ts';
+import { type MemberRecord, memberRecordSchema } from './records.ts';
+
+/**
+ * Writes the node's member record. A new node is approved only if it is an initial node of the cluster (`approved`). An
+ * existing approval is kept. Throws ClusterError.
+ */
+export async function registerMember(store: Store, member: MemberRecord): Promise<MemberRecord> {
+  const key = keys.member(member.nodeId);
+  for (;;) {
+    const kv = await store.get(key);
+    const parsed = kv && parseAs(kv.value, memberRecordSchema);
+    const known = parsed && 'value' in parsed ? parsed.value : null;
+    const record = { ...known, ...member, approved: (known?.approved ?? false) || member.approved };
+    const value = JSON.stringify(record);
+    if (kv?.value === value) return record;
+    if (await store.txn([{ key, modRevision: kv?.modRevision ?? 0 }], [{ put: key, value }])) return record;
+  }
+}
+
+/** Changes fields of a member record. Returns false if the node is unknown. Throws ClusterError 'unavailable'. */
+export async function changeMember(
+  store: Store,
+  nodeId: string,
+  to: { address: string; peer?: string | undefined } | { contract: number },
+): Promise<boolean> {
+  const key = keys.member(nodeId);
+  for (;;) {
+    const kv = await store.get(key);
+    if (!kv) return false;
+    const value = JSON.stringify({ ...(JSON.parse(kv.value) as MemberRecord), ...to });
+    if (value === kv.value || (await store.txn([{ key, modRevision: kv.modRevision }], [{ put: key, value }])))
+      return true;
+  }
+}
+
+/** Records an operator's approval. Returns false if the node is unknown. Throws ClusterError. */
+export async function approveMember(store: Store, nodeId: string): Promise<boolean> {
+  const key = keys.member(nodeId);
+  for (;;) {
+    const kv = await store.get(key);
+    if (!kv) return false;
+    const parsed = parseAs(kv.value, memberRecordSchema);
+    if ('problem' in parsed) return false;
+    if (parsed.value.approved) return true;
+    // Use the raw record, to preserve values that only the node's own build understands (P11).
+    const value = JSON.stringify({ ...(JSON.parse(kv.value) as MemberRecord), approved: true });
+    if (await store.txn([{ key, modRevision: kv.modRevision }], [{ put: key, value }])) return true;
+  }
+}
+
+const pendingJoinSchema = z.looseObject({ approved: z.boolean(), asks: z.string().optional() });
+
+/**
+ * Checks whether an operator has approved this host's key. The first request for a name is recorded on the token's
+ * lease, so an unapproved request expires with the token. Throws ClusterError 'refused' if the name is taken, or
+ * 'unavailable'.
+ */
+export async function isApproved(
+  store: Store,
+  { nodeId, address, protocol, requests }: Pick<JoinRequest, 'nodeId' | 'address' | 'protocol' | 'requests'>,
+  { role, leaseId }: Pick<MemberRecord, 'role'> & { leaseId: string },
+): Promise<boolean> {
+  const key = keys.member(nodeId);
+  const asks = createHash('sha256').update(requests.node).digest('hex');
+  for (;;) {
+    const kv = await store.get(key);
+    if (kv === null) {
+      const pending = { nodeId, address, role, approved: false, protocol, release: null, asks } satisfies MemberRecord;
+      if (await store.txn([{ key, modRevision: 0 }], [{ put: key, value: JSON.stringify(pending), leaseId }]))
+        return false;
+      continue;
+    }
+    const known = parseAs(kv.value, pendingJoinSchema);
+    if ('value' in known && known.value.asks === asks) return known.value.approved;
+    throw new ClusterError('refused', `another host uses or has requested the name ${nodeId}`, {
+      nodeId,
+      seen: 'a join request with a different key, possibly from an earlier attempt on this host',
+      wanted: 'an unused node name',
+      next: `if that host is gone: claudecluster nodes remove ${nodeId}; or join under another name: --node NAME`,
+    });
+  }
+}

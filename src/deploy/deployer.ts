@@ -1,0 +1,188 @@
+/** The leader's work for one service: it begins deployments, drives them, and reconciles between them. */
+
+import { generationOfEpoch } from '../cluster/complete-recovery.ts';
+import { Drive } from '../cluster/drive.ts';
+import { agreeOn } from '../cluster/journal/agreed-protocol.ts';
+import { createFence } from '../cluster/journal/write-queue.ts';
+import { finish } from '../cluster/update/change.ts';
+import { lowestProtocol } from '../cluster/update/features.ts';
+import { refusedBy } from '../cluster/update/preflight.ts';
+import { isEnded, type UpdateRecord } from '../cluster/update/record.ts';
+import { createStallLogger } from '../cluster/updater.ts';
+import { asClusterError, ClusterError } from '../errors.ts';
+import type { Definition } from './definition.ts';
+import { createInstanceExecutor } from './execute.ts';
+import { type GatherDeps, gather } from './gather.ts';
+import type { DeployInput } from './input.ts';
+import { createLastResortKeeper } from './last-resort.ts';
+import { calmPollMs, createInstanceObserver, untilDueMs } from './observe.ts';
+import { deploymentRules } from './plan-deployment.ts';
+import { newDeployment, preflight } from './preflight.ts';
+import { createReconciler, type Snapshot } from './reconcile.ts';
+import { createRepairer } from './repair.ts';
+import { secretsOp } from './secrets/sets.ts';
+import type { DeployRequest, StagingView } from './service-api.ts';
+import { sharedOps } from './service-journal.ts';
+import { createStagingTracker } from './staging.ts';
+import { createUnblocker } from './unblock.ts';
+
+export interface Deployer {
+  /** Writes the record of a user's deployment. Throws 'refused', 'update-running' or 'stale-epoch'. */
+  start(request: DeployRequest): Promise<UpdateRecord>;
+  /** Begins any work that is due, in the background. */
+  tend(definition: Definition | null, snapshot: Snapshot, signal: AbortSignal): void;
+  staging(): Promise<StagingView | null>;
+  isIdle(): boolean;
+  wake(): void;
+}
+
+type Work = 'drive' | 'reconcile' | 'last-resort' | 'unblock' | 'repair';
+
+/** @param onChange called when a deployment has begun or ended */
+export function createDeployer(deps: GatherDeps, service: string, onChange: () => void): Deployer {
+  const { clock, raft } = deps;
+  const journal = deps.journalOf(service);
+  const logger = deps.logger.child({ service });
+  const staging = createStagingTracker(deps, service);
+  const subject = {
+    rules: deploymentRules,
+    observe: createInstanceObserver(deps, service),
+    execute: staging.following(createInstanceExecutor(deps)),
+    dueInMs: untilDueMs,
+    calmPollMs,
+  };
+  // A user's deployment ends a straggler's at any moment. The loop then gets the ended record, and stops.
+  const change: typeof journal.change = (id, epoch, apply) =>
+    journal.change(id, epoch, apply).catch(async (thrown: unknown) => {
+      const ended = asClusterError(thrown).code === 'not-found' ? await journal.get(id) : null;
+      if (ended === null || !isEnded(ended)) throw thrown;
+      return ended;
+    });
+  const drive = new Drive({ ...deps, journal: { ...journal, change }, logger, subject });
+  const reconciler = createReconciler(deps, service);
+  const lastResort = createLastResortKeeper(deps, service);
+  const unblocker = createUnblocker(deps, service);
+  const repairer = createRepairer(deps, service);
+  const stalls = createStallLogger(logger);
+  const background = new Set<Work>();
+  let queue: Promise<unknown> = Promise.resolve();
+  let queued = 0;
+  /** Counts the requests of users. A plan for stragglers that is older than the latest request is dropped. */
+  let requests = 0;
+
+  /** Deployments begin one after another, so that no plan is older than the deployment before it. */
+  const inTurn = <T>(work: () => Promise<T>): Promise<T> => {
+    queued += 1;
+    const mine = queue.then(work).finally(() => {
+      queued -= 1;
+    });
+    queue = mine.catch(() => undefined);
+    return mine;
+  };
+
+  const end = async (id: string, epoch: number, text: string): Promise<void> => {
+    try {
+      await journal.change(id, epoch, (now) => {
+        const ended = finish(now, 'failed', null);
+        return { ...ended, events: [{ kind: 'step', nodeId: null, text }, ...ended.events] };
+      });
+    } catch (thrown) {
+      if (asClusterError(thrown).code !== 'not-found') throw thrown;
+    }
+  };
+
+  const begin = async (input: DeployInput, epoch: number): Promise<UpdateRecord> => {
+    const plan = preflight(input);
+    const [first] = plan.refusals;
+    if (first?.code === 'update-running') {
+      const { seen, wanted, next } = first;
+      throw new ClusterError('update-running', `${service} cannot be changed now: ${seen}`, { seen, wanted, next });
+    }
+    if (first !== undefined) throw refusedBy(plan);
+    if (input.running !== null) await end(input.running.id, epoch, `replaced by a deployment of ${input.request.by}`);
+    // From this agreement on, a leader that cannot manage services is replaced (leadership/supersede.ts).
+    await agreeOn(
+      deps.store,
+      clock,
+      lowestProtocol(input.members),
+      await createFence(deps.store, deps.selfNodeId).read(epoch),
+    );
+    const startedAt = clock.wallIso();
+    // The milliseconds keep the ids of one second in order.
+    const suffix = startedAt.slice(20, 23) + clock.randomId(2);
+    const record = newDeployment(input, plan, { startedAt, suffix, epoch });
+    const hosts = record.tasks.filter(({ phase }) => phase !== 'skipped').map(({ nodeId }) => nodeId);
+    const what = plan.action === 'remove' ? service : `${service} ${plan.target.version}`;
+    const text = `${plan.action === 'secrets' ? `change the secrets of ${service}` : `${plan.action} ${what}`}: ${hosts.join(', ') || 'no host changes'}`;
+    const writes =
+      plan.action === 'secrets' && input.secrets !== null ? sharedOps([secretsOp(service, input.secrets)]) : [];
+    const created = await journal.create(record, text, { liftsQuarantine: input.blocked !== null, writes });
+    logger.info({ updateId: created.id, epoch, by: created.startedBy }, text);
+    drive.wake();
+    onChange();
+    return created;
+  };
+
+  /** Returns true if the deployment has ended. */
+  const run = async (epoch: number, signal: AbortSignal): Promise<boolean> => {
+    const record = await journal.current();
+    if (record === null) return false;
+    if (generationOfEpoch(record.epoch) < generationOfEpoch(epoch)) {
+      await end(record.id, epoch, 'the cluster was recovered during this deployment; the release on most hosts counts');
+      return true;
+    }
+    const last = await drive.until(({ id }) => id !== record.id || signal.aborted);
+    return last?.id !== record.id || last.outcome !== null;
+  };
+
+  const reconcile = async (snapshot: Snapshot): Promise<boolean> => {
+    const before = requests;
+    const input = await reconciler.reconcile(snapshot);
+    if (input !== null && requests === before) await inTurn(() => begin(input, snapshot.epoch));
+    return false;
+  };
+
+  const spawn = async (kind: Work, work: () => Promise<boolean>): Promise<void> => {
+    if (background.has(kind)) return;
+    background.add(kind);
+    try {
+      if (await work().finally(() => background.delete(kind))) onChange();
+      stalls.reset();
+    } catch (thrown) {
+      stalls.report(asClusterError(thrown));
+    }
+  };
+
+  const isIdle = (): boolean => background.size === 0 && queued === 0;
+  /** A repair may take minutes, and must not delay a straggler. */
+  const mayReconcile = (): boolean => queued === 0 && [...background].every((kind) => kind === 'repair');
+
+  return {
+    start(request) {
+      requests += 1;
+      return inTurn(async () => {
+        const { epoch, leader } = await raft.leadership();
+        if (leader !== deps.selfNodeId)
+          throw new ClusterError('no-leader', 'the leader has just changed', { next: 'try again in a few seconds' }); // P6
+        return begin(await gather(deps, request, null), epoch);
+      });
+    },
+    tend(definition, snapshot, signal) {
+      if (definition?.running != null) void spawn('drive', () => run(snapshot.epoch, signal));
+      else if (mayReconcile() && reconciler.isDue(definition, snapshot))
+        void spawn('reconcile', () => reconcile(snapshot));
+      const change = lastResort.due(definition, snapshot.members);
+      if (change !== null) void spawn('last-resort', () => lastResort.apply(change, snapshot.epoch).then(() => false));
+      const outages = unblocker.due(definition, snapshot.members);
+      if (outages.length > 0) void spawn('unblock', () => unblocker.apply(outages, snapshot.epoch).then(() => false));
+      const damaged = repairer.due(definition, snapshot.members);
+      if (damaged.length > 0) void spawn('repair', () => repairer.apply(damaged, snapshot.members).then(() => false));
+    },
+    async staging() {
+      const record = await journal.current();
+      return record && staging.view(record);
+    },
+    isIdle,
+    wake: () => drive.wake(),
+  };
+}

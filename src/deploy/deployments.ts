@@ -1,0 +1,216 @@
+/**
+ * Deploys services with the loop, the planner, the records and the journal of updates (../updater.ts).
+ *
+ *   deployer.ts                            begins and drives the deployments of one service
+ *   gather.ts, preflight.ts, refusals.ts   turn a request into a plan and a record
+ *   input.ts, notes.ts                     have the input and the warnings of that plan
+ *   estimate.ts, pace.ts, staging.ts                tell how long it will take, and how far staging is
+ *   observe.ts, execute.ts                 give the loop the instances instead of the daemons
+ *   plan.ts, plan-host.ts, tasks.ts        have the planner's rules that differ (pure)
+ *   plan-rotation.ts, last-resort.ts       keep hosts in and out of a load balancer
+ *   plan-job.ts                            runs a release's commands at most once (pure)
+ *   adopted.ts, record-adoptions.ts        handle services that run under units of their hosts
+ *   labels.ts                              keeps the labels that `hosts` can select
+ *   service-journal.ts, definition.ts      keep the service's records, and what should run where
+ *   drift.ts, reconcile.ts                 bring hosts up to date between deployments
+ *   unblock.ts                             lifts a block that an outage of a dependency caused
+ *   repair.ts                              stages damaged releases again
+ *   local-rollbacks.ts                     leaves hosts alone that root has rolled back
+ *   views.ts, route.ts                     serve clients (service-api.ts)
+ */
+import { checkServiceName, isServiceName } from '../base/service-names.ts';
+import { atLeader } from '../cluster/control/control.ts';
+import type { Control } from '../cluster/control/control-api.ts';
+import type { Journal } from '../cluster/journal/journal.ts';
+import { changeLabels, createLabelReader, withLabels } from '../cluster/members/labels.ts';
+import { createStallLogger } from '../cluster/updater.ts';
+import { asClusterError, ClusterError } from '../errors.ts';
+import type { NodeInfo } from '../ports/membership.ts';
+import { matchesPlacement } from '../services/spec.ts';
+import { manageable, scopeOf } from './adopted.ts';
+import {
+  createDefinitionReader,
+  type Definition,
+  definitionOp,
+  findRelease,
+  newDefinition,
+  readDefinition,
+  unlessRemoved,
+} from './definition.ts';
+import { createDeployer, type Deployer } from './deployer.ts';
+import { type GatherDeps, gather } from './gather.ts';
+import { type DeploymentsDeps, isOnline, readMembers, readNodes, summaryOf } from './hosts.ts';
+import { preflight } from './preflight.ts';
+import { recordAdoptions } from './record-adoptions.ts';
+import { routeDeployments } from './route.ts';
+import { findRecipients } from './secrets/hosts.ts';
+import { readSecrets, viewSecrets } from './secrets/sets.ts';
+import type { ServiceControl } from './service-api.ts';
+import { createServiceJournal } from './service-journal.ts';
+import { listServices, showService } from './views.ts';
+
+export interface Deployments {
+  control: ServiceControl;
+  /** The daemon's loop. While this node is the leader, it drives all deployments, including another leader's. */
+  lead(signal: AbortSignal): Promise<void>;
+  /** Makes the loop check immediately, for example after a change of leader. */
+  wake(): void;
+  /** Returns a `Control` that also accepts the ids of deployments. */
+  route(control: Control): Control;
+  exists(name: string): Promise<boolean>;
+  /** The release that the cluster runs ('' if none), and the online nodes that run `release`, voters first. */
+  locate(name: string): Promise<{ current: string; holdersOf(release: string): Promise<NodeInfo[]> }>;
+  /** Voters may fetch any service's releases, and workers those of the services that they should run (P9). */
+  mayFetch(nodeId: string, name: string): Promise<boolean>;
+  journalOf(name: string): Journal;
+}
+
+/** Bounds the cache of journals, and the definitions that reports of hosts can create. */
+const maxServices = 500;
+const maxTombstones = 100;
+
+export function createDeployments(ports: DeploymentsDeps): Deployments {
+  const { store, raft, clock } = ports;
+  const journals = new Map<string, Journal>();
+  const deployers = new Map<string, Deployer>();
+  let wakeUp = new AbortController();
+  const wake = (): void => wakeUp.abort();
+
+  const journalOf = (name: string): Journal => {
+    if (journals.size > maxServices) journals.clear();
+    const journal = journals.get(name) ?? createServiceJournal(ports, checkServiceName(name));
+    journals.set(name, journal);
+    return journal;
+  };
+  const deps: GatherDeps = {
+    ...ports,
+    journalOf,
+    definitions: createDefinitionReader(store),
+    labels: createLabelReader(store),
+  };
+
+  const deployerOf = (name: string): Deployer => {
+    const deployer = deployers.get(name) ?? createDeployer(deps, name, wake);
+    deployers.set(name, deployer);
+    return deployer;
+  };
+
+  /** One round makes three reads, or four with labels, whatever the number of services (P12). */
+  const tendAll = async (signal: AbortSignal, kind: 'poll' | undefined): Promise<void> => {
+    const [definitions, nodes] = await Promise.all([deps.definitions(), readNodes(deps, kind)]);
+    const usesLabels = definitions.some(({ hosts }) => hosts.labels !== undefined);
+    const members = usesLabels ? withLabels(nodes, await deps.labels()) : nodes;
+    const services = servicesOf(definitions, members);
+    for (const [name, deployer] of deployers) if (!services.has(name) && deployer.isIdle()) deployers.delete(name);
+    if (services.size === 0) return;
+    const { epoch, leader } = await raft.leadership();
+    if (leader !== deps.selfNodeId) return; // P6
+    const newestSurplus =
+      definitions
+        .flatMap(({ removedAt }) => removedAt ?? [])
+        .sort()
+        .at(-maxTombstones - 1) ?? '';
+    for (const [name, definition] of services) {
+      const isSurplus = definition?.removedAt != null && definition.removedAt <= newestSurplus;
+      deployerOf(name).tend(definition, { members, epoch, isSurplus }, signal);
+    }
+  };
+
+  return {
+    control: createServiceControl(deps, deployerOf, wake),
+    async lead(signal) {
+      const stalls = createStallLogger(deps.logger);
+      signal.addEventListener('abort', wake, { once: true });
+      while (!signal.aborted) {
+        const kind = wakeUp.signal.aborted ? undefined : 'poll';
+        wakeUp = new AbortController();
+        if (raft.isLeader())
+          await tendAll(signal, kind).then(stalls.reset, (thrown) => stalls.report(asClusterError(thrown)));
+        await clock.sleep(Math.max(raft.isLeader() ? 2_000 : 1_000, deps.heartbeatMs), wakeUp.signal, 'poll');
+      }
+      for (const deployer of deployers.values()) deployer.wake();
+    },
+    wake,
+    route: (control) => routeDeployments(deps, control, (name) => deployers.get(name)?.wake()),
+    exists: async (name) =>
+      isServiceName(name) && unlessRemoved((await readDefinition(store, name)).definition) !== null,
+    async locate(name) {
+      const definition = unlessRemoved((await readDefinition(store, name)).definition);
+      const holdersOf = async (release: string): Promise<NodeInfo[]> =>
+        (findRelease(definition, release) === undefined ? [] : await readNodes(deps))
+          .filter((node) => isOnline(node) && summaryOf(node, name)?.release === release)
+          .sort((one, other) => Number(one.role === 'worker') - Number(other.role === 'worker'));
+      return { current: definition?.current ?? '', holdersOf };
+    },
+    mayFetch: (nodeId, name) => mayFetch(deps, nodeId, name),
+    journalOf,
+  };
+}
+
+/** Returns the services by name, with null for one that only hosts report. */
+function servicesOf(definitions: Definition[], members: NodeInfo[]): Map<string, Definition | null> {
+  const services = new Map<string, Definition | null>(definitions.map((one) => [one.name, one]));
+  for (const name of members.flatMap((node) => Object.keys(node.services ?? {}))) {
+    if (!services.has(name) && services.size < maxServices && isServiceName(name)) services.set(name, null);
+  }
+  return services;
+}
+
+async function mayFetch(deps: GatherDeps, nodeId: string, name: string): Promise<boolean> {
+  const node = withLabels(await readNodes(deps), await deps.labels()).find((one) => one.nodeId === nodeId);
+  if (node === undefined || !isServiceName(name)) return false;
+  if (node.role === 'voter') return true;
+  const { definition } = await readDefinition(deps.store, name);
+  if (definition?.adopted?.every((host) => host.nodeId !== nodeId)) return false;
+  if (definition?.current != null && matchesPlacement(definition.hosts, node)) return true;
+  return definition?.running != null && matchesPlacement(definition.running.hosts, node);
+}
+
+function createServiceControl(
+  deps: GatherDeps,
+  deployerOf: (name: string) => Deployer,
+  wake: () => void,
+): ServiceControl {
+  const { store } = deps;
+  const asLeader = <T>(work: () => Promise<T>): Promise<T> => atLeader({ ...deps, controlAt: null }, work, work);
+  /** A deployment right after an adoption must not depend on the next round of the loop. */
+  const withAdoptions = <T>(name: string, work: () => Promise<T>): Promise<T> =>
+    asLeader(async () => {
+      await recordAdoptions(deps, checkServiceName(name), await readNodes(deps));
+      return work();
+    });
+  const existing = async (name: string): Promise<Definition> => {
+    const definition = unlessRemoved((await readDefinition(store, checkServiceName(name))).definition);
+    if (definition !== null) return definition;
+    throw new ClusterError('not-found', `there is no service ${name}`, {
+      seen: name,
+      next: '`claudecluster services` lists the services',
+    });
+  };
+  return {
+    list: () => listServices(deps),
+    show: async (name) => showService(deps, await existing(name)),
+    async create(name, by) {
+      for (;;) {
+        const { definition, unchanged } = await readDefinition(store, checkServiceName(name));
+        if (unlessRemoved(definition) !== null) return;
+        const created = { ...newDefinition(name, by, definition), running: definition?.running ?? null };
+        if ((await store.txn([unchanged], [definitionOp(created)])) > 0) return;
+      }
+    },
+    plan: (request) => withAdoptions(request.service, async () => preflight(await gather(deps, request, null))),
+    start: (request) => withAdoptions(request.service, () => deployerOf(request.service).start(request)),
+    staging: (name) => asLeader(async () => (await existing(name)).running && deployerOf(name).staging()),
+    secrets: async (name) =>
+      viewSecrets(await readSecrets(store, name, (await existing(name)).secrets?.revision ?? '')),
+    recipients: (name, hosts = { names: [], roles: [] }) =>
+      asLeader(async () => {
+        const { definition } = await readDefinition(store, checkServiceName(name));
+        const placement = definition?.current == null ? hosts : definition.hosts;
+        const placed = (await readMembers(deps)).filter((node) => matchesPlacement(placement, node));
+        return findRecipients(deps, name, definition === null ? placed : manageable(scopeOf(definition), placed));
+      }),
+    labels: async () => Object.fromEntries(await deps.labels()),
+    label: (nodeId, changes) => changeLabels(store, nodeId, changes).finally(wake),
+  };
+}

@@ -1,0 +1,210 @@
+/** Executes the steps of a deployment as calls to a host's daemon. Like ../execute.ts, it decides nothing. */
+
+import type { Subject } from '../cluster/drive.ts';
+import { asRetry, attempt, bestEffort, failureFrom, outcomeOfStaging } from '../cluster/execute.ts';
+import { withLabels } from '../cluster/members/labels.ts';
+import {
+  currentTask,
+  isEnded,
+  type JobStep,
+  type NodeTask,
+  nodeOf,
+  type Step,
+  type StepOutcome,
+  type UpdateRecord,
+} from '../cluster/update/record.ts';
+import { asClusterError } from '../errors.ts';
+import type { Fenced, Rotation, ServiceAgent } from '../ports/services.ts';
+import { emptyRelease } from '../services/base-directory.ts';
+import { matchesPlacement } from '../services/spec.ts';
+import { readDefinition } from './definition.ts';
+import type { GatherDeps } from './gather.ts';
+import { type DeploymentsDeps, readNodes } from './hosts.ts';
+import { deliverSecrets } from './secrets/hosts.ts';
+import { checkLogAdvice, deploymentOf, limitsOf, operationOf, retires, secretsOf, timingOf } from './task-rules.ts';
+
+/** Timeout of a command that may hash a large release, without the time to stop the service, ms. */
+const commandTimeoutMs = 60_000;
+const quick = { timeoutMs: 3_000 };
+
+/** One task's connection to its host. */
+interface Host {
+  agent: ServiceAgent;
+  record: UpdateRecord;
+  task: NodeTask;
+  fenced: Fenced;
+  limits: { timeoutMs: number; signal?: AbortSignal };
+}
+
+export function createInstanceExecutor(deps: GatherDeps): Subject['execute'] {
+  return async (step, record, signal) => {
+    const nodeId = nodeOf(step);
+    if (nodeId === null || isEnded(record)) return { kind: 'ok', ms: 0 };
+    const task = currentTask(record, nodeId);
+    const fenced = { updateId: record.id, epoch: record.epoch };
+    const limits = {
+      timeoutMs: commandTimeoutMs + timingOf(record, task).stopMs,
+      ...(signal === undefined ? {} : { signal }),
+    };
+    const host: Host = { agent: deps.agents(task), record, task, fenced, limits };
+    switch (step.kind) {
+      case 'stage':
+        return stage(deps, host, step);
+      case 'drain':
+        return failIfRefused(deps, host, () => takeHold(host, step.drainMs));
+      case 'activate':
+        if (step.lastResort === true)
+          await bestEffort(() =>
+            host.agent.call(record.service, 'lastResort', { epoch: record.epoch, on: true }, quick),
+          );
+        return failIfRefused(deps, host, activate);
+      case 'job':
+        return controlJob(deps, host, step);
+      case 'commit':
+        if (step.done === true) return releaseHold(host);
+        return asRetry(
+          await attempt(deps, async () => {
+            await host.agent.call(record.service, 'commit', { ...fenced, incarnation: task.incarnationTrial }, limits);
+          }),
+        );
+      case 'rollback': {
+        // The guard may have been faster. The planner asks again if the trial stays open.
+        const { ms } = await attempt(deps, async () => {
+          if (step.drainMs === undefined) await host.agent.call(record.service, 'rollback', fenced, limits);
+          else await takeHold(host, step.drainMs);
+        });
+        return { kind: 'ok', ms };
+      }
+      case 'failed':
+        return task.phase === 'pending' || task.phase === 'staged' ? { kind: 'ok', ms: 0 } : releaseHold(host);
+      default:
+        return { kind: 'ok', ms: 0 };
+    }
+  };
+}
+
+function stage(deps: GatherDeps, host: Host, step: Extract<Step, { kind: 'stage' }>): Promise<StepOutcome> {
+  const { agent, record, task, limits } = host;
+  const timeoutMs = record.options.stageTimeoutMs;
+  const fetch = async (): Promise<number> => {
+    if (step.release === emptyRelease || step.release === task.from?.buildHash) return 0;
+    const isSource = ({ nodeId }: { nodeId: string }): boolean => nodeId === step.from;
+    const { nodeId, address } =
+      record.tasks.find(isSource) ?? (await deps.membership.getAllNodes()).find(isSource) ?? task;
+    const { buildHash, builtAt } = record.target;
+    const isUpload = deploymentOf(record).action === 'deploy' && step.release === buildHash;
+    const request = { release: step.release, from: { nodeId, address }, timeoutMs, ...(isUpload && { builtAt }) };
+    return (await agent.call(record.service, 'stage', request, { ...limits, timeoutMs })).bytesTransferred;
+  };
+  const prepare = async (): Promise<number> => {
+    const bytes = await fetch();
+    const revision = secretsOf(record, task) ?? task.secretsBefore ?? '';
+    if (revision !== '' && !retires(task)) await stageSecrets(deps, host, revision);
+    return bytes;
+  };
+  return outcomeOfStaging(step, deps, prepare, checkLogAdvice(record, task.nodeId));
+}
+
+/** Only `hosts` entitles a node to secrets. Reporting an instance does not (P9). */
+async function stageSecrets(deps: GatherDeps, { record, task, limits }: Host, revision: string): Promise<void> {
+  const { service, epoch } = record;
+  const members = withLabels(await readNodes(deps), await deps.labels());
+  const node = members.find(({ nodeId }) => nodeId === task.nodeId);
+  const placements = [deploymentOf(record).hosts];
+  if (task.direction === 'back') {
+    const { definition } = await readDefinition(deps.store, service);
+    if (definition !== null) placements.push(definition.hosts);
+  }
+  const entitled = node !== undefined && placements.some((hosts) => matchesPlacement(hosts, node));
+  const signal = limits.signal === undefined ? {} : { signal: limits.signal };
+  await deliverSecrets(deps, {
+    service,
+    revision,
+    epoch,
+    node: task,
+    entitled,
+    members: async () => members,
+    ...signal,
+  });
+}
+
+async function controlJob(deps: DeploymentsDeps, host: Host, { job: kind, does }: JobStep): Promise<StepOutcome> {
+  const { agent, record, task, fenced, limits } = host;
+  const { service, id: updateId } = record;
+  // A write whose response was lost may have recorded another host after this step was planned (P5).
+  if (does === 'record' || deploymentOf(record).jobs?.[kind]?.nodeId !== task.nodeId) return { kind: 'ok', ms: 0 };
+  const stop = async (): Promise<void> => void (await agent.call(service, 'stopJob', { ...fenced, kind }, limits));
+  if (does === 'stop') return asRetry(await attempt(deps, stop));
+  const request = { ...fenced, kind, release: task.to, secrets: secretsOf(record, task) ?? task.secretsBefore ?? '' };
+  const outcome = await attempt(deps, async () => void (await agent.call(service, 'startJob', request, limits)));
+  if (outcome.kind !== 'refused') return outcome;
+  // An error does not prove that the job has not started.
+  const status = await agent.call(service, 'job', { updateId, kind }, limits).catch(() => null);
+  if (status?.state !== 'none') return asRetry(outcome);
+  await bestEffort(stop);
+  return { kind: 'refused', ms: outcome.ms, failure: failureFrom(task.nodeId, task.phase, outcome.error, 'job') };
+}
+
+async function failIfRefused(
+  deps: DeploymentsDeps,
+  host: Host,
+  command: (host: Host) => Promise<void>,
+): Promise<StepOutcome> {
+  const outcome = await attempt(deps, () => command(host));
+  if (outcome.kind !== 'refused' || outcome.error.code === 'trial-busy') return asRetry(outcome);
+  const { nodeId, phase } = host.task;
+  const failure = failureFrom(nodeId, phase, outcome.error, 'activate', checkLogAdvice(host.record, nodeId));
+  return { kind: 'refused', ms: outcome.ms, failure };
+}
+
+/** An ended deployment of this service may still hold the host. Its trial is rolled back, so that a fix need not wait. */
+async function takeHold({ agent, record: { service }, task, fenced, limits }: Host, drainMs?: number): Promise<void> {
+  // A last resort would stay in rotation.
+  if (drainMs !== undefined) await agent.call(service, 'lastResort', { epoch: fenced.epoch, on: false }, quick);
+  const hold = { ...fenced, held: true };
+  // After an activation, the host ignores a drain as delayed unless a new hold precedes it.
+  const wasActivated = task.direction === 'back' || task.phase !== 'draining';
+  try {
+    if (drainMs === undefined || wasActivated) await agent.call(service, 'hold', hold, quick);
+    if (drainMs !== undefined) await agent.call(service, 'hold', { ...hold, drainMs }, quick);
+  } catch (thrown) {
+    if (asClusterError(thrown).code !== 'unavailable') throw thrown;
+    const { heldBy, trial, rotation } = await agent.call(service, 'report', {}, quick);
+    if (trial !== null && drainMs !== undefined && !isDrained(rotation, drainMs)) throw thrown;
+    if (heldBy?.service === service && heldBy.updateId !== fenced.updateId) {
+      const former = { ...fenced, updateId: heldBy.updateId };
+      if (trial !== null) await bestEffort(() => agent.call(service, 'rollback', former, limits));
+      await bestEffort(() => agent.call(service, 'hold', { ...former, held: false }, quick));
+    }
+    throw thrown;
+  }
+}
+
+function isDrained(rotation: Rotation | undefined, drainMs: number): boolean {
+  return rotation?.state === 'draining' ? rotation.forMs >= drainMs : rotation?.state !== 'in';
+}
+
+async function releaseHold({ agent, record, fenced }: Host): Promise<StepOutcome> {
+  await bestEffort(() => agent.call(record.service, 'hold', { ...fenced, held: false }, quick));
+  return { kind: 'ok', ms: 0 };
+}
+
+async function activate({ agent, record, task, fenced, limits }: Host): Promise<void> {
+  const action = operationOf(record, task);
+  if (action === null) {
+    const { trialMs, healthTimeoutMs } = limitsOf(timingOf(record, task));
+    const secrets = secretsOf(record, task);
+    const request = {
+      ...fenced,
+      release: task.to,
+      // The guard must not end the trial during the drain before a rollback.
+      trialMs: trialMs + (deploymentOf(record).rotation?.drainMs ?? 0),
+      healthTimeoutMs,
+      bootsMax: record.options.bootsMax,
+      ...(secrets === undefined ? {} : { secrets }),
+    };
+    await agent.call(record.service, 'activate', request, limits);
+  } else if (!retires(task)) {
+    await agent.call(record.service, 'operate', { ...fenced, action }, limits);
+  }
+}

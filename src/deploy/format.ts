@@ -1,0 +1,72 @@
+/** Keeps a release of format 2 away from nodes and packages that cannot read it (P11). Pure. */
+
+import { outdatedPart } from '../cluster/control/targets.ts';
+import { servicesProtocol } from '../cluster/update/features.ts';
+import type { Deployment, ReleaseSettings } from '../cluster/update/record.ts';
+import { refusal } from '../cluster/update/refusals.ts';
+import type { Refusal } from '../cluster/update/request.ts';
+import type { NodeInfo } from '../ports/membership.ts';
+import { format2Needs } from '../release/service-spec.ts';
+import type { TargetNode } from '../services/pack/pack.ts';
+import { matchesPlacement } from '../services/spec.ts';
+import { type Definition, findRelease } from './definition.ts';
+import { hasInstance } from './hosts.ts';
+import { type DeployInput, isUsersDeploy } from './input.ts';
+import type { PlannedHost } from './service-api.ts';
+import { nameSome } from './task-rules.ts';
+
+/** Returns the protocol that a running update of claudecluster must have, because its nodes may roll back. */
+export function protocolNeededBy(action: Deployment['action'], settings: ReleaseSettings | undefined): number {
+  const bringsFormat2 = (action === 'deploy' || action === 'rollback') && settings?.format === 2;
+  return bringsFormat2 ? format2Needs.protocol : servicesProtocol;
+}
+
+/**
+ * A user's deployment needs every node, by the same rule as packing. Anything else needs only the hosts that it changes,
+ * so that one older node elsewhere never blocks a rollback.
+ */
+export function refuseFormat(input: DeployInput, order: PlannedHost[]): Refusal[] {
+  const { request, target, members } = input;
+  if (target.settings.format !== 2 || request.action === 'stop') return [];
+  const changed = new Set(order.filter(({ does }) => does === 'change').map(({ nodeId }) => nodeId));
+  const name = `${request.service} ${target.version.version}`;
+  return members.flatMap((node) => {
+    const { nodeId } = node;
+    const part = isUsersDeploy(input) || changed.has(nodeId) ? outdatedPart(node) : undefined;
+    if (part === undefined) return [];
+    const { seen, next } = describe(part, nodeId, name);
+    return refusal(part === 'release' ? 'protocol' : 'package', nodeId, seen, '0.5.0 or newer', next);
+  });
+}
+
+/** Names the hosts that joined, returned or rolled back with something too old for the current release. */
+export function formatNotes(definition: Definition, members: NodeInfo[]): string[] {
+  const { name, current, hosts } = definition;
+  const release = findRelease(definition, current);
+  if (release?.settings.format !== 2) return [];
+  const own = members.filter((node) => hasInstance(node, name) || matchesPlacement(hosts, node));
+  return (['release', 'package', 'supervisor'] as const).flatMap((part) => {
+    const nodes = nameSome(own.filter((node) => outdatedPart(node) === part).map(({ nodeId }) => nodeId));
+    const { seen, next } = describe(part, nodes, `${name} ${release.version.version}`);
+    return nodes === '' ? [] : `${seen}; ${next}`;
+  });
+}
+
+function describe(
+  part: NonNullable<TargetNode['outdated']>,
+  nodes: string,
+  release: string,
+): Pick<Refusal, 'seen' | 'next'> {
+  const [what, remedy] = {
+    release: ['claudecluster', 'run `claudecluster update`'],
+    package: ['the package', `install the current package on ${nodes}`],
+    supervisor: [
+      'the service supervisor',
+      `end \`supervise --services-of\` on ${nodes}, which restarts the services there`,
+    ],
+  }[part];
+  return {
+    seen: `${what} on ${nodes} is too old for ${release}, which has format 2`,
+    next: `${remedy}, or run \`claudecluster deploy --format 1\``,
+  };
+}

@@ -1,0 +1,60 @@
+/** The warnings in the plan of a deployment. Pure. */
+import { adoptionNotes } from './adopted.ts';
+import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from './input.ts';
+import type { DeployPlan } from './service-api.ts';
+import { nameSome } from './task-rules.ts';
+
+export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
+  if (input.obstacles.length > 0) return [];
+  const { service, action, order, target } = plan;
+  const notes: string[] = [];
+  const later = order.filter(({ does }) => does === 'later').map(({ nodeId }) => nodeId);
+  if (later.length > 0) {
+    notes.push(
+      `offline, and ${action === 'restart' ? 'not restarted' : 'brought up to date later'}: ${later.join(', ')}`,
+    );
+    if (plan.jobs?.includes('afterCommand')) notes.push('the afterCommand does not run while a host is offline');
+  }
+  if (input.definition?.stopped === true) {
+    if (action === 'deploy') notes.push(`${service} is stopped, and this deployment starts it`);
+    if (action === 'rollback')
+      notes.push(`${service} stays stopped; \`claudecluster start ${service}\` starts ${target.version}`);
+    if (action === 'secrets') notes.push(`${service} is stopped, and gets the secrets when it starts`);
+  }
+  if (action === 'deploy' && input.target.settings.checksProcessOnly)
+    notes.push('without `port` or `health`, only the process is checked: a release that hangs counts as healthy');
+  if (input.unblocks.length > 0)
+    notes.push(`this lifts the block of ${nameSome(input.unblocks)}, which failed without these secrets`);
+  const migratedBy = migratedByOf(input);
+  if (action === 'rollback' && migratedBy !== undefined)
+    notes.push(`the database keeps the new schema: a rollback does not undo the releaseCommand of ${migratedBy}`);
+  const replaced = order
+    .filter(
+      ({ nodeId, from, does }) => from !== null && does === 'change' && lacksSecrets(input, input.reports.get(nodeId)),
+    )
+    .map(({ nodeId }) => nodeId);
+  if (action !== 'secrets' && action !== 'restart' && replaced.length > 0)
+    notes.push(`the stored secrets replace those on ${nameSome(replaced)}`);
+  const unlisted = order.map(({ nodeId }) => nodeId).filter((nodeId) => !input.facts.has(nodeId));
+  if (action === 'remove' && input.request.options?.keepData !== true && unlisted.length > 0)
+    notes.push(`any \`data\` directories on ${nameSome(unlisted)} are deleted too, but cannot be listed now`);
+  return [...notes, ...readinessNotes(input, plan), ...adoptionNotes(scopeOfInput(input), input.members)];
+}
+
+/** Warns if a load balancer seems intended, but does not follow the readiness of a host that is about to restart. */
+function readinessNotes({ reports }: DeployInput, { service, action, order, rotation }: DeployPlan): string[] {
+  const serving = order.filter(({ state }) => state === 'healthy');
+  if (action === 'stop' || action === 'remove' || serving.length < 2) return [];
+  const changed = serving.filter(({ does }) => does !== 'nothing').map(({ nodeId }) => nodeId);
+  const unasked = changed.filter((nodeId) => reports.get(nodeId)?.rotation?.asked === false);
+  const listens = (nodeId: string): boolean => reports.get(nodeId)?.rotation?.listens === true;
+  const off = (rotation?.drainMs ?? 0) > 0 ? unasked.filter((nodeId) => !listens(nodeId)) : [];
+  const ignored = unasked.filter(listens);
+  const risk = 'so a load balancer may send requests to an instance that restarts';
+  return [
+    ...(off.length > 0 ? [`\`services.listen\` is not set on ${nameSome(off)}, ${risk}`] : []),
+    ...(ignored.length > 0
+      ? [`nothing has asked ${nameSome(ignored)} for /ready/${service} in the last minute, ${risk}`]
+      : []),
+  ];
+}

@@ -1,0 +1,189 @@
+import { expect, it } from 'vitest';
+import { steppedClock } from '../../../test/support/stepped-clock.ts';
+import { keys } from '../../base/store-keys.ts';
+import { append, lastNotifications } from '../../cluster/notifications/outbox.ts';
+import { memoryStore } from '../../cluster/testing/memory-store.ts';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
+import type { InstanceView, ServiceView } from '../service-api.ts';
+import { createServiceGatherer } from './gather-services.ts';
+
+const outboxState = { update: { id: '', after: 0, ended: true }, told: {}, members: null };
+const committed = { outcome: 'committed', endedAt: '2026-01-01T00:00:00Z' };
+const recordOf = (id: string, change: object = {}) =>
+  ({
+    id,
+    service: 'shop',
+    target: { version: '1.9.0', buildHash: '9' },
+    outcome: null,
+    endedAt: '',
+    failure: null,
+    ...change,
+  }) as UpdateRecord;
+const instances = (count: number, state: InstanceView['state']) =>
+  Array.from({ length: count }, (_, at) => ({ nodeId: `w${at}`, state, healthy: state === 'healthy' }) as InstanceView);
+
+async function setUp() {
+  const clock = steppedClock();
+  const calls: string[] = [];
+  const { store, held } = memoryStore({}, (call) => void (call === 'txn' && calls.push(call)));
+  await append(store, null, outboxState, [], '');
+  /** `records` has the newest first. */
+  const shop = { exists: true, stopped: false, nodes: instances(3, 'healthy'), records: [] as UpdateRecord[] };
+  const view = () => ({ ...shop, name: 'shop', deployment: shop.records[0] ?? null }) as unknown as ServiceView;
+  const deployments = {
+    control: { list: async () => (shop.exists ? [view()] : []) },
+    journalOf: () => {
+      calls.push('journal');
+      return {
+        list: async (limit: number) => shop.records.slice(0, limit).map((record) => ({ ...record, nodes: 3 })),
+        get: async (id: string) => shop.records.find((record) => record.id === id) ?? null,
+      };
+    },
+  };
+  const newLeader = () => createServiceGatherer({ store, deployments, clock, logger: { info: () => undefined } });
+  const leadFor = async (ms: number): Promise<void> => {
+    const poll = newLeader();
+    await poll();
+    await clock.pass(ms);
+    await poll();
+  };
+  const sent = async () => (await lastNotifications(store, 500)).toReversed();
+  return { shop, held, calls, newLeader, leadFor, sent, types: async () => (await sent()).map(({ type }) => type) };
+}
+
+it('a failed deployment is notified once across leaders, without output of the application', async () => {
+  const { shop, held, newLeader, leadFor, sent, types } = await setUp();
+  shop.records = [recordOf('d-1')];
+  await Promise.all([newLeader()(), newLeader()()]);
+  const failure = { nodeId: 'w1', kind: 'start', seen: 'SECRET', evidence: ['SECRET'] };
+  shop.records = [recordOf('d-1', { ...committed, outcome: 'reverted', failure, deployment: { blocked: true } })];
+  await leadFor(1);
+  await leadFor(1);
+  expect(await types()).toEqual(['deployment.started', 'deployment.ended', 'deployment.failed', 'deployment.blocked']);
+  expect(JSON.stringify(await sent())).not.toContain('SECRET');
+  expect(JSON.parse(held[keys.notices.state] ?? ''), 'what 0.4.0 reads').toEqual({ ...outboxState, next: 5 });
+});
+
+it('deployments between two polls are notified, and an idle poll reads no journal and writes nothing', async () => {
+  const { shop, calls, leadFor, sent } = await setUp();
+  for (let round = 0; round < 15; round += 1) {
+    shop.records.unshift(recordOf(`d-${round}-a`, committed), recordOf(`d-${round}-b`, committed));
+    await leadFor(1);
+  }
+  expect(await sent()).toHaveLength(60);
+  calls.length = 0;
+  await leadFor(1);
+  expect(calls).toEqual([]);
+});
+
+it('the removal of a service is notified once, and its key is deleted with its history', async () => {
+  const { shop, held, leadFor, types } = await setUp();
+  shop.records = [recordOf('d-1')];
+  await leadFor(1);
+  shop.records = [recordOf('d-1', committed)];
+  for (const exists of [false, true, false]) {
+    shop.exists = exists;
+    await leadFor(1);
+  }
+  expect(await types()).toEqual(['deployment.started', 'deployment.ended']);
+  shop.records = [];
+  await leadFor(1);
+  expect(held[`${keys.notices.services}shop`]).toBeUndefined();
+});
+
+it('a thousand instances that stay unhealthy cause one notification, and one more when they recover', async () => {
+  const { shop, leadFor, sent, types } = await setUp();
+  shop.nodes = instances(1_000, 'unhealthy');
+  await leadFor(59_000);
+  expect(await types()).toEqual([]);
+  for (const state of ['unhealthy', 'offline', 'starting', 'healthy', 'healthy'] as const) {
+    shop.nodes = instances(1_000, state);
+    await leadFor(60_000);
+  }
+  expect(await types()).toEqual(['service.unhealthy', 'service.recovered']);
+  expect((await sent())[0]?.text).toContain('w9 and 990 more');
+});
+
+it('a stopped service and an offline host are not notified as unhealthy', async () => {
+  const { shop, leadFor, types } = await setUp();
+  for (const state of ['stopped', 'offline'] as const) {
+    Object.assign(shop, { stopped: state === 'stopped', nodes: instances(3, state) });
+    await leadFor(60_000);
+  }
+  expect(await types()).toEqual([]);
+});
+
+it('each pause of a deployment is notified once across leaders', async () => {
+  const { shop, leadFor, types } = await setUp();
+  for (const code of ['health', 'operator', 'operator', 'health', 'operator']) {
+    shop.records = [recordOf('d-1', { waiting: { code, what: '', nodeId: 'w0', seen: 'the canary is committed' } })];
+    await leadFor(1);
+  }
+  expect(await types()).toEqual(['deployment.started', 'deployment.action-required', 'deployment.action-required']);
+});
+
+it("a straggler's deployment that a user replaced is not notified as failed", async () => {
+  const { shop, leadFor, types } = await setUp();
+  shop.records = [recordOf('d-1', { ...committed, kind: 'straggler', outcome: 'failed' })];
+  await leadFor(1);
+  expect(await types()).toEqual(['deployment.started', 'deployment.ended']);
+});
+
+it('a bypassed guard is notified once for each reason, across leaders and an absence of the node', async () => {
+  const { shop, leadFor, sent } = await setUp();
+  const [apt, edit] = [{ bypassed: 'apt' }, { bypassed: 'edit' }];
+  for (const adopted of [{}, apt, undefined, apt, edit, {}, edit]) {
+    shop.nodes = instances(2, 'healthy').map((node) => ({ ...node, adopted }) as InstanceView);
+    await leadFor(1);
+  }
+  expect((await sent()).map(({ text }) => text)).toEqual(
+    ['apt', 'edit', 'edit'].map((why) => `shop was changed outside claudecluster on w0, w1 (w0: ${why})`),
+  );
+});
+
+it('an afterCommand with an unknown result asks for an operator, and a timed canary does not', async () => {
+  const { shop, leadFor, types } = await setUp();
+  shop.records = [recordOf('d-1', { waiting: { code: 'operator', atMostMs: 60_000 } })];
+  await leadFor(1);
+  shop.records = [recordOf('d-1', { ...committed, failure: { nodeId: 'w1', kind: 'job' }, operatorMust: 'answer' })];
+  await leadFor(1);
+  expect(await types()).toEqual([
+    'deployment.started',
+    'deployment.ended',
+    'deployment.failed',
+    'deployment.action-required',
+  ]);
+});
+
+it('a crash loop is notified once for all hosts, and again after it has ended', async () => {
+  const { shop, leadFor, sent } = await setUp();
+  const release = { version: '1.0.0', buildHash: '1', gitCommit: '' };
+  for (const counts of [[2], [3, 3], [9, 9, 9], [1], [], [4]]) {
+    shop.nodes = instances(3, 'healthy').map((node, at) => {
+      const restarts = counts[at] ?? 0;
+      const crashes = { restarts, lastCrash: 'exit code 1', ...(restarts >= 3 && { crashLoop: true as const }) };
+      return { ...node, release, ...(restarts > 0 && crashes) };
+    });
+    await leadFor(1);
+  }
+  expect(await sent()).toMatchObject([
+    {
+      type: 'service.crash-loop',
+      text: expect.stringContaining('shop 1.0.0 keeps crashing on w0, w1 (w0: 3 restarts'),
+    },
+    { type: 'service.crash-loop', data: { nodeIds: 'w0' } },
+  ]);
+});
+
+it('damage is notified once for each host, without names of files, and again after a repair', async () => {
+  const { shop, leadFor, sent } = await setUp();
+  for (const count of [1, 1, 2, 0, 1]) {
+    const damage = { damaged: ['1'], damage: 'SECRET' };
+    shop.nodes = instances(3, 'healthy').map((node, at) => ({ ...node, ...(at < count && damage) }));
+    await leadFor(1);
+  }
+  expect(await sent()).toMatchObject(
+    ['w0', 'w1', 'w0'].map((nodeIds) => ({ type: 'service.damaged', data: { nodeIds } })),
+  );
+  expect(JSON.stringify(await sent())).not.toContain('SECRET');
+});

@@ -1,0 +1,220 @@
+/**
+ * The leader appends notifications about deployments and instances to the outbox. The same transaction records what
+ * was reported, in one key per service. The outbox's own state cannot hold that: a 0.4.0 leader would drop unknown
+ * fields, and report the end of every condition that it does not know.
+ */
+import { createHash } from 'node:crypto';
+import { z } from 'zod';
+import { parseAs } from '../../base/parse-as.ts';
+import { keys } from '../../base/store-keys.ts';
+import type { Journal } from '../../cluster/journal/journal.ts';
+import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
+import { append, readState } from '../../cluster/notifications/outbox.ts';
+import { asClusterError } from '../../errors.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { KeyValue, Store } from '../../ports/store.ts';
+import type { InstanceView, ServiceControl, ServiceView } from '../service-api.ts';
+import {
+  crashLoopBegan,
+  deploymentEnded,
+  deploymentPaused,
+  deploymentStarted,
+  guardBypassed,
+  healthChanged,
+  releaseDamaged,
+} from './service-drafts.ts';
+
+export interface ServiceGatherDeps {
+  store: Pick<Store, 'get' | 'list' | 'txn'>;
+  deployments: { control: Pick<ServiceControl, 'list'>; journalOf(name: string): Pick<Journal, 'list' | 'get'> };
+  clock: Clock;
+  logger: Pick<Logger, 'info'>;
+}
+
+const reportedSchema = z.object({
+  /** The deployment whose start was reported but not its end; '' if there is none. */
+  running: z.string(),
+  /** The latest deployments whose end was reported. Ids of one second or of two leaders' clocks have no order. */
+  ended: z.array(z.string()),
+  /** The nodes whose instance was reported as unhealthy. */
+  unhealthy: z.array(z.string()),
+  /** The deployment whose current pause was reported. */
+  paused: z.string().optional(),
+  /** The nodes whose bypassed guard was reported, each with a digest of the reason. */
+  bypassed: z.array(z.tuple([z.string(), z.string()])).optional(),
+  /** The release whose crash loop was reported. */
+  crashLoop: z.string().optional(),
+  /** The nodes whose damaged release was reported. */
+  damaged: z.array(z.string()).optional(),
+});
+type Reported = z.infer<typeof reportedSchema>;
+
+/** No more deployments of one service end between two polls. Their notifications fit into one transaction. */
+const recentDeployments = 8;
+/** How long a change of health must last before it is reported, ms. This hides restarts and brief recoveries. */
+const holdsMs = { unhealthy: 60_000, recovered: 30_000 };
+
+function parseReported(stored: KeyValue | undefined): Reported {
+  const parsed = parseAs(stored?.value ?? 'null', reportedSchema);
+  return 'value' in parsed ? parsed.value : { running: '', ended: [], unhealthy: [] };
+}
+
+/** Offline nodes and failed trials have notifications of their own. */
+const isFailing = ({ healthy, state, onTrial }: InstanceView): boolean =>
+  !healthy && !onTrial && state !== 'offline' && state !== 'absent';
+
+const isReported = ({ deployment }: ServiceView, { running, ended }: Reported): boolean =>
+  deployment === null ||
+  (deployment.endedAt === '' && deployment.id === running) ||
+  (running === '' && ended.includes(deployment.id));
+
+/** A bypassed guard is reported once for each reason. */
+function readBypasses({ name, nodes }: ServiceView, before: Reported['bypassed']) {
+  const reported = new Map(before);
+  const now = new Map<string, string>();
+  for (const { nodeId, adopted } of nodes) {
+    // A node that is offline or has just started says nothing about its unit.
+    const digest =
+      adopted === undefined
+        ? reported.get(nodeId)
+        : adopted.bypassed && createHash('sha256').update(adopted.bypassed).digest('hex').slice(0, 8);
+    if (digest) now.set(nodeId, digest);
+  }
+  const changed = nodes.filter(({ nodeId }) => now.has(nodeId) && now.get(nodeId) !== reported.get(nodeId));
+  return { bypassed: now.size === 0 ? undefined : [...now].sort(), drafts: guardBypassed(name, changed) };
+}
+
+/** A crash loop is reported once for all hosts, and again only after its release has run without recent crashes. */
+function readCrashLoop(view: ServiceView, before: Reported['crashLoop']) {
+  if (view.nodes.some(({ restarts, release }) => restarts !== undefined && release?.buildHash === before))
+    return { release: before, drafts: [] };
+  return { release: view.nodes.find(({ crashLoop }) => crashLoop)?.release?.buildHash, drafts: crashLoopBegan(view) };
+}
+
+/** Damage is reported once for each node, and again only after a repair. An offline node says nothing about it. */
+function readDamage({ name, nodes }: ServiceView, before: Reported['damaged']) {
+  const reported = new Set(before);
+  const now = nodes.filter(({ nodeId, damaged, state }) => damaged || (state === 'offline' && reported.has(nodeId)));
+  const changed = now.filter(({ nodeId }) => !reported.has(nodeId));
+  const nodeIds = now.length === 0 ? undefined : now.map(({ nodeId }) => nodeId).sort();
+  return { nodeIds, drafts: releaseDamaged(name, changed) };
+}
+
+/** Reads the deployments that began or ended since `before`. @param latest the id in the list of services, or '' */
+async function readDeployments(journal: Pick<Journal, 'list' | 'get'>, before: Reported, latest: string) {
+  const recent = (await journal.list(recentDeployments)).map(({ id }) => id).toReversed();
+  const ids = [...new Set([before.running, ...recent, latest])].filter((id) => id !== '');
+  const drafts: NotificationDraft[] = [];
+  let running = '';
+  for (const id of ids.filter((one) => !before.ended.includes(one))) {
+    const record = await journal.get(id).catch((thrown: unknown) => {
+      if (asClusterError(thrown).code === 'unavailable') throw thrown;
+      return null; // An unreadable record must not hold up later notifications.
+    });
+    if (record === null) continue;
+    if (id !== before.running) drafts.push(deploymentStarted(record));
+    if (record.outcome === null) running = id;
+    else drafts.push(...deploymentEnded(record));
+  }
+  const ended = [...before.ended.filter((id) => !ids.includes(id)), ...ids.filter((id) => id !== running)];
+  return { drafts, running, ended: ended.slice(-2 * recentDeployments), hasHistory: recent.length > 0 };
+}
+
+/**
+ * Returns a poll function, which throws ClusterError 'unavailable'. While nothing changes, a poll reads two lists and
+ * the running deployments, and writes nothing.
+ */
+export function createServiceGatherer({ store, deployments, clock, logger }: ServiceGatherDeps): () => Promise<void> {
+  /** When each unreported change of health began, by service and then by node and direction. */
+  const since = new Map<string, Map<string, number>>();
+  /** Removed services whose last deployment this leader has reported. */
+  const removed = new Set<string>();
+
+  const readHealth = (view: ServiceView, before: readonly string[]) => {
+    const nowMs = clock.nowMs();
+    const reported = new Set(before);
+    const [earlier, timers] = [since.get(view.name), new Map<string, number>()];
+    since.set(view.name, timers);
+    const hasLasted = (change: keyof typeof holdsMs, { nodeId }: InstanceView): boolean => {
+      const fromMs = earlier?.get(`${nodeId} ${change}`) ?? nowMs;
+      timers.set(`${nodeId} ${change}`, fromMs);
+      return nowMs - fromMs >= holdsMs[change];
+    };
+    const known = view.nodes.filter(({ nodeId }) => reported.has(nodeId));
+    const others = view.stopped ? [] : view.nodes.filter(({ nodeId }) => !reported.has(nodeId));
+    const failing = others.filter((node) => isFailing(node) && hasLasted('unhealthy', node));
+    const recovered = new Set(known.filter((node) => node.healthy && hasLasted('recovered', node)));
+    return {
+      unhealthy: [...known.filter((node) => !recovered.has(node)), ...failing].map(({ nodeId }) => nodeId).sort(),
+      drafts: [
+        ...healthChanged('service.unhealthy', view, failing),
+        ...healthChanged('service.recovered', view, [...recovered]),
+      ],
+    };
+  };
+
+  /** Returns false if another node wrote first. With `after` null, it deletes the service's key. */
+  const save = async (name: string, modRevision: number, after: Reported | null, drafts: NotificationDraft[]) => {
+    const outbox = await readState(store);
+    if (outbox === null) return false;
+    for (const { type, text, data } of drafts) logger.info({ notice: type, ...data }, text);
+    const key = `${keys.notices.services}${name}`;
+    const op = after === null ? { remove: key } : { put: key, value: JSON.stringify(after) };
+    const also = { compares: [{ key, modRevision }], ops: [op] };
+    return (await append(store, outbox, outbox.state, drafts, clock.wallIso(), also)) !== null;
+  };
+
+  const pollService = async (view: ServiceView, stored: KeyValue | undefined): Promise<void> => {
+    removed.delete(view.name);
+    const before = parseReported(stored);
+    const { running, ended, drafts } = isReported(view, before)
+      ? { ...before, drafts: [] }
+      : await readDeployments(deployments.journalOf(view.name), before, view.deployment?.id ?? '');
+    const health = readHealth(view, before.unhealthy);
+    const record = running === '' ? null : await deployments.journalOf(view.name).get(running);
+    const pause = record && deploymentPaused(record);
+    const newPause = pause !== null && before.paused !== running ? [pause] : [];
+    const guards = readBypasses(view, before.bypassed);
+    const loop = readCrashLoop(view, before.crashLoop);
+    const damage = readDamage(view, before.damaged);
+    const after = {
+      running,
+      ended,
+      unhealthy: health.unhealthy,
+      paused: pause?.subject,
+      bypassed: guards.bypassed,
+      crashLoop: loop.release,
+      damaged: damage.nodeIds,
+    };
+    if (JSON.stringify(after) === JSON.stringify(before)) return;
+    await save(view.name, stored?.modRevision ?? 0, after, [
+      ...drafts,
+      ...newPause,
+      ...health.drafts,
+      ...guards.drafts,
+      ...loop.drafts,
+      ...damage.drafts,
+    ]);
+  };
+
+  const pollRemoved = async (name: string, stored: KeyValue): Promise<void> => {
+    since.delete(name);
+    const journal = deployments.journalOf(name);
+    const { running, ended, drafts, hasHistory } = await readDeployments(journal, parseReported(stored), '');
+    // The key stays as long as the history, or a new service of this name would report that history again.
+    const after = hasHistory ? { running, ended, unhealthy: [] } : null;
+    const isSaved = JSON.stringify(after) === stored.value || (await save(name, stored.modRevision, after, drafts));
+    if (isSaved && hasHistory && running === '') removed.add(name);
+  };
+
+  return async () => {
+    const [views, values] = await Promise.all([deployments.control.list(), store.list(keys.notices.services)]);
+    const stored = new Map(values.map((value) => [value.key.slice(keys.notices.services.length), value]));
+    for (const view of views) {
+      await pollService(view, stored.get(view.name));
+      stored.delete(view.name);
+    }
+    for (const [name, value] of stored) if (!removed.has(name)) await pollRemoved(name, value);
+  };
+}

@@ -1,0 +1,139 @@
+/**
+ * The notifications about services. Pure. Viewers and chat rooms read them, so they leave out the text of a failure,
+ * which may quote the application.
+ */
+
+import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
+import { waitCode } from '../../cluster/update/waits.ts';
+import { crashCounting } from '../../ports/services.ts';
+import { emptyRelease } from '../../services/base-directory.ts';
+import type { InstanceView } from '../service-api.ts';
+
+const actionNouns: Record<string, string> = {
+  deploy: 'deployment',
+  remove: 'removal',
+  secrets: 'change of the secrets',
+};
+/** One notification covers any number of hosts, and names this many. */
+const namedHosts = 10;
+
+function describe({ id, service, target, deployment }: UpdateRecord) {
+  const action = deployment?.action ?? 'deploy';
+  const release = action === 'remove' || target.buildHash === emptyRelease ? null : target;
+  const to = action === 'deploy' || action === 'rollback' ? ` to ${target.version}` : '';
+  return {
+    title: `${actionNouns[action] ?? action} of ${service}${to}`,
+    data: { service, updateId: id, action, version: release?.version ?? null, buildHash: release?.buildHash ?? null },
+  };
+}
+
+export function deploymentStarted(record: UpdateRecord): NotificationDraft {
+  const { title, data } = describe(record);
+  const { id: subject, startedBy: by } = record;
+  return { type: 'deployment.started', subject, text: `${title} started by ${by}`, data: { ...data, by } };
+}
+
+/** Returns null unless the deployment is paused or waits after a canary without a duration. */
+export function deploymentPaused(record: UpdateRecord): NotificationDraft | null {
+  const { id: subject, waiting } = record;
+  if (!waiting || waitCode(waiting) !== 'operator' || waiting.atMostMs > 0) return null;
+  const { title, data } = describe(record);
+  const text = `${title} is waiting: ${waiting.seen}. Continue with: claudecluster updates resume ${subject}`;
+  return { type: 'deployment.action-required', subject, text, data: { ...data, nodeId: waiting.nodeId } };
+}
+
+/** A failure and a blocked release get notifications of their own, for receivers that subscribe only to those. */
+export function deploymentEnded(record: UpdateRecord): NotificationDraft[] {
+  const { id: subject, service, target, outcome, failure, deployment } = record;
+  const { title, data: about } = describe(record);
+  const data = { ...about, outcome };
+  const drafts: NotificationDraft[] = [{ type: 'deployment.ended', subject, text: `${title}: ${outcome}`, data }];
+  const hostFailed = failure !== null && failure.kind !== 'operator';
+  // A user's deployment ends that of a straggler without a failure.
+  const wasReplaced = record.kind === 'straggler' && failure === null;
+  if ((outcome === 'failed' && !wasReplaced) || (outcome !== 'committed' && hostFailed) || failure?.kind === 'job') {
+    const where = hostFailed ? ` on ${failure.nodeId} (${failure.kind})` : '';
+    const what = outcome === 'committed' ? `the afterCommand of the ${title}` : title;
+    const text = `${what} failed${where}. Details: claudecluster updates show ${subject}`;
+    const cause = { nodeId: failure?.nodeId ?? null, kind: failure?.kind ?? null };
+    drafts.push({ type: 'deployment.failed', subject, text, data: { ...data, ...cause } });
+  }
+  if (record.operatorMust) {
+    const text = `${title} needs an operator. Details: claudecluster updates show ${subject}`;
+    drafts.push({
+      type: 'deployment.action-required',
+      subject,
+      text,
+      data: { ...data, nodeId: failure?.nodeId ?? null },
+    });
+  }
+  if (deployment?.blocked) {
+    const log = `claudecluster logs ${service} --release ${target.buildHash.slice(0, 12)}`;
+    const text = `${service} ${target.version} is blocked on all hosts. Log: ${log}`;
+    drafts.push({ type: 'deployment.blocked', subject, text, data });
+  }
+  return drafts;
+}
+
+/** Returns one notification for all `changed` instances, or none if there are none. */
+export function healthChanged(
+  type: 'service.unhealthy' | 'service.recovered',
+  { name: service, nodes }: { name: string; nodes: readonly InstanceView[] },
+  changed: readonly InstanceView[],
+): NotificationDraft[] {
+  const [first] = changed;
+  if (first === undefined) return [];
+  const { hosts, nodeIds } = nameHosts(changed);
+  const healthy = nodes.filter((node) => node.healthy).length;
+  const state =
+    type === 'service.recovered'
+      ? `healthy again on ${hosts}`
+      : `unhealthy on ${hosts} (${first.nodeId}: ${first.reason || first.state})`;
+  const text = `${service} is ${state}. ${healthy} of ${nodes.length} instances are healthy`;
+  const data = { service, nodeIds, count: changed.length, healthy, instances: nodes.length };
+  return [{ type, subject: service, text, data }];
+}
+
+/** Returns one notification for all instances in a crash loop, or none if there are none. */
+export function crashLoopBegan({
+  name: service,
+  nodes,
+}: {
+  name: string;
+  nodes: readonly InstanceView[];
+}): NotificationDraft[] {
+  const looping = nodes.filter(({ crashLoop }) => crashLoop);
+  const [first] = looping;
+  if (first === undefined) return [];
+  const { hosts, nodeIds } = nameHosts(looping);
+  const { nodeId, restarts = 0, lastCrash, release } = first;
+  const text = `${service} ${release?.version} keeps crashing on ${hosts} (${nodeId}: ${restarts} restarts within ${crashCounting.windowMs / 60_000} minutes, last: ${lastCrash}). Log: claudecluster logs ${service} --node ${nodeId}`;
+  const data = { service, nodeIds, count: looping.length, restarts, version: release?.version ?? null };
+  return [{ type: 'service.crash-loop', subject: service, text, data }];
+}
+
+/** Returns one notification for all `changed` instances of an adopted service, or none if there are none. */
+export function guardBypassed(service: string, changed: readonly InstanceView[]): NotificationDraft[] {
+  const [first] = changed;
+  if (first === undefined) return [];
+  const { hosts, nodeIds } = nameHosts(changed);
+  const text = `${service} was changed outside claudecluster on ${hosts} (${first.nodeId}: ${first.adopted?.bypassed})`;
+  return [
+    { type: 'service.guard-bypassed', subject: service, text, data: { service, nodeIds, count: changed.length } },
+  ];
+}
+
+/** Returns one notification for all `changed` instances, or none if there are none. An application can name files. */
+export function releaseDamaged(service: string, changed: readonly InstanceView[]): NotificationDraft[] {
+  if (changed.length === 0) return [];
+  const { hosts, nodeIds } = nameHosts(changed);
+  const text = `a release of ${service} is damaged on ${hosts}. The leader repairs it if another host has an intact copy. Check: claudecluster services show ${service}`;
+  return [{ type: 'service.damaged', subject: service, text, data: { service, nodeIds, count: changed.length } }];
+}
+
+function nameHosts(instances: readonly InstanceView[]): { hosts: string; nodeIds: string } {
+  const named = instances.slice(0, namedHosts).map(({ nodeId }) => nodeId);
+  const more = instances.length > namedHosts ? ` and ${instances.length - namedHosts} more` : '';
+  return { hosts: `${named.join(', ')}${more}`, nodeIds: named.join(',') };
+}

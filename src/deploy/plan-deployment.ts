@@ -1,0 +1,194 @@
+/** The planner's rules for a deployment as a whole: the order of hosts, when it stops, and how it ends. Pure. */
+import { isRevertible, releaseFailureKinds } from '../cluster/update/change.ts';
+import { busyNodes, findNode, isResponding, type Observation, waited } from '../cluster/update/observation.ts';
+import { type PlanRules, planCanary, planStaging, waitForAnswer } from '../cluster/update/plan.ts';
+import { failureOf, waitFor } from '../cluster/update/plan-node.ts';
+import {
+  type Failure,
+  inFlightPhases,
+  isDown,
+  type NodeTask,
+  type Step,
+  type UpdateRecord,
+} from '../cluster/update/record.ts';
+import { waitReason } from '../cluster/update/waits.ts';
+import { isSteady } from './observe.ts';
+import { planHost, planUnreachable, stopAt } from './plan-host.ts';
+import { jobCandidates, planAfterCommand, planJob, planJobStart } from './plan-job.ts';
+import { drainStep, isLastInRotation, waitForOthers } from './plan-rotation.ts';
+import { checkLogAdvice, deploymentOf, retires, shouldServe, timingOf } from './task-rules.ts';
+
+export const deploymentRules: PlanRules = { planActive: planHost, planNext: planAnother, planBetweenNodes };
+
+const isOpen = ({ phase }: NodeTask): boolean => phase === 'pending' || phase === 'staged';
+
+/** Plans a further host while others are in flight (`atOnce`). */
+function planAnother(observation: Observation, record: UpdateRecord, task: NodeTask): Step {
+  const { jobs, jobsDue } = deploymentOf(record);
+  // A host also counts as in flight while its staging step returns, which is before the migration.
+  if (jobsDue?.includes('releaseCommand') && jobs?.releaseCommand?.state !== 'succeeded')
+    return waitForAnswer(observation);
+  const comesFirst = (other: NodeTask): boolean =>
+    other.phase === 'pending' ||
+    (retires(task) && !retires(other) && (isOpen(other) || inFlightPhases.includes(other.phase)));
+  if (record.tasks.some(comesFirst) || isLastInRotation(observation, record, task)) return waitForAnswer(observation);
+  return checkDeployed(observation, record) ?? beginHost(observation, record, task);
+}
+
+const beginHost = (observation: Observation, record: UpdateRecord, task: NodeTask): Step =>
+  waitForOthers(observation, record, task) ?? drainStep(observation, record, task);
+
+function planBetweenNodes(observation: Observation, record: UpdateRecord): Step {
+  const busy = busyNodes(observation);
+  if (record.tasks.some(({ nodeId, phase }) => phase === 'committed' && busy.has(nodeId)) && !record.revertBegun)
+    return waitForAnswer(observation);
+  if (record.state === 'stopping') return planStop(record);
+  if (record.revertBegun && record.tasks.some(stopsRevert)) return finishRevert(record);
+  const open = record.tasks.filter(isOpen);
+  const asksRevert = record.requested === 'revert' && !record.revertBegun;
+  const job = planJob(observation, record);
+  // A job is stopped before a revert begins.
+  if (asksRevert && canRevert(record) && (job === null || job.kind === 'finish')) return { kind: 'revert' };
+  if (job !== null) return job;
+  if ((asksRevert || record.requested === 'abort') && open[0] !== undefined) return stopAt(record, open[0]);
+  return (
+    checkDeployed(observation, record) ??
+    checkProgress(observation, record, open) ??
+    planOpen(observation, record, open)
+  );
+}
+
+function planOpen(observation: Observation, record: UpdateRecord, open: NodeTask[]): Step {
+  const responds = ({ nodeId }: NodeTask): boolean => isResponding(findNode(observation, nodeId));
+  const unstaged = open.filter((task) => task.phase === 'pending' && responds(task));
+  if (unstaged.length > 0) {
+    const { sources = [] } = deploymentOf(record);
+    // Hosts that have the release, and may lack only their secrets, must not wait for a source.
+    const needsSource = unstaged.some(({ nodeId, from, to }) => from?.buildHash !== to && !sources.includes(nodeId));
+    const mayWait = needsSource && deploymentOf(record).isOriginal !== true;
+    // A host that failed may not have the release, so it is no source.
+    return planStaging(
+      mayWait ? observation : { ...observation, waits: { ...observation.waits, source: Number.POSITIVE_INFINITY } },
+      { ...record, tasks: record.tasks.filter(({ phase }) => phase !== 'failed') },
+      unstaged,
+    );
+  }
+  const rankOf = (task: NodeTask): number => {
+    if (!responds(task)) return retires(task) ? 4 : 2;
+    if (retires(task)) return 3;
+    return isDown(findNode(observation, task.nodeId)?.instanceState) ? 0 : 1;
+  };
+  const [next] = open.toSorted((one, two) => rankOf(one) - rankOf(two));
+  if (next === undefined) {
+    if (record.revertBegun) return finishRevert(record);
+    return planAfterCommand(observation, record) ?? { kind: 'finish', outcome: 'committed', operatorMust: null };
+  }
+  if (record.requested === 'pause')
+    return waitFor(observation, 'pause', null, waitReason('operator'), `paused, ${open.length} hosts to go`, 0);
+  const [jobHost] = jobCandidates(record, 'releaseCommand');
+  if (jobHost !== undefined)
+    return planJobStart(observation, record, 'releaseCommand') ?? planUnreachable(observation, record, jobHost);
+  return (
+    planCanary(observation, record, open.length) ??
+    (responds(next) ? beginHost(observation, record, next) : planUnreachable(observation, record, next))
+  );
+}
+
+/** Stops if a deployed host has turned unhealthy, and waits while one proves itself after a restart. */
+function checkDeployed(observation: Observation, record: UpdateRecord): Step | null {
+  if (record.revertBegun) return null;
+  let waiting: Step | null = null;
+  for (const task of record.tasks) {
+    const { nodeId } = task;
+    const report = findNode(observation, nodeId)?.instance;
+    if (task.phase !== 'committed' || report === undefined || !shouldServe(record, task)) continue;
+    if (report.state === 'stopped' || isSteady(record, task, report)) continue;
+    const { readyMs, soakMs } = timingOf(record, task);
+    const seen = report.reason || 'it was restarted';
+    if (report.state === 'unhealthy' || waited(observation, `unwell:${nodeId}`) >= readyMs + soakMs) {
+      const wanted = `${record.service} to stay healthy on ${nodeId}`;
+      return planStop(
+        record,
+        failureOf(
+          task,
+          'stability',
+          `became unhealthy after its commit: ${seen}`,
+          wanted,
+          checkLogAdvice(record, nodeId),
+          [],
+        ),
+      );
+    }
+    waiting ??= waitFor(
+      observation,
+      `unwell:${nodeId}`,
+      nodeId,
+      waitReason('updated-node-health', nodeId),
+      seen,
+      readyMs + soakMs,
+    );
+  }
+  return waiting;
+}
+
+/** Stops before the end, and before any host retires, if the deployment has succeeded nowhere. */
+function checkProgress(observation: Observation, record: UpdateRecord, open: NodeTask[]): Step | null {
+  const main = record.tasks.filter((task) => !retires(task) || deploymentOf(record).action === 'remove');
+  if (record.revertBegun || main.some((task) => isOpen(task) || task.phase === 'committed')) return null;
+  const failures = main.flatMap(({ failure }) => failure ?? []);
+  const failure = failures.find(({ kind }) => releaseFailureKinds.includes(kind)) ?? failures[0];
+  if (failure !== undefined) return planStop(record, failure);
+  const [first] = main;
+  if (
+    first === undefined ||
+    open.length === 0 ||
+    main.some(({ nodeId }) => findNode(observation, nodeId)?.instanceState === 'healthy')
+  )
+    return null;
+  return planStop(
+    record,
+    failureOf(
+      first,
+      'unknown',
+      'no remaining host is healthy',
+      'a healthy host before others retire',
+      checkLogAdvice(record, first.nodeId),
+      [],
+    ),
+  );
+}
+
+const canRevert = (record: UpdateRecord): boolean =>
+  record.tasks.some((task) => task.phase === 'committed' && isRevertible(record, task));
+
+/** @param failure the reason, if the record does not have it yet */
+function planStop(record: UpdateRecord, failure?: Failure): Step {
+  const reason = failure === undefined ? {} : { failure };
+  const reverts =
+    record.requested === 'revert' || (record.options.onFailure === 'revert' && record.requested !== 'abort');
+  if (reverts && canRevert(record)) return { kind: 'revert', ...reason };
+  const isRolledBack = !deploymentOf(record).isFirst && record.tasks.some(({ phase }) => phase === 'rolled-back');
+  return { kind: 'finish', outcome: isRolledBack ? 'rolled-back' : 'failed', operatorMust: null, ...reason };
+}
+
+/** A revert passes hosts that are down or unreachable. It stops if the old release fails on a host that served. */
+function stopsRevert({ direction, phase, failure, stateBefore }: NodeTask): boolean {
+  if (direction !== 'back' || failure === null) return false;
+  return failure.kind === 'operator' || (phase === 'rolled-back' && !isDown(stateBefore) && failure.excused !== true);
+}
+
+function finishRevert(record: UpdateRecord): Step {
+  const left = record.tasks.filter(
+    ({ direction, phase, failure }) => direction === 'back' && phase !== 'committed' && failure?.postponed !== true,
+  );
+  const { service, failure } = record;
+  const { isFirst, action } = deploymentOf(record);
+  if (left.length === 0) {
+    const hasFailed = isFirst && failure !== null && failure.kind !== 'operator';
+    return { kind: 'finish', outcome: hasFailed ? 'failed' : 'reverted', operatorMust: null };
+  }
+  const repair = action === 'secrets' ? 'start' : 'rollback';
+  const command = `claudecluster ${isFirst ? 'services remove' : repair} ${service}`;
+  const operatorMust = `the revert did not complete on ${left.map(({ nodeId }) => nodeId).join(', ')}: check \`claudecluster services show ${service}\`, then deploy a fixed release or run \`${command}\``;
+  return { kind: 'finish', outcome: 'failed', operatorMust };
+}

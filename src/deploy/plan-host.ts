@@ -1,0 +1,360 @@
+/**
+ * Plans one host of a deployment: hold, activation, soak, and commit or rollback. Pure.
+ * The phases are those of update/plan-node.ts. The rules differ because the daemon outlives the instance: a host that
+ * does not respond says nothing about the release, and only the host's own report of a rollback can blame it (P10).
+ */
+
+import { releaseFailureKinds } from '../cluster/update/change.ts';
+import { findNode, noAnswer, type Observation, waited } from '../cluster/update/observation.ts';
+import { failureOf, kindOfCause, waitFor, waitForHost } from '../cluster/update/plan-node.ts';
+import {
+  type Failure,
+  type FailureKind,
+  isDown,
+  type NodeTask,
+  type Step,
+  type UpdateRecord,
+} from '../cluster/update/record.ts';
+import { type WaitReason, waitReason } from '../cluster/update/waits.ts';
+import type { InstanceReport, ServiceRollback } from '../ports/services.ts';
+import { yieldToLocalRollback } from './local-rollbacks.ts';
+import { hasStarted } from './observe.ts';
+import { drainMsOf, drainStep, needsLastResort, waitForDrain } from './plan-rotation.ts';
+import {
+  checkLogAdvice,
+  commandOf,
+  deploymentOf,
+  isDue,
+  limitsOf,
+  matchesSecrets,
+  operationOf,
+  repeatMs,
+  retires,
+  runsTarget,
+  shouldServe,
+  staysStopped,
+  timingOf,
+} from './task-rules.ts';
+
+/** An unchanged host is postponed after it has not responded for this long. A daemon restarts faster, ms. */
+const postponeAfterMs = 20_000;
+/** The guard acts first at a deadline, because it knows more about the cause, ms. */
+const guardFirstMs = 1_000;
+/** The record is one value in the store, so only the first failures keep the application's output. */
+const evidenceLimits = { failures: 5, lines: 30, lineLength: 400 };
+
+interface Host {
+  observation: Observation;
+  record: UpdateRecord;
+  task: NodeTask;
+  report: InstanceReport;
+  /** Returns one of this host's timers, in ms. */
+  timer(name: string): number;
+}
+
+export function planHost(observation: Observation, record: UpdateRecord, task: NodeTask): Step {
+  const isStopping =
+    record.state === 'stopping' ||
+    record.requested === 'abort' ||
+    (record.requested === 'revert' && !record.revertBegun);
+  if (task.phase === 'draining' && isStopping) return stopAt(record, task);
+  const report = findNode(observation, task.nodeId)?.instance;
+  if (report === undefined) return planUnreachable(observation, record, task);
+  const host: Host = {
+    observation,
+    record,
+    task,
+    report,
+    timer: (name) => waited(observation, `${name}:${task.nodeId}`),
+  };
+  if (task.phase === 'draining') return planActivation(host);
+  if (task.phase === 'rolling-back') return planRollingBack(host);
+  const reported = reportedFailure(host);
+  if (reported !== null) return rollBack(task, reported);
+  if (record.requested === 'abort' && !hasCommitted(host)) return giveUp(host, 'operator', 'aborted by an operator');
+  return task.phase === 'activating' ? planStarting(host) : planSoak(host);
+}
+
+/** Ends a task that has not changed its host, because the deployment stops. */
+export function stopAt(record: UpdateRecord, task: NodeTask): Step {
+  const asked = record.requested === 'abort' ? 'aborted by an operator' : 'an operator requested a revert';
+  const [kind, seen] =
+    record.state === 'stopping'
+      ? (['unknown', `not touched: the deployment stopped at ${record.failure?.nodeId}`] as const)
+      : (['operator', asked] as const);
+  return fail(
+    failureOf(task, kind, seen, 'the deployment to continue', `run ${commandOf(record)} when you are ready`, []),
+  );
+}
+
+/** Waits for a host, then leaves it to its guard (P3) and to the reconciler. */
+export function planUnreachable(observation: Observation, record: UpdateRecord, task: NodeTask): Step {
+  const { nodeId, phase } = task;
+  const isUnchanged = phase === 'pending' || phase === 'staged' || phase === 'draining';
+  const limitMs = isUnchanged ? postponeAfterMs : record.options.gateTimeoutMs;
+  const seen = `its daemon does not respond: ${noAnswer(findNode(observation, nodeId))}`;
+  if (waited(observation, `silent:${nodeId}`) < limitMs && record.requested !== 'abort') {
+    return waitFor(observation, `silent:${nodeId}`, nodeId, waitReason('reachable', nodeId), seen, limitMs);
+  }
+  const then = isUnchanged
+    ? 'it is brought up to date when it returns'
+    : `it rolls an open trial back automatically. Then run ${commandOf(record)} again`;
+  const failure = failureOf(
+    task,
+    'unknown',
+    seen,
+    `${nodeId} to respond`,
+    `check the daemon of ${nodeId}; ${then}`,
+    [],
+  );
+  return fail(isUnchanged ? { ...failure, postponed: true } : failure);
+}
+
+/** Takes the host hold, drains and activates. The commands are repeated if they were lost. */
+function planActivation(host: Host): Step {
+  const { observation, record, task, report, timer } = host;
+  const { nodeId, address } = task;
+  const { heldBy } = report;
+  const overtaken = yieldToLocalRollback(record, task, report);
+  if (overtaken !== null) return fail(overtaken);
+  const drain = drainStep(observation, record, task);
+  if (heldBy !== null && heldBy.updateId !== record.id) {
+    const isLeftOver = heldBy.service === record.service;
+    return isLeftOver && isDue(timer('last:drain')) ? drain : waitForHost(observation, task, heldBy);
+  }
+  // A daemon that restarts has to drain once more.
+  const drainsMs = 2 * (deploymentOf(record).rotation?.drainMs ?? 0);
+  const limitMs = record.options.gateTimeoutMs + timingOf(record, task).stopMs + drainsMs;
+  if (timer(heldBy === null ? 'first:drain' : 'first:activate') >= limitMs) {
+    return giveUp(host, 'activate', `${nodeId} did not accept the ${heldBy === null ? 'host hold' : 'activation'}`);
+  }
+  if (heldBy === null) return drain;
+  const draining = waitForDrain(observation, record, task);
+  if (draining === null) {
+    const stays = needsLastResort(observation, record, task);
+    return { kind: 'activate', nodeId, address, release: task.to, ...(stays ? { lastResort: true } : {}) };
+  }
+  if (timer('first:drain') >= limitMs) return giveUp(host, 'activate', `${nodeId} did not leave the rotation`);
+  return report.rotation?.state !== 'draining' && isDue(timer('last:drain')) ? drain : draining;
+}
+
+function planStarting(host: Host): Step {
+  const { record, task, report, timer } = host;
+  const operation = operationOf(record, task);
+  const isNew = report.incarnation !== task.incarnationBefore;
+  const hasChanged = operation === null ? hasStarted(record, task, report) : isNew || operation !== 'restart';
+  if (hasChanged && isAsWanted(host)) return beginSoak(host);
+  const hasSecrets = isOnTrial(host) || matchesSecrets(record, task, report.secrets?.installed);
+  const missedStop = operation === 'stop' && report.startsAtBoot === true;
+  const isLost = operation === null ? report.installed !== task.to || !hasSecrets : !isNew || missedStop;
+  if (isLost && isDue(timer('last:activate'))) return planActivation(host);
+
+  const { readyMs, stopMs } = timingOf(record, task);
+  const seen = hasChanged ? report.reason || report.state : 'not started yet';
+  // A stop changes the incarnation too, so without a switch the start cannot be told from it.
+  const isLate = operation === null && !retires(task) && timer('ready') >= readyMs + guardFirstMs;
+  if (!isLate && timer('health') < stopMs + readyMs + guardFirstMs)
+    return wait(host, 'health', reasonOf(host, 'health'), seen, stopMs + readyMs);
+  if (!shouldServe(record, task)) return giveUp(host, 'activate', `did not stop within ${seconds(stopMs + readyMs)}`);
+  return giveUp(
+    host,
+    hasChanged ? 'health' : 'activate',
+    `did not become healthy within ${seconds(readyMs)} (last: ${seen})`,
+  );
+}
+
+function planSoak(host: Host): Step {
+  const { record, task, report, timer } = host;
+  if (hasCommitted(host)) return commit(host);
+  const timing = timingOf(record, task);
+  const limitMs = limitsOf(timing).stabilizeTimeoutMs;
+  const soak = (seen: string): Step => wait(host, 'stable', reasonOf(host, 'stability'), seen, limitMs);
+  const isSame = report.incarnation === task.incarnationTrial;
+  if (isSame && isAsWanted(host) && report.healthyForMs >= timing.soakMs) {
+    // P4
+    return timer('first:commit') < record.options.gateTimeoutMs
+      ? commit(host)
+      : giveUp(host, 'unknown', 'the host did not accept the commit');
+  }
+  // After a restart by hand or a reboot, the soak begins again with the next process.
+  const isReplaced = report.trial?.replaced?.includes(task.incarnationTrial) === true || !shouldServe(record, task);
+  if (!isSame && isReplaced && isAsWanted(host)) return beginSoak(host);
+  if (timer('stable') >= limitMs) return giveUp(host, 'unknown', `did not stay healthy for ${seconds(timing.soakMs)}`);
+  if (isSame && isAsWanted(host)) return soak(`healthy, checking for ${seconds(timing.soakMs)}`);
+  const mayRecover =
+    (report.state === 'starting' && (isSame || isReplaced)) ||
+    ((report.excuse !== null || report.state === 'stopped') && timer('unwell') < repeatMs);
+  if (mayRecover) return soak(report.reason);
+  const before = checksProcessOnly(host) ? 'started' : 'was healthy';
+  return giveUp(host, 'stability', `${before}, then ${isSame ? `failed: ${report.reason}` : 'ended'}`);
+}
+
+function planRollingBack(host: Host): Step {
+  const { record, task, report, timer } = host;
+  const { nodeId } = task;
+  const recorded = task.failure ?? failureFor(host, 'unknown', 'no reason recorded');
+  const limitMs = record.options.rollbackTimeoutMs;
+  const isOverdue = timer('rollback') >= limitMs;
+  const waitOn = (seen: string): Step => wait(host, 'rollback', waitReason('rollback', nodeId), seen, limitMs);
+  if (isOnTrial(host)) {
+    if (isOverdue)
+      return fail(failureFor(host, 'unknown', `${recorded.seen}; not rolled back within ${seconds(limitMs)}`));
+    const mayDrain = timer('rollback') < (deploymentOf(record).rotation?.drainMs ?? 0) + 2 * repeatMs;
+    const draining = mayDrain ? waitForDrain(host.observation, record, task) : null;
+    if (!isDue(timer('last:rollback'))) return draining ?? waitOn('still on trial');
+    if (draining === null) return rollBack(task, recorded);
+    return report.rotation?.state === 'draining' ? draining : drainAndRollBack(host, recorded);
+  }
+  if (hasCommitted(host)) return commit(host); // The response to the commit was lost (P5).
+  const failure = reportedFailure(host);
+  if (failure === null) return fail(recorded);
+  if (report.lastRollback?.verifying && failure.kind !== 'operator') {
+    // Hashing the release takes no longer than staging it did.
+    const hashMs = record.options.stageTimeoutMs;
+    if (timer('rollback') >= hashMs || record.requested === 'abort')
+      return { kind: 'rolledBack', nodeId, failure: excusedByDamage(record, failure, undefined) };
+    return wait(
+      host,
+      'rollback',
+      waitReason('rollback', nodeId),
+      'rolled back; hashing the release that failed',
+      hashMs,
+    );
+  }
+  const isBack = report.state === 'stopped' || (!runsTarget(record, task, report) && !isDown(report.state));
+  if (isBack || isDown(task.stateBefore)) return { kind: 'rolledBack', nodeId, failure };
+  if (!isOverdue && record.requested !== 'abort') return waitOn(report.reason || 'not started yet');
+  return {
+    kind: 'rolledBack',
+    nodeId,
+    failure: { ...failure, seen: `${failure.seen}; the previous release is not healthy yet` },
+  };
+}
+
+/** Returns the failure if the host reports that it rolled this task back. */
+function reportedFailure(host: Host): Failure | null {
+  const { record, task, report } = host;
+  const last = report.lastRollback;
+  if (isOnTrial(host) || last?.updateId !== record.id || last.release !== task.to) return null;
+  const asked = last.cause === 'leader' ? task.failure : null;
+  const kind = asked?.kind ?? kindOfCause[last.cause] ?? 'unknown';
+  const others = record.tasks.filter((other) => other !== task && (other.failure?.evidence.length ?? 0) > 0);
+  const lines =
+    others.length < evidenceLimits.failures || !isDown(task.stateBefore)
+      ? last.logTail.slice(-evidenceLimits.lines)
+      : [];
+  const failure: Failure = {
+    ...failureFor(host, kind, asked?.seen ?? describeRollback(last, timingOf(record, task).readyMs)),
+    phase: task.failure?.phase ?? task.phase,
+    evidence: lines.map((line) => line.slice(0, evidenceLimits.lineLength)),
+  };
+  if (asked?.kind === 'operator') return failure;
+  if (last.damage !== undefined) return excusedByDamage(record, failure, last.damage);
+  if (last.excuse === null) return report.outageIn === record.id ? excusedByOutage(record, failure) : failure;
+  return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
+}
+
+function excusedByOutage(record: UpdateRecord, failure: Failure): Failure {
+  const seen = `${failure.seen}; the previous release failed in the same way and then recovered, so a dependency was probably down`;
+  const next = `check what ${record.service} depends on, such as its database, then run ${commandOf(record)} again`;
+  return { ...failure, kind: 'unknown', seen, next, excused: true };
+}
+
+/** @param damage undefined if the host has not hashed its copy */
+function excusedByDamage(record: UpdateRecord, failure: Failure, damage: string | undefined): Failure {
+  const finding = damage === undefined ? 'was not verified afterwards' : `was damaged: ${damage.slice(0, 300)}`;
+  const seen = `${failure.seen}; this host's copy of the release ${finding}`;
+  const next = `run ${commandOf(record)} again${damage === undefined ? '' : ', and check the disk of that host'}`;
+  return { ...failure, kind: 'unknown', seen, next, excused: true };
+}
+
+const checksProcessOnly = ({ record, task }: Host): boolean =>
+  task.direction === 'forward' && deploymentOf(record).settings?.checksProcessOnly === true;
+
+function describeRollback(
+  { cause, starts, signal, exitCode, lastCheck, why }: ServiceRollback,
+  readyMs: number,
+): string {
+  if (cause === 'healthy-deadline')
+    return `did not become healthy within ${seconds(readyMs)}${lastCheck === '' ? '' : ` (last: ${lastCheck})`}`;
+  // A release that is incomplete or has changed its own files has this cause too, but no exit.
+  if (cause !== 'boots' || (signal === null && exitCode === null)) return why;
+  const started = starts === 1 ? 'started once' : `started ${starts} times`;
+  return signal === null ? `${started}, exit code ${exitCode}` : `${started}, signal ${signal}`;
+}
+
+const isOnTrial = ({ report, record }: Host): boolean => report.trial?.updateId === record.id;
+
+function hasCommitted(host: Host): boolean {
+  const { record, task, report } = host;
+  const wasChecked = task.incarnationTrial !== '';
+  return (
+    wasChecked &&
+    operationOf(record, task) === null &&
+    report.trial === null &&
+    report.installed === task.to &&
+    matchesSecrets(record, task, report.secrets?.committed) &&
+    reportedFailure(host) === null
+  );
+}
+
+function isAsWanted({ record, task, report }: Host): boolean {
+  if (retires(task)) return report.state === 'absent';
+  return shouldServe(record, task) ? report.state === 'healthy' : staysStopped(report);
+}
+
+function failureFor({ record, task }: Host, kind: FailureKind, seen: string): Failure {
+  const wanted = `${record.service} to ${shouldServe(record, task) ? 'be healthy' : 'stop'} on ${task.nodeId}`;
+  let next = checkLogAdvice(record, task.nodeId);
+  if (kind === 'operator') next = `run ${commandOf(record)} when you are ready`;
+  else if (releaseFailureKinds.includes(kind) && task.from?.buildHash !== task.to && !retires(task)) {
+    next = `check \`claudecluster logs ${record.service} --release ${task.to.slice(0, 12)}\`, then deploy a fixed release`;
+  }
+  return failureOf(task, kind, seen.slice(0, 300), wanted, next, []);
+}
+
+/** Rolls an open trial back. Without one there is nothing to undo. */
+function giveUp(host: Host, kind: FailureKind, seen: string): Step {
+  const failure = failureFor(host, kind, seen);
+  return isOnTrial(host) ? drainAndRollBack(host, failure) : fail(failure);
+}
+
+/** An instance that serves leaves the rotation first. */
+function drainAndRollBack({ observation, record, task }: Host, failure: Failure): Step {
+  const drainMs = drainMsOf(observation, record, task);
+  return { ...rollBack(task, failure), ...(drainMs > 0 ? { drainMs } : {}) };
+}
+
+function reasonOf({ record, task }: Host, code: 'health' | 'stability'): WaitReason {
+  if (!shouldServe(record, task)) return waitReason('unknown', `${record.service} to stop on ${task.nodeId}`);
+  return waitReason(code, task.nodeId, task.to.slice(0, 12));
+}
+
+function wait(
+  { observation, task: { nodeId } }: Host,
+  timer: string,
+  reason: WaitReason,
+  seen: string,
+  atMostMs: number,
+): Step {
+  return waitFor(observation, `${timer}:${nodeId}`, nodeId, reason, seen, atMostMs);
+}
+
+function commit(host: Host): Step {
+  const { nodeId, address } = host.task;
+  return { kind: 'commit', nodeId, address, ...(isOnTrial(host) ? {} : { done: true }) };
+}
+
+const beginSoak = ({ task, report }: Host): Step => ({
+  kind: 'trial',
+  nodeId: task.nodeId,
+  incarnation: report.incarnation,
+});
+const rollBack = ({ nodeId, address }: NodeTask, failure: Failure): Step => ({
+  kind: 'rollback',
+  nodeId,
+  address,
+  failure,
+});
+const fail = (failure: Failure): Step => ({ kind: 'failed', nodeId: failure.nodeId, failure });
+const seconds = (ms: number): string => `${ms / 1000}s`;

@@ -1,0 +1,305 @@
+/** Computes the plan of a deployment before any host is touched, and the initial record from that plan. Pure. */
+import { createHash } from 'node:crypto';
+import { deploymentId } from '../base/service-names.ts';
+import { servicesProtocol } from '../cluster/update/features.ts';
+import { commitMarginMs, defaultOptions, type UpdateOptions } from '../cluster/update/options.ts';
+import { newRecord, newTask, type UpdateStart } from '../cluster/update/preflight.ts';
+import {
+  type Deployment,
+  isDown,
+  type NodeTask,
+  type ReleaseTiming,
+  type RotationTiming,
+  type UpdateRecord,
+} from '../cluster/update/record.ts';
+import { refusal } from '../cluster/update/refusals.ts';
+import type { NodeInfo } from '../ports/membership.ts';
+import type { InstanceReport } from '../ports/services.ts';
+import { emptyRelease, emptyReleaseRef } from '../services/base-directory.ts';
+import { matchesPlacement } from '../services/spec.ts';
+import { manageable } from './adopted.ts';
+import { findRelease, refOf } from './definition.ts';
+import { bytesToSend, expectedMsOf } from './estimate.ts';
+import { hasInstance, isOnline, summaryOf } from './hosts.ts';
+import { type DeployInput, jobsOf, lacksSecrets, migratedByOf, releaseFor, scopeOfInput } from './input.ts';
+import { plannedRollbacks } from './local-rollbacks.ts';
+import { notesOf } from './notes.ts';
+import { refuseDeployment } from './refusals.ts';
+import { revisionBefore } from './secrets/recovered.ts';
+import type { DeployPlan, PlannedHost } from './service-api.ts';
+import { allowsRevert, defaultTiming, limitsOf, staysStopped } from './task-rules.ts';
+
+/** The defaults if a load balancer asks for readiness. */
+const balanced: RotationTiming = { drainMs: 5_000, settleMs: 10_000 };
+/** Bounds `Deployment.serving` and `passingSince`. */
+const maxServing = 8;
+
+export function preflight(input: DeployInput): DeployPlan {
+  const { request, target, definition, stragglers } = input;
+  const { service, action, options = {} } = request;
+  const onlyStores = action === 'secrets' && (definition?.current == null || definition.stopped);
+  const candidates = input.obstacles.length > 0 || onlyStores ? [] : manageable(scopeOfInput(input), input.members);
+  const order = candidates
+    .filter(({ nodeId }) => stragglers?.has(nodeId) ?? true)
+    .flatMap((node) => plannedHost(input, node) ?? [])
+    .sort((one, two) => rankOf(one) - rankOf(two));
+  const changed = order.filter(({ does }) => does === 'change');
+  const rotation = rotationOf(input);
+  const placed = candidates.filter((node) => isOnline(node) && matchesPlacement(input.hosts, node)).length;
+  const wanted = atOnceOf(input, placed);
+  const atOnce = rotation === undefined ? wanted : Math.max(1, Math.min(wanted, placed - 1));
+  const jobs = jobsOf(input, order);
+  const deletes = deletesOf(input);
+  const ends = action === 'stop' || action === 'remove';
+  const healthy = (hosts: PlannedHost[]): number => hosts.filter(({ state }) => state === 'healthy').length;
+  const staying = changed.length + healthy(order.filter(({ does }) => does === 'nothing'));
+  // Health is not part of the hash: instances that crash in a loop must not invalidate the plan of their fix.
+  const hashed = [
+    service,
+    action,
+    target.version.buildHash,
+    order.map(({ nodeId, from, does }) => `${nodeId} ${from?.buildHash} ${does}`).sort(),
+    options.onFailure ?? 'revert',
+    options.canary ?? false,
+    options.canaryMs ?? 0,
+    jobs,
+    deletes,
+    options.keepData ?? false,
+  ];
+  const servingAtOnce = rotation === undefined ? atOnce : Math.max(1, Math.min(atOnce, healthy(order) - 1));
+  const plan: DeployPlan = {
+    service,
+    action,
+    isNew: definition?.current == null,
+    target: refOf(target.version),
+    planHash: createHash('sha256').update(JSON.stringify(hashed)).digest('hex'),
+    order,
+    atOnce,
+    keepServing: ends ? 0 : Math.min(staying, healthy(order) - Math.min(servingAtOnce, healthy(changed))),
+    sizeBytes: target.settings.sizeBytes,
+    sendBytes: bytesToSend(input, changed).reduce((sum, bytes) => sum + bytes, 0),
+    expectedMs: expectedMsOf(input, { order, atOnce, jobs }, healthy(order) > 1 ? rotation : undefined),
+    refusals: refuseDeployment(input, order),
+    notes: [],
+    ...(deletes.length > 0 ? { deletes } : {}),
+    ...(jobs.length > 0 ? { jobs } : {}),
+    ...(rotation === undefined ? {} : { rotation }),
+  };
+  plan.notes = notesOf(input, plan);
+  if (atOnce < Math.min(wanted, placed))
+    plan.notes.push(`\`atOnce\` is limited to ${atOnce}, so that one host stays in rotation`);
+  if (!ends && healthy(changed) > 0 && staying <= atOnce && plan.keepServing === 0 && !holdsPort(input, changed)) {
+    const cause = staying === 1 ? `${service} runs on a single host` : `\`atOnce\` covers all hosts of ${service}`;
+    plan.notes.push(`${cause}, so it is interrupted while it restarts`);
+  }
+  if (request.planHash !== undefined && !plan.planHash.startsWith(request.planHash)) {
+    plan.refusals.push(
+      refusal(
+        'plan-changed',
+        null,
+        `plan ${plan.planHash.slice(0, 12)}`,
+        `plan ${request.planHash}`,
+        'review the new plan with --dry-run',
+      ),
+    );
+  }
+  return plan;
+}
+
+/** Connections wait during the restart only if both releases have the same held port. */
+function holdsPort({ definition, target }: DeployInput, changed: PlannedHost[]): boolean {
+  const { socket, port } = target.settings;
+  const before = changed.flatMap(({ from }) => (from === null ? [] : [findRelease(definition, from.buildHash)]));
+  return socket === true && before.every((one) => one?.settings.socket === true && one.settings.port === port);
+}
+
+/** A percentage counts the online hosts, because the others may not serve. */
+function atOnceOf({ request: { action }, target: { settings } }: DeployInput, hosts: number): number {
+  if (action !== 'deploy' && action !== 'rollback') return 1;
+  const { atOnce, atOncePercent } = settings;
+  return atOncePercent === undefined ? atOnce : Math.max(1, Math.floor((hosts * atOncePercent) / 100));
+}
+
+/** Returns undefined if neither the hosts nor the manifest suggest a load balancer. */
+function rotationOf({ request, target, definition, reports }: DeployInput): RotationTiming | undefined {
+  const isAsked = [...reports.values()].some(({ rotation }) => rotation?.asked === true);
+  const { settings } = (request.action === 'remove' ? findRelease(definition, definition?.current) : null) ?? target;
+  const { drainMs = isAsked ? balanced.drainMs : 0, settleMs = isAsked ? balanced.settleMs : 0 } = settings;
+  return isAsked || drainMs + settleMs > 0 ? { drainMs, settleMs } : undefined;
+}
+
+function deletesOf({ request, members, facts, definition }: DeployInput): NonNullable<DeployPlan['deletes']> {
+  if (request.action !== 'remove' || request.options?.keepData === true || definition?.adopted !== undefined) return [];
+  return members
+    .map(({ nodeId }) => ({ nodeId, paths: facts.get(nodeId)?.data ?? [] }))
+    .filter(({ paths }) => paths.length > 0);
+}
+
+/** Instances that are down come first, then new hosts, so that capacity grows before it shrinks. */
+function rankOf({ does, state }: PlannedHost): number {
+  if (does === 'retire') return 3;
+  if (does === 'later') return 4;
+  if (isDown(state)) return 0;
+  return state === 'absent' ? 1 : 2;
+}
+
+/** Returns null for a node that has nothing to do with the service. */
+function plannedHost(input: DeployInput, node: NodeInfo): PlannedHost | null {
+  const { nodeId } = node;
+  const { action, service } = input.request;
+  const isPlaced = matchesPlacement(input.hosts, node);
+  const report = input.reports.get(nodeId);
+  if (report === undefined)
+    return isPlaced || hasInstance(node, service) ? { nodeId, from: null, state: 'offline', does: 'later' } : null;
+  const { state } = report;
+  const committed = report.trial?.knownGood ?? report.installed;
+  const installs = isPlaced && ['deploy', 'rollback', 'start'].includes(action);
+  if (committed === emptyRelease && !installs) return null;
+  const known = findRelease(input.definition, committed)?.version ?? { ...report.release, buildHash: committed };
+  return {
+    nodeId,
+    from: committed === emptyRelease ? null : refOf(known),
+    state,
+    does: changeOf(input, report, isPlaced),
+  };
+}
+
+function changeOf(input: DeployInput, report: InstanceReport, isPlaced: boolean): PlannedHost['does'] {
+  const {
+    request: { action },
+    definition,
+  } = input;
+  if (action === 'secrets') return isPlaced && report.state !== 'stopped' ? 'change' : 'nothing';
+  if (action === 'remove') return 'retire';
+  if (action === 'restart') return 'change';
+  // An instance that was stopped by hand would start again at the next boot.
+  if (action === 'stop') return staysStopped(report) && definition?.stopped === true ? 'nothing' : 'change';
+  // A stopped release cannot pass a trial, so the hosts switch at the next start.
+  if (action === 'rollback' && definition?.stopped === true) return 'nothing';
+  if (!isPlaced) return 'retire';
+  const isAtTarget =
+    report.installed === releaseFor(input, report) && report.trial === null && !lacksSecrets(input, report);
+  return isAtTarget && (report.state !== 'stopped' || action === 'rollback') ? 'nothing' : 'change';
+}
+
+export function newDeployment(
+  input: DeployInput,
+  plan: DeployPlan,
+  start: Pick<UpdateStart, 'startedAt' | 'suffix' | 'epoch'>,
+): UpdateRecord {
+  const {
+    request: { service, action, by },
+    target: { version, settings },
+    definition,
+    hosts,
+    sources,
+    members,
+  } = input;
+  const replaced = plan.order.flatMap(({ from }) =>
+    from === null ? [] : [findRelease(definition, from.buildHash)?.settings ?? defaultTiming],
+  );
+  const longest = (time: keyof ReleaseTiming): number =>
+    Math.max(...(replaced.length > 0 ? replaced : [settings]).map((one) => one[time]));
+  const timingBefore = { readyMs: longest('readyMs'), soakMs: longest('soakMs'), stopMs: longest('stopMs') };
+  const kind = input.stragglers === null ? 'update' : 'straggler';
+  const head = { order: [], target: version, protocol: servicesProtocol, planHash: plan.planHash };
+  // An offline node may run the service without matching `hosts`.
+  const later = [...members.filter((node) => !isOnline(node)), ...plan.order.filter(({ does }) => does === 'later')];
+  return {
+    ...newRecord(head, optionsOf(input, plan, timingBefore), { ...start, service, by, kind, leader: input.self }),
+    id: deploymentId(service, start.startedAt, start.suffix),
+    tasks: tasksOf(input, plan),
+    deployment: {
+      action,
+      isFirst: plan.isNew,
+      hosts,
+      soakMs: settings.soakMs,
+      settings,
+      timingBefore,
+      sources,
+      later: [...new Set(later.map(({ nodeId }) => nodeId))],
+      ...(definition?.current === version.buildHash ? { isCurrent: true } : {}),
+      ...optionalPartsOf(input, plan),
+    },
+  };
+}
+
+function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployment> {
+  const { action, jobs, rotation, order, sendBytes } = plan;
+  const parts: Partial<Deployment> = plannedRollbacks(input.reports);
+  if (sendBytes) parts.sendBytes = sendBytes;
+  const migratedBy = migratedByOf(input);
+  if (migratedBy !== undefined) parts.migratedBy = migratedBy;
+  if (rotation !== undefined) parts.rotation = rotation;
+  if (rotation !== undefined) parts.serving = servingBeside(input, order);
+  const passing = order.flatMap(({ nodeId }): [string, number][] => {
+    const since = input.reports.get(nodeId)?.passingSince;
+    return since === undefined ? [] : [[nodeId, since]];
+  });
+  if (passing.length > 0) parts.passingSince = passing.slice(-maxServing);
+  if (jobs !== undefined) parts.jobsDue = jobs;
+  if (jobs?.includes('afterCommand')) parts.behind = offlineHosts(input, order);
+  // A restart has no trial, so it keeps the secrets of the host.
+  if (input.secrets !== null && action !== 'restart')
+    parts.secrets = { revision: input.secrets.revision, before: revisionBefore(input) };
+  if (input.target.isOriginal === true) parts.isOriginal = true;
+  if (action === 'remove' && input.request.options?.keepData === true) parts.keepData = true;
+  return parts;
+}
+
+/** Returns the hosts that do not respond and may run the service, also those that `hosts` no longer matches. */
+function offlineHosts({ members, definition }: DeployInput, order: PlannedHost[]): string[] {
+  const installedOn = new Set(definition?.installedOn);
+  const unseen = members.filter((node) => installedOn.has(node.nodeId) && !isOnline(node));
+  return [...new Set([...order.filter(({ does }) => does === 'later'), ...unseen].map(({ nodeId }) => nodeId))];
+}
+
+function servingBeside(input: DeployInput, order: PlannedHost[]): string[] {
+  const { members, stragglers, request } = input;
+  if (stragglers === null) return offlineHosts(input, order).slice(0, maxServing);
+  return members
+    .filter((node) => !stragglers.has(node.nodeId) && summaryOf(node, request.service)?.state === 'healthy')
+    .slice(0, maxServing)
+    .map(({ nodeId }) => nodeId);
+}
+
+function optionsOf(
+  { request: { action, options = {} }, target: { settings }, stragglers }: DeployInput,
+  plan: DeployPlan,
+  before: ReleaseTiming,
+): UpdateOptions {
+  const stopMs = Math.max(settings.stopMs, before.stopMs);
+  const canRevert = stragglers === null && allowsRevert(action);
+  const { canaryMs = 0, canary = canaryMs > 0, onFailure = 'revert' } = options;
+  return {
+    ...defaultOptions,
+    ...limitsOf({ ...settings, stopMs }),
+    rollbackTimeoutMs:
+      stopMs + Math.max(settings.readyMs, before.readyMs) + (plan.rotation?.drainMs ?? 0) + commitMarginMs,
+    // A first release that fails is always stopped everywhere.
+    onFailure: canRevert && (plan.isNew || onFailure === 'revert') ? 'revert' : 'abort',
+    canary,
+    canaryMs,
+    skipOffline: true,
+    maxUnavailableWorkers: plan.atOnce,
+  };
+}
+
+function tasksOf(input: DeployInput, { order, action }: DeployPlan): NodeTask[] {
+  const addresses = new Map(input.members.map(({ nodeId, address }) => [nodeId, address]));
+  return order.flatMap(({ nodeId, state, does, from: installed }) => {
+    if (state === 'offline') return [];
+    const from = installed ?? emptyReleaseRef;
+    const report = input.reports.get(nodeId);
+    const release = ['restart', 'stop', 'secrets'].includes(action) ? from.buildHash : releaseFor(input, report);
+    const to = does === 'retire' ? emptyRelease : release;
+    const skip = does === 'nothing';
+    const task = newTask({ nodeId, address: addresses.get(nodeId) ?? '', role: 'worker', from, skip, left: '' }, to);
+    // A start or a restart delivers the secrets again, which repairs a damaged copy.
+    const isIntact = state !== 'stopped' || !input.secrets?.revision;
+    const hasSecrets = action === 'restart' ? report?.secrets === undefined : isIntact && !lacksSecrets(input, report);
+    const isOnDisk = to === emptyRelease || (to === from.buildHash && hasSecrets);
+    const secrets = report?.secrets === undefined ? {} : { secretsBefore: report.secrets.committed };
+    return [{ ...task, ...secrets, stateBefore: state, phase: isOnDisk && !skip ? 'staged' : task.phase }];
+  });
+}

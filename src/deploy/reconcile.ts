@@ -1,0 +1,209 @@
+/** Applies the corrections of drift.ts between deployments, at a bounded rate. */
+import pMap from 'p-map';
+import { keys } from '../base/store-keys.ts';
+import { generationOfEpoch } from '../cluster/complete-recovery.ts';
+import { createFence } from '../cluster/journal/write-queue.ts';
+import { asClusterError } from '../errors.ts';
+import type { NodeInfo } from '../ports/membership.ts';
+import type { Compare, Op } from '../ports/store.ts';
+import { matchesPlacement } from '../services/spec.ts';
+import {
+  asKnownRelease,
+  type Definition,
+  definitionOp,
+  findRelease,
+  maxAttempts,
+  newDefinition,
+  readDefinition,
+  releasesWith,
+} from './definition.ts';
+import { type Correction, findCorrection } from './drift.ts';
+import { type GatherDeps, gather, inspectTimeoutMs } from './gather.ts';
+import { concurrency, hasInstance, isOnline, pollReports, readMembers, summaryOf } from './hosts.ts';
+import type { DeployInput } from './input.ts';
+import { withRollbacks } from './local-rollbacks.ts';
+import { preflight } from './preflight.ts';
+import { changedAdoptions, recordAdoptions } from './record-adoptions.ts';
+
+/** Delay before a node is checked again, by the number of its failed attempts, ms. */
+const retryMs = [10_000, 60_000, 600_000];
+/** The records of a removed service stay readable for this long, ms. */
+const tombstoneMs = 3_600_000;
+
+export interface Snapshot {
+  members: NodeInfo[];
+  epoch: number;
+  /** There are too many tombstones, and this service has one of the oldest. */
+  isSurplus: boolean;
+}
+
+export interface Reconciler {
+  /** Reads nothing, so that an idle service costs no request (P12). */
+  isDue(definition: Definition | null, snapshot: Snapshot): boolean;
+  /** Returns the input of a deployment for stragglers, if one should begin. */
+  reconcile(snapshot: Snapshot): Promise<DeployInput | null>;
+}
+
+export function createReconciler(deps: GatherDeps, name: string): Reconciler {
+  const { store, clock, logger } = deps;
+  const unknown = newDefinition(name, 'the leader, from its hosts', null);
+  /** When each node was last tried, by the monotonic clock. The key '' stands for the definition. */
+  const triedMs = new Map<string, number>();
+  let lastWarning = '';
+  /** The nodes whose adoption was checked last, and when. Other nodes need not wait. */
+  let checked = { nodes: '', atMs: Number.NEGATIVE_INFINITY };
+
+  const hasRested = (key: string, failures: number): boolean => {
+    if (failures > 0 && !triedMs.has(key)) triedMs.set(key, clock.nowMs());
+    return (
+      failures < maxAttempts &&
+      clock.nowMs() - (triedMs.get(key) ?? Number.NEGATIVE_INFINITY) >= (retryMs[failures] ?? 0)
+    );
+  };
+
+  const correctionOf = (definition: Definition, { members, epoch }: Snapshot): Correction | null => {
+    const attempts = new Map(definition.attempts);
+    const mayTry = ({ nodeId }: NodeInfo): boolean => hasRested(nodeId, attempts.get(nodeId) ?? 0);
+    const correction = findCorrection({ definition, members, generation: generationOfEpoch(epoch), mayTry });
+    return correction?.kind === 'follow' && !hasRested('', 0) ? null : correction;
+  };
+
+  const adoptionsDue = (definition: Definition, { members }: Snapshot): string | null => {
+    const nodes =
+      changedAdoptions(definition, members)
+        ?.map(({ nodeId }) => nodeId)
+        .join() ?? null;
+    if (nodes === null) checked.atMs = Number.NEGATIVE_INFINITY;
+    return nodes === checked.nodes && clock.nowMs() - checked.atMs < (retryMs[0] ?? 0) ? null : nodes;
+  };
+
+  const isExpired = ({ removedAt, missed }: Definition, { members, isSurplus }: Snapshot): boolean => {
+    if (removedAt === null || members.some((node) => hasInstance(node, name))) return false;
+    const isNeeded = members.some((node) => !isOnline(node) && missed.includes(node.nodeId));
+    return isSurplus || (!isNeeded && Date.parse(clock.wallIso()) - Date.parse(removedAt) > tombstoneMs);
+  };
+
+  const write = async (epoch: number, unchanged: Compare, ops: Op[]): Promise<void> => {
+    await store.txn([await createFence(store, deps.selfNodeId).read(epoch), unchanged], ops); // P6
+  };
+
+  /** A host that preflight refuses is left out, so that it does not delay the others. */
+  const prepare = async ({ action, nodes }: Extract<Correction, { kind: 'catch-up' }>): Promise<DeployInput | null> => {
+    const request = { service: name, action, by: 'the leader, for a straggler', isOperator: true };
+    const all = await gather(deps, request, new Set(nodes.map(({ nodeId }) => nodeId)));
+    const { order, refusals: found } = preflight(all);
+    const refusals = found.filter(({ code }) => code !== 'already-at-target');
+    if (refusals.length > 0 && JSON.stringify(refusals) !== lastWarning)
+      logger.warn({ service: name, refusals }, 'hosts not brought up to date');
+    lastWarning = JSON.stringify(refusals);
+    const ready = order.filter(
+      ({ nodeId, does }) =>
+        (does === 'change' || does === 'retire') && !refusals.some((one) => (one.nodeId ?? nodeId) === nodeId),
+    );
+    return ready.length === 0 ? null : { ...all, stragglers: new Set(ready.map(({ nodeId }) => nodeId)) };
+  };
+
+  return {
+    isDue: (definition, snapshot) =>
+      adoptionsDue(definition ?? unknown, snapshot) !== null ||
+      correctionOf(definition ?? unknown, snapshot) !== null ||
+      isExpired(definition ?? unknown, snapshot),
+
+    async reconcile(snapshot) {
+      const { epoch, members } = snapshot;
+      const { definition: stored, unchanged } = await readDefinition(store, name);
+      const definition = stored ?? unknown;
+      if (definition.running !== null) return null;
+      const adoptions = adoptionsDue(definition, snapshot);
+      if (adoptions !== null) {
+        checked = { nodes: adoptions, atMs: clock.nowMs() };
+        await recordAdoptions(deps, name, members);
+        return null;
+      }
+      if (isExpired(definition, snapshot)) {
+        await write(epoch, unchanged, [
+          { remove: keys.definition(name) },
+          { removeAll: keys.service(name) },
+          { removeAll: keys.secretSets(name) },
+        ]);
+        return null;
+      }
+      const correction = correctionOf(definition, snapshot);
+      if (correction === null) return null;
+      if (correction.kind === 'follow') {
+        triedMs.set('', clock.nowMs());
+        const next = await followHosts(deps, definition, correction, await readMembers(deps));
+        if (next === null) return null;
+        await write(epoch, unchanged, [definitionOp(next)]);
+        logger.warn(
+          { service: name, release: next.current },
+          'service is managed with the release on most of its hosts',
+        );
+        return null;
+      }
+      if (correction.kind === 'record') {
+        // Each node waits for its next turn, so that none can keep the leader writing.
+        for (const { nodeId } of correction.localRollbacks) triedMs.set(nodeId, clock.nowMs());
+        const localRollbacks = withRollbacks(definition.localRollbacks, correction.localRollbacks);
+        await write(epoch, unchanged, [definitionOp({ ...definition, localRollbacks })]);
+        logger.warn({ service: name, hosts: correction.localRollbacks }, 'hosts were rolled back locally');
+        return null;
+      }
+      for (const { nodeId } of correction.nodes) triedMs.set(nodeId, clock.nowMs());
+      if (correction.kind === 'catch-up') return prepare(correction);
+      // A tombstone from a backup may be older than the data.
+      const keepData = definition.keepData === true || definition.generation !== generationOfEpoch(epoch);
+      const remove = (node: NodeInfo) =>
+        deps
+          .agents(node)
+          .call(name, 'remove', { epoch, keepData }, { timeoutMs: inspectTimeoutMs })
+          .catch((thrown: unknown) => {
+            const about = { service: name, nodeId: node.nodeId, err: asClusterError(thrown).toJSON() };
+            logger.warn(about, 'releases of a removed service not deleted, retrying later');
+          });
+      await pMap(correction.nodes, remove, { concurrency });
+      return null;
+    },
+  };
+}
+
+/** Returns a definition that includes every host that runs the service, or null if the heartbeats were out of date. */
+async function followHosts(
+  deps: GatherDeps,
+  definition: Definition,
+  { release, nodes }: Extract<Correction, { kind: 'follow' }>,
+  members: NodeInfo[],
+): Promise<Definition | null> {
+  const { name, current, previous } = definition;
+  const { reports } = await pollReports(deps, name, nodes);
+  const confirmed = nodes.filter(({ nodeId }) => reports.get(nodeId)?.installed === release);
+  const source = confirmed.find(({ role }) => role === 'voter') ?? confirmed[0];
+  if (source === undefined) return null;
+  let known = findRelease(definition, release);
+  let { hosts } = definition;
+  if (known === undefined) {
+    const found = await deps.agents(source).call(name, 'inspect', { release }, { timeoutMs: inspectTimeoutMs });
+    known = { ...asKnownRelease(found), ...(source.role === 'voter' ? {} : { fromWorkers: true }) };
+    hosts = found.spec.hosts;
+  }
+  const unplaced = members.filter((node) => hasInstance(node, name) && !matchesPlacement(hosts, node));
+  return {
+    ...definition,
+    current: release,
+    previous: release === current ? previous : current,
+    releases: releasesWith(definition, known),
+    hosts: { ...hosts, names: [...hosts.names, ...unplaced.map(({ nodeId }) => nodeId)] },
+    stopped: nodes.every((node) => summaryOf(node, name)?.state === 'stopped'),
+    removedAt: null,
+    missed: [],
+    installedOn: [
+      ...new Set([
+        ...(definition.installedOn ?? []),
+        ...members.filter((node) => hasInstance(node, name)).map(({ nodeId }) => nodeId),
+      ]),
+    ],
+    attempts: [],
+    generation: null,
+    ...(definition.secrets === undefined ? {} : { secrets: { ...definition.secrets, generation: null } }),
+  };
+}

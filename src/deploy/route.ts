@@ -1,0 +1,74 @@
+/** Lets `Control` watch, show and steer deployments. The id of a deployment names its service, and so its journal. */
+import { serviceOfId } from '../base/service-names.ts';
+import { recordRequest } from '../cluster/control/control.ts';
+import type { Control, ControlAction } from '../cluster/control/control-api.ts';
+import { watchUpdate } from '../cluster/control/watch-update.ts';
+import type { UpdateRecord } from '../cluster/update/record.ts';
+import { asClusterError, ClusterError } from '../errors.ts';
+import type { GatherDeps } from './gather.ts';
+import { serviceStore } from './service-journal.ts';
+import { allowsRevert, deploymentOf } from './task-rules.ts';
+
+export function routeDeployments(deps: GatherDeps, control: Control, wake: (service: string) => void): Control {
+  const get = async (service: string, id: string): Promise<UpdateRecord> => {
+    const record = await deps.journalOf(service).get(id);
+    if (record !== null) return record;
+    throw new ClusterError('not-found', `there is no deployment ${id}`, {
+      seen: id,
+      next: `\`claudecluster services show ${service}\``,
+    });
+  };
+  return {
+    ...control,
+    getUpdate(id) {
+      const service = serviceOfId(id);
+      return service === null ? control.getUpdate(id) : get(service, id);
+    },
+    async *watch(id, after, signal) {
+      const service = serviceOfId(id);
+      if (service === null) return yield* control.watch(id, after, signal);
+      await get(service, id);
+      yield* watchUpdate(
+        { store: serviceStore(deps.store, service), journal: deps.journalOf(service), clock: deps.clock },
+        id,
+        after,
+        signal,
+      );
+    },
+    async controlUpdate(id, action, by, why) {
+      const service = serviceOfId(id);
+      if (service === null) return control.controlUpdate(id, action, by, why);
+      try {
+        const record = await deps.journalOf(service).request(id, (now) => {
+          if (action === 'revert') checkRevertible(now);
+          return recordRequest(now, action, by, why);
+        });
+        wake(service);
+        return record;
+      } catch (thrown) {
+        throw asClusterError(thrown).code === 'not-found' ? endedError(await get(service, id), action) : thrown;
+      }
+    },
+  };
+}
+
+function checkRevertible(record: UpdateRecord): void {
+  const { action } = deploymentOf(record);
+  if (record.kind === 'update' && allowsRevert(action)) return;
+  throw new ClusterError('refused', `${record.id} cannot be reverted`, {
+    seen: record.kind === 'update' ? `its action is ${action}` : 'it brings stragglers up to date',
+    wanted: 'the deployment of another release',
+    next: `\`claudecluster updates abort ${record.id}\``,
+  });
+}
+
+function endedError({ id, service, outcome }: UpdateRecord, action: ControlAction): ClusterError {
+  return new ClusterError('not-found', `deployment ${id} has ended`, {
+    seen: `it has ended: ${outcome}`,
+    wanted: 'a running deployment',
+    next:
+      action === 'revert'
+        ? `return to the previous release: \`claudecluster rollback ${service}\``
+        : `\`claudecluster services show ${service}\``,
+  });
+}

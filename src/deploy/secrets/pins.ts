@@ -1,0 +1,48 @@
+/** Pins each host's public key when it is first needed. From then on, a stolen node key cannot substitute another. */
+import { z } from 'zod';
+import { parseAs } from '../../base/parse-as.ts';
+import { keys } from '../../base/store-keys.ts';
+import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
+import { ClusterError } from '../../errors.ts';
+import type { Store } from '../../ports/store.ts';
+import { isPublicKey } from '../../services/secrets/format.ts';
+import { wrapKey } from '../../services/secrets/seal.ts';
+
+const schema = z.object({ publicKey: z.string(), generation: z.number() });
+
+/** Throws ClusterError 'refused' if the key is invalid, or if the node has another one pinned. */
+export async function pinHostKey(store: Store, nodeId: string, publicKey: string, epoch: number): Promise<void> {
+  const key = keys.hostKey(nodeId);
+  const generation = generationOfEpoch(epoch);
+  for (;;) {
+    const kv = await store.get(key);
+    const parsed = kv === null ? null : parseAs(kv.value, schema);
+    const pin = parsed !== null && 'value' in parsed ? parsed.value : null;
+    // After a recovery or a restore, a new machine may have the name of a lost one.
+    const isOutdated = pin !== null && pin.generation < generation;
+    if (kv !== null && !isOutdated) {
+      if (pin?.publicKey === publicKey) return;
+      throw new ClusterError('refused', `the host key of ${nodeId} has changed, so it gets no secrets`, {
+        nodeId,
+        wanted: 'the key that the node presented first',
+        next: `if the host was reinstalled: claudecluster nodes remove ${nodeId}, then join it again`,
+      });
+    }
+    if (!isPublicKey(publicKey)) throw new ClusterError('refused', `${nodeId} has an invalid host key`, { nodeId });
+    // A key that cannot encrypt would make every `secrets set` fail.
+    wrapKey(Buffer.alloc(0), publicKey);
+    const put = { put: key, value: JSON.stringify({ publicKey, generation }) };
+    if ((await store.txn([{ key, modRevision: kv?.modRevision ?? 0 }], [put])) > 0) return;
+  }
+}
+
+/** Returns the nodeIds that have one of these keys pinned. */
+export async function ownersOf(store: Store, publicKeys: string[]): Promise<Set<string>> {
+  const prefix = keys.hostKey('');
+  const wanted = new Set(publicKeys);
+  const pins = (await store.list(prefix)).filter(({ value }) => {
+    const parsed = parseAs(value, schema);
+    return 'value' in parsed && wanted.has(parsed.value.publicKey);
+  });
+  return new Set(pins.map(({ key }) => key.slice(prefix.length)));
+}

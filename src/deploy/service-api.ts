@@ -1,0 +1,183 @@
+/**
+ * The cluster's API for services. A deployment has the record and the events of an update, so `Control` watches, shows,
+ * pauses and aborts it by its id.
+ */
+
+import type { UpdateSummary } from '../cluster/control/control-api.ts';
+import type { Deployment, Failure, RotationTiming, UpdateRecord } from '../cluster/update/record.ts';
+import type { Refusal } from '../cluster/update/request.ts';
+import type { ReleaseRef } from '../ports/release-info.ts';
+import type { Adoption, InstanceState, JobKind, Labels, Placement, SealedSecret } from '../ports/services.ts';
+import type { Progress } from '../ports/transfer.ts';
+
+export interface DeployOptions {
+  /** Default 'revert'. */
+  onFailure?: 'abort' | 'revert';
+  /** As for an update. Default: no canary. */
+  canary?: boolean;
+  canaryMs?: number;
+  /** Deploys a blocked release once more. Default false. */
+  again?: boolean;
+  /** Resolves a `releaseCommand` whose result is unknown. Without `release`, the stopped deployment is repeated. */
+  answer?: 'done' | 'again';
+  /** For 'remove': the `data` directories stay on the hosts. Default false. */
+  keepData?: boolean;
+  /** For 'secrets' after a recovery: the stored secrets may replace newer ones on the hosts. Default false. */
+  acceptOld?: boolean;
+}
+
+export interface SecretsChange {
+  set: SealedSecret[];
+  remove: string[];
+}
+
+export interface SecretsView {
+  secrets: { name: string; setAt: string; setBy: string }[];
+}
+
+/** A host that a client encrypts a new secret for. */
+export interface Recipient {
+  nodeId: string;
+  publicKey: string;
+}
+
+export interface DeployRequest {
+  service: string;
+  action: Deployment['action'];
+  /**
+   * For 'deploy': the buildHash of a release that was pushed to the leader. For 'rollback': a version or a prefix of a
+   * buildHash; by default the previous release.
+   */
+  release?: string;
+  /** For 'secrets'. */
+  secrets?: SecretsChange;
+  options?: DeployOptions;
+  /** Start only if the plan's hash begins with this. */
+  planHash?: string;
+  /** The caller, for the record. */
+  by: string;
+  /** Only operators create and remove services. The server sets this from the certificate. Default false. */
+  isOperator?: boolean;
+}
+
+export interface PlannedHost {
+  nodeId: string;
+  /** null if the service does not run there yet. */
+  from: ReleaseRef | null;
+  state: InstanceState | 'offline';
+  /** 'retire': it stops running the service. 'later': it is offline and follows when it returns. */
+  does: 'change' | 'retire' | 'nothing' | 'later';
+}
+
+export interface DeployPlan {
+  service: string;
+  action: Deployment['action'];
+  /** No release of this service has been committed yet. */
+  isNew: boolean;
+  target: ReleaseRef;
+  planHash: string;
+  order: PlannedHost[];
+  atOnce: number;
+  /** How many healthy instances keep serving at any time. */
+  keepServing: number;
+  sizeBytes: number;
+  /** The contents that the hosts lack, added up, before compression. Older leaders do not report it. */
+  sendBytes?: number;
+  expectedMs: number;
+  refusals: Refusal[];
+  /** Warnings, such as the interruption on a single host. */
+  notes: string[];
+  /** For 'remove': the `data` directories that it deletes. */
+  deletes?: { nodeId: string; paths: string[] }[];
+  /** The commands of the release that it runs. */
+  jobs?: JobKind[];
+  /** Present behind a load balancer. */
+  rotation?: RotationTiming;
+}
+
+export interface InstanceView {
+  nodeId: string;
+  healthy: boolean;
+  state: InstanceState | 'offline';
+  /** null without a port. */
+  url: string | null;
+  /** Why it is not healthy; '' if it is. */
+  reason: string;
+  release: ReleaseRef | null;
+  onTrial: boolean;
+  /** Its crashes in the last 10 minutes, and how the last one ended. Absent without any. */
+  restarts?: number;
+  lastCrash?: string;
+  /** It has crashed so often that it counts as failing, even while it passes its checks. */
+  crashLoop?: true;
+  adopted?: Adoption;
+  /** `rollback --local` chose its release, which stays until the next `deploy` or `rollback`. */
+  rolledBackLocally?: true;
+  /** The buildHashes of its damaged releases until they are repaired, and how the first of them differs. */
+  damaged?: string[];
+  damage?: string;
+}
+
+export interface ServiceView {
+  name: string;
+  /** The committed release, or null if there is none yet. */
+  release: ReleaseRef | null;
+  hosts: Placement;
+  /** It was stopped with `claudecluster stop`. */
+  stopped: boolean;
+  /** The nodes that run it or should. */
+  nodes: InstanceView[];
+  /** The running deployment, or else the last one. */
+  deployment: DeploymentSummary | null;
+  /** What an operator should know, such as differences between the hosts of an adopted service. */
+  notes?: string[];
+}
+
+export interface DeploymentSummary extends UpdateSummary {
+  action: Deployment['action'];
+}
+
+export interface ServiceReleaseRow extends ReleaseRef {
+  role: 'current' | 'previous' | 'other';
+  blocked: { why: string; at: string } | null;
+  /** How its last deployment failed, with the application's last lines as evidence. */
+  failure: Failure | null;
+}
+
+export interface ServiceDetail extends ServiceView {
+  /** Both lists have the newest entry first. */
+  releases: ServiceReleaseRow[];
+  deployments: DeploymentSummary[];
+}
+
+export interface StagingView {
+  /** The hosts that have ended their staging, and all hosts that change. */
+  hosts: number;
+  hostsTotal: number;
+  /** The sum for all hosts, or null if none has reported a transfer. */
+  progress: Progress | null;
+}
+
+/**
+ * All methods throw ClusterError. Only the leader serves `plan`, `start`, `staging` and `recipients`; other voters throw
+ * 'not-leader'.
+ */
+export interface ServiceControl {
+  list(): Promise<ServiceView[]>;
+  /** Throws 'not-found'. */
+  show(name: string): Promise<ServiceDetail>;
+  /** Lets deployers deploy a service of this name. Repeating it has no effect. */
+  create(name: string, by: string): Promise<void>;
+  plan(request: DeployRequest): Promise<DeployPlan>;
+  /** Throws 'refused' or 'update-running'. */
+  start(request: DeployRequest): Promise<UpdateRecord>;
+  /** Returns null without a running deployment. */
+  staging(name: string): Promise<StagingView | null>;
+  secrets(name: string): Promise<SecretsView>;
+  /** `hosts` applies until the service's first deployment. */
+  recipients(name: string, hosts?: Placement): Promise<Recipient[]>;
+  /** Returns the labels by node. */
+  labels(): Promise<Record<string, Labels>>;
+  /** Changes the labels of a node, and returns all of them. null removes one. */
+  label(nodeId: string, changes: Record<string, string | null>): Promise<Labels>;
+}

@@ -1,0 +1,120 @@
+/** The meaning of a task in a deployment, and its time limits. Pure. */
+
+import { commitMarginMs, type UpdateOptions } from '../cluster/update/options.ts';
+import type { Deployment, NodeTask, ReleaseTiming, UpdateRecord } from '../cluster/update/record.ts';
+import type { InstanceReport } from '../ports/services.ts';
+import { emptyRelease } from '../services/base-directory.ts';
+
+/** The times of a release that the definition does not know. */
+export const defaultTiming: ReleaseTiming = { readyMs: 60_000, soakMs: 10_000, stopMs: 30_000 };
+/** A trial leaves this much time for the election of another leader, ms. */
+const takeOverMs = 30_000;
+/** A command without a visible effect is repeated after this long, ms. */
+export const repeatMs = 2_000;
+
+/** Whether to send a command, given the time since it was last sent; 0 means never. */
+export const isDue = (lastMs: number): boolean => lastMs === 0 || lastMs >= repeatMs;
+
+export function deploymentOf({ id, deployment }: UpdateRecord): Deployment {
+  if (deployment === undefined) throw new Error(`${id} is not a deployment`);
+  return deployment;
+}
+
+/** Returns what a task does to the installed release, or null if it switches to another release or other secrets. */
+export function operationOf(record: UpdateRecord, task: NodeTask): 'restart' | 'stop' | 'start' | null {
+  const { action } = deploymentOf(record);
+  if (action === 'restart' || action === 'stop') return action;
+  return task.from?.buildHash === task.to && matchesSecrets(record, task, task.secretsBefore) ? 'start' : null;
+}
+
+/** Returns the revision of the secrets that a task installs, or undefined if it keeps those of the host. */
+export function secretsOf(record: UpdateRecord, task: NodeTask): string | undefined {
+  const { secrets } = deploymentOf(record);
+  return retires(task) ? undefined : secrets?.[task.direction === 'forward' ? 'revision' : 'before'];
+}
+
+export function matchesSecrets(record: UpdateRecord, task: NodeTask, revision = ''): boolean {
+  return (secretsOf(record, task) ?? revision) === revision;
+}
+
+/** Whether the latest start had the task's release and secrets. */
+export function runsTarget(record: UpdateRecord, task: NodeTask, { release, secrets }: InstanceReport): boolean {
+  return release.buildHash === task.to && matchesSecrets(record, task, secrets?.running);
+}
+
+export const isDone = ({ phase }: NodeTask): boolean => phase === 'committed' || phase === 'skipped';
+
+/** Whether the changed hosts can be reverted after a failure or on request. */
+export const allowsRevert = (action: Deployment['action']): boolean =>
+  action === 'deploy' || action === 'rollback' || action === 'secrets';
+
+export const retires = ({ to }: NodeTask): boolean => to === emptyRelease;
+
+/** Whether the instance serves after the task. */
+export function shouldServe(record: UpdateRecord, task: NodeTask): boolean {
+  return !retires(task) && deploymentOf(record).action !== 'stop';
+}
+
+/** Returns the times of the task's release. Either release may have to stop, so the longer `stop` counts. */
+export function timingOf(record: UpdateRecord, task: NodeTask): ReleaseTiming {
+  const { settings = defaultTiming, timingBefore = defaultTiming } = deploymentOf(record);
+  const { readyMs, soakMs } = task.direction === 'forward' ? settings : timingBefore;
+  return {
+    readyMs,
+    soakMs: shouldServe(record, task) ? soakMs : 0,
+    stopMs: Math.max(settings.stopMs, timingBefore.stopMs),
+  };
+}
+
+/** Returns the deadlines of a trial. The host counts `ready` from the end of the old process. */
+export function limitsOf({
+  readyMs,
+  soakMs,
+  stopMs,
+}: ReleaseTiming): Pick<UpdateOptions, 'healthTimeoutMs' | 'stabilizeTimeoutMs' | 'trialMs'> {
+  const stabilizeTimeoutMs = soakMs + takeOverMs;
+  return {
+    healthTimeoutMs: readyMs,
+    stabilizeTimeoutMs,
+    trialMs: stopMs + readyMs + stabilizeTimeoutMs + commitMarginMs,
+  };
+}
+
+/** Returns the command that repeats this deployment, in backticks. */
+export function commandOf(record: UpdateRecord): string {
+  const { action } = deploymentOf(record);
+  if (action === 'deploy') return '`claudecluster deploy`';
+  if (action === 'secrets') return 'your `claudecluster secrets` command';
+  const release = action === 'rollback' ? ` ${record.target.buildHash.slice(0, 12)}` : '';
+  return `\`claudecluster ${action === 'remove' ? 'services remove' : action} ${record.service}${release}\``;
+}
+
+export function checkLogAdvice(record: UpdateRecord, nodeId: string): string {
+  return `check \`claudecluster logs ${record.service} --node ${nodeId}\`, fix the cause, then run ${commandOf(record)} again`;
+}
+
+export function answerAdvice(service: string, nodeId: string): string {
+  const answer = `claudecluster services answer ${service}`;
+  return `check whether the releaseCommand completed on ${nodeId}, then run \`${answer} done\` to continue without it, or \`${answer} again\` to repeat it`;
+}
+
+/** Replaces the short hashes in a text of the engine by the versions that the plan showed. Updates keep their hashes. */
+export function withVersions({ deployment, target, tasks }: UpdateRecord, text: string): string {
+  if (deployment === undefined) return text;
+  return text.replace(/(?<![\w(-])[0-9a-f]{12}(?![\w-])/g, (short) => {
+    const releases = [target, ...tasks.flatMap(({ from }) => from ?? [])];
+    const { version = '', buildHash } = releases.find((one) => one.buildHash.startsWith(short)) ?? {};
+    if (version === '' || buildHash === emptyRelease) return short;
+    const isAmbiguous = releases.some((one) => one.version === version && one.buildHash !== buildHash);
+    return isAmbiguous ? `${version} (${short})` : version;
+  });
+}
+
+/** Lists nodes in a message that stays short in a large cluster. */
+export function nameSome(nodeIds: string[]): string {
+  return nodeIds.slice(0, 10).join(', ') + (nodeIds.length > 10 ? ` and ${nodeIds.length - 10} more` : '');
+}
+
+/** An instance that is only stopped by hand still needs claudecluster's stop, which outlasts a reboot. */
+export const staysStopped = ({ state, startsAtBoot }: InstanceReport): boolean =>
+  state === 'stopped' && startsAtBoot !== true;

@@ -1,0 +1,136 @@
+/** Describes services for clients, from their definitions and the heartbeats. No host is asked. */
+import { keys } from '../base/store-keys.ts';
+import { parseUpdateRecord } from '../cluster/journal/stored-record.ts';
+import type { UpdateRecord } from '../cluster/update/record.ts';
+import type { NodeInfo } from '../ports/membership.ts';
+import { crashCounting } from '../ports/services.ts';
+import { matchesPlacement } from '../services/spec.ts';
+import { adoptionNotes, manageable, scopeOf } from './adopted.ts';
+import { type Definition, findRelease, refOf, summariseDeployment } from './definition.ts';
+import { formatNotes } from './format.ts';
+import type { GatherDeps } from './gather.ts';
+import { hasInstance, isOnline, readMembers, summaryOf } from './hosts.ts';
+import { isRolledBackLocally, localRollbackNotes } from './local-rollbacks.ts';
+import { damageNotes } from './repair.ts';
+import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from './service-api.ts';
+import { serviceStore } from './service-journal.ts';
+import { answerAdvice, nameSome } from './task-rules.ts';
+import { reportedOutages } from './unblock.ts';
+
+export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
+  const definitions = (await deps.definitions()).filter(({ removedAt }) => removedAt === null);
+  const members = definitions.length === 0 ? [] : await readMembers(deps);
+  return Promise.all(
+    definitions.map(async (one) =>
+      viewOf(one, members, one.running === null ? null : await deps.journalOf(one.name).current()),
+    ),
+  );
+}
+
+export async function showService(deps: GatherDeps, definition: Definition): Promise<ServiceDetail> {
+  const { name, current, previous } = definition;
+  const journal = deps.journalOf(name);
+  const [members, running, blocked] = await Promise.all([readMembers(deps), journal.current(), journal.quarantined()]);
+  const ended = (await serviceStore(deps.store, name).list(keys.updates, { descending: true })).map(({ value }) =>
+    parseUpdateRecord(value),
+  );
+  const records = running === null || ended.some(({ id }) => id === running.id) ? ended : [running, ...ended];
+  const releases = definition.releases.map(({ version }): ServiceReleaseRow => {
+    const { buildHash } = version;
+    const entry = blocked.find((one) => one.buildHash === buildHash);
+    const last = records.find(({ kind, target }) => kind === 'update' && target.buildHash === buildHash);
+    return {
+      ...refOf(version),
+      role: buildHash === current ? 'current' : buildHash === previous ? 'previous' : 'other',
+      blocked: entry === undefined ? null : { why: entry.why, at: entry.at },
+      failure: entry?.evidence ?? last?.failure ?? null,
+    };
+  });
+  return { ...viewOf(definition, members, running), releases, deployments: records.map(summariseDeployment) };
+}
+
+export function viewOf(definition: Definition, members: NodeInfo[], running: UpdateRecord | null): ServiceView {
+  const { name, hosts, stopped, last } = definition;
+  const current = findRelease(definition, definition.current);
+  const included = new Set(manageable(scopeOf(definition), members));
+  const notes = [
+    ...adoptionNotes(scopeOf(definition), members),
+    ...formatNotes(definition, members),
+    ...localRollbackNotes(definition, members),
+    ...damageNotes(definition, members),
+    ...(running === null ? notesOf(definition, members) : []),
+  ];
+  const isPlaced = (node: NodeInfo): boolean =>
+    (current !== undefined || running !== null) && included.has(node) && matchesPlacement(hosts, node);
+  return {
+    name,
+    release: current === undefined ? null : refOf(current.version),
+    hosts,
+    stopped,
+    nodes: members
+      .filter((node) => hasInstance(node, name) || isPlaced(node))
+      .map((node) => instanceOf(definition, node)),
+    deployment: running === null ? last : summariseDeployment(running),
+    ...(notes.length > 0 ? { notes } : {}),
+  };
+}
+
+/** Returns what is left to do between deployments. */
+function notesOf(definition: Definition, members: NodeInfo[]): string[] {
+  const { name, current, hosts, unanswered, afterCommandDue, secrets, stopped } = definition;
+  const notes: string[] = [];
+  if (unanswered !== undefined) notes.push(`deployments wait for an answer: ${answerAdvice(name, unanswered.nodeId)}`);
+  if (afterCommandDue === current)
+    notes.push('the afterCommand has not succeeded; deploy the same release again to run it');
+  if (current !== null && !members.some((node) => matchesPlacement(hosts, node)))
+    notes.push('no node matches `hosts`, so the last hosts keep the service');
+  const outage = reportedOutages(name, members).find(({ updateId }) => updateId === definition.last?.id);
+  if (outage !== undefined && definition.last?.outcome !== 'committed')
+    notes.push(`a dependency was probably down when the last deployment failed on ${outage.nodeId}; deploy again`);
+  const other = members
+    .filter((node) => hasInstance(node, name) && (summaryOf(node, name)?.secrets ?? '') !== secrets?.revision)
+    .map(({ nodeId }) => nodeId);
+  if (secrets !== undefined && !stopped && other.length > 0)
+    notes.push(
+      `the secrets on ${nameSome(other)} differ from the stored ones; \`claudecluster start ${name}\` installs those`,
+    );
+  return notes;
+}
+
+function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
+  const { nodeId, address } = node;
+  const summary = summaryOf(node, definition.name);
+  if (summary === undefined || !hasInstance(node, definition.name)) {
+    const [state, reason] = isOnline(node)
+      ? (['absent', 'not deployed yet'] as const)
+      : (['offline', 'the node is offline'] as const);
+    return { nodeId, healthy: false, state, url: null, reason, release: null, onTrial: false };
+  }
+  const {
+    state,
+    port,
+    release,
+    version,
+    reason = state,
+    onTrial = false,
+    adopted,
+    restarts = 0,
+    lastCrash = '',
+    damaged,
+    damage = '',
+  } = summary;
+  return {
+    nodeId,
+    healthy: state === 'healthy',
+    state,
+    url: port === undefined ? null : `http://${address.replace(/:\d+$/, '')}:${port}`,
+    reason: state === 'healthy' ? '' : reason,
+    release: { buildHash: release, version, gitCommit: findRelease(definition, release)?.version.gitCommit ?? '' },
+    onTrial,
+    ...(restarts > 0 && { restarts, lastCrash }),
+    ...(restarts >= crashCounting.loop && state !== 'stopped' && { crashLoop: true }),
+    ...(damaged !== undefined && { damaged, damage }),
+    ...(adopted === undefined ? {} : { adopted }),
+    ...(isRolledBackLocally(definition, node) && { rolledBackLocally: true }),
+  };
+}

@@ -1,0 +1,103 @@
+/** Chooses the release that `rollback --local` returns to, from the files of one host. It changes nothing. */
+import { createHash } from 'node:crypto';
+import { isHashPrefix } from '../../base/build-hash.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { completeReleases } from '../../host/trial/release-integrity.ts';
+import { readInstalled } from '../../host/trial/trial-view.ts';
+import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
+import { committedHere } from '../../release/committed.ts';
+import { readServiceVersion } from '../../release/service-tree.ts';
+import { releasePath, verifyRelease } from '../../release/store.ts';
+import { emptyRelease } from '../base-directory.ts';
+import { isStopped, readRevisions, specOf } from '../guard/files.ts';
+import { openTrial } from '../guard/instance.ts';
+import { orElse } from '../guard/run.ts';
+import { readLocalRollback } from './mark.ts';
+
+export interface LocalPlan {
+  service: string;
+  from: ReleaseRef;
+  target: ReleaseRef;
+  /** The buildHash of the committed release. A target that fails returns to it. */
+  knownGood: string;
+  /** The deployment whose open trial is rolled back first, or null. */
+  endsTrial: string | null;
+  planHash: string;
+  notes: string[];
+}
+
+const releaseRef = ({ buildHash, version, gitCommit }: ReleaseRef): ReleaseRef => ({ buildHash, version, gitCommit });
+const nameOf = ({ version, buildHash }: ReleaseRef): string => `${version} (${buildHash.slice(0, 12)})`;
+
+/** A damaged release has no readable stamp, and must still be replaceable. */
+function describe(base: string, buildHash: string): Pick<VersionInfo, keyof ReleaseRef | 'builtAt'> {
+  const unknown = { version: 'unknown', gitCommit: '', builtAt: '' };
+  return { ...orElse(() => readServiceVersion(releasePath(base, buildHash)), unknown), buildHash };
+}
+
+/**
+ * Only a release that was committed on this host qualifies: any other may never have passed a trial, or its migration.
+ * Throws ClusterError 'refused'.
+ * @param given a version or the start of a buildHash. Default: the previous release
+ */
+export async function planLocalRollback(base: string, service: string, given?: string): Promise<LocalPlan> {
+  const trial = openTrial(base);
+  const installed = readInstalled(base) ?? emptyRelease;
+  const knownGood = trial?.knownGood ?? installed;
+  // An interrupted local rollback is repeated. The trial of a deployment is undone.
+  const undoes = trial !== null && readLocalRollback(base, trial.release) !== trial.updateId;
+  const from = describe(base, undoes ? installed : knownGood);
+  const complete = completeReleases(base);
+  const candidates = [...new Set([...(undoes ? [knownGood] : []), ...committedHere(base)])]
+    .filter((hash) => hash !== emptyRelease && complete.includes(hash) && (undoes || hash !== knownGood))
+    .map((hash) => describe(base, hash));
+  const refuse = (message: string, seen?: string, others = candidates): ClusterError =>
+    new ClusterError('refused', message, {
+      ...(seen && { seen }),
+      next:
+        others.length === 0
+          ? 'this host has no other release of it; deploy one when the cluster has a quorum'
+          : `name one of ${others.map(nameOf).join(', ')}: claudecluster rollback ${service} VERSION --local`,
+    });
+  if (knownGood === emptyRelease) throw refuse(`${service} has no committed release on this host`, undefined, []);
+
+  // A later release was committed here and then replaced, so it was reverted or rolled back.
+  const isEarlier = (one: typeof from): boolean =>
+    one.buildHash === knownGood || from.builtAt === '' || Date.parse(one.builtAt) <= Date.parse(from.builtAt);
+  const isGiven = ({ version, buildHash }: ReleaseRef): boolean =>
+    version === given || (given !== undefined && isHashPrefix(given) && buildHash.startsWith(given));
+  const [target, another] = candidates.filter(given === undefined ? isEarlier : isGiven);
+  if (target === undefined) {
+    if (given === undefined) throw refuse(`${service} has no earlier release on this host than ${from.version}`);
+    throw refuse(
+      isGiven(from) ? `${service} already runs ${from.version} here` : `this host has no ${service} ${given}`,
+    );
+  }
+  if (given !== undefined && another !== undefined) throw refuse(`${given} matches several releases of ${service}`);
+  if (target.buildHash !== knownGood && isStopped(base, knownGood, readRevisions(base).committed)) {
+    throw new ClusterError('refused', `${service} is stopped, and a rollback on this host would start it`, {
+      next: `when the cluster has a quorum: claudecluster rollback ${service}`,
+    });
+  }
+  await verifyRelease(base, target.buildHash).catch((thrown: unknown) => {
+    const others = candidates.filter((one) => one !== target);
+    throw refuse(`${service} ${target.version} is damaged on this host`, asClusterError(thrown).message, others); // P7
+  });
+
+  const endsTrial = trial?.updateId ?? null;
+  const hashed = JSON.stringify([service, from.buildHash, target.buildHash, endsTrial]);
+  const hasMigrated = from.buildHash !== target.buildHash && specOf(base, from.buildHash)?.releaseCommand !== undefined;
+  return {
+    service,
+    from: releaseRef(from),
+    target: releaseRef(target),
+    knownGood,
+    endsTrial,
+    planHash: createHash('sha256').update(hashed).digest('hex'),
+    notes: [
+      ...(endsTrial === null ? [] : [`this ends the open trial of ${endsTrial}`]),
+      ...(hasMigrated ? [`a rollback does not undo the releaseCommand of ${from.version}`] : []),
+      `${service} restarts here without a drain`,
+    ],
+  };
+}

@@ -1,0 +1,184 @@
+import { readFileSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+import { fakeRecord, fakeStatus, fakeTask, newVersion } from '../client/testing/documents.ts';
+import { fakeDeployment, fakeServiceView } from '../client/testing/services.ts';
+import type { UpdateRecord } from '../cluster/update/record.ts';
+import { ClusterError } from '../errors.ts';
+import { createMetrics, type MetricsDeps, type NodeFacts } from './metrics.ts';
+
+const facts: NodeFacts = {
+  healthy: true,
+  leads: true,
+  certificateUntil: '2026-03-01T00:00:00.000Z',
+  trial: null,
+  now: '2026-02-01T00:00:00.000Z',
+  probe: null,
+};
+
+const shop = fakeServiceView({
+  deployment: { ...fakeDeployment({ outcome: 'reverted' }), action: 'deploy', nodes: 3 },
+});
+
+async function scrape(
+  change: Partial<MetricsDeps> = {},
+  node: Partial<NodeFacts> = {},
+): Promise<(name: string) => string[]> {
+  const metrics = createMetrics({
+    version: newVersion,
+    node: () => ({ ...facts, ...node }),
+    status: async () => fakeStatus(),
+    ended: async () => [],
+    quarantined: async () => 2,
+    services: async () => [shop],
+    ...change,
+  });
+  const text = await metrics.render();
+  expect(text.trimEnd().endsWith('# EOF')).toBe(true);
+  return (name) => text.split('\n').filter((line) => line.startsWith(`claudecluster_${name}`));
+}
+
+const began = '2026-02-01T00:00:00.000Z';
+
+describe('/metrics', () => {
+  it('of the leader covers the cluster: quorum margin, nodes by status, stragglers, quarantine', async () => {
+    const old = { ...newVersion, buildHash: '0'.repeat(64) };
+    const nodes = fakeStatus().nodes.map((node, at) => ({
+      ...node,
+      ...(at === 0 ? { status: 'offline' as const, healthy: false } : {}),
+      ...(at === 1 ? { release: old, healthy: false } : {}),
+    }));
+    const { cluster } = fakeStatus();
+    const of = await scrape({ status: async () => fakeStatus({ nodes, cluster: { ...cluster, healthyVoters: 2 } }) });
+    expect(of('quorum_margin')).toEqual(['claudecluster_quorum_margin 0']);
+    expect(of('nodes{')).toContain('claudecluster_nodes{status="offline"} 1');
+    expect(of('nodes_unhealthy')).toEqual(['claudecluster_nodes_unhealthy 1']);
+    expect(of('stragglers')).toEqual(['claudecluster_stragglers 1']);
+    expect(of('quarantined_releases')).toEqual(['claudecluster_quarantined_releases 2']);
+    expect(of('certificate_expiry')).toEqual([
+      `claudecluster_certificate_expiry_timestamp_seconds ${Date.UTC(2026, 2, 1) / 1_000}`,
+    ]);
+  });
+
+  it('has 15 series for a service on any number of hosts, and does not count deployments as updates', async () => {
+    const of = await scrape({ services: async () => [{ ...shop, nodes: Array(400).fill(shop.nodes).flat() }] });
+    expect(of('service_')).toHaveLength(15);
+    expect(of('service_')).toContain('claudecluster_service_instances{service="shop",state="healthy"} 1200');
+    expect(of('service_')).toContain('claudecluster_service_deployment_failed{service="shop"} 1');
+    expect(of('update')).toEqual((await scrape({ services: async () => [] }))('update'));
+  });
+
+  it('drops the series of a removed service', async () => {
+    const services = [shop];
+    const metrics = createMetrics({
+      version: newVersion,
+      node: () => facts,
+      status: async () => fakeStatus(),
+      ended: async () => [],
+      quarantined: async () => 0,
+      services: async () => services.splice(0),
+    });
+    expect(await metrics.render()).toContain('shop');
+    expect(await metrics.render()).not.toContain('shop');
+  });
+
+  it('counts the nodes of the running update by phase', async () => {
+    const tasks = [fakeTask('n1'), fakeTask('n2', { phase: 'trial' }), fakeTask('n3', { phase: 'trial' })];
+    const of = await scrape({ status: async () => fakeStatus({ update: fakeRecord({ tasks }) }) });
+    expect(of('update_nodes').filter((line) => !line.endsWith(' 0'))).toEqual([
+      'claudecluster_update_nodes{phase="trial"} 2',
+      'claudecluster_update_nodes{phase="committed"} 1',
+    ]);
+  });
+
+  it('of any other node covers only that node, and does not query the cluster', async () => {
+    let asked = 0;
+    const count = async (): Promise<never> => {
+      asked += 1;
+      throw new Error('asked');
+    };
+    const of = await scrape(
+      { status: count, quarantined: count, services: count },
+      { leads: false, trial: { healthyInMs: null, commitInMs: 60_000 } },
+    );
+    expect(asked).toBe(0);
+    expect([of('voters'), of('nodes')]).toEqual([[], []]);
+    expect(of('trial_deadline')).toEqual([
+      `claudecluster_trial_deadline_timestamp_seconds ${Date.UTC(2026, 1, 1) / 1_000 + 60}`,
+    ]);
+  });
+
+  it('counts finished updates by outcome, and failures by kind', async () => {
+    const failure = {
+      nodeId: 'n2',
+      kind: 'start',
+      phase: 'trial',
+      seen: '',
+      wanted: '',
+      next: '',
+      evidence: [],
+    } as const;
+    const record = fakeRecord({
+      outcome: 'rolled-back',
+      tasks: [fakeTask('n2', { failure: { ...failure, evidence: [] } })],
+    });
+    const of = await scrape({ ended: async (): Promise<UpdateRecord[]> => [record] });
+    expect(of('updates_total')).toContain('claudecluster_updates_total{outcome="rolled-back"} 1');
+    const failures = of('update_failures_total');
+    expect(failures).toContain('claudecluster_update_failures_total{kind="start"} 1');
+    // Counters start at 0, so that the first failure shows as an increase.
+    expect(failures).toContain('claudecluster_update_failures_total{kind="health"} 0');
+    expect(of('update_step_duration_seconds_count')).toContain(
+      'claudecluster_update_step_duration_seconds_count{step="stage"} 1',
+    );
+  });
+
+  it('includes the results of the write probe if it is enabled', async () => {
+    const probe = { gapsMs: [200, 210, 3_000], lastMsAgo: 500, longestMs: 90_000 };
+    const of = await scrape({}, { leads: false, probe });
+    expect(of('probe_last')).toEqual([
+      `claudecluster_probe_last_write_timestamp_seconds ${Date.UTC(2026, 1, 1) / 1_000 - 0.5}`,
+    ]);
+    expect(of('probe_write_gap_seconds_bucket{le="1')).toEqual([
+      'claudecluster_probe_write_gap_seconds_bucket{le="1"} 2',
+      'claudecluster_probe_write_gap_seconds_bucket{le="10"} 3',
+    ]);
+    expect(of('probe_longest')).toEqual(['claudecluster_probe_longest_write_gap_seconds 90']);
+    expect((await scrape())('probe_l')).toEqual([]);
+  });
+
+  it('omits cluster metrics while the cluster is unavailable, and still responds', async () => {
+    const notResponding = async (): Promise<never> => {
+      throw new ClusterError('unavailable', 'no quorum');
+    };
+    const of = await scrape({
+      status: notResponding,
+      ended: notResponding,
+      quarantined: notResponding,
+      services: notResponding,
+    });
+    expect([of('voters'), of('node_leads')]).toEqual([[], ['claudecluster_node_leads 1']]);
+  });
+});
+
+it.each(['grafana/claudecluster.json', 'prometheus/alerts.yaml'])('%s uses only metrics that exist', async (file) => {
+  const text = readFileSync(new URL(`../../contrib/${file}`, import.meta.url), 'utf8');
+  const asked = new Set(text.match(/(?<!externalLabels\.)\bclaudecluster_[a-z_]+\b(?!:)/g));
+  const { cluster } = fakeStatus();
+  const status = fakeStatus({
+    cluster: { ...cluster, store: { bytes: 1, quotaBytes: 2 } },
+    backup: { last: { id: 'b', nodeId: 'n1', at: began, revision: 1 }, problem: null },
+  });
+  for (const node of status.nodes.slice(0, 1)) node.clockAheadMs = -10_800_000;
+  const failed = fakeTask('n2', { durations: { drain: 50 }, failure: { kind: 'start' } as never });
+  const of = await scrape({
+    status: async () => status,
+    ended: async () => [fakeRecord({ tasks: [failed] })],
+  });
+  const other = await scrape(
+    {},
+    { trial: { healthyInMs: 500, commitInMs: 1_000 }, probe: { gapsMs: [], lastMsAgo: 1, longestMs: 1 } },
+  );
+  const all = [...of(''), ...other('')].map((line) => /^\w+/.exec(line)?.[0]);
+  expect([...asked].filter((name) => !all.includes(name))).toEqual([]);
+  expect(asked.size).toBeGreaterThan(8);
+});
