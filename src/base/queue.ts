@@ -1,0 +1,47 @@
+/** Runs asynchronous work one piece at a time, in the order of its arrival. */
+
+export interface Queue {
+  /** Starts `work` when all earlier work has ended, also with a failure, and returns its result. */
+  run<T>(work: () => T | Promise<T>): Promise<T>;
+  /** The number of pieces that run or wait. */
+  size(): number;
+  /** Resolves when the work that was added so far has ended. Never rejects. */
+  drained(): Promise<void>;
+}
+
+export function createQueue(): Queue {
+  let last = Promise.resolve();
+  let size = 0;
+  const leave = (): void => {
+    size -= 1;
+  };
+  return {
+    run(work) {
+      size += 1;
+      const result = last.then(work);
+      last = result.then(leave, leave);
+      return result;
+    },
+    size: () => size,
+    drained: () => last,
+  };
+}
+
+export interface KeyedQueue {
+  /** Like `Queue.run`, but waits only for work with the same key. */
+  run<T>(key: string, work: () => T | Promise<T>): Promise<T>;
+}
+
+/** A key uses memory only while it has work. */
+export function createKeyedQueue(): KeyedQueue {
+  const queues = new Map<string, Queue>();
+  return {
+    run(key, work) {
+      const queue = queues.get(key) ?? createQueue();
+      queues.set(key, queue);
+      return queue.run(work).finally(() => {
+        if (queue.size() === 0 && queues.get(key) === queue) queues.delete(key);
+      });
+    },
+  };
+}
