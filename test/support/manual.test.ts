@@ -26,16 +26,16 @@ async function unknownWords(line: string): Promise<string[]> {
 const pages = [
   'README.md',
   'CONTRIBUTING.md',
-  'docs/install.md',
-  'docs/services.md',
-  'docs/adoption.md',
-  'docs/load-balancers.md',
-  'docs/migrations.md',
-  'docs/secrets.md',
-  'docs/placement.md',
-  'docs/ci.md',
-  'docs/operating.md',
-  'docs/troubleshooting.md',
+  'docs/operating/install.md',
+  'docs/guides/services.md',
+  'docs/guides/adoption.md',
+  'docs/guides/load-balancers.md',
+  'docs/guides/migrations.md',
+  'docs/guides/secrets.md',
+  'docs/guides/placement.md',
+  'docs/guides/ci.md',
+  'docs/operating/cluster.md',
+  'docs/operating/troubleshooting.md',
 ];
 
 describe('the documentation', () => {

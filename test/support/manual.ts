@@ -9,9 +9,11 @@ export interface ShownCommand {
   output: string[];
 }
 
-/** The commands of docs/install.md (`host1# …`), each with the output that the page shows. */
+/** The commands of docs/operating/install.md (`host1# …`), each with the output that the page shows. */
 export function installGuide(): ShownCommand[] {
-  const commands = readDocument('docs/install.md').matchAll(/^(host\d)# (.*)\n([\s\S]*?)(?=^host\d# |^```)/gm);
+  const commands = readDocument('docs/operating/install.md').matchAll(
+    /^(host\d)# (.*)\n([\s\S]*?)(?=^host\d# |^```)/gm,
+  );
   return [...commands].map(([, host = '', command = '', output = '']) => ({
     host,
     argv: command.replace(/ +#.*/, '').split(' '),
