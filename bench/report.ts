@@ -1,4 +1,4 @@
-/** Results as text for a terminal, and as docs/figures.md. */
+/** Results as text for a terminal, and as docs/internals/figures.md. */
 import type { FigureResult, Result } from './harness.ts';
 
 const number = (value: number): string =>

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Checks every import in src/ and sim/, including type imports, against the layers in docs/architecture.md.
+// Checks every import in src/ and sim/, including type imports, against the layers in docs/internals/architecture.md.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -7,7 +7,7 @@ import { parseSync } from 'oxc-parser';
 
 const usage = `Usage: node scripts/check-layers.js [ROOT]
 
-Checks the imports of ROOT/src and ROOT/sim (default ROOT: this repository) against the rules of docs/architecture.md.
+Checks the imports of ROOT/src and ROOT/sim (default ROOT: this repository) against the rules of docs/internals/architecture.md.
 Prints each violation with its file, line and rule. Exit codes: 0 no violations, 1 violations.`;
 
 /** The layers, from top to bottom. A folder may import from itself and from lower layers, but not from its siblings. */
@@ -181,7 +181,7 @@ function main(args) {
   const broken = check(root);
   for (const line of broken) console.error(line);
   if (broken.length > 0) {
-    console.error(`${broken.length} violation(s): docs/architecture.md lists the allowed imports`);
+    console.error(`${broken.length} violation(s): docs/internals/architecture.md lists the allowed imports`);
     process.exitCode = 1;
   }
 }

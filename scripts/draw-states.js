@@ -1,12 +1,12 @@
 #!/usr/bin/env node
-// Draws docs/states.svg from the transition tables in src/cluster/update/record.ts. This file defines only the layout.
+// Draws docs/internals/states.svg from the transition tables in src/cluster/update/record.ts. This file defines only the layout.
 // `--check` writes nothing and fails if the picture is out of date.
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { tsImport } from 'tsx/esm/api';
 
-const picture = fileURLToPath(new URL('../docs/states.svg', import.meta.url));
+const picture = fileURLToPath(new URL('../docs/internals/states.svg', import.meta.url));
 
 /** The position of each state's box, as [column, row]. A state without a position is an error. */
 const panels = [
@@ -163,7 +163,7 @@ if (!process.argv.includes('--check')) {
   writeFileSync(picture, wanted);
 } else if (!existsSync(picture) || readFileSync(picture, 'utf8') !== wanted) {
   console.error(
-    'docs/states.svg does not match src/cluster/update/record.ts: run `npm run states` and commit the result',
+    'docs/internals/states.svg does not match src/cluster/update/record.ts: run `npm run states` and commit the result',
   );
   process.exitCode = 1;
 }

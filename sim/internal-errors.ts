@@ -1,6 +1,6 @@
 /**
  * Injects internal errors, in a few seeds and without other faults. Code that throws at every poll must end the update.
- * An unreadable record must be reported to the operator, who follows docs/troubleshooting.md. Neither may be retried
+ * An unreadable record must be reported to the operator, who follows docs/operating/troubleshooting.md. Neither may be retried
  * forever as if it were a timeout.
  */
 import { keys } from '../src/base/store-keys.ts';

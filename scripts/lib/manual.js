@@ -9,13 +9,13 @@ const leftOut = ['.gitignore', '.venv', 'node_modules', '__pycache__'];
 const codeOrLink = /^```.*?^```|`[^`\n]*`|(?<=\]\()(?!\w+:)([^)#\s]+)/gms;
 
 /**
- * The pages of docs/ move to the top of `out`, because the alerts of earlier releases link to them there. All other files
- * keep their paths. Throws if a link leads nowhere.
+ * The pages of the three folders of docs/ move to the top of `out`, because the alerts of earlier releases link to them
+ * there. All other files keep their paths. Throws if a link leads nowhere.
  * @param {string} repo
  * @param {string} out
  */
 export async function copyManual(repo, out) {
-  const packaged = (path) => join(out, path.replace(/^docs(\/|$)/, ''));
+  const packaged = (path) => join(out, path.replace(/^docs(\/(guides|operating|internals))?(\/|$)/, ''));
   // The loop also visits the paths that it adds.
   const paths = new Set(roots);
   for (const path of paths) {

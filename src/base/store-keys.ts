@@ -1,5 +1,5 @@
 /**
- * Every key in the store; docs/architecture.md describes the values. A key added after 0.1.0 must not be below a prefix
+ * Every key in the store; docs/internals/architecture.md describes the values. A key added after 0.1.0 must not be below a prefix
  * that older releases list, because they parse everything that they find there.
  */
 const root = '/claudecluster';

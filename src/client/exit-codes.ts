@@ -1,4 +1,4 @@
-/** The exit codes (docs/reference.md), and how errors and update outcomes map to them. */
+/** The exit codes (docs/operating/reference.md), and how errors and update outcomes map to them. */
 
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';

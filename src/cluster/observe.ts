@@ -1,5 +1,5 @@
 /**
- * Gathers everything that may influence a decision into one plain value (docs/architecture.md).
+ * Gathers everything that may influence a decision into one plain value (docs/internals/architecture.md).
  * Heartbeat counts and lag history are kept only in this leader's memory. The next leader starts from zero, which
  * costs a few heartbeats and can only make it more careful.
  */

@@ -257,7 +257,7 @@ function check<T>(schema: z.ZodType<T>, { value, text }: Settings, file: string)
   const seen = causes.length === 0 ? {} : { seen: causes.join('; ') };
   throw new ClusterError('config', `${file}: ${where}: ${issue?.message ?? 'invalid value'}`, {
     ...seen,
-    next: 'see docs/reference.md, "Configuration"',
+    next: 'see docs/operating/reference.md, "Configuration"',
   });
 }
 

@@ -1,4 +1,4 @@
-/** deploy and rollback: plan a deployment, start it once the client confirms the plan (docs/adr/0017), and follow it. */
+/** deploy and rollback: plan a deployment, start it once the client confirms the plan (docs/internals/adr/0017), and follow it. */
 import type { CallToolResult } from '@modelcontextprotocol/server';
 import type { z } from 'zod';
 import { exit, exitOfRecord } from '../client/exit-codes.ts';

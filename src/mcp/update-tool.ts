@@ -79,7 +79,7 @@ function dryRunResult(plan: UpdatePlan, bytes: number, elapsedMs: number): CallT
   return toolResult(planLines(plan), outputOf(report, plan, true));
 }
 
-/** An update starts only from a reviewed plan (docs/adr/0017). The client confirms the plan by sending its hash. */
+/** An update starts only from a reviewed plan (docs/internals/adr/0017). The client confirms the plan by sending its hash. */
 function planFirstResult(plan: UpdatePlan, { release }: Input, bytes: number, elapsedMs: number): CallToolResult {
   // Name the release by its hash, so that the second call does not push it again.
   const again = { ...(release ? { release: plan.target.buildHash } : {}), plan: plan.planHash };

@@ -263,7 +263,7 @@ const isExistsError = (thrown: unknown): boolean => (thrown as NodeJS.ErrnoExcep
 /**
  * Clones (reflinks) the files of `release` that are missing in `into`, which costs neither time nor space. It stops at
  * the first error and never copies, because a copy may not be needed; the transfer copies equal files itself
- * (docs/adr/0012). No inode is shared (P7), and the transfer still compares every file by content.
+ * (docs/internals/adr/0012). No inode is shared (P7), and the transfer still compares every file by content.
  * Returns the number of cloned files. Never throws.
  */
 export async function seedByClone(into: string, release: string, clone: CloneFile = reflink): Promise<number> {

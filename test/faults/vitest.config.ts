@@ -4,7 +4,7 @@ import { patience } from '../support/patience.ts';
 /**
  * Fault tests with real processes. Files run in sequence, because each has its own cluster and needs two cores. There
  * are no retries, because a single failure may be a real defect. `FAULTS_WRITE=1` writes the results into
- * docs/safeguards.md.
+ * docs/internals/safeguards.md.
  */
 export default defineConfig({
   test: {

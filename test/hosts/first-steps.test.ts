@@ -1,4 +1,4 @@
-/** The steps of docs/install.md, from bare hosts to an update, then common failures. The tests share one cluster. */
+/** The steps of docs/operating/install.md, from bare hosts to an update, then common failures. The tests share one cluster. */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
@@ -23,10 +23,10 @@ import { nextVersion } from './support/packages.ts';
 
 const { hosts, at, roles, logs, fleet } = useHosts(3, { voters: 0 });
 
-/** Runs the command that docs/install.md shows on this host, and expects the output that it shows. */
+/** Runs the command that docs/operating/install.md shows on this host, and expects the output that it shows. */
 async function runAsDocumented(host: Host, command: string, input = ''): Promise<string> {
   const shown = installGuide().find((one) => one.host === host.name && one.argv[1] === command);
-  if (shown === undefined) throw new Error(`docs/install.md does not show ${command} on ${host.name}`);
+  if (shown === undefined) throw new Error(`docs/operating/install.md does not show ${command} on ${host.name}`);
   const argv = ['sh', '-c', 'cd /root && exec "$@" 2>&1', 'sh', ...shown.argv];
   const { code, stdout } = await host.run(argv, { input, timeoutMs: 230_000 });
   expect([code, missingLines(shown.output, stdout)], stdout + (await logs())).toEqual([0, []]);

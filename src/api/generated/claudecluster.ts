@@ -70,7 +70,7 @@ export interface ProtoGrpcType {
       UpdateRequest: MessageTypeDefinition<_claudecluster_v1_UpdateRequestInput, _claudecluster_v1_UpdateRequestMessage>
       WatchRequest: MessageTypeDefinition<_claudecluster_v1_WatchRequestInput, _claudecluster_v1_WatchRequestMessage>
       /**
-       * Served by voters to workers, which reach the cluster only through them (docs/adr/0019-workers-speak-to-voters.md).
+       * Served by voters to workers, which reach the cluster only through them (docs/internals/adr/0019-workers-speak-to-voters.md).
        * Role: node. Each caller acts only for the name in its certificate.
        */
       WorkerService: SubtypeConstructor<typeof grpc.Client, _claudecluster_v1_WorkerServiceClient> & { service: _claudecluster_v1_WorkerServiceDefinition }

@@ -65,7 +65,7 @@ async function verify(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
       nodeId,
       seen: `${broken.at}: ${broken.why}`,
       wanted: 'an unbroken hash chain that contains the entries that the cluster recorded',
-      next: 'treat this host as compromised until you know the cause (docs/security.md), and keep a copy of its files',
+      next: 'treat this host as compromised until you know the cause (docs/operating/security.md), and keep a copy of its files',
     });
   }
   if (!Array.isArray(recordedHeads)) throw recordedHeads;

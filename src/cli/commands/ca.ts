@@ -1,6 +1,6 @@
 /**
  * `claudecluster ca …`: rotates the CAs of a running cluster, for example after a voter was compromised
- * (docs/adr/0038). The client drives the rotation step by step. The cluster stores the progress
+ * (docs/internals/adr/0038). The client drives the rotation step by step. The cluster stores the progress
  * (daemon/certificates/ca-rotation.ts).
  */
 import { errno } from '../../base/files.ts';

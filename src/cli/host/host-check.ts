@@ -110,6 +110,6 @@ export async function checkEtcd(path = process.env.PATH): Promise<HostEtcd> {
   throw new ClusterError('operator-needed', `etcd ${found.version} can damage its data in a crash`, {
     seen: `${found.path} is ${found.version}`,
     wanted: 'etcd 3.4, or 3.5.3 or newer',
-    next: 'install another version: docs/troubleshooting.md, "Versions of etcd"',
+    next: 'install another version: docs/operating/troubleshooting.md, "Versions of etcd"',
   });
 }

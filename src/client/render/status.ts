@@ -63,7 +63,7 @@ function storeLine({ cluster: { store } }: ClusterStatus): Line | null {
   return [
     span('store   '),
     span(full, 'bad'),
-    span(': free space before it is full: docs/troubleshooting.md, "The store is full"'),
+    span(': free space before it is full: docs/operating/troubleshooting.md, "The store is full"'),
   ];
 }
 

@@ -190,7 +190,7 @@ function parseRunning({ value }: KeyValue, selfNodeId: string): UpdateRecord | H
         nodeId: selfNodeId,
         seen: detail.seen ?? message,
         wanted: 'a record that this build can read',
-        next: 'restart the leader\'s daemon so that a node with the build that wrote the record takes over, and check `claudecluster status`. A node on trial rolls back automatically. If no build can read the record, see docs/troubleshooting.md, "A record that cannot be read"',
+        next: 'restart the leader\'s daemon so that a node with the build that wrote the record takes over, and check `claudecluster status`. A node on trial rolls back automatically. If no build can read the record, see docs/operating/troubleshooting.md, "A record that cannot be read"',
       },
       thrown,
     );

@@ -1,7 +1,7 @@
 /**
  * The record of an update and its parts: tasks, phases, steps, failures and events. It is plain JSON and holds the
  * complete state, so the next leader can continue from it (P5).
- * change.ts enforces the legal transitions, and `scripts/draw-states.js` draws docs/states.svg from the same tables.
+ * change.ts enforces the legal transitions, and `scripts/draw-states.js` draws docs/internals/states.svg from the same tables.
  */
 import type { NodeRole } from '../../ports/membership.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';

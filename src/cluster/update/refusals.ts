@@ -144,7 +144,7 @@ export function refuseLimits({ observation }: PreflightInput, toDo: UpdatePlan['
         fullest.nodeId,
         seen,
         'free space for the events of an update',
-        'docs/troubleshooting.md, "The store is full"',
+        'docs/operating/troubleshooting.md, "The store is full"',
       ),
     );
   }
@@ -164,7 +164,7 @@ export function refuseUnsupported({ observation, options, release }: PreflightIn
   const lost = observation.nodes.filter(({ needsVoter }) => needsVoter === true);
   if (speaks({ protocol: release.version.protocol.max }, 'workers without a store')) return found;
   for (const { nodeId } of lost) {
-    const next = `give ${nodeId} an \`etcd\` section and its certificate first: docs/compatibility.md, "Return to 0.1.0"`;
+    const next = `give ${nodeId} an \`etcd\` section and its certificate first: docs/operating/compatibility.md, "Return to 0.1.0"`;
     const why = `workers on ${release.version.version} need direct access to the store, and ${nodeId} has none`;
     found.push(refusal('protocol', nodeId, why, 'a release whose workers connect through voters', next));
   }
@@ -454,7 +454,7 @@ function upgradePathAdvice({ needs, version }: VersionInfo, otherwise: string): 
 const mayBeZero: readonly string[] = ['maxLagEntries', 'canaryMs', 'max', 'stageConcurrency', 'maxFailedWorkers'];
 
 /**
- * Finds inconsistent options before the update begins (docs/field.md: moby #37972).
+ * Finds inconsistent options before the update begins (docs/internals/field.md: moby #37972).
  * @param heartbeatMs the cluster's heartbeat interval
  * @returns one refusal for each violated rule, with the calculation
  */

@@ -1,5 +1,5 @@
 /**
- * Decides which etcd version may start on a voter. Pure. The rules come from the etcd project (docs/troubleshooting.md,
+ * Decides which etcd version may start on a voter. Pure. The rules come from the etcd project (docs/operating/troubleshooting.md,
  * "Versions of etcd"): a member with an older minor version than the cluster's does not start, a minor version may not
  * be skipped, and 3.6 reads the member list from a location that only 3.5.26 and newer keep complete.
  */
@@ -68,11 +68,15 @@ export function refuseEtcd(
   if (own === null || oldest === undefined) return null;
   const seen = `etcd ${version}, and ${oldest.nodeId} runs ${oldest.version}`;
   const first = (versions: string): string =>
-    `run ${versions} on every voter first: docs/troubleshooting.md, "Versions of etcd"`;
+    `run ${versions} on every voter first: docs/operating/troubleshooting.md, "Versions of etcd"`;
   const oldestMinor = minorOf(oldest.parsed);
   if (isBefore(minorOf(own), oldestMinor)) {
     const wanted = `etcd ${minorText(oldestMinor)} or newer, to match the cluster`;
-    return { seen, wanted, next: `install that version on ${nodeId}: docs/troubleshooting.md, "Versions of etcd"` };
+    return {
+      seen,
+      wanted,
+      next: `install that version on ${nodeId}: docs/operating/troubleshooting.md, "Versions of etcd"`,
+    };
   }
   if (isBefore(own, readsNewMembers)) return null;
   if (!isServed && isBefore(oldest.parsed, keepsNewMembers)) {

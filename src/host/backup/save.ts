@@ -96,7 +96,7 @@ function seal(chunks: AsyncIterable<Uint8Array>, publicKey: string): AsyncIterab
 /** An unusable key fails the backup. There is no fallback to plaintext. */
 function badKey(cause: unknown): ClusterError {
   const seen = asClusterError(cause).message;
-  const next = 'to create a key, see "Backups" in docs/operating.md';
+  const next = 'to create a key, see docs/operating/backups.md';
   return new ClusterError(
     'config',
     'backup.publicKey cannot be used',

@@ -1,5 +1,5 @@
 /**
- * The node commands (docs/architecture.md). They run one at a time, and repeating one for the same update has no
+ * The node commands (docs/internals/architecture.md). They run one at a time, and repeating one for the same update has no
  * further effect. This file implements `status`, which is read-only, and `stage`, which does not affect the running
  * release.
  * - activate.ts, commit.ts, rollback.ts, rehearse.ts, verify.ts: one command each

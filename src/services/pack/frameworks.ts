@@ -1,4 +1,4 @@
-/** What a proposal knows about common servers. docs/frameworks.md has complete manifests for some of them. */
+/** What a proposal knows about common servers. docs/guides/frameworks.md has complete manifests for some of them. */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { readPackageJson, readProjectFile } from './project.ts';

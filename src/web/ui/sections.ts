@@ -42,7 +42,7 @@ function problemsOf(status: ClusterStatus): string[] {
   if (cluster.leader === null) found.push('The cluster has no leader.');
   if (isNearlyFull(cluster.store))
     found.push(
-      'The store is nearly full: free space before it rejects writes (docs/troubleshooting.md, "The store is full").',
+      'The store is nearly full: free space before it rejects writes (docs/operating/troubleshooting.md, "The store is full").',
     );
   if (update?.waiting && waitCode(update.waiting) === 'operator')
     found.push(`Update ${update.id} is waiting for ${describeWait(update.waiting)}: ${update.waiting.seen}.`);

@@ -1,4 +1,4 @@
-/** The steps that every application goes through, with the commands that docs/frameworks.md prints. */
+/** The steps that every application goes through, with the commands that docs/guides/frameworks.md prints. */
 import { rm } from 'node:fs/promises';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { useHosts } from '../../hosts/support/cluster.ts';
@@ -12,7 +12,7 @@ import { readRecipe } from './recipe.ts';
 export type Version = '1.0.0' | '2.0.0' | '3.0.0';
 
 export interface Application {
-  /** The heading of its section in docs/frameworks.md. */
+  /** The heading of its section in docs/guides/frameworks.md. */
   section: string;
   /** Default 1. */
   hostCount?: number;

@@ -1,4 +1,4 @@
-/** Reads the files and commands of one application from docs/frameworks.md, so that the page shows what is tested. */
+/** Reads the files and commands of one application from docs/guides/frameworks.md, so that the page shows what is tested. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'yaml';
@@ -18,7 +18,7 @@ export interface Recipe {
 
 /** Throws if the page has no such section, or if that lacks a manifest or a `deploy` command. */
 export function readRecipe(heading: string): Recipe {
-  const page = readFileSync(join(repoRoot, 'docs/frameworks.md'), 'utf8');
+  const page = readFileSync(join(repoRoot, 'docs/guides/frameworks.md'), 'utf8');
   const section = page.split(/^## /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
   const blocks = [...section.matchAll(/^```(\w+)\n(.*?)^```$/gms)].map(([, language, text = '']) => ({
     language,
@@ -37,7 +37,7 @@ export function readRecipe(heading: string): Recipe {
   const manifest = files.find(({ path }) => path.endsWith('claudecluster.yaml'));
   const deploy = command('deploy');
   if (manifest === undefined || deploy === undefined)
-    throw new Error(`docs/frameworks.md has no section "${heading}" with a manifest and a deploy command`);
+    throw new Error(`docs/guides/frameworks.md has no section "${heading}" with a manifest and a deploy command`);
   return {
     files,
     ...z.object({ name: z.string(), port: z.number() }).parse(parse(manifest.text)),

@@ -5,7 +5,7 @@ import { repoRoot } from '../../support/cli.ts';
 import { removeDir, tempDir } from '../../support/temp.ts';
 import { readRows, rowsFileVariable, sectionText, withSections } from './table.ts';
 
-const page = join(repoRoot, 'docs/safeguards.md');
+const page = join(repoRoot, 'docs/internals/safeguards.md');
 
 export default function setUp(): () => void {
   const dir = tempDir('fault-rows');

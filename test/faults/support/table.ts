@@ -1,4 +1,4 @@
-/** The table of docs/safeguards.md: rows collected while the cases run, one section per test file. */
+/** The table of docs/internals/safeguards.md: rows collected while the cases run, one section per test file. */
 import { appendFileSync, readFileSync } from 'node:fs';
 
 export interface Row {
@@ -58,7 +58,7 @@ const gapText = (ms: number): string => (ms < 1000 ? `${Math.round(ms)} ms` : `$
 export function withSections(page: string, sections: Map<string, Row[]>): string {
   const from = page.indexOf(begin);
   const to = page.indexOf(end);
-  if (from < 0 || to < from) throw new Error(`docs/safeguards.md lacks the markers ${begin} and ${end}`);
+  if (from < 0 || to < from) throw new Error(`docs/internals/safeguards.md lacks the markers ${begin} and ${end}`);
   const old = page
     .slice(from + begin.length, to)
     .split(/^(?=### )/m)

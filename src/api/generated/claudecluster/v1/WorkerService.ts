@@ -5,7 +5,7 @@ import type { MethodDefinition } from '@grpc/proto-loader'
 import type { DocumentInput as _claudecluster_v1_DocumentInput, DocumentMessage as _claudecluster_v1_DocumentMessage } from '../../claudecluster/v1/Document.ts';
 
 /**
- * Served by voters to workers, which reach the cluster only through them (docs/adr/0019-workers-speak-to-voters.md).
+ * Served by voters to workers, which reach the cluster only through them (docs/internals/adr/0019-workers-speak-to-voters.md).
  * Role: node. Each caller acts only for the name in its certificate.
  */
 export interface WorkerServiceClient extends grpc.Client {
@@ -42,7 +42,7 @@ export interface WorkerServiceClient extends grpc.Client {
 }
 
 /**
- * Served by voters to workers, which reach the cluster only through them (docs/adr/0019-workers-speak-to-voters.md).
+ * Served by voters to workers, which reach the cluster only through them (docs/internals/adr/0019-workers-speak-to-voters.md).
  * Role: node. Each caller acts only for the name in its certificate.
  */
 export interface WorkerServiceHandlers extends grpc.UntypedServiceImplementation {
