@@ -26,7 +26,7 @@ import { openTrial } from './instance.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { markHealthy, runServiceGuard } from './run.ts';
-import { hashBeforeImport, isMismatch, verifyForUse } from './verify.ts';
+import { hashBeforeImport, isMismatch, verifiesQuickly, verifyForUse, verifyRollbackTargets } from './verify.ts';
 
 type Request<V> = HostRequest & { verb: V };
 
@@ -205,6 +205,8 @@ function refuseIfRolledBack({ base }: ServiceGuardDeps, updateId: string): void 
 
 async function rollBack(deps: ServiceGuardDeps, commands: NodeCommandDeps, { updateId, epoch }: Fenced): Promise<void> {
   const trial = openTrial(deps.base);
+  // Otherwise the watcher has begun with that at the switch.
+  if (trial !== null && verifiesQuickly(deps)) await verifyRollbackTargets(deps, trial);
   try {
     await rollback(commands, { updateId, epoch });
   } catch (thrown) {

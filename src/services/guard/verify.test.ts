@@ -41,6 +41,33 @@ it('a failed trial rolls back before any hash, and is blamed only after it', asy
   expect(Object.keys(host.view().lastRollback ?? {})).not.toContainEqual(expect.stringMatching(/verifying|damage/));
 });
 
+/** Runs the watcher for one round, and returns the releases that it compared. */
+async function comparedByWatcher(host: Host): Promise<string[]> {
+  const ending = new AbortController();
+  const clock = { ...host.deps.clock, sleep: async () => ending.abort() };
+  host.verify.mockClear();
+  await watchTrial({ ...host.deps, clock }, { signal: ending.signal });
+  return host.verify.mock.calls.map(([release]) => release);
+}
+
+it('the rollback target is compared after the first crash of a trial, and not while the trial goes well', async () => {
+  const host = await installedHost();
+  await host.activate(host.v2);
+  host.start();
+  expect(await comparedByWatcher(host)).toEqual([]);
+  host.start('itself');
+  expect(await comparedByWatcher(host)).toEqual([host.v1]);
+});
+
+it("the leader's rollback compares its target first", async () => {
+  const host = await installedHost();
+  await host.activate(host.v2);
+  host.start();
+  host.verify.mockClear();
+  await host.ask('rollback');
+  expect(host.verify.mock.calls).toEqual([[host.v1]]);
+});
+
 it('damage that ended a trial is reported, also in the rollback target, and remembered after the repair', async () => {
   const host = await installedHost();
   await host.activate(host.v2);

@@ -19,6 +19,12 @@ type HashDeps = Pick<ServiceGuardDeps, 'base' | 'clock' | 'disk'> & { releases: 
 export const isMismatch = (thrown: unknown): boolean =>
   ['verify-failed', 'release-invalid'].includes(asClusterError(thrown).code);
 
+const hasMarks = (base: string): boolean => readDamage(base).some((one) => isOnDisk(base, one.release));
+
+/** Whether `verifyForUse` only compares, which is quick enough for a rollback to wait for it. */
+export const verifiesQuickly = ({ base, readOnlyReleases }: ServiceGuardDeps): boolean =>
+  readOnlyReleases === true && !hasMarks(base);
+
 /**
  * Verifies a release before a switch, a commit or a rollback. `lstat` cannot see all damage, and releases share files,
  * so it hashes while any release is marked. Throws ClusterError.
@@ -27,7 +33,7 @@ export async function verifyForUse(deps: ServiceGuardDeps, release: string): Pro
   if (release === emptyRelease) return;
   const { base, disk, releases } = deps;
   try {
-    const isSuspect = readDamage(base).some((one) => isOnDisk(base, one.release));
+    const isSuspect = hasMarks(base);
     if (isSuspect && deps.readOnlyReleases) await releases.hash(release);
     await releases.verify(release);
     if (isSuspect) quietly(() => unmarkDamaged(base, release, disk));

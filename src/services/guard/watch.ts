@@ -2,12 +2,13 @@
 import { asClusterError } from '../../errors.ts';
 import { checkDueInMs } from '../../host/trial/check-due.ts';
 import type { GuardResult } from '../../host/trial/guard.ts';
+import type { Trial } from '../../host/trial/trial-file.ts';
 import { readInstalled } from '../../host/trial/trial-view.ts';
 import { hasInstalledSecrets, readProcess } from './files.ts';
 import { openTrial, trialClock } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { acceptNote, runServiceGuard } from './run.ts';
-import { hashFailedRelease, hasUnverifiedTrial, verifyRollbackTargets } from './verify.ts';
+import { hashFailedRelease, hasUnverifiedTrial, verifiesQuickly, verifyRollbackTargets } from './verify.ts';
 
 export interface WatchOptions {
   signal?: AbortSignal;
@@ -17,6 +18,8 @@ export interface WatchOptions {
   log?(line: string): void;
 }
 
+/** The rollback target is compared this long before a deadline, ms. */
+const compareAheadMs = 3_000;
 /** The pause before a release is hashed again because the result could not be recorded, ms. */
 const hashAgainMs = 30_000;
 
@@ -34,6 +37,7 @@ export async function watchTrial(
     logged = line;
   };
   const poll = createPoll(deps, report);
+  let watched: Trial | null = null;
   let verifiedFor = '';
   let verifying = 0;
   let isHashing = false;
@@ -48,17 +52,17 @@ export async function watchTrial(
     isHashing = false;
   };
   while (!signal?.aborted) {
-    const trial = openTrial(deps.base);
-    if (trial !== null && trial.id !== verifiedFor) {
-      verifiedFor = trial.id;
-      verifying += 1;
-      // Hashing can take longer than the trial, so it must not delay a deadline.
-      void verifyRollbackTargets(deps, trial).then(() => verifying--);
-    }
+    watched = openTrial(deps.base) ?? watched;
     const dueInMs = await poll().catch((thrown: unknown) => {
       report(`${asClusterError(thrown).message}; retrying`);
       return pollMs;
     });
+    if (watched !== null && watched.id !== verifiedFor && needsRollbackTarget(deps, watched, dueInMs)) {
+      verifiedFor = watched.id;
+      verifying += 1;
+      // Hashing can take longer than the trial, so it must not delay a deadline.
+      void verifyRollbackTargets(deps, watched).then(() => verifying--);
+    }
     if (dueInMs === null && !isHashing && openTrial(deps.base) === null) {
       // The rollback and its restart come first (P3).
       if (hasUnverifiedTrial(deps.base)) void hashFailed();
@@ -66,6 +70,14 @@ export async function watchTrial(
     }
     await deps.clock.sleep(Math.min(pollMs, dueInMs || pollMs), signal);
   }
+}
+
+/** A trial that goes well never needs its rollback target, and comparing that would slow the new release's start. */
+function needsRollbackTarget(deps: ServiceGuardDeps, trial: Trial, dueInMs: number | null): boolean {
+  if (openTrial(deps.base) === null) return readInstalled(deps.base) !== trial.release;
+  const latest = readProcess(deps);
+  const hasCrashed = latest?.trialId === trial.id && latest.crashes > 0;
+  return hasCrashed || (dueInMs !== null && dueInMs <= compareAheadMs) || !verifiesQuickly(deps);
 }
 
 /** Creates one poll, which returns the ms until the next deadline, or null if there is none. */
