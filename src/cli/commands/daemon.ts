@@ -1,8 +1,6 @@
 /** `claudecluster daemon` */
-import { setFlagsFromString } from 'node:v8';
 import { type Context, configFile, type GlobalOptions } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
-import { tuneV8 } from '../../daemon/v8-tuning.ts';
 import type { RunCli } from '../compose/in-daemon.ts';
 import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
 
@@ -17,23 +15,11 @@ export const daemonCommand = (runCli: RunCli): { register: Register } => ({
   },
 });
 
-function cpuMs(): number {
-  const { user, system } = process.cpuUsage();
-  return (user + system) / 1_000;
-}
-
 export async function daemon(ctx: Context, options: GlobalOptions, runCli: RunCli): Promise<ExitCode> {
   const { isInstalled, loadNodeConfig } = await import('../../daemon/config.ts');
   const { runDaemon } = await import('../../daemon/compose/daemon.ts');
   const { nodeCommandsInDaemon } = await import('../compose/in-daemon.ts');
   const config = loadNodeConfig(configFile(ctx, options));
-  const ended = new AbortController();
-  // The flags are set here because an older launcher passes none, and after the imports because they invalidate cached code.
-  void tuneV8({ clock: ctx.clock, node: process.versions.node, cpuMs, setFlag: setFlagsFromString }, ended.signal);
-  try {
-    const runInDaemon = nodeCommandsInDaemon(ctx, { file: config.file, isInstalled: isInstalled(config), runCli });
-    return (await runDaemon({ config, bundle: ctx.bundle, runInDaemon })) ?? exit.done;
-  } finally {
-    ended.abort();
-  }
+  const runInDaemon = nodeCommandsInDaemon(ctx, { file: config.file, isInstalled: isInstalled(config), runCli });
+  return (await runDaemon({ config, bundle: ctx.bundle, runInDaemon })) ?? exit.done;
 }

@@ -15,7 +15,6 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
-import { setFlagsFromString } from 'node:v8';
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
@@ -128,8 +127,6 @@ export async function packService(options: PackOptions): Promise<PackedService> 
   const archive = statSync(path).isDirectory()
     ? null
     : await (await import('../../release/archive.ts')).unpackArchive(path, { wanted, next }, env, pushBytesMax);
-  // Nearly every new object survives, so V8 would grow its young generation in vain: by 75 MB for 100,000 files.
-  setFlagsFromString('--semi-space-growth-factor=1');
   const done = async (): Promise<void> => archive?.remove();
   try {
     const project = archive === null ? path : projectIn(archive.dir);
