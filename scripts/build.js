@@ -9,7 +9,7 @@ import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build as esbuild } from 'esbuild';
 import { chunksFile, packChunks } from './lib/chunks.js';
-import { patchLibraries, smallerZod } from './lib/patch-libraries.js';
+import { bundleProtoFiles, smallerZod } from './lib/patch-libraries.js';
 import { isMain, readOptions } from './script-support.js';
 import { writeVersion } from './write-version.js';
 
@@ -35,7 +35,7 @@ const forNode = ({ packageInfo, copies }) => ({
     'import.meta.url': '"file:///bundled"',
     CLAUDECLUSTER_PACKAGE: JSON.stringify(JSON.stringify(packageInfo)),
   },
-  plugins: [patchLibraries(copies), smallerZod],
+  plugins: [bundleProtoFiles(copies), smallerZod],
 });
 
 /** Browser assets are fully minified. */

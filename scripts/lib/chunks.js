@@ -10,7 +10,7 @@ export const chunksFile = 'chunks.txt';
 
 /** Costly builtins that most commands never use. Our imports and commander's read their exports only at a call. */
 const lazyBuiltins =
-  /\b((?:import_\w+=require|childProcess=\(0,[\w$.]+__require\))\(")(node:(?:child_process|crypto|https?|net|readline|stream|tls|v8|zlib|fs\/promises)[\w/]*"\))/g;
+  /\b((?:import_\w+=require|childProcess=\(0,[\w$.]+__require\))\(")(node:(?:child_process|crypto|https?|net|readline|stream|tls|zlib|fs\/promises)[\w/]*"\))/g;
 
 /** esbuild gives a dynamically imported CommonJS library only a default export. Node.js also gives its properties. */
 const namedExports = 'module.exports={...module.exports.default,default:module.exports.default,__esModule:true};\n';
