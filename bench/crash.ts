@@ -12,7 +12,12 @@ export const crash: Benchmark = {
   title: 'a build that crashes at start: from its first start to the known-good one healthy again',
   runs: 5,
   figures: {
-    back: { what: 'crashing build: first start to known-good healthy', unit: 's', target: { atMost: 5 } },
+    back: {
+      what: 'rollback of a claudecluster release that crashes, from its first start until the node is healthy again',
+      published: true,
+      unit: 's',
+      target: { atMost: 5 },
+    },
   },
   async open(bench) {
     const cluster = await benchCluster(bench, 1000);

@@ -18,7 +18,12 @@ export const crowdIdle: Benchmark = {
         [`leader${workers}`, { what: `idle with ${workers} workers: the leader's daemon`, unit: '% of one core' }],
       ]),
     ),
-    atLeader: { what: 'CPU that one idle worker adds on the leader', unit: '% of one core', target: { atMost: 0.1 } },
+    atLeader: {
+      what: 'processor use that each idle worker adds on the leader',
+      published: true,
+      unit: '% of one core',
+      target: { atMost: 0.1 },
+    },
     // A smaller value is indistinguishable from noise in one minute.
     atEtcd: { what: 'CPU that one idle worker adds on all etcds', unit: '% of one core', target: { atMost: 0.02 } },
   },

@@ -22,7 +22,11 @@ export const crowdUpdate: Benchmark = {
       unit: 'x',
       target: { atMost: 1.15 },
     },
-    took: { what: 'the time of that update', unit: 's' },
+    took: {
+      what: `update of claudecluster on 3 voters and ${workers} workers, ${atOnce} workers at once`,
+      published: true,
+      unit: 's',
+    },
     staging: { what: 'staging before the first node is drained', unit: 's' },
   },
   async open(bench) {

@@ -15,7 +15,12 @@ export const hang: Benchmark = {
   title: 'a build that hangs: from the health deadline to the known-good one healthy again',
   runs: 2,
   figures: {
-    back: { what: 'hanging build: health deadline to known-good healthy', unit: 's', target: { atMost: 5 } },
+    back: {
+      what: 'rollback of a claudecluster release that hangs, from its deadline until the node is healthy again',
+      published: true,
+      unit: 's',
+      target: { atMost: 5 },
+    },
   },
   async open(bench) {
     const cluster = await benchCluster(bench, 1000);

@@ -9,6 +9,8 @@ import { removeDir, tempDir } from '../test/support/temp.ts';
 export interface Figure {
   what: string;
   unit: string;
+  /** `--write` puts it into docs/internals/figures.md, so `what` must make sense without its neighbours. */
+  published?: true;
   target?: { atMost: number } | { atLeast: number };
 }
 

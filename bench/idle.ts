@@ -15,13 +15,28 @@ export const idle: Benchmark = {
   title: 'a node daemon that is idle for a minute, and one that starts with a member that has data',
   runs: 3,
   figures: {
-    resident: { what: 'daemon idle for a minute: resident memory', unit: 'MB', target: { atMost: 107 } },
-    cpu: { what: 'daemon idle for a minute: CPU', unit: '% of one core', target: { atMost: 1.33 } },
+    resident: {
+      what: 'resident memory of an idle daemon, without its etcd',
+      published: true,
+      unit: 'MB',
+      target: { atMost: 107 },
+    },
+    cpu: {
+      what: 'processor use of an idle daemon, without its etcd',
+      published: true,
+      unit: '% of one core',
+      target: { atMost: 1.33 },
+    },
     cpuAtFirst: {
       what: 'the same in the first minute, which includes the work that follows a start',
       unit: '% of one core',
     },
-    ready: { what: 'daemon ready, from exec, with a member that has data', unit: 's', target: { atMost: 2 } },
+    ready: {
+      what: "time until a restarted voter's daemon is ready",
+      published: true,
+      unit: 's',
+      target: { atMost: 2 },
+    },
   },
   async open(bench) {
     const cluster = await benchCluster(bench, 5000);

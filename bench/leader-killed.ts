@@ -16,11 +16,17 @@ export const leaderKilled: Benchmark = {
   runs: 3,
   figures: {
     killed: {
-      what: 'leader killed, and started again: time until the next leader acts',
+      what: 'time until an update continues after the leader is killed and restarted',
+      published: true,
       unit: 's',
       target: { atMost: 8 },
     },
-    dark: { what: 'leader without power: time until the next leader acts', unit: 's', target: { atMost: 8 } },
+    dark: {
+      what: 'time until an update continues after the leader loses power',
+      published: true,
+      unit: 's',
+      target: { atMost: 8 },
+    },
   },
   async open(bench) {
     const cluster = await benchCluster(bench, 1000);

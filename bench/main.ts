@@ -37,7 +37,7 @@ const help = `Usage: npm run bench -- [--only NAME]… [--runs N] [--json] [--wr
   --only NAME   one of: ${benchmarks.map(({ name }) => name).join(', ')}; may be given several times
   --runs N      override each benchmark's number of runs
   --json        print the results as one JSON document on stdout
-  --write       update the measured rows in docs/internals/figures.md
+  --write       update the figures that are published in docs/internals/figures.md
 Exit codes: 0 measured (also when a target is missed) · 1 a benchmark could not be measured · 2 usage
 `;
 
@@ -86,7 +86,10 @@ export async function main(args: string[]): Promise<number> {
 
 function writePage(machine: string[], results: Result[]): void {
   const page = join(repoRoot, 'docs/internals/figures.md');
-  writeFileSync(page, withResults(readFileSync(page, 'utf8'), machine, results));
+  const published = results
+    .map((result) => ({ ...result, figures: result.figures.filter((figure) => figure.published) }))
+    .filter(({ figures }) => figures.length > 0);
+  writeFileSync(page, withResults(readFileSync(page, 'utf8'), machine, published));
 }
 
 interface Options {

@@ -30,7 +30,12 @@ export const page: Benchmark = {
   title: `three voters and ${workers.length} workers on a page, with ${viewersCount} viewers at one voter`,
   runs: 1,
   figures: {
-    paint: { what: 'page of 100 nodes: first paint, cold cache', unit: 'ms', target: { atMost: 1_000 } },
+    paint: {
+      what: 'first paint of the page for 100 nodes, with a cold cache',
+      published: true,
+      unit: 'ms',
+      target: { atMost: 1_000 },
+    },
     event: {
       what: 'delay from recording an update event until a viewer receives it, median',
       unit: 'ms',

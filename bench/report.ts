@@ -57,8 +57,8 @@ function tableOf(machine: string[], rows: string[]): string {
 
 ${machine.map((line) => `- ${line}`).join('\n')}
 
-| figure | target | median | min | max | runs | met | measured by |
-|---|---|---|---|---|---|---|---|
+| figure | target | median | range | runs | measured by |
+|---|---|---|---|---|---|
 ${rows.join('\n')}`;
 }
 
@@ -66,12 +66,10 @@ function rowsOf({ name, figures }: Result): string[] {
   return figures.map((figure) => {
     const cells = [
       `${figure.what} (${figure.unit})`,
-      target(figure),
+      figure.met === null ? '' : `${target(figure)}${figure.met ? '' : ': **missed**'}`,
       number(figure.median),
-      number(figure.min),
-      number(figure.max),
+      figure.values.length === 1 ? '' : `${number(figure.min)} to ${number(figure.max)}`,
       String(figure.values.length),
-      figure.met === null ? '' : figure.met ? 'yes' : '**no**',
       command(name),
     ];
     return `| ${cells.join(' | ')} |`;

@@ -35,7 +35,12 @@ export const siege: Benchmark = {
       target: { atMost: 2 },
     },
     answered: { what: "longest time until a worker's heartbeat was answered, without load", unit: 'ms' },
-    workers: { what: 'the same under that load', unit: 'ms', target: { atMost: heartbeatMs } },
+    workers: {
+      what: `longest wait for the answer to a worker's heartbeat, with ${attackers.handshakes} open handshakes and ${attackers.viewers * attackers.calls} calls of viewers on each voter`,
+      published: true,
+      unit: 'ms',
+      target: { atMost: heartbeatMs },
+    },
     leaders: { what: 'leader changes under that load', unit: 'changes', target: { atMost: 0 } },
     calls: { what: 'viewer calls answered by all voters under that load', unit: 'calls a second' },
   },

@@ -12,7 +12,7 @@ import type { BenchContext, Benchmark } from './harness.ts';
 import { formatTrace, type TracedProcess, traceProcesses } from './process-trace.ts';
 import { timesOf } from './updates.ts';
 
-const baseline = '8e8ad94';
+const baseline = { version: '0.4.0', commit: '8e8ad94' };
 /** A node verifies its release within 15 s of its start. */
 const settleMs = 16_000;
 /** An error in the idle rate counts for the whole update. */
@@ -26,22 +26,26 @@ interface Side {
 
 export const speed: Benchmark = {
   name: 'speed',
-  title: `alternating updates of three nodes on ${baseline} and on this build, with a heartbeat of 1 s`,
+  title: `alternating updates of three nodes on release ${baseline.version} and on this build, with a heartbeat of 1 s`,
   runs: 7,
   figures: {
-    took: { what: 'update of three nodes with a heartbeat of 1 s: the whole command', unit: 's' },
-    tookRatio: { what: `the same, as a multiple of ${baseline}`, unit: 'x' },
+    took: {
+      what: 'update of claudecluster on three nodes with a heartbeat of 1 s, the whole command',
+      published: true,
+      unit: 's',
+    },
+    tookRatio: { what: `the same, as a multiple of release ${baseline.version}`, unit: 'x' },
     staging: { what: 'its staging', unit: 's' },
-    stagingRatio: { what: `the same, as a multiple of ${baseline}`, unit: 'x' },
+    stagingRatio: { what: `the same, as a multiple of release ${baseline.version}`, unit: 'x' },
     cpu: { what: 'CPU time per node: all processes with etcd and the command, above idle', unit: 's' },
-    cpuRatio: { what: `the same, as a multiple of ${baseline}`, unit: 'x', target: { atMost: 0.5 } },
+    cpuRatio: { what: `the same, as a multiple of release ${baseline.version}`, unit: 'x', target: { atMost: 0.5 } },
     starts: { what: 'starts of Node.js per node', unit: 'starts' },
-    startsRatio: { what: `the same, as a multiple of ${baseline}`, unit: 'x' },
+    startsRatio: { what: `the same, as a multiple of release ${baseline.version}`, unit: 'x' },
   },
   async open(bench) {
-    const release = allReleases().find(({ commit }) => commit.startsWith(baseline));
-    if (release === undefined) throw new Error(`test/versions/releases.json lacks ${baseline}`);
-    const before = await startSide(bench, baseline, (await buildOf(release)).dir);
+    const release = allReleases().find(({ commit }) => commit.startsWith(baseline.commit));
+    if (release === undefined) throw new Error(`test/versions/releases.json lacks ${baseline.commit}`);
+    const before = await startSide(bench, baseline.version, (await buildOf(release)).dir);
     const now = await startSide(bench, 'this-build', dist);
     await sleep(settleMs, undefined, { signal: bench.signal });
     return async (n) => {

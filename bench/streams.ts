@@ -25,9 +25,17 @@ export const streams: Benchmark = {
   title: `three voters that serve ${streamsCount} workers for a minute`,
   runs: 1,
   figures: {
-    daemons: { what: `${streamsCount} streams: CPU of the three daemons together, above idle`, unit: '% of one core' },
+    daemons: {
+      what: `processor use of three voters together for the heartbeats of ${streamsCount} workers`,
+      published: true,
+      unit: '% of one core',
+    },
     etcds: { what: `${streamsCount} streams: CPU of all etcds together, above idle`, unit: '% of one core' },
-    resident: { what: `${streamsCount} streams: resident memory of the largest daemon`, unit: 'MB' },
+    resident: {
+      what: `resident memory of the largest daemon when three voters serve ${streamsCount} workers`,
+      published: true,
+      unit: 'MB',
+    },
     late: {
       what: `${streamsCount} streams: reports that were not answered within one heartbeat`,
       unit: 'reports',

@@ -27,7 +27,12 @@ function benchmark(variant: Variant): Benchmark {
     title: `longest gap between two acknowledged writes through a whole update of three voters, ${variant.what}`,
     runs: variant.runs,
     figures: {
-      gap: { what: 'longest gap between two acknowledged writes during an update', unit: 'ms', ...target('gap') },
+      gap: {
+        what: `longest gap between two writes to the store during an update, with ${variant.what}`,
+        published: true,
+        unit: 'ms',
+        ...target('gap'),
+      },
       bare: {
         what: 'longest gap during a bare rolling restart of etcd with Raft leadership transfers',
         unit: 'ms',
@@ -40,7 +45,12 @@ function benchmark(variant: Variant): Benchmark {
       calm: { what: 'longest gap in three seconds without an update', unit: 'ms' },
       pause: { what: "the client's own longest pause for garbage collection during an update", unit: 'ms' },
       staging: { what: 'staging a small change on three nodes under that client', unit: 's', ...target('staging') },
-      lost: { what: 'acknowledged writes lost', unit: 'writes', target: { atMost: 0 } },
+      lost: {
+        what: `acknowledged writes lost during an update, with ${variant.what}`,
+        published: true,
+        unit: 'writes',
+        target: { atMost: 0 },
+      },
     },
     async open(bench) {
       const cluster = await benchCluster(bench, 1000, { inMemory: variant.inMemory });
@@ -72,7 +82,7 @@ function benchmark(variant: Variant): Benchmark {
 /** Keeps the data in memory, because a shared disk stalls all three members at once, unlike separate hosts. */
 export const writeGap = benchmark({
   name: 'write-gap',
-  what: 'data in memory',
+  what: 'the store in memory',
   atMost: { gap: 50, ratio: 1.2, staging: 2 },
   inMemory: true,
   runs: 30,
@@ -81,7 +91,7 @@ export const writeGap = benchmark({
 /** The same on the shared disk, for comparison. */
 export const writeGapOnDisk = benchmark({
   name: 'write-gap-disk',
-  what: "three members on this machine's one disk",
+  what: 'the store on one shared disk',
   inMemory: false,
   runs: 3,
 });
